@@ -1,4 +1,4 @@
-"""The live page in a real browser, on real nodes: what it shows, how it changes the value, what it says is wrong."""
+"""The page in Chromium, on real nodes: health, the JSON view, and the editor for the whole document."""
 
 import os
 from importlib.resources import files
@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.support.browser import CHROMEDRIVER, CHROMIUM, DISCONNECTED_WITHIN_S, Browser
+from tests.support.browser import CHROMEDRIVER, CHROMIUM, DISCONNECTED_WITHIN_S, JSON_VIEW, Browser
 from tests.support.harness import Node, Sandbox
 from tests.support.processes import Program
 from tests.support.waiting import ensure_deferred, eventually
@@ -38,11 +38,10 @@ HOLD_REVIEW_TIMER = """
     };
 """
 """The page ignores Enter for 800 ms after it shows a diff. On a busy machine the test needs longer than that."""
-WRITE, READ = "write-token-of-tests", "read-token-of-tests"
 
 
 def violations(browser: Browser) -> list[str]:
-    """Return the rules of accessibility that the page breaks, and where."""
+    """Return the page's accessibility violations, according to axe."""
     browser.script(AXE)
     found: list[dict[str, Any]] = browser.driver.execute_async_script(
         "const done = arguments[arguments.length - 1]; axe.run().then((found) => done(found.violations))"
@@ -51,7 +50,7 @@ def violations(browser: Browser) -> list[str]:
 
 
 async def hosts_are(browser: Browser, wanted: dict[str, str], within_s: float = 20.0) -> None:
-    """Wait until the list has these hosts, and how each is begins with these words."""
+    """Wait until the list has these hosts, each with a status that starts with the given text."""
 
     async def check() -> bool:
         found = browser.hosts()
@@ -63,7 +62,7 @@ async def hosts_are(browser: Browser, wanted: dict[str, str], within_s: float = 
 
 
 def wish(browser: Browser, text: str) -> None:
-    """Type a new value, and have the page compare it with the present one."""
+    """Type a new value into the editor, and go to the review."""
     browser.tab_to("edit")
     browser.press(Keys.ENTER, Keys.CONTROL + "a", text)
     browser.tab_to("writing-go")
@@ -71,7 +70,7 @@ def wish(browser: Browser, text: str) -> None:
 
 
 def replace(browser: Browser, old: str, new: str) -> None:
-    """Change a part of the text in the dialogue, and have the page compare it."""
+    """Replace a substring in the editor, and go to the review."""
     text = "const t = document.getElementById('writing-text'); t.value = t.value.replace(...arguments);"
     browser.script(text + "t.dispatchEvent(new Event('input'))", old, new)
     browser.tab_to("writing-go")
@@ -79,7 +78,7 @@ def replace(browser: Browser, old: str, new: str) -> None:
 
 
 async def write(browser: Browser) -> None:
-    """Write what was compared, as soon as that is possible."""
+    """Confirm the reviewed change as soon as the button is enabled."""
 
     async def may_write() -> bool:
         return browser.usable("writing-go")
@@ -90,10 +89,10 @@ async def write(browser: Browser) -> None:
 
 
 @ensure_deferred
-async def test_it_shows_the_cluster_as_it_is(sandbox: Sandbox, browser: Browser) -> None:
-    """The value, who wrote it and why, the hosts; a write elsewhere at once, a crash in seconds; no complaint."""
+async def test_the_page_shows_the_value_and_the_hosts(sandbox: Sandbox, browser: Browser) -> None:
+    """Show the value, its author and the hosts, and follow remote writes and crashes."""
     nodes = await sandbox.cluster(3, options=["--cluster-name", "shop", "--tag", "rack=b"])
-    browser.open(nodes[0].url)
+    browser.open(nodes[0].url + JSON_VIEW)
     await browser.says("connection", "live")
     await browser.says("value", "42")
     assert (browser.text("cluster"), browser.text("seen")) == ("shop", "seen from n1")
@@ -116,16 +115,13 @@ async def test_it_shows_the_cluster_as_it_is(sandbox: Sandbox, browser: Browser)
     async def is_spoken() -> bool:
         return "partitioned" in str(browser.script("return document.getElementById('announcer').textContent"))
 
-    await eventually(is_spoken, 10, "who cannot see that is told, too")
+    await eventually(is_spoken, 10, "screen readers are told")
     assert browser.console_errors() == []
 
 
 @ensure_deferred
-async def test_a_host_that_will_not_come_back_is_forgotten(sandbox: Sandbox, browser: Browser) -> None:
-    """The page asks before; after a restart, too, the node waits for the host until then.
-
-    After it, a new start misses the host only because --join names it, and says so.
-    """
+async def test_a_failed_host_can_be_removed(sandbox: Sandbox, browser: Browser) -> None:
+    """Ask for confirmation. Until then, the node expects the host even after a restart; afterwards only --join does."""
     nodes = await sandbox.cluster(3)
     await nodes[2].kill()
     browser.open(nodes[0].url)
@@ -150,8 +146,8 @@ async def test_a_host_that_will_not_come_back_is_forgotten(sandbox: Sandbox, bro
 
 
 @ensure_deferred
-async def test_the_value_is_changed_and_changed_back_by_keyboard_alone(sandbox: Sandbox, browser: Browser) -> None:
-    """A key opens a dialogue, which shows what changes before anything is written, and takes the reason."""
+async def test_edit_and_undo_by_keyboard(sandbox: Sandbox, browser: Browser) -> None:
+    """A shortcut opens the editor, which shows a diff and takes a reason before it writes."""
     nodes = await sandbox.cluster(2)
     browser.open(nodes[0].url)
     await browser.says("value", "42")
@@ -173,7 +169,7 @@ async def test_the_value_is_changed_and_changed_back_by_keyboard_alone(sandbox: 
     browser.press(Keys.ENTER)
     assert browser.text("diff").split("\n") == ["- 42", '+ "on"']
     assert browser.focused() == "message"
-    browser.press(Keys.ENTER)  # whoever pressed twice has not looked
+    browser.press(Keys.ENTER)  # a double press must not skip the review
     assert await nodes[1].get() == "42"
     browser.script("releaseTimer()")
     browser.press("INC-9")
@@ -200,11 +196,11 @@ async def test_the_value_is_changed_and_changed_back_by_keyboard_alone(sandbox: 
 
 
 @ensure_deferred
-async def test_nothing_is_written_over_that_was_not_seen(sandbox: Sandbox, browser: Browser) -> None:
-    """Changes of different lines are both kept. Where the same line changed, it is compared anew."""
+async def test_the_editor_merges_concurrent_changes(sandbox: Sandbox, browser: Browser) -> None:
+    """Keep changes to different keys. Show a new diff if the same key has changed."""
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"a": 1, "b": 1, "c": 1})
-    browser.open(node.url)
+    browser.open(node.url + JSON_VIEW)
     await browser.says("value", '"a": 1')
     browser.press("e")
     replace(browser, '"a": 1', '"a": 2')
@@ -221,10 +217,8 @@ async def test_nothing_is_written_over_that_was_not_seen(sandbox: Sandbox, brows
 
 
 @ensure_deferred
-async def test_of_a_change_that_cannot_be_undone_the_states_before_are_offered(
-    sandbox: Sandbox, browser: Browser
-) -> None:
-    """A later write changed the same part: the page says so, and goes back to a state only when asked to."""
+async def test_an_impossible_undo_offers_earlier_states(sandbox: Sandbox, browser: Browser) -> None:
+    """A later write changed the same key. The page says so, and reverts only on request."""
     node = await sandbox.node("n1").start()
     for value in (7, 8, 9):
         await node.set(value)
@@ -239,8 +233,8 @@ async def test_of_a_change_that_cannot_be_undone_the_states_before_are_offered(
     assert browser.console_errors() == []
 
 
-async def writes_to_silence(sandbox: Sandbox, browser: Browser) -> tuple[Node, Program]:
-    """Return a node that stands still, after its page has asked it to write 7."""
+async def write_to_paused_node(sandbox: Sandbox, browser: Browser) -> tuple[Node, Program]:
+    """Return a paused node whose page has just sent a write of 7."""
     node = await sandbox.node("n1").start()
     browser.open(node.url)
     await browser.says("value", "42")
@@ -252,9 +246,9 @@ async def writes_to_silence(sandbox: Sandbox, browser: Browser) -> tuple[Node, P
 
 
 @ensure_deferred
-async def test_a_write_that_was_left_does_not_touch_the_next(sandbox: Sandbox, browser: Browser) -> None:
-    """Its answer comes when the dialog is open again, for another: that stays as it is, and says what has changed."""
-    _, process = await writes_to_silence(sandbox, browser)
+async def test_a_late_response_does_not_affect_a_reopened_dialog(sandbox: Sandbox, browser: Browser) -> None:
+    """The dialog keeps its text, and reports that the value has changed."""
+    _, process = await write_to_paused_node(sandbox, browser)
     browser.script("document.getElementById('writing-cancel').click()")
     assert not browser.shown("writing")
     browser.tab_to("edit")
@@ -268,9 +262,9 @@ async def test_a_write_that_was_left_does_not_touch_the_next(sandbox: Sandbox, b
 
 
 @ensure_deferred
-async def test_the_focus_stays_on_a_button_that_waits(sandbox: Sandbox, browser: Browser) -> None:
-    """While the node is silent: nothing has to be looked for with the tabulator when it speaks again."""
-    node, process = await writes_to_silence(sandbox, browser)
+async def test_a_busy_button_keeps_the_focus(sandbox: Sandbox, browser: Browser) -> None:
+    """Keyboard users keep their place while the node is stalled or stopped."""
+    node, process = await write_to_paused_node(sandbox, browser)
     assert (browser.text("writing-go"), browser.usable("writing-go")) == ("Saving", False)
     browser.press(Keys.ENTER)  # is no second write
     assert browser.focused() == "writing-go"
@@ -287,11 +281,11 @@ async def test_the_focus_stays_on_a_button_that_waits(sandbox: Sandbox, browser:
 
 @ensure_deferred
 async def test_a_large_value_folds_and_can_be_searched(sandbox: Sandbox, browser: Browser) -> None:
-    """It is read by the page itself; one field of it is changed; why it could not be read is said as an alert."""
+    """The page fetches it, edits one field, and reports a failed fetch as an alert."""
     node = await sandbox.node("n1").start()
     value = {"flags": {f"f{number:04}": {"on": False} for number in range(1500)}, "name": "x"}
     await node.call("PUT", "/v1/value", json=value)
-    browser.open(node.url)
+    browser.open(node.url + JSON_VIEW)
     await browser.says("value", '"flags": { … }, 1500')
     browser.press("/")
     browser.press("f0777")
@@ -318,7 +312,7 @@ async def test_a_large_value_folds_and_can_be_searched(sandbox: Sandbox, browser
 
 @ensure_deferred
 async def test_an_unreachable_node_is_reported(sandbox: Sandbox, browser: Browser) -> None:
-    """Stopped, it is disconnected at once, halted, soon; what is old can be read, not changed, and it comes back."""
+    """Detect a stopped node at once and a stalled one soon. Stale data is read-only until the page reconnects."""
     node = await sandbox.node("n1").start()
     browser.open(node.url)
     await browser.says("connection", "live")
@@ -340,8 +334,8 @@ async def test_an_unreachable_node_is_reported(sandbox: Sandbox, browser: Browse
 
 
 @ensure_deferred
-async def test_a_node_that_learns_does_not_call_itself_the_whole_cluster(sandbox: Sandbox, browser: Browser) -> None:
-    """What the others hold is not known, so its value is not called the one that all hold."""
+async def test_a_joining_node_does_not_claim_to_be_in_sync(sandbox: Sandbox, browser: Browser) -> None:
+    """It does not know the value of the other hosts yet."""
     nobody = sandbox.node("n2")
     node = await sandbox.node("n1", options=["--join", nobody.host, "--join-timeout", "600"]).start(ready=False)
     browser.open(node.url)
@@ -354,8 +348,8 @@ async def test_a_node_that_learns_does_not_call_itself_the_whole_cluster(sandbox
 @pytest.mark.without("value-dir")  # the value is no object, so the page would say that the folder is old
 @ensure_deferred
 @pytest.mark.extended
-async def test_tabs_that_are_hidden_leave_room_for_the_one_that_is_shown(sandbox: Sandbox, browser: Browser) -> None:
-    """A browser has six connections to a host. Who is shown again connects at once, and nobody hears of a loss."""
+async def test_hidden_tabs_release_their_connections(sandbox: Sandbox, browser: Browser) -> None:
+    """A browser has six connections per host. A tab reconnects when it is shown, without announcing a disconnect."""
     node = await sandbox.node("n1").start()
     try:
         tabs = []
@@ -372,55 +366,17 @@ async def test_tabs_that_are_hidden_leave_room_for_the_one_that_is_shown(sandbox
         browser.close_tabs()
 
 
-@ensure_deferred
-async def test_a_token_is_asked_for(sandbox: Sandbox, browser: Browser) -> None:
-    """To read, and a better one to write; it is kept for the tab alone, and forgotten when one says so."""
-    tokens = sandbox.folder / "tokens"
-    tokens.touch(mode=0o600)
-    tokens.write_text(f"write {WRITE} ann\nread {READ}\n", encoding="ascii")
-    node: Node = await sandbox.node("n1", options=["--token-file", str(tokens)]).start()
-    browser.open(node.url)
-    await browser.says("headline", "requires a token")
-    assert browser.focused() == "gate-token"
-    assert not browser.shown("for-programs")  # a link sends no token
-    assert violations(browser) == []
-    browser.press("wrong-token-of-tests", Keys.ENTER)
-    await browser.says("gate-why", "does not recognize")
-    browser.tab_to("gate-token")
-    browser.press(READ, Keys.ENTER)
-    await browser.says("value", "42")
-    assert not browser.shown("gate")
-    await browser.says("why-not", "read-only access")
-    wish(browser, "7")
-    await write(browser)
-    await browser.says("writing-problem", "read-only")
-    assert browser.focused() == "writing-token"
-    browser.press(WRITE, Keys.ENTER)
-    await browser.says("value", "7")
-    await browser.says("by", "by ann")
-
-    async def may_write() -> bool:
-        return not browser.shown("why-not")
-
-    await eventually(may_write, 5, "the page has the better token")
-    assert WRITE not in str(browser.script("return [document.cookie, JSON.stringify(localStorage), location.href]"))
-    browser.tab_to("forget-token", 60)
-    browser.press(Keys.ENTER)
-    await browser.says("headline", "requires a token")
-    assert browser.console_errors() == []
-
-
 @pytest.mark.parametrize(
     "looks", [[(320, True)], pytest.param([(1280, False), (768, True), (320, False)], marks=pytest.mark.extended)]
 )
 @ensure_deferred
-async def test_everybody_can_use_it(sandbox: Sandbox, browser: Browser, looks: list[tuple[int, bool]]) -> None:
-    """At any width, in light and dark, by the rules of axe; with values that try to be markup, and long ones."""
+async def test_the_json_view_is_accessible(sandbox: Sandbox, browser: Browser, looks: list[tuple[int, bool]]) -> None:
+    """Axe finds nothing at any width, in light and dark, with long values and values that look like markup."""
     node = await sandbox.node("n1").start()
     hostile = "<img src=x onerror=alert(1)>" + "x" * 300
     await node.call("PUT", "/v1/value", json={hostile: [hostile, {"a": list(range(50))}]})
     for width, dark in looks:
-        browser.open(node.url, width, dark=dark)
+        browser.open(node.url + JSON_VIEW, width, dark=dark)
         await browser.says("value", "<img src=x")
         assert browser.overflow() == 0, width
         assert violations(browser) == [], (width, dark)
@@ -440,8 +396,8 @@ async def test_everybody_can_use_it(sandbox: Sandbox, browser: Browser, looks: l
 
 
 @ensure_deferred
-async def test_its_modules_do_what_they_say(sandbox: Sandbox, browser: Browser) -> None:
-    """Those that need no page: the reader of events, pauses, JSON as text, words."""
+async def test_the_javascript_unit_tests_pass(sandbox: Sandbox, browser: Browser) -> None:
+    """Test the modules that need no DOM: event parsing, backoff, JSON and formatting."""
     node = await sandbox.node("n1").start()
     browser.open(node.url)
     assert browser.driver.execute_async_script(LOGIC) == []
@@ -449,7 +405,7 @@ async def test_its_modules_do_what_they_say(sandbox: Sandbox, browser: Browser) 
 
 @ensure_deferred
 async def test_a_value_that_the_schema_refuses_can_be_forced(sandbox: Sandbox, browser: Browser) -> None:
-    """The page shows the node's words, and the button says what it does now."""
+    """The page shows the node's error, and the button says that it overrides the schema."""
     schema = sandbox.folder / "schema.json"
     schema.write_text('{"maximum": 100}')
     node = await sandbox.node("n1", options=["--schema", str(schema)]).start()
@@ -466,6 +422,6 @@ async def test_a_value_that_the_schema_refuses_can_be_forced(sandbox: Sandbox, b
     await browser.says("value", "20")
     browser.press("u")
     await browser.says("diff", "+ 250")
-    await write(browser)  # a way back is not refused
+    await write(browser)  # an undo bypasses the schema
     await browser.says("value", "250")
     assert browser.console_errors() == []

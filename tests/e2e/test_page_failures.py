@@ -7,7 +7,7 @@ from selenium.webdriver.common.keys import Keys
 
 from tests.e2e import test_page
 from tests.e2e.test_page import replace, write
-from tests.support.browser import Browser
+from tests.support.browser import JSON_VIEW, Browser
 from tests.support.harness import Sandbox, free_address
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -46,10 +46,10 @@ TOM_WINS = """
 
 @ensure_deferred
 async def test_an_untouched_key_is_preserved(sandbox: Sandbox, browser: Browser) -> None:
-    """One person adds a member in front of it, while another changes the one before."""
+    """One person inserts a key, while another changes the one above it."""
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"checkout": True, "limit": 100, "payments": True})
-    browser.open(node.url)
+    browser.open(node.url + JSON_VIEW)
     await browser.says("value", "limit")
     browser.press("e")
     replace(browser, '"limit"', '"debug": false,\n  "limit"')
@@ -62,11 +62,11 @@ async def test_an_untouched_key_is_preserved(sandbox: Sandbox, browser: Browser)
 
 
 @ensure_deferred
-async def test_a_change_that_comes_in_the_middle_of_a_word_is_kept_too(sandbox: Sandbox, browser: Browser) -> None:
-    """The text is no JSON at that moment. The page merges the changes when it is."""
+async def test_a_change_that_arrives_while_typing_is_merged(sandbox: Sandbox, browser: Browser) -> None:
+    """The text is not valid JSON at that moment. The page merges as soon as it is."""
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"checkout": True, "limit": 100})
-    browser.open(node.url)
+    browser.open(node.url + JSON_VIEW)
     await browser.says("value", "limit")
     browser.press("e", Keys.CONTROL + "a", '{"checkout": true, "limit": ')
     await node.call("PUT", "/v1/value?author=tom", json={"checkout": False, "limit": 100})
@@ -81,10 +81,10 @@ async def test_a_change_that_comes_in_the_middle_of_a_word_is_kept_too(sandbox: 
 
 @ensure_deferred
 async def test_an_overwritten_write_names_the_winner(sandbox: Sandbox, browser: Browser) -> None:
-    """The dialogue stays open, and shows what a second write would change."""
+    """The dialog stays open, and shows what a second write would change."""
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"a": 1, "b": 1})
-    browser.open(node.url)
+    browser.open(node.url + JSON_VIEW)
     await browser.says("value", '"a": 1')
     browser.press("e")
     replace(browser, '"a": 1', '"a": 2')
@@ -101,11 +101,11 @@ async def test_an_overwritten_write_names_the_winner(sandbox: Sandbox, browser: 
 
 
 @ensure_deferred
-async def test_a_dialogue_that_cannot_read_the_new_value_tries_again(sandbox: Sandbox, browser: Browser) -> None:
-    """What was typed can be written after that."""
+async def test_the_editor_retries_a_failed_fetch(sandbox: Sandbox, browser: Browser) -> None:
+    """The typed text can still be saved afterwards."""
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={**LARGE, "a": 1, "b": 1})
-    browser.open(node.url)
+    browser.open(node.url + JSON_VIEW)
     await browser.says("value", "k000")
     browser.press("e")
 
@@ -127,15 +127,13 @@ async def test_a_dialogue_that_cannot_read_the_new_value_tries_again(sandbox: Sa
 
 
 @ensure_deferred
-async def test_only_the_text_that_a_schema_has_refused_is_written_all_the_same(
-    sandbox: Sandbox, browser: Browser
-) -> None:
-    """Another change makes another text of it, of which the schema has not spoken."""
+async def test_forcing_applies_only_to_the_refused_text(sandbox: Sandbox, browser: Browser) -> None:
+    """A merge produces a new text, which the schema must validate again."""
     schema = sandbox.folder / "schema.json"
     schema.write_text('{"properties": {"a": {"maximum": 100}}}')
     node = await sandbox.node("n1", options=["--schema", str(schema)]).start()
     await node.call("PUT", "/v1/value", json={"a": 1, "b": 1})
-    browser.open(node.url)
+    browser.open(node.url + JSON_VIEW)
     await browser.says("value", '"a": 1')
     browser.press("e")
     replace(browser, '"a": 1', '"a": 250')
@@ -151,10 +149,10 @@ async def test_only_the_text_that_a_schema_has_refused_is_written_all_the_same(
 
 
 @ensure_deferred
-async def test_a_large_value_that_could_not_be_fetched_is_fetched_again(sandbox: Sandbox, browser: Browser) -> None:
-    """The page says why it is not there, and needs no other write to show it."""
+async def test_a_failed_fetch_of_a_large_value_is_retried(sandbox: Sandbox, browser: Browser) -> None:
+    """The page shows the error, and recovers without another write."""
     node = await sandbox.node("n1").start()
-    browser.open(node.url)
+    browser.open(node.url + JSON_VIEW)
     await browser.says("value", "42")
     browser.script(VALUE_FAILS)
     await node.call("PUT", "/v1/value", json=LARGE)
@@ -166,10 +164,10 @@ async def test_a_large_value_that_could_not_be_fetched_is_fetched_again(sandbox:
 
 @ensure_deferred
 async def test_a_value_that_is_being_fetched_cannot_be_copied_yet(sandbox: Sandbox, browser: Browser) -> None:
-    """The one before is not copied in its place, and a search does not bring it back."""
+    """Neither the copy button nor a search brings back the previous value."""
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={**LARGE, "release": "old"})
-    browser.open(node.url)
+    browser.open(node.url + JSON_VIEW)
     await browser.says("value", "k000")
     browser.script(VALUE_WAITS)
     await node.call("PUT", "/v1/value", json={**LARGE, "release": "new"})
@@ -213,11 +211,11 @@ async def test_a_tab_that_was_hidden_says_how_old_its_value_is(sandbox: Sandbox,
 
 @ensure_deferred
 async def test_saving_an_invalid_flag_shows_a_warning(sandbox: Sandbox, browser: Browser) -> None:
-    """It is written. The dialogue stays open, with the text to mend."""
+    """The value is written, and the dialog stays open so that the user can fix it."""
     node = await sandbox.node("n1", options=["--ofrep"]).start()
     flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
     await node.call("PUT", "/v1/value", json={"flags": {"sale": flag}})
-    browser.open(node.url)
+    browser.open(node.url + JSON_VIEW)
     await browser.says("value", "ENABLED")
     browser.press("e")
     replace(browser, "ENABLED", "enabled")

@@ -1,9 +1,11 @@
-"""The live page says which part goes back by itself, when, and to what."""
+"""The page lists temporary overrides: when each expires, and the value that it reverts to."""
+
+import re
 
 from selenium.webdriver.common.keys import Keys
 
 from tests.e2e.test_page import pytestmark, violations, wish, write
-from tests.support.browser import Browser
+from tests.support.browser import JSON_VIEW, Browser
 from tests.support.harness import Sandbox
 from tests.support.waiting import ensure_deferred
 
@@ -12,17 +14,18 @@ __all__ = ["pytestmark"]
 
 @ensure_deferred
 async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> None:
-    """Until it expires. Undo on the page recreates it."""
+    """List an override until it expires. An undo on the page recreates it."""
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"debug": False, "log": {"level": 1}})
-    browser.open(node.url)
+    browser.open(node.url + JSON_VIEW)
     await browser.says("value", "level")
     assert not browser.shown("temporary")
     await node.call("PATCH", "/v1/value?for=3600&author=ann", json={"debug": True, "log": {"level": 2}})
     await browser.says("temporary", "debug reverts to false at")
-    told = browser.text("temporary")
-    assert "in 60 min (set by ann)." in told, told
-    assert "log.level reverts to 1 at" in told, told
+    listed = browser.text("temporary")
+    assert re.search(r"(1:00:00|59:\d\d) left", listed), listed
+    assert "(set by ann)." in listed, listed
+    assert "log.level reverts to 1 at" in listed, listed
     assert violations(browser) == []
     await node.call("PATCH", "/v1/value", json={"debug": True, "log": {"level": 2}})  # makes both permanent
     await browser.says("by", "n1")

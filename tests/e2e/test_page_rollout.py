@@ -7,7 +7,7 @@ from selenium.webdriver.common.keys import Keys
 
 from tests.e2e import test_page
 from tests.e2e.test_page import hosts_are, replace, violations, write
-from tests.support.browser import Browser
+from tests.support.browser import JSON_VIEW, Browser
 from tests.support.harness import Node, Sandbox
 from tests.support.waiting import ensure_deferred
 
@@ -31,10 +31,10 @@ async def stage(node: Node, *hosts: str) -> None:
 
 @ensure_deferred
 async def test_a_rollout_is_shown_and_rolled_back(sandbox: Sandbox, browser: Browser) -> None:
-    """The page shows the old value, what changes, and where; by keyboard alone it takes the rollout back."""
+    """Show the old value, the change and the hosts that have it. Roll back by keyboard."""
     node = await begin(sandbox, "n1")
-    browser.open(node.url)
-    await browser.says("rollout-where", "Rollout in progress: n1 has the new value, 1 of 1 host.")
+    browser.open(node.url + JSON_VIEW)
+    await browser.says("rollout-where", "n1 has the new value, 1 of 1 host.")
     await browser.says("history", "rollout: on 1 host")
     await hosts_are(browser, {"n1": "new value"})
     assert browser.text("rollout-changes") == 'release: "v1.2" → "v1.3"'
@@ -55,9 +55,9 @@ async def test_a_rollout_is_shown_and_rolled_back(sandbox: Sandbox, browser: Bro
 
 @ensure_deferred
 async def test_a_write_that_would_end_a_rollout_warns_first(sandbox: Sandbox, browser: Browser) -> None:
-    """The editor has the old value alone, and what it writes holds on all hosts."""
+    """The editor has only the old value, and its write applies to all hosts."""
     node = await begin(sandbox, "n1")
-    browser.open(node.url)
+    browser.open(node.url + JSON_VIEW)
     await browser.says("value", "v1.2")
     browser.press("e")
     replace(browser, '"percent": 10', '"percent": 25')
@@ -72,9 +72,9 @@ async def test_a_write_that_would_end_a_rollout_warns_first(sandbox: Sandbox, br
 
 @ensure_deferred
 async def test_a_rollout_may_advance_while_the_rollback_dialog_is_open(sandbox: Sandbox, browser: Browser) -> None:
-    """The next stage is taken back as well. Of a rollout that has ended, nothing is."""
+    """The rollback covers the next stage too, and is disabled once the rollout has ended."""
     node = await begin(sandbox, "n1")
-    browser.open(node.url)
+    browser.open(node.url + JSON_VIEW)
     await browser.says("value", "v1.2")
     browser.press("u")
     await browser.says("diff", "v1.3")
@@ -89,13 +89,13 @@ async def test_a_rollout_may_advance_while_the_rollback_dialog_is_open(sandbox: 
 
 @ensure_deferred
 @pytest.mark.extended
-async def test_of_a_large_value_too_the_page_shows_what_most_hosts_read(sandbox: Sandbox, browser: Browser) -> None:
-    """It reads the value by itself then, from a host that has the new one."""
+async def test_a_large_value_is_shown_without_its_rollout(sandbox: Sandbox, browser: Browser) -> None:
+    """The page fetches the value from a host that is in the stage."""
     node = await sandbox.node("n1").start()
     flags = {f"f{number:04}": {"on": False} for number in range(1500)}
     await node.call("PUT", "/v1/value", json={"flags": flags, "release": "v1.2"})
     await node.call("PUT", "/v1/rollout", json={"on": ["n1"], "next": {"release": "v1.3"}})
-    browser.open(node.url)
+    browser.open(node.url + JSON_VIEW)
     await browser.says("value", '"release": "v1.2"')
     assert "$rollout" not in browser.text("value")
     browser.press("e")
@@ -125,7 +125,7 @@ async def test_other_writes_leave_a_rollout_with_an_id_running(sandbox: Sandbox,
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json=OLD)
     await node.call("PUT", "/v1/rollout?author=ann", json={"id": "r1", "on": ["n1"], "next": NEXT})
-    browser.open(node.url)
+    browser.open(node.url + JSON_VIEW)
     await browser.says("value", "v1.2")
     browser.press("e")
     replace(browser, '"percent": 10', '"percent": 25')

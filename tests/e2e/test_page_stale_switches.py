@@ -26,9 +26,9 @@ async def is_durable(node: Node, generation: object) -> bool:
 @pytest.mark.without("key-file")  # the test speaks as another node does
 @ensure_deferred
 async def test_a_stale_switch_is_listed(sandbox: Sandbox, browser: Browser) -> None:
-    """Until somebody turns it on."""
+    """List it in the summary and as a badge on its row, until someone turns it on."""
     node = await sandbox.node("n1").start()
-    begun = time.time() - 5 * DAY_S
+    begun = time.time() - 5.5 * DAY_S
     past = {"cluster": begun, "seen": {"n2": 1}, "parts": [[begun, 1, "n2", "bob", [["checkout"], ["rate"], []]]]}
     first = {"generation": 1, "value": {"checkout": True, "rate": 1}, "origin": "n2", "time": begun, "past": past}
     when = begun + DAY_S
@@ -50,9 +50,10 @@ async def test_a_stale_switch_is_listed(sandbox: Sandbox, browser: Browser) -> N
     told = await run(sys.executable, "-m", "onevalue", "status", "--url", node.url)
     assert "(4 days ago) by ann on n2: INC-412. To turn it on: onevalue set .checkout=true\n" in told, told
     browser.open(node.url)
-    await browser.says("left-off", "checkout was turned off 4 days ago by ann and is still off: INC-412.")
+    await browser.says("stale", "checkout was turned off 4 days ago by ann: INC-412.")
+    await browser.says("switches", "still off")
     assert violations(browser) == []
     await node.call("PATCH", "/v1/value", json={"checkout": True})
-    await browser.says("value", "true")
-    assert not browser.shown("left-off")
+    await browser.says("switches-count", "1 on, 0 off")
+    assert not browser.shown("stale")
     assert browser.console_errors() == []

@@ -20,6 +20,7 @@ FLAGS = (
     *("--disable-site-isolation-trials", "--disable-extensions"),
     "--disable-features=SpareRendererForSitePerProcess,WebUIOmniboxPopup,WebUIOmniboxAimPopup,PreloadTopChromeWebUI",
 )
+JSON_VIEW = "/?view=json"
 TAB_KEY = {"key": "Tab", "code": "Tab", "windowsVirtualKeyCode": 9}
 DISCONNECTED_WITHIN_S = 20.0
 """A page that receives nothing reports it after 12 s."""

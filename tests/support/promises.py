@@ -28,8 +28,8 @@ from onevalue.web.openapi.components import ANYWHERE
 ROOT = Path(__file__).parents[2]
 PROMISED = ROOT / "tests" / "data" / "promised.txt"
 
-BETWEEN_NODES = ("/notify", "/strict", "/page/{name}")
-"""Routes that only nodes and their page ask."""
+INTERNAL_ROUTES = ("/notify", "/strict", "/page/{name}", "/v1/page/keys", "/v1/page/preview")
+"""Routes that only nodes and their page use."""
 
 FUNCTIONS = ("get", "set", "patch", "watch")
 """Functions of `onevalue` and `onevalue.aio`."""
@@ -117,7 +117,7 @@ def routes(document: Mapping[str, Any]) -> Iterator[str]:
     for path, operations in document["paths"].items():
         for method, operation in operations.items():
             route = f"{method.upper()} {path}"
-            if path in BETWEEN_NODES:
+            if path in INTERNAL_ROUTES:
                 continue
             yield f"{route} operation {operation['operationId']}"  # generated clients have a function of this name
             for parameter in operation["parameters"]:

@@ -10,8 +10,6 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import unquote
 
-import re2
-
 from onevalue.document.paths import PathError, find, path_of_pointer
 
 SUBSCHEMAS_MAX = 32
@@ -36,7 +34,8 @@ class Annotations:
             file, schema = pending.pop(0)
             if isinstance(schema, dict):
                 self._subschemas.append((file, schema))
-                pending += [*self._referenced(file, schema.get("$ref")), *((file, s) for s in schema.get("allOf", ()))]
+                pending += self._referenced(file, schema.get("$ref"))
+                pending += [(file, each) for each in _keyword(schema, "allOf", list)]
 
     def of(self, name: str) -> "Annotations":
         """Return the annotations of a field of this object."""
@@ -58,13 +57,23 @@ class Annotations:
 
 def _of(schema: Mapping[str, Any], name: str) -> list[Any]:
     """Return the subschemas of an object's schema that apply to a field."""
-    found = [each for pattern, each in schema.get("patternProperties", {}).items() if _matches(pattern, name)]
-    if name in schema.get("properties", {}):
+    found = [each for pattern, each in _keyword(schema, "patternProperties", dict).items() if _matches(pattern, name)]
+    if name in _keyword(schema, "properties", dict):
         found.insert(0, schema["properties"][name])
     return found or [schema.get("additionalProperties")]
 
 
+def _keyword(schema: Mapping[str, Any], keyword: str, kind: type) -> Any:
+    """Return a keyword's list or object, or an empty one. The validator ignores some subschemas, so they may be odd."""
+    return found if isinstance(found := schema.get(keyword), kind) else kind()
+
+
 def _matches(pattern: str, name: str) -> bool:
+    # Imported late: it takes 2 MiB, and most schemas have no patterns. google-re2 has no type stubs.
+    import re2  # type: ignore[import-untyped]  # noqa: PLC0415
+
+    options = re2.Options()
+    options.log_errors = False
     with suppress(re2.error):  # the validator's dialect differs slightly
-        return re2.search(pattern, name) is not None
+        return re2.search(pattern, name, options) is not None
     return False

@@ -1,12 +1,13 @@
 """Turn what a user does to one row into a merge patch of that key alone."""
 
+from collections.abc import Mapping
 from typing import Any
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.flag_switch import switch
 from onevalue.document.paths import ABSENT, Path, patch_at, patched, path_text
 from onevalue.document.values import Value, is_same
-from onevalue.features.page.rows import is_on, is_on_off, permanent_value
+from onevalue.features.page.rows import is_on_off, permanent_value
 from onevalue.store.crdt.registers import is_flag, is_within, value_at
 from onevalue.store.crdt.upgrade import deepened
 from onevalue.store.state import State, context_of
@@ -25,8 +26,13 @@ def setting(document: Value, path: Path, new: Any) -> Value:
             raise RemoteProtocolError(f"{path_text(parent)} is a single value, so it cannot contain a key")
     if isinstance(new, dict) and is_same(value_at(document, path), new):
         return {}
-    patch = patch_at(path, _difference(value_at(document, path), new))
-    if not is_same(value_at(patched(document, patch), path), new):
+    return _checked(document, patch_at(path, _difference(value_at(document, path), new)), {path: new})
+
+
+def _checked(document: Value, patch: Value, wanted: Mapping[Path, Any]) -> Value:
+    """Return a patch if it gives these keys these values. A merge patch cannot store null, which removes a key."""
+    result = patched(document, patch)
+    if not all(is_same(value_at(result, path), value) for path, value in wanted.items()):
         raise RemoteProtocolError("null can only be stored in the editor for the whole document")
     return patch
 
@@ -49,7 +55,7 @@ def switching(document: Value, path: Path, *, on: bool) -> Value:
         return patch_at(path, on)
     if not is_flag(found, path):
         raise RemoteProtocolError(f"{path_text(path)} is not a switch any more")
-    if is_on_off(found) and (on or is_on(found)):
+    if is_on_off(found) and (on or found.get("state") == "ENABLED"):
         return patch_at(path, switch(found, on))
     return patch_at(path, {"state": "ENABLED" if on else "DISABLED"})
 
@@ -61,21 +67,25 @@ def rewriting_override(state: State, path: Path, *, keeps: bool) -> Value:
     permanent values, which ends it.
 
     Raises:
-        RemoteProtocolError: there is no such override.
+        RemoteProtocolError: there is no such override, or a value needs a null.
     """
     paths = sorted(each.path for each in context_of(deepened(state)).overrides if is_within(each.path, [path]))
     if not paths:
         raise RemoteProtocolError(f"the override of {path_text(path)} has ended")
     source = state.value if keeps else permanent_value(state)
     patch: dict[str, Any] = {}
+    wanted: dict[Path, Any] = {}
     for leaf in paths:
         # If the override has created an object, ending it removes that object.
         key = next((leaf[:end] for end in range(len(path), len(leaf)) if not _is_object(source, leaf[:end])), leaf)
+        if is_within(key, wanted):
+            continue
+        wanted[key] = found = value_at(source, key)
         parent = patch
         for name in key[:-1]:
             parent = parent.setdefault(name, {})
-        parent[key[-1]] = None if (found := value_at(source, key)) is ABSENT else found
-    return patch
+        parent[key[-1]] = _difference(None if keeps else value_at(state.value, key), found)
+    return _checked(state.value, patch, wanted)
 
 
 def _is_object(document: Value, path: Path) -> bool:

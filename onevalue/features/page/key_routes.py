@@ -1,7 +1,9 @@
 """The routes behind the page's list of keys. They are internal, and write nothing: the page sends the PATCH itself."""
 
 import json
+from dataclasses import dataclass
 from functools import partial
+from math import inf
 
 from klein import Klein
 from twisted.internet.defer import DeferredLock
@@ -30,6 +32,22 @@ ACTIONS = ("set", "add", "remove", "on", "off", "keep", "end")
 
 DIFFERENCES_SHOWN_MAX = 20
 
+RETRY_AFTER_S = 5.0
+"""How long rows are cached if the history could not be read, so that pages do not queue up behind a hanging disk."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Rows:
+    """A cached response."""
+
+    state: State
+    schema: Schema | None
+    body: bytes
+    until: float
+
+    def is_valid(self, state: State, schema: Schema | None, now: float) -> bool:
+        return state is self.state and schema is self.schema and now < self.until
+
 
 class KeyRoutes:
     """GET /v1/page/keys and POST /v1/page/preview."""
@@ -38,7 +56,7 @@ class KeyRoutes:
         self._context = context
         self._last_writes = LastWrites(context.clock, context.journal)
         self._lock = DeferredLock()
-        self._cached: tuple[State, Schema | None, bytes] | None = None
+        self._cached: _Rows | None = None
 
     def add_to(self, app: Klein) -> None:
         """Register the routes on `app`."""
@@ -49,8 +67,9 @@ class KeyRoutes:
         """Respond with a row for each key. All pages share the result for one state."""
         async with self._lock:
             writer, state = self._context.writer, self._context.store.current
-            if self._cached is None or self._cached[0] is not state or self._cached[1] is not writer.schema:
-                await self._last_writes.update(state)
+            cached, clock = self._cached, self._context.clock
+            if cached is None or not cached.is_valid(state, writer.schema, clock.seconds()):
+                until = inf if await self._last_writes.update(state) else clock.seconds() + RETRY_AFTER_S
                 schema = writer.schema
                 annotations = Annotations({} if schema is None else schema.documents)
                 document = {
@@ -58,8 +77,10 @@ class KeyRoutes:
                     "strict": writer.voters is not None or state.is_strict,
                     "groups": serialize_groups(state, annotations, partial(self._last_writes.of, state)),
                 }
-                self._cached = state, schema, json.dumps(document, separators=(",", ":")).encode()
-            return respond_json_bytes(request, self._cached[2])
+                cached = self._cached = _Rows(
+                    state, schema, json.dumps(document, separators=(",", ":")).encode(), until
+                )
+            return respond_json_bytes(request, cached.body)
 
     def preview(self, request: IRequest) -> bytes:
         """Respond with the merge patch for a change of one key, its effect, and what speaks against it."""

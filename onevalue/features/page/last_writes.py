@@ -14,7 +14,7 @@ from twisted.internet.defer import TimeoutError as LateError
 from twisted.internet.interfaces import IReactorTime
 
 from onevalue.common.errors import JournalError
-from onevalue.document.paths import Path
+from onevalue.document.paths import ABSENT, Path
 from onevalue.document.values import Value, is_same
 from onevalue.store.crdt.registers import changed_registers, value_at
 from onevalue.store.journal.journal import Journal
@@ -51,17 +51,19 @@ class LastWrites:
         self._writes: _Writes = {}
         self._generation: int | None = None
 
-    async def update(self, state: State) -> None:
-        """Catch up with the history up to this state."""
-        journal = self._journal
+    async def update(self, state: State) -> bool:
+        """Catch up with the history up to this state. Return False if the journal failed or was too slow."""
+        journal, is_complete = self._journal, False
+        since = None if self._generation is None else min(state.generation, self._generation)
         unread = journal.history_max if self._generation is None else abs(state.generation - self._generation)
-        with suppress(JournalError, LateError):  # the next request tries again
+        with suppress(JournalError, LateError):
             if state.generation and journal.problem is None:
                 await journal.when_durable(state).addTimeout(READ_TIME_MAX_S, self._clock)
-            reading = journal.read(partial(_read_writes, limit=min(unread + OVERLAP, journal.history_max)))
-            self._writes |= await reading.addTimeout(READ_TIME_MAX_S, self._clock)
-            self._generation = state.generation
+            read = partial(_read_writes, since=since, limit=unread + OVERLAP, limit_max=journal.history_max)
+            self._writes |= await journal.read(read).addTimeout(READ_TIME_MAX_S, self._clock)
+            self._generation, is_complete = state.generation, True
         self._writes = {path: each for path, each in self._writes.items() if _holds(state, path, each[0])}
+        return is_complete
 
     def of(self, state: State, path: Path) -> LastWrite | None:
         """Return the last write of a key. If the history does not reach that far, its stamp has no message."""
@@ -72,13 +74,17 @@ class LastWrites:
 
 
 def _holds(state: State, path: Path, value: Value) -> bool:
-    return is_same(value_at(state.value, path), value)
+    """Return whether a key has this value. Removed keys are forgotten, so that the document bounds the memory."""
+    return value is not ABSENT and is_same(value_at(state.value, path), value)
 
 
-def _read_writes(connection: sqlite3.Connection, limit: int) -> _Writes:
-    """Return the last change of each key in the newest states. This runs in the journal's thread."""
-    entries = [each for each in reversed(read_history(connection, limit)) if each.source is not Source.COPY]
-    messages = {(each.state.origin, each.state.generation): each.state.message for each in entries}
+def _read_writes(connection: sqlite3.Connection, since: int | None, limit: int, limit_max: int) -> _Writes:
+    """Return the last change of each key after the generation `since`. This runs in the journal's thread."""
+    history = read_history(connection, min(limit, limit_max))
+    if since is not None and history and history[-1].state.generation > since:  # more writes have arrived meanwhile
+        history = read_history(connection, min(limit + history[-1].state.generation - since, limit_max))
+    entries = [each for each in reversed(history) if each.source is not Source.COPY]
+    messages = {(each.state.origin, int(each.state.generation)): each.state.message for each in entries}
     values: list[Value] = [each.state.value for each in entries]
     if entries and entries[0].state.count == 1:  # the first write
         values.insert(0, None)

@@ -112,4 +112,6 @@ def _flag_summary(flag: dict[str, Any]) -> str:
     """Return the label of the button that edits a flag. It says what the flag serves, if its switch does not."""
     if flag.get("state") != "ENABLED":
         return "disabled"
-    return "flag" if is_on_off(flag) else "rules" if flag.get("targeting") else str(flag.get("defaultVariant"))
+    if is_on_off(flag):
+        return "flag"
+    return "rules" if flag.get("targeting") else str(flag.get("defaultVariant") or "no default")

@@ -42,6 +42,8 @@ NEEDS: dict[tuple[str, str], Need] = {
     ("GET", "/v1/status"): Need.READ,
     ("GET", "/v1/watch"): Need.READ,
     ("GET", "/v1/live"): Need.READ,
+    ("GET", "/v1/page/keys"): Need.READ,
+    ("POST", "/v1/page/preview"): Need.READ,
     ("GET", "/"): Need.NOTHING,
     ("GET", "/page/<name>"): Need.NOTHING,
     ("GET", "/v1/history"): Need.READ,

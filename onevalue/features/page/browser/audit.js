@@ -1,6 +1,6 @@
 // The cluster's audit trail, a page at a time: for one key, or filtered by key, author and age.
 
-import { byId, element, say } from "./dom.js";
+import { byId, element, refresh, say } from "./dom.js";
 import { changeLine, time } from "./history.js";
 import { ask } from "./requests.js";
 import { adjust, linkTo, route } from "./route.js";
@@ -37,6 +37,8 @@ export class AuditView {
     if (question !== this.question) {
       this.question = question;
       byId("audit-entries").replaceChildren();
+      byId("audit-more").hidden = true; // its cursor belongs to the previous filters
+      say("audit-note", "");
       for (const [id, name] of Object.entries(FIELDS))
         if (byId(id) !== document.activeElement) byId(id).value = route[name].replace(/^\./, "");
     } else {
@@ -57,11 +59,15 @@ export class AuditView {
     const found = await ask(`v1/audit?${query}`).then(JSON.parse, (error) => error);
     if (turn !== this.turn) return;
     [this.isLoading, this.loadedAt] = [false, performance.now()];
-    if (found instanceof Error) return say("audit-note", sentence(`cannot load the history: ${found.message}`));
+    if (found instanceof Error) {
+      if (found.status !== 400) this.tag = undefined; // so that `render` tries again
+      return say("audit-note", sentence(`cannot load the history: ${found.message}`));
+    }
     const rows = found.entries.map((entry) => row(entry, page.now()));
-    if (cursor === null) byId("audit-entries").replaceChildren(...rows);
+    if (cursor === null) refresh(byId("audit-entries"), rows);
     else byId("audit-entries").append(...rows);
     this.next = found.next;
+    if (found.next === null && byId("audit-more") === document.activeElement) rows[0]?.querySelector("a")?.focus();
     byId("audit-more").hidden = found.next === null;
     const none = byId("audit-entries").children.length === 0 ? ["No changes."] : [];
     say("audit-note", [...none, ...found.gaps.map(({ text }) => sentence(text))].join(" "));

@@ -1,11 +1,11 @@
 // The list of keys: switches first, then the other settings, each grouped by parent. Rows are updated in place.
 
-import { byId, element, enable, enabled, put, say } from "./dom.js";
+import { arrange, byId, element, enable, enabled, put, say } from "./dom.js";
 import { ask } from "./requests.js";
-import { adjust, inView, linkTo, overlap, route } from "./route.js";
+import { inView, linkTo, overlap, route } from "./route.js";
 import { Row } from "./row.js";
 import { inScope, whyLocked } from "./session.js";
-import { counted, sentence } from "./words.js";
+import { counted, quoted, sentence } from "./words.js";
 
 const RETRY_MS = 2000;
 const RECEIPT_MS = 10 * 60_000; // how long a row offers to undo its change
@@ -19,12 +19,9 @@ export class Board {
     this.rows = new Map(); // by control and path
     this.groups = new Map(); // by section and path
     this.receipts = new Map(); // by path
-    for (const chip of byId("filters").querySelectorAll("button")) {
-      const { filter } = chip.dataset;
-      chip.addEventListener("click", () => adjust({ filter: route.filter === filter ? "" : filter }));
-    }
     const when = (id, press) => byId(id).addEventListener("click", () => this.pressed(byId(id), press));
-    when("add", () => this.change({ action: "add", path: this.prefix(), text: "", edits: true }));
+    const add = () => this.change({ action: "add", path: this.prefix(), text: "", edits: true });
+    for (const id of ["add", "key-add"]) when(id, add);
     when("key-edit", () => this.single.editJson());
     when("key-remove", () => this.change({ action: "remove", path: route.key }));
   }
@@ -37,12 +34,12 @@ export class Board {
   /** Where a new key probably belongs. */
   prefix() {
     const { scope } = this.page.access;
-    const group = route.key.slice(1) || (scope?.write.length === 1 ? scope.write[0].join(".") : "");
-    return group && `${group}.`;
+    if (route.key !== "") return route.key.slice(1) + (this.isMissing ? "" : ".");
+    return scope?.write.length === 1 ? scope.write[0].map((name) => `${quoted(name)}.`).join("") : "";
   }
 
   change(request) {
-    this.actions.change({ ...request, strict: this.keys.strict });
+    this.actions.change({ ...request, strict: this.keys?.strict });
   }
 
   undo(receipt) {
@@ -166,14 +163,12 @@ export class Board {
     return node;
   }
 
-  /** Everything around the rows: filters, counts, and the actions on the key that the URL names. */
+  /** Everything around the rows: the counts, and the actions on the key that the URL names. */
   drawFrame(page, visible) {
     const { access, writable } = page;
     this.single = visible.length === 1 && visible[0].data.path === route.key ? visible[0] : undefined;
     byId("board").classList.toggle("single", this.single !== undefined);
-    byId("filters").hidden = route.key !== "";
-    for (const chip of byId("filters").querySelectorAll("button"))
-      put(chip, "aria-pressed", String(chip.dataset.filter === route.filter));
+    this.isMissing = visible.length === 0;
     const off = visible.filter(({ data }) => data.on === false).length;
     const switches = visible.filter(({ data }) => data.control === "switch").length;
     say("switches-count", `${switches - off} on, ${off} off`);
@@ -181,10 +176,13 @@ export class Board {
     const missing = route.key === "" ? "No key matches." : `There is no key ${route.key.slice(1)}.`;
     const isEmpty = this.keys.groups.length === 0 && route.key === "";
     say("board-empty", visible.length > 0 ? "" : isEmpty ? "There are no keys yet." : missing);
-    byId("add").hidden = this.single !== undefined;
-    enable(byId("add"), writable && access.write);
-    byId("key-actions").hidden = this.single?.data.text === undefined;
-    for (const id of ["key-edit", "key-remove"]) enable(byId(id), this.single?.locked === "");
+    byId("key-actions").hidden = route.key === "";
+    byId("key-add").hidden = this.single !== undefined;
+    enable(byId("key-add"), writable && access.write);
+    for (const id of ["key-edit", "key-remove"]) {
+      byId(id).hidden = this.single?.data.text === undefined;
+      enable(byId(id), this.single?.locked === "");
+    }
     say("key-locked", sentence(this.single?.locked ?? ""));
   }
 }
@@ -206,15 +204,4 @@ function matcher({ access }, now) {
     const text = [data.path, data.text, data.description, data.owner].join(" ").toLowerCase();
     return words.every((word) => text.includes(word));
   };
-}
-
-/** Give a parent exactly these children, moving as few as possible: a moved element loses the focus. */
-function arrange(parent, children) {
-  const wanted = new Set(children);
-  for (const child of [...parent.children]) if (!wanted.has(child)) child.remove();
-  let next = parent.firstElementChild;
-  for (const child of children) {
-    if (child === next) next = next.nextElementSibling;
-    else parent.insertBefore(child, next);
-  }
 }

@@ -10,6 +10,7 @@ import { sentence } from "./words.js";
 
 const LOOK_TIME_MS = 350; // so that a double tap on a switch cannot confirm it
 const TYPING_PAUSE_MS = 250;
+const RETRY_MS = 1000;
 const AUTHOR = "onevalue.author";
 const JSON_BODY = { "Content-Type": "application/json" };
 
@@ -55,7 +56,11 @@ export class Change {
     this.busy = false;
     this.state = this.page.state;
     this.turn += 1;
-    say("change-heading", WORDS[action][0].replace("KEY", () => path.slice(1)));
+    clearTimeout(this.typing);
+    say(
+      "change-heading",
+      WORDS[action][0].replace("KEY", () => path.slice(1)),
+    );
     byId("change-path-field").hidden = action !== "add";
     byId("change-path").value = action === "add" ? path : "";
     byId("change-text-field").hidden = !edits;
@@ -69,14 +74,18 @@ export class Change {
     byId("change-author-field").hidden = this.page.access.author !== ""; // the token names the author
     byId("change-author").value = localStorage.getItem(AUTHOR) ?? "";
     byId("change-reason").value = "";
-    byId("change-diff").replaceChildren();
-    for (const id of ["change-problem", "change-place", "change-news"]) say(id, "");
+    this.clear();
     this.ready();
     this.dialog.showModal();
     // On a phone, the keyboard would cover the button.
     const first = matchMedia("(pointer: coarse)").matches ? "change-heading" : "change-reason";
     byId(action === "add" ? "change-path" : edits ? "change-text" : first).focus();
     if (action !== "add") this.check();
+  }
+
+  clear() {
+    byId("change-diff").replaceChildren();
+    for (const id of ["change-problem", "change-place", "change-news"]) say(id, "");
   }
 
   typed() {
@@ -101,16 +110,23 @@ export class Change {
   async check() {
     const turn = (this.turn += 1);
     const { current } = this;
-    if (current.path.trim() === "" || current.text?.trim() === "") return;
+    this.retryAt = Infinity;
+    if (current.path.trim() === "" || current.text?.trim() === "") return this.clear();
+    this.awaited = turn;
     const preview = await previewOf(current).catch((error) => error);
     if (turn !== this.turn) return;
+    this.awaited = undefined;
     const failed = preview instanceof Error;
-    say("change-problem", sentence(failed ? preview.message : (preview.refusal ?? "").replace(/^\./, "")));
-    say("change-place", preview.response?.excerpt ?? "");
-    const isNew = JSON.stringify(preview) !== JSON.stringify(this.preview);
-    if (isNew && this.preview !== null) say("change-news", "Someone has changed this key in the meantime.");
+    if (failed && !(preview instanceof Refusal)) this.retryAt = performance.now() + RETRY_MS;
+    const [before, after] = [this.preview, preview].map((each) => JSON.stringify(each?.differences));
+    if (!failed && this.preview !== null && before !== after)
+      say("change-news", "Someone has changed this key in the meantime.");
+    const isNew = failed || JSON.stringify(preview) !== JSON.stringify(this.preview);
     this.preview = failed ? null : preview;
+    // Writes of other keys change nothing here, so they do not wipe out the error of a failed write.
     if (isNew) {
+      say("change-problem", sentence(failed ? preview.message : (preview.refusal ?? "")));
+      say("change-place", preview.response?.excerpt ?? "");
       byId("change-diff").replaceChildren(...(failed ? [] : this.lines(preview)));
       this.shownAt = performance.now();
       setTimeout(() => this.ready(), LOOK_TIME_MS + 10);
@@ -144,7 +160,9 @@ export class Change {
   /** Keep the preview up to date while the dialog is open. */
   render(page) {
     if (!this.dialog.open) return;
-    if (page.state !== this.state && page.live && !this.busy) {
+    // One request at a time: on a slow connection, a busy cluster would make each response obsolete.
+    const isDue = page.state !== this.state || performance.now() > this.retryAt;
+    if (isDue && page.live && !this.busy && this.awaited !== this.turn) {
       this.state = page.state;
       this.check();
     }

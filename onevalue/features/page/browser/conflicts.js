@@ -38,7 +38,12 @@ export class ConflictsView {
     const text = ` was ${what} by ${who}, ${ago(Math.max(0, now - time))}. Concurrently, ${whoOf(by)} ${then}.`;
     const action = (label, press) => button(label, ({ target }) => enabled(target) && press());
     const restore = conflict.restore.length > 0 ? [action("Restore", () => this.restore(conflict, who))] : [];
-    const actions = element("div", { class: "row" }, ...restore, action("Dismiss", () => dismiss(conflict)));
+    const actions = element(
+      "div",
+      { class: "row" },
+      ...restore,
+      action("Dismiss", () => dismiss(conflict)),
+    );
     const badge = element("span", { class: "badge conflict", text: "conflict" });
     return element("li", {}, badge, element("p", {}, keyLink(path), text), actions);
   }
@@ -46,6 +51,10 @@ export class ConflictsView {
 
 async function dismiss({ names }) {
   const query = new URLSearchParams({ author: localStorage.getItem("onevalue.author") ?? "" });
-  const request = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ names }) };
+  const request = {
+    method: "POST",
+    headers: { "Content-Type": "application/json" },
+    body: JSON.stringify({ names }),
+  };
   await ask(`v1/dismiss?${query}`, request).catch((error) => say("conflicts-problem", sentence(error.message)));
 }

@@ -53,3 +53,24 @@ export function enable(node, usable) {
 
 /** Whether a button is enabled. */
 export const enabled = (node) => node.getAttribute("aria-disabled") !== "true";
+
+/** Give a parent exactly these children, moving as few as possible: a moved element loses the focus. */
+export function arrange(parent, children) {
+  const wanted = new Set(children);
+  for (const child of [...parent.children]) if (!wanted.has(child)) child.remove();
+  let next = parent.firstElementChild;
+  for (const child of children) {
+    if (child === next) next = next.nextElementSibling;
+    else parent.insertBefore(child, next);
+  }
+}
+
+/** Show new children, but keep the old ones that look the same, and so the focus. Their handlers must match too. */
+export function refresh(parent, children) {
+  const old = [...parent.children];
+  const reused = (child) => {
+    const at = old.findIndex((each) => each.isEqualNode(child));
+    return at < 0 ? child : old.splice(at, 1)[0];
+  };
+  arrange(parent, children.map(reused));
+}

@@ -1,6 +1,6 @@
 // The latest changes: each with its author, reason and replication time, and recent events.
 
-import { button, byId, element, enable, keyLink, say } from "./dom.js";
+import { button, byId, element, enable, keyLink, refresh, say } from "./dom.js";
 import { clock, duration } from "./words.js";
 
 const ROWS_MAX = 5;
@@ -19,7 +19,8 @@ export class HistoryView {
       const { states, events } = this.rendered;
       const now = page.now();
       const rows = states.filter((state) => state.generation > 0).slice(0, ROWS_MAX);
-      byId("history").replaceChildren(...rows.map((state) => this.row(state, now)));
+      const items = rows.map((state) => this.row(state, now));
+      refresh(byId("history"), items);
       if (rows.length === 0) byId("history").append(element("li", { class: "muted", text: "No changes yet." }));
       byId("events").replaceChildren(...events.map((event) => eventRow(event, now)));
       say("events-host", page.hosts?.name ?? "this host");
@@ -30,7 +31,8 @@ export class HistoryView {
   row(state, now) {
     const label = `Undo the change of ${clock(state.time, now)}`;
     const undo = button("Undo", () => this.undo(state), { "aria-label": label });
-    return element("li", {}, time(state.time, now), element("div", {}, ...changes(state), about(state)), undo);
+    const what = element("div", {}, ...changes(state), about(state));
+    return element("li", { "data-tag": state.tag }, time(state.time, now), what, undo);
   }
 }
 

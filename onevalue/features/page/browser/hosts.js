@@ -1,6 +1,6 @@
 // The host list: unhealthy hosts first, each linking to its own page. In a large fleet, healthy hosts are dots.
 
-import { button, byId, element, say } from "./dom.js";
+import { button, byId, element, refresh, say } from "./dom.js";
 import { ask } from "./requests.js";
 import { clock, duration } from "./words.js";
 
@@ -43,12 +43,23 @@ export class HostsView {
     this.rendered = page.hosts;
     const { members, name, count } = this.rendered;
     const urgent = (host) => URGENT.includes(markOf(host));
-    const rank = (host) => (urgent(host) ? URGENT.indexOf(markOf(host)) : host.name === name ? URGENT.length : OTHERS);
+    const rank = (host) =>
+      urgent(host) ? URGENT.indexOf(markOf(host)) : host.name === name ? URGENT.length : OTHERS;
     const sorted = [...members].sort((a, b) => rank(a) - rank(b) || byName(a.name, b.name));
     const few = this.all || sorted.length <= ROWS_MAX;
-    const rows = few ? sorted : sorted.slice(0, Math.min(ROWS_MAX, sorted.findIndex((host) => rank(host) === OTHERS)));
-    byId("hosts").replaceChildren(...rows.map((host) => this.row(host)));
-    byId("dots").replaceChildren(...sorted.slice(rows.length).map((host) => element("li", {}, this.dot(host))));
+    const rows = few
+      ? sorted
+      : sorted.slice(
+          0,
+          Math.min(
+            ROWS_MAX,
+            sorted.findIndex((host) => rank(host) === OTHERS),
+          ),
+        );
+    const items = rows.map((host) => this.row(host));
+    refresh(byId("hosts"), items);
+    const dots = sorted.slice(rows.length).map((host) => element("li", {}, this.dot(host)));
+    refresh(byId("dots"), dots);
     byId("dots").hidden = few;
     say("hosts-all", count <= ROWS_MAX ? "" : this.all ? "Show fewer" : `List all ${count}`);
     this.conditions = new Map(members.map((host) => [host.name, host.condition]));

@@ -103,7 +103,7 @@ function between(a, b) {
     }
   }
   const found = [];
-  for (let i = 0, j = 0; i < a.length || j < b.length; ) {
+  for (let i = 0, j = 0; i < a.length || j < b.length;) {
     if (i < a.length && j < b.length && a[i] === b[j]) {
       found.push([" ", a[i]]);
       i += 1;

@@ -4,7 +4,7 @@ import { AuditView } from "./audit.js";
 import { Board } from "./board.js";
 import { Change } from "./change.js";
 import { ConflictsView } from "./conflicts.js";
-import { byId, element, say } from "./dom.js";
+import { byId, element, refresh, say } from "./dom.js";
 import { HistoryView } from "./history.js";
 import { HostsView } from "./hosts.js";
 import { token } from "./requests.js";
@@ -16,7 +16,7 @@ import { SILENCE_MAX_MS, Stream } from "./stream.js";
 import { TemporaryView } from "./temporary.js";
 import { Toolbar } from "./toolbar.js";
 import { ValueView } from "./value.js";
-import { counted, duration } from "./words.js";
+import { counted, duration, escaped, haveIt } from "./words.js";
 import { Writing } from "./writing.js";
 
 const QUIET_MS = 1500; // shorter states are neither shown as waiting nor announced
@@ -103,7 +103,8 @@ const views = [
 let drawing = null;
 
 function draw() {
-  if (document.hidden) drawAll(); // a hidden tab gets no frames, but its title must update
+  if (document.hidden)
+    drawAll(); // a hidden tab gets no frames, but its title must update
   else drawing ??= requestAnimationFrame(drawAll);
 }
 
@@ -124,7 +125,8 @@ function frame() {
   say("connection", { live: "live", lost: "disconnected", denied: "no token" }[connection] ?? connection);
   const { level, text, more } = sentence();
   const remedies = connection === "live" ? (hosts?.health?.troubles ?? []).map(({ mend }) => mend) : [];
-  byId("remedies").replaceChildren(...[...new Set(remedies)].filter(Boolean).map((text) => element("li", { text })));
+  const items = [...new Set(remedies)].filter(Boolean).map((text) => element("li", { text }));
+  refresh(byId("remedies"), items);
   say("headline", text);
   say("more", more);
   byId("now").hidden = text === "";
@@ -156,7 +158,11 @@ function sentence() {
   if (hosts === null) return { level: "wait", text: "", more: "" };
   if (age > SILENCE_MAX_MS) return { level: "wait", text: `Waiting for ${hosts.name}.`, more: old };
   if (loaded !== null && hosts.version !== loaded)
-    return { level: "wait", text: "This page is outdated.", more: `The node runs ${hosts.version}. Reload the page.` };
+    return {
+      level: "wait",
+      text: "This page is outdated.",
+      more: `The node runs ${hosts.version}. Reload the page.`,
+    };
   if (hosts.headline.level !== "wait") waitsSince = null;
   else if (performance.now() - (waitsSince ??= performance.now()) < QUIET_MS && shown !== null) return shown;
   shown = hosts.headline;
@@ -197,19 +203,22 @@ document.addEventListener("keydown", (event) => {
 });
 
 const announced = {};
+let firstTag; // of the state with which the page opened
 
 /** Announce important changes to screen readers, once they have settled. */
 function announce() {
   const { connection, state } = page;
   if (connection === "connecting") return; // usually transient
-  const rollout = state?.rollout && `Rollout in progress: ${byId("rollout-where").textContent}`;
+  firstTag ??= state?.tag;
+  const rollout = state?.rollout && `Rollout in progress: ${haveIt(state.rollout.on, page.hosts?.expected ?? 0)}`;
   const news = { how: byId("headline").textContent, value: state === null ? "" : (rollout ?? spoken(page)) };
   for (const [kind, text] of Object.entries(news)) {
     if (text === announced[kind] || text === "") continue;
-    const first = !announced[kind]; // the initial state is not announced
+    const first = kind === "value" ? state.tag === firstTag : !announced[kind]; // what was there is no news
     announced[kind] = text;
     clearTimeout(announced[`${kind} timer`]);
-    if (!first) announced[`${kind} timer`] = setTimeout(() => (byId("announcer").textContent = text), QUIET_MS);
+    if (!first)
+      announced[`${kind} timer`] = setTimeout(() => (byId("announcer").textContent = escaped(text)), QUIET_MS);
   }
 }
 

@@ -23,6 +23,11 @@ export const token = {
     for (const storage of [sessionStorage, localStorage]) storage.removeItem(KEY);
     if (text !== "") (staySignedIn ? localStorage : sessionStorage).setItem(KEY, text);
   },
+  /** Call `listener` when another tab has changed the token, or when the node has stopped accepting it. */
+  observe(listener) {
+    this.listener = listener;
+    window.addEventListener("storage", ({ key }) => (key === KEY || key === null) && listener());
+  },
   headers() {
     return this.text === "" ? {} : { Authorization: `Bearer ${this.text}` };
   },
@@ -46,12 +51,15 @@ export async function ask(path, { method = "GET", headers = {}, body } = {}) {
     const all = { ...headers, ...token.headers() };
     response = await fetch(path, { method, headers: all, body, signal, cache: "no-store" });
   } catch (error) {
-    throw new Error(`the node ${error.name === "TimeoutError" ? "did not respond within 15 s" : "is not responding"}`);
+    throw new Error(
+      `the node ${error.name === "TimeoutError" ? "did not respond within 15 s" : "is not responding"}`,
+    );
   }
   const text = await response.text();
   const found = readable(text);
   if (response.ok && found !== undefined) return text;
   if (typeof found?.detail !== "string") throw new Error(unexpected(response));
+  if (response.status === 401) token.listener?.();
   throw new Refusal(response.status, text, found);
 }
 

@@ -18,7 +18,8 @@ export class RolloutView {
   render(page) {
     const { state, hosts, writable } = page;
     const rollout = state?.rollout;
-    const concerns = () => rollout.differences_count > rollout.differences.length || rollout.differences.some(inRoute);
+    const concerns = () =>
+      rollout.differences_count > rollout.differences.length || rollout.differences.some(inRoute);
     byId("rollout").hidden = rollout === undefined || hosts === null || (route.key !== "" && !concerns());
     if (byId("rollout").hidden) return;
     say("rollout-where", haveIt(rollout.on, hosts.expected));

@@ -3,7 +3,7 @@
 import { previewOf } from "./change.js";
 import { button, element, enable, enabled, put } from "./dom.js";
 import { linkTo } from "./route.js";
-import { ago, brief, countdown, counted, sentence } from "./words.js";
+import { ago, brief, countdown, counted, quoted, sentence } from "./words.js";
 
 const TYPING_PAUSE_MS = 250; // then the node validates what was typed
 
@@ -15,7 +15,7 @@ export class Row {
     this.board = board;
     this.data = data;
     this.id = `key-${(ids += 1)}`;
-    const name = element("a", { class: "name", href: linkTo({ key: data.path }), text: data.names.at(-1) });
+    const name = element("a", { class: "name", href: linkTo({ key: data.path }), text: quoted(data.names.at(-1)) });
     this.badges = element("span", { class: "badges" });
     this.description = element("p", { class: "description", id: this.id });
     this.last = element("p", { class: "last" });
@@ -138,9 +138,10 @@ export class Row {
       const request = { path: this.data.path, action: "set", text };
       const { refusal, error } = await previewOf(request).catch((error) => ({ error }));
       // A refusal about another key is no fault of this field. The confirmation shows it.
-      if (error?.status === 400 || refusal?.startsWith(`${this.data.path} `)) fault = error?.message ?? refusal;
+      if (error?.status === 400) fault = error.message;
+      else if (refusal?.startsWith(`${request.path} `)) fault = refusal.slice(request.path.length + 1);
     }
-    if (text === this.text && this.save !== undefined) this.showFault(sentence(fault.replace(/^\.\S+ /, "")));
+    if (text === this.text && this.save !== undefined) this.showFault(sentence(fault));
     return fault === "";
   }
 
@@ -160,7 +161,7 @@ export class Row {
   }
 
   act(change) {
-    if (this.locked !== "") return this.board.refuse(this.locked);
+    if (this.locked !== "") return this.board.refuse();
     this.board.change({ path: this.data.path, ...change });
   }
 

@@ -22,6 +22,7 @@ export class Session {
   /** `reconnect()` is called when the token has changed. */
   constructor(reconnect) {
     this.wanted = false; // whether the user has opened the form, although the node allows reading
+    token.observe(reconnect);
     byId("gate").addEventListener("submit", (event) => {
       event.preventDefault();
       token.keep(byId("gate-token").value.trim(), byId("gate-stay").checked);

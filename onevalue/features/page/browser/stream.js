@@ -103,7 +103,8 @@ export class Stream {
         wait = Number(response.headers.get("Retry-After")) * 1000 || null;
         throw new Error(detail ?? unexpected(response));
       }
-      if (!response.headers.get("Content-Type")?.startsWith("text/event-stream")) throw new Error(unexpected(response));
+      if (!response.headers.get("Content-Type")?.startsWith("text/event-stream"))
+        throw new Error(unexpected(response));
       this.on.opened?.(response);
       await this.readAll(response.body, abort);
     } catch (error) {

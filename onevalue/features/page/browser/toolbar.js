@@ -1,4 +1,4 @@
-// The tabs, the search field, the path to the key that the URL names, and the button for the whole document.
+// The tabs, the search field and filters, the path to the key that the URL names, and two buttons.
 
 import { byId, element, enable, put, say } from "./dom.js";
 import { adjust, linkTo, route } from "./route.js";
@@ -10,6 +10,10 @@ export class Toolbar {
   constructor(edit) {
     byId("edit").addEventListener("click", edit);
     byId("search").addEventListener("input", ({ target }) => adjust({ q: target.value, key: "" }));
+    for (const chip of byId("filters").children) {
+      const { filter } = chip.dataset;
+      chip.addEventListener("click", () => adjust({ filter: route.filter === filter ? "" : filter }));
+    }
   }
 
   render({ access, state, view, writable }) {
@@ -20,7 +24,10 @@ export class Toolbar {
     byId("toolbar").hidden = key !== "";
     byId("search").hidden = view === "history" || (!hasKeys && (state?.size ?? 0) < 100);
     if (byId("search") !== document.activeElement) byId("search").value = route.q;
-    if (view !== "keys") byId("filters").hidden = byId("add").hidden = true;
+    byId("filters").hidden = byId("add").hidden = view !== "keys";
+    for (const chip of byId("filters").children)
+      put(chip, "aria-pressed", String(chip.dataset.filter === route.filter));
+    enable(byId("add"), writable && access.write);
     enable(byId("edit"), writable && (access.write || !access.signed_in));
     say("why-not", writable || state === null ? "" : "This node is not accepting writes right now.");
     byId("crumbs").hidden = key === "";

@@ -25,6 +25,9 @@ export function countdown({ until, for_s: forS }, now) {
 /** The beginning of a long value. */
 export const brief = (text, length = 80) => (text.length > length ? `${text.slice(0, length)}…` : text);
 
+/** A name as it is written in a path: quoted if it is empty, or has a dot, a space or the like. */
+export const quoted = (name) => (/^[^\s."=[\]]+$/.test(name) ? name : JSON.stringify(name));
+
 /** A clause as a sentence; "" stays "". A leading path keeps its spelling. */
 export function sentence(text) {
   const capitalized = /^\w+[.\w]*\.\w/.test(text) ? text : text.replace(/^./, (first) => first.toUpperCase());

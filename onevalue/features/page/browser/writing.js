@@ -1,16 +1,15 @@
-// The dialog for the whole document: edit it or choose a change to undo, then review the diff and give a reason. The write is
-// conditional on the reviewed state; if another change arrives, the diff is recomputed.
+// The dialog for the whole document: edit it or choose a change to undo, then review the diff and give a reason.
+// The write is conditional on the reviewed state; if another change arrives, the diff is recomputed.
 
+import { diffLines } from "./diff.js";
 import { button, byId, element, enable, enabled, say } from "./dom.js";
 import { Editor, LINES_MAX } from "./editor.js";
-import { compared, faultOf, indented, member, merged, next, parsed, plain, withKey } from "./json.js";
+import { faultOf, indented, member, merged, next, parsed, plain, withKey } from "./json.js";
 import { Refusal, ask } from "./requests.js";
 import { endedBy, timerChange } from "./temporary.js";
 import { clock, duration } from "./words.js";
 
 const LOOK_TIME_MS = 800; // so that a double click cannot skip the review
-const CONTEXT = 2; // lines around a change
-const TAGS = { "-": "del", "+": "ins", " ": "span" };
 const AUTHOR = "onevalue.author";
 const ENDS = "A rollout is in progress. This write ends it, and applies to all hosts.";
 const MAY_END = "A rollout is in progress. This write ends it only if it changes one of the rollout's keys.";
@@ -19,16 +18,6 @@ const LOST = "The page is disconnected. Wait for it to reconnect.";
 
 /** A state's author, for display. */
 const writerOf = ({ author, origin }) => author || (origin ? `a client of ${origin}` : "an unknown client");
-
-/** Also show the lines that open the objects around each change: "enabled" alone could be any team's. */
-function enclose(lines, changed, shown) {
-  const open = [];
-  lines.forEach(([, line], at) => {
-    open.length = Math.min(open.length, line.search(/\S/) / 2);
-    if (changed[at]) for (const each of open.slice(1)) shown[each] = true;
-    open.push(at);
-  });
-}
 
 export class Writing {
   constructor(page) {
@@ -98,10 +87,11 @@ export class Writing {
     this.busy = this.looking = this.forced = false;
     this.rollsBack = false; // what is undone is a rollout
     this.forS = undefined; // the TTL of a change that is restored
-    this.layered = undefined; // the effect of an undo on TTLs, and the request that writes it
+    this.timers = undefined; // the effect of an undo on TTLs
+    this.byNode = undefined; // if the node computes the undo: the request's body, and whether other keys may change
     this.text.value = byId("message").value = "";
-    byId("author").value = localStorage.getItem(AUTHOR) ?? "";
     byId("author-field").hidden = this.page.access.author !== ""; // the token names the author
+    byId("author").value = byId("author-field").hidden ? "" : (localStorage.getItem(AUTHOR) ?? "");
     byId("diff").replaceChildren();
     byId("candidates").replaceChildren();
     for (const id of ["writing-news", "writing-fault", "writing-problem", "as-text"]) say(id, "");
@@ -142,8 +132,11 @@ export class Writing {
     const response = await this.asked(`v1/undo${this.undoes && `?tag=${this.undoes}`}`);
     if (response === null || opened !== this.opened) return;
     const { before, current, undoes, timers } = JSON.parse(response);
-    // A value alone cannot recreate a TTL, so the node makes such an undo itself.
-    this.layered = timers && { timers, body: JSON.stringify(asksFor ? { tag: asksFor } : {}) };
+    // A value alone cannot recreate a TTL, and it conflicts with every other write, so the node makes such undos.
+    // The current tag may be that of a merge, for which the node picks another write later, so it stays conditional.
+    const isFixed = asksFor !== "" && asksFor !== current.tag;
+    this.timers = timers;
+    this.byNode = timers || isFixed ? { isFixed, body: JSON.stringify(asksFor ? { tag: asksFor } : {}) } : undefined;
     const tree = parsed(response);
     // Only for a rollback does the node propose the current state without its stage as the one before.
     this.rollsBack = before.generation === current.generation && current.value?.$rollout !== undefined;
@@ -171,7 +164,7 @@ export class Writing {
 
   /** The change cannot be undone on its own, so list the earlier states to revert to. */
   async offer({ text, response }) {
-    this.layered = undefined;
+    this.timers = this.byNode = undefined;
     if (!(await this.load())) return;
     say("writing-news", `Cannot undo this change: ${response.detail}. You can revert to an earlier value instead.`);
     const trees = member(parsed(text), "candidates").members;
@@ -210,18 +203,11 @@ export class Writing {
   compare(wanted) {
     this.wanted = wanted;
     this.forced = false; // whether to write what the schema of the node has refused
-    const lines = compared(this.base.text, indented(parsed(wanted)));
-    const changed = lines.map(([sign]) => sign !== " ");
-    const near = lines.map((_, at) => changed.slice(Math.max(0, at - CONTEXT), at + CONTEXT + 1).includes(true));
-    enclose(lines, changed, near);
-    const shown = lines.flatMap(([sign, line], at) => {
-      if (near[at]) return [element(TAGS[sign], { text: `${sign} ${line}\n` })];
-      return near[at - 1] || at === 0 ? [element("span", { class: "muted", text: "⋯\n" })] : [];
-    });
-    const changes = this.layered?.timers ?? endedBy(this.page.state.temporary ?? [], this.base.text, wanted);
+    const shown = diffLines(this.base.text, indented(parsed(wanted)));
+    const changes = this.timers ?? endedBy(this.page.state.temporary ?? [], this.base.text, wanted);
     const timers = changes.map((each) => `${timerChange(each)}\n`);
     if (this.forS !== undefined) timers.push(`This change will expire in ${duration(this.forS)}.\n`);
-    this.same = !changed.includes(true) && this.layered === undefined;
+    this.same = !shown.some((line) => line.matches("del, ins")) && this.timers === undefined;
     byId("diff").replaceChildren(...(this.same ? ["Nothing would change."] : [...shown, ...timers]));
     this.look();
   }
@@ -267,6 +253,7 @@ export class Writing {
   async overtaken(state) {
     const { base: old, opened } = this;
     if (old.rollout !== undefined && old.rollout === state.rollout?.id) return; // the rollback is still the same
+    if (this.byNode?.isFixed && !this.rollsBack && state.has_keys) return; // the node refuses it if its keys have changed
     this.base = this.wanted = null; // nothing is written before it is compared with the new value
     if (this.rollsBack && state.rollout === undefined) {
       byId("diff").replaceChildren();
@@ -338,6 +325,7 @@ export class Writing {
     this.text.value = this.source = text;
     this.undoes = this.wanted = null;
     this.rollsBack = false;
+    this.timers = this.byNode = undefined;
     byId("candidates").replaceChildren();
     say("writing-heading", "Change the value");
     say("writing-news", "");
@@ -352,7 +340,7 @@ export class Writing {
 
   put() {
     const author = byId("author").value.trim();
-    localStorage.setItem(AUTHOR, author);
+    if (!byId("author-field").hidden) localStorage.setItem(AUTHOR, author);
     const force = this.forced || this.undoes !== null ? "true" : ""; // an undo bypasses the schema
     const all = { author, message: byId("message").value.trim(), force, for: this.forS ?? "" };
     const about = Object.entries(all).filter(([, text]) => text !== "");
@@ -363,7 +351,10 @@ export class Writing {
       delete headers["If-Match"]; // writes to other keys do not matter
     }
     if (this.rollsBack) return ask(`v1/rollout?${query}`, { method: "DELETE", headers });
-    if (this.layered) return ask(`v1/undo?${query}`, { method: "POST", headers, body: this.layered.body });
+    if (this.byNode) {
+      if (this.byNode.isFixed) delete headers["If-Match"];
+      return ask(`v1/undo?${query}`, { method: "POST", headers, body: this.byNode.body });
+    }
     return ask(`v1/value?${query}`, { method: "PUT", headers, body: this.wanted });
   }
 
@@ -371,10 +362,17 @@ export class Writing {
     const { status } = error;
     if (!(error instanceof Refusal)) {
       say("writing-problem", `The outcome is unknown: ${error.message}. Check the value before you retry.`);
+    } else if (status === 409 && error.response.candidates) {
+      this.wanted = null;
+      byId("diff").replaceChildren();
+      this.offer(error);
     } else if (status === 412) {
       say("writing-problem", "Not saved: the value changed in the meantime."); // the stream delivers that change
     } else {
-      say("writing-problem", status === 504 ? `${error.message}.` : `Not saved: ${error.message.replace(FORCE_ADVICE, "")}.`);
+      say(
+        "writing-problem",
+        status === 504 ? `${error.message}.` : `Not saved: ${error.message.replace(FORCE_ADVICE, "")}.`,
+      );
       if (status === 422 && this.page.access.scope === undefined) {
         this.forced = true;
         this.look();

@@ -98,9 +98,10 @@ class StreamTests(LiveTestCase):
         content = unchunked(body)
         assert content.startswith(PREAMBLE)
         found = dict(events(content))
-        assert found["access"] == {"write": True, "author": ""}
+        assert found["access"] == {"write": True, "author": "", "signed_in": False}
         assert found["node"]["version"] == found["hosts"]["version"] == "1.2.3"
         assert found["state"] == {
+            "has_keys": False,
             "generation": 0,
             "tag": self.node.store.current.tag,
             "origin": "",
@@ -203,8 +204,8 @@ class StreamTests(LiveTestCase):
         """Say whether the token may write, and whose it is."""
         self.node.context.access.tokens = parse_tokens("write some-token-of-tests-1 ann\nread some-token-of-tests-2")
         for token, access in {
-            b"some-token-of-tests-1": {"write": True, "author": "ann"},
-            b"some-token-of-tests-2": {"write": False, "author": ""},
+            b"some-token-of-tests-1": {"write": True, "author": "ann", "signed_in": True},
+            b"some-token-of-tests-2": {"write": False, "author": "", "signed_in": True},
         }.items():
             wire = self.node.dial(LIVE[:-2] + b"Authorization: Bearer " + token + b"\r\n\r\n")
             assert self.of_kind_after_head(wire, "access") == [access]
