@@ -253,7 +253,7 @@ export class Writing {
   async overtaken(state) {
     const { base: old, opened } = this;
     if (old.rollout !== undefined && old.rollout === state.rollout?.id) return; // the rollback is still the same
-    if (this.byNode?.isFixed && !this.rollsBack && state.has_keys) return; // the node refuses it if its keys have changed
+    if (this.byNode?.isFixed && !this.rollsBack && state.has_keys) return; // the node checks the keys of the undo
     this.base = this.wanted = null; // nothing is written before it is compared with the new value
     if (this.rollsBack && state.rollout === undefined) {
       byId("diff").replaceChildren();
