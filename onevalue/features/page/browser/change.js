@@ -45,7 +45,7 @@ export class Change {
     });
     byId("change-cancel").addEventListener("click", () => this.dialog.close());
     for (const id of ["change-path", "change-text"]) byId(id).addEventListener("input", () => this.typed());
-    byId("change-for").addEventListener("input", () => this.ready());
+    byId("change-for").addEventListener("change", () => this.ready());
   }
 
   /** `request` has `path`, `action` and perhaps `text`. With `edits`, the user can edit the text. */

@@ -41,7 +41,7 @@ export class Row {
     if (control === "json") return button("", () => this.editJson(), { class: "json", "aria-describedby": this.id });
     const options = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
     const field = control === "select" ? element("select", named) : element("input", { ...named, ...options });
-    field.addEventListener("input", () => this.typed());
+    field.addEventListener(control === "select" ? "change" : "input", () => this.typed());
     field.addEventListener("keydown", (event) => event.key === "Escape" && this.reset());
     return field;
   }

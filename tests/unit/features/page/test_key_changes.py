@@ -9,6 +9,8 @@ from tests.unit.features.page.node import ON_OFF, RULES, PageNode
 
 
 class PreviewTests(SynchronousTestCase):
+    """Setting, adding and removing keys."""
+
     def setUp(self):
         self.node = PageNode({"shop": {"rps": 1, "hosts": ["a"]}, "on": True}, {"properties": {"max": {"maximum": 9}}})
 
@@ -79,6 +81,8 @@ class PreviewTests(SynchronousTestCase):
 
 
 class SwitchTests(SynchronousTestCase):
+    """Turning booleans and flags on and off."""
+
     def test_a_switch_changes_only_the_fields_that_it_needs(self):
         off, disabled = {"defaultVariant": "off"}, {"state": "DISABLED"}
         for before, action, after in (
@@ -101,6 +105,8 @@ class SwitchTests(SynchronousTestCase):
 
 
 class OverrideTests(SynchronousTestCase):
+    """Ending and extending overrides, and making them permanent."""
+
     VALUE = {"other": 1, "shop": {"rps": 1, "log": {"level": 1, "rate": 1}, "f": ON_OFF}}  # noqa: RUF012  # read-only
     CASES = (
         (".shop.rps", {"rps": 2}),

@@ -18,14 +18,18 @@ from tests.unit.features.page.node import ON_OFF, RULES, PageNode
 
 
 def column(node, field):
+    """Return one field of each row, by path."""
     return {path: row.get(field) for path, row in node.rows().items()}
 
 
 def last_writes(node):
+    """Return the author and message of each row, by path."""
     return {path: by and (by["author"], by["message"]) for path, by in column(node, "by").items()}
 
 
 class RowTests(SynchronousTestCase):
+    """The groups, controls and descriptions."""
+
     def test_rows_are_grouped_by_parent(self):
         node = PageNode({"z": 1, "shop": {"limits": {"rps": 1}, "b": 1, "a": {}}, "x": {"y": {"a.b c": 2**60}}})
         assert [(group["path"], [row["names"][-1] for row in group["rows"]]) for group in node.groups()] == [
@@ -101,6 +105,8 @@ class RowTests(SynchronousTestCase):
 
 
 class LastWriteTests(SynchronousTestCase):
+    """Who last changed each key."""
+
     def setUp(self):
         self.node = PageNode({"a": 1, "b": 1})
 
@@ -164,14 +170,14 @@ class LastWriteTests(SynchronousTestCase):
 
 
 class StrictTests(StrictCluster):
+    """States that were decided by consensus."""
+
     def test_a_strict_cluster_has_authors_and_no_durations(self):
-        for value in ({"a": 1, "b": 1}, {"a": 2, "b": 1}):
-            self.write(0, value)
+        node = WebNode()
+        for host, value in enumerate(({"a": 1, "b": 1}, {"a": 2, "b": 1})):
+            self.write(host, value)
             self.run_for(2)
-            if value["a"] == 1:
-                node = WebNode(state=self.current(0))
-                node.journal.learn(self.current(0), Source.EVENT)
-        assert node.store.merge(self.current(0), Source.EVENT)
+            assert node.store.merge(self.current(0), Source.EVENT)
         found = node.get("/v1/page/keys").json
         assert found["strict"]
-        assert found["groups"][0]["rows"][0]["by"]["author"] == "n00000"
+        assert [row["by"]["author"] for row in found["groups"][0]["rows"]] == ["n00001", "n00000"]
