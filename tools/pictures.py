@@ -127,7 +127,7 @@ class Camera:
     def shoot(self, name: str, url: str, words: str, script: str = "") -> None:
         """Open the page, wait for `words`, run a script, and take the screenshots."""
         for look, (width, dark) in LAYOUTS.items():
-            self.browser.open(url, width, dark=dark)
+            self.browser.open(url, width, dark=dark, touch=look == "phone")
             wait_until(self.shows(words), f"{name}: {words}")
             if script:
                 self.browser.script(script)
@@ -137,7 +137,7 @@ class Camera:
     def shoot_current(self, name: str) -> None:
         """Take screenshots of the open page without reloading it, for transient states."""
         for look, (width, dark) in LAYOUTS.items():
-            self.browser.look(width, dark=dark)
+            self.browser.look(width, dark=dark, touch=look == "phone")
             self._save(f"{name}-{look}")
 
     def _save(self, name: str) -> None:

@@ -42,9 +42,10 @@ HOLD_REVIEW_TIMER = """
 
 def violations(browser: Browser) -> list[str]:
     """Return the page's accessibility violations, according to axe."""
-    browser.script(AXE)
+    if not browser.script("return 'axe' in window"):
+        browser.script(AXE)
     found: list[dict[str, Any]] = browser.driver.execute_async_script(
-        "const done = arguments[arguments.length - 1]; axe.run().then((found) => done(found.violations))"
+        "const done = arguments[0]; axe.run({ resultTypes: ['violations'] }).then((found) => done(found.violations))"
     )
     return [f"{each['id']}: {[node['html'] for node in each['nodes']]}" for each in found]
 

@@ -34,7 +34,10 @@ async def test_an_overwritten_change_can_be_restored(sandbox: Sandbox, browser: 
     await browser.says("conflicts", 'release was set to "v1.5" by ann')
     assert 'Concurrently, bob changed it to "v1.4".' in browser.text("conflicts")
     await browser.says("headline", "A concurrent write overwrote a change to .release.")
+    browser.driver.find_element("link text", "Keys").click()
+    await browser.says("settings", "conflict")
     assert violations(browser) == []
+    browser.driver.back()
     browser.driver.find_element("css selector", "#conflicts button").send_keys(Keys.ENTER)
     await browser.says("diff", '"release": "v1.5"')
     lines = '  {\n    "limit": 100,\n-   "release": "v1.4"\n+   "release": "v1.5"\n  }'

@@ -43,17 +43,18 @@ class Browser:
         """End the browser."""
         self.driver.quit()
 
-    def open(self, url: str, width: int = 1280, *, dark: bool = False) -> None:
+    def open(self, url: str, width: int = 1280, *, dark: bool = False, touch: bool = False) -> None:
         """Open the page at `url` in a window of this width, in a tab that has no token."""
         self.driver.get(urljoin(url, "/healthz"))
         self.driver.execute_script("sessionStorage.clear(); localStorage.clear()")
-        self.look(width, dark=dark)
+        self.look(width, dark=dark, touch=touch)
         self.console_errors()
         self.driver.get(url)
 
     def open_tab(self, url: str, *, hidden_max_ms: int) -> str:
-        """Open the page in a new tab in front of all others, and return its handle. For the page a minute is that
-        short.
+        """Open the page in a new tab in front of all others, and return its handle.
+
+        The page suspends its stream after `hidden_max_ms` in the background, instead of a minute.
         """
         self.driver.switch_to.new_window("tab")
         shorter = f"const later = setTimeout; setTimeout = (f, ms) => later(f, ms === 60000 ? {hidden_max_ms} : ms);"
@@ -74,9 +75,10 @@ class Browser:
             self.driver.close()
         self.show_tab(first)
 
-    def look(self, width: int, *, dark: bool) -> None:
-        """Set the width of the window, and the colours that it prefers. Nothing moves then."""
-        size = {"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": False}
+    def look(self, width: int, *, dark: bool, touch: bool = False) -> None:
+        """Set the window's width and colour scheme, and turn off animations. `touch` emulates a phone."""
+        size = {"width": width, "height": 664 if touch else 900, "deviceScaleFactor": 1, "mobile": touch}
+        self.driver.execute_cdp_cmd("Emulation.setTouchEmulationEnabled", {"enabled": touch})
         self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", size)
         scheme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
         still = {"name": "prefers-reduced-motion", "value": "reduce"}
@@ -104,20 +106,20 @@ class Browser:
             self.driver.switch_to.active_element.send_keys(key)
 
     def tab_to(self, name: str, at_most: int = 30) -> None:
-        """Press the tabulator until the element with this id has the focus."""
+        """Press Tab until the element with this id has the focus."""
         for _ in range(at_most):
             if self.focused() == name:
                 return
             for kind in ("rawKeyDown", "keyUp"):  # several times as fast as `press`
                 self.driver.execute_cdp_cmd("Input.dispatchKeyEvent", {"type": kind, **TAB_KEY})
-        raise AssertionError(f"the tabulator does not lead to {name}")
+        raise AssertionError(f"Tab does not lead to {name}")
 
     def script(self, text: str, *arguments: Any) -> Any:
         """Run a script, and return its result."""
         return self.driver.execute_script(text, *arguments)
 
     def hosts(self) -> dict[str, str]:
-        """Return how each host in the list is, by name."""
+        """Return the status of each listed host, by name."""
         found: dict[str, str] = self.script(
             "return Object.fromEntries([...document.querySelectorAll('#hosts li')].map((row) =>"
             " [row.querySelector('a, b').textContent, row.querySelector('.condition').textContent]))"
@@ -126,10 +128,10 @@ class Browser:
 
     def overflow(self) -> int:
         """Return by how many pixels the page is wider than the window."""
-        return int(self.script("return document.documentElement.scrollWidth - window.innerWidth"))
+        return int(self.script("return document.documentElement.scrollWidth - document.documentElement.clientWidth"))
 
     def console_errors(self) -> list[str]:
-        """Return the messages of the console since the last call, but for requests that failed."""
+        """Return the messages of the console since the last call, except failed requests."""
         log: list[dict[str, str]] = self.driver.get_log("browser")
         return [entry["message"] for entry in log if entry["source"] != "network"]
 

@@ -8,6 +8,7 @@ import { inScope, whyLocked } from "./session.js";
 import { counted, quoted, sentence } from "./words.js";
 
 const RETRY_MS = 2000;
+const MANY_ROWS = 200; // beyond this, rows outside the window are not laid out
 const RECEIPT_MS = 10 * 60_000; // how long a row offers to undo its change
 
 export class Board {
@@ -168,6 +169,7 @@ export class Board {
     const { access, writable } = page;
     this.single = visible.length === 1 && visible[0].data.path === route.key ? visible[0] : undefined;
     byId("board").classList.toggle("single", this.single !== undefined);
+    byId("board").classList.toggle("many", visible.length > MANY_ROWS);
     this.isMissing = visible.length === 0;
     const off = visible.filter(({ data }) => data.on === false).length;
     const switches = visible.filter(({ data }) => data.control === "switch").length;

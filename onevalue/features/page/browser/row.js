@@ -23,12 +23,8 @@ export class Row {
     this.rules = button("", () => this.editJson(), { class: "rules" });
     this.title = element("p", {}, name, this.badges);
     const about = element("div", { class: "about" }, this.title, this.description);
-    this.form = element("form", { class: "control", novalidate: true }, this.control);
-    this.node = element("li", { class: "key", "data-path": data.path }, about, this.form, this.last);
-    this.form.addEventListener("submit", (event) => {
-      event.preventDefault();
-      this.submit();
-    });
+    this.cell = element("div", { class: "control" }, this.control);
+    this.node = element("li", { class: "key", "data-path": data.path }, about, this.cell, this.last);
   }
 
   makeControl() {
@@ -42,7 +38,11 @@ export class Row {
     const options = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
     const field = control === "select" ? element("select", named) : element("input", { ...named, ...options });
     field.addEventListener(control === "select" ? "change" : "input", () => this.typed());
-    field.addEventListener("keydown", (event) => event.key === "Escape" && this.reset());
+    // There is no <form> per row, because browsers scan each one for autofill.
+    field.addEventListener("keydown", ({ key, isComposing }) => {
+      if (key === "Escape") this.reset();
+      if (key === "Enter" && control !== "select" && !isComposing) this.submit();
+    });
     return field;
   }
 
@@ -80,7 +80,7 @@ export class Row {
     // A control that asks for a sign-in must still get the tap.
     if (control.tagName === "BUTTON") enable(control, why === "");
     else put(control, control.tagName === "INPUT" ? "readonly" : "disabled", why === "" ? undefined : "");
-    put(this.form, "title", why || undefined);
+    put(this.cell, "title", why || undefined);
     put(this.node, "data-locked", why !== "" && access.signed_in ? "" : undefined);
   }
 
@@ -124,7 +124,7 @@ export class Row {
 
   typed() {
     if (this.control.value === this.shown) return this.reset();
-    this.save ??= this.form.appendChild(element("button", { type: "submit", class: "primary", text: "Save" }));
+    this.save ??= this.cell.appendChild(button("Save", () => this.submit(), { class: "primary" }));
     clearTimeout(this.validating);
     this.validating = setTimeout(() => this.validate(), TYPING_PAUSE_MS);
   }

@@ -1,0 +1,99 @@
+"""Signing in to the page with each kind of token."""
+
+from tests.e2e.test_page import pytestmark, violations
+from tests.support.browser import Browser
+from tests.support.harness import Node, Sandbox
+from tests.support.switchboard import SHOP, Switchboard, row, switch
+from tests.support.waiting import ensure_deferred
+
+__all__ = ["pytestmark"]
+
+ADMIN, READER = "write-token-of-tests", "read-token-of-tests"
+AS_ADMIN = {"Authorization": f"Bearer {ADMIN}"}
+STORED = "return JSON.stringify([document.cookie, localStorage, location.href])"
+
+
+async def secured(sandbox: Sandbox, tokens: str) -> Node:
+    """Start a node with this token file."""
+    file = sandbox.folder / "tokens"
+    file.touch(mode=0o600)
+    file.write_text(tokens, encoding="ascii")
+    node = await sandbox.node("n1", options=["--token-file", str(file)]).start()
+    await node.call("PUT", "/v1/value", json=SHOP, headers=AS_ADMIN)
+    return node
+
+
+async def issue(node: Node, name: str, **scopes: list[str]) -> str:
+    """Create a scoped token."""
+    return str((await node.call("POST", "/v1/tokens", json={"name": name, **scopes}, headers=AS_ADMIN)).json()["token"])
+
+
+@ensure_deferred
+async def test_the_page_offers_what_the_token_allows(sandbox: Sandbox, browser: Browser) -> None:
+    """An unknown, a read-only, a rollout-only, a scoped, a revoked and an administrator's token."""
+    node, page = await secured(sandbox, f"write {ADMIN} ann\nread {READER}\n"), Switchboard(browser)
+    scoped, staged = await issue(node, "storefront", write=[".shop"]), await issue(node, "ci", rollout=[".shop"])
+    browser.open(node.url)
+    await page.shows("#headline", "requires a token")
+    assert browser.focused() == "gate-token"
+    assert not browser.shown("for-programs")  # a link sends no token
+    assert violations(browser) == []
+    await page.sign_in("not-a-header-…")  # if it were stored, no request could be sent any more
+    assert "not-a-header" not in browser.script(STORED)
+    await page.sign_in("wrong-token-of-tests")
+    await page.shows("#gate-why", "unknown")
+    await page.click("#gate-stay")
+    await page.sign_in(READER)
+    await page.shows("#user", "read-only")
+    await page.shows(row(".shop.rps"))
+    assert all(map(page.is_locked, (switch(".shop.checkout"), row(".shop.rps", "input"), "#add", "#edit")))
+    assert READER not in browser.script(STORED)
+    await page.click("#sign-out")
+    await page.sign_in(staged)
+    await page.shows(row(".shop.checkout", ".control[title*=rollout]"))
+    assert page.is_locked(switch(".shop.checkout"))
+    await page.click("#sign-out")
+    await page.sign_in(scoped)
+    await page.shows("#user", "storefront")
+    await page.click(switch(".shop.checkout"))
+    assert not browser.shown("change-author")
+    await page.confirm()
+    await page.shows(row(".shop.checkout", ".last"), "storefront")
+    assert all(map(page.is_locked, (switch(".pay.refunds"), row(".pay.retries", "input"))))
+    await node.call("DELETE", "/v1/tokens/storefront", headers=AS_ADMIN)
+    await page.shows("#gate-why", "revoked")
+    assert not browser.shown("user")
+    await page.sign_in(ADMIN)
+    await page.click(switch(".pay.refunds"))
+    await page.confirm()
+    await page.shows(row(".pay.refunds", ".last"), "ann")
+    assert browser.console_errors() == []
+
+
+@ensure_deferred
+async def test_tabs_share_a_sign_in(sandbox: Sandbox, browser: Browser) -> None:
+    """With anonymous reads, a switch asks for a token. A link in a new tab has it, and both notice a revocation."""
+    node, page = await secured(sandbox, f"write {ADMIN} ann\n"), Switchboard(browser)
+    scoped = await issue(node, "storefront", write=[".shop"])
+    browser.open(node.url)
+    await page.shows(switch(".shop.checkout"))
+    browser.driver.find_element("css selector", switch(".shop.checkout")).click()
+    await page.sign_in(scoped)
+    await page.shows("#user", "storefront")
+    first = browser.driver.current_window_handle
+    try:
+        browser.open_tab(f"{node.url}/?key=.shop.checkout", hidden_max_ms=60_000)
+        await page.click(switch(".shop.checkout"))
+        await page.shows("#change-go:not([aria-disabled])")
+        await node.call("DELETE", "/v1/tokens/storefront", headers=AS_ADMIN)
+        browser.script("document.getElementById('change-go').click()")
+        await page.shows("#gate-why", "revoked")
+        browser.script("document.getElementById('change-cancel').click()")
+        await page.sign_in(ADMIN)
+        await page.shows("#user", "ann")
+        browser.show_tab(first)
+        await page.shows("#user", "ann")
+    finally:
+        browser.close_tabs()
+    assert (await node.value())["value"] == SHOP
+    assert browser.console_errors() == []
