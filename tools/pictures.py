@@ -299,12 +299,13 @@ def crowd(cluster: Cluster, camera: Camera) -> None:
     """Two hundred hosts: a real page with fake members."""
     cluster.nodes[1] = subprocess.Popen([sys.executable, __file__, "--play", "127.3.0.1"])
     wait_until(lambda: urlopen(cluster.url(1), timeout=1).status == 200, "the page is served")
-    camera.shoot("crowd", cluster.url(1), "of 200 hosts")
+    camera.shoot("crowd", cluster.url(1), "200 in total")
 
 
 def serve_fake_crowd(host: str) -> None:
     """Serve the page of a node that has 199 other members, of which three are down and one is suspected."""
     from twisted.internet import reactor  # noqa: PLC0415  # only this scene needs it
+    from twisted.internet.defer import Deferred  # noqa: PLC0415  # as above
 
     from onevalue.common.members import Status  # noqa: PLC0415  # as above
     from tests.support import web_node  # noqa: PLC0415  # as above
@@ -320,6 +321,7 @@ def serve_fake_crowd(host: str) -> None:
 
     web_node.WALL_TIME_S = web_node.STARTED_S  # the real reactor already returns wall time
     node = web_node.WebNode(clock=Time(), cluster_name="production")
+    node.membership.query = lambda *_, **__: Deferred()  # the fake members never respond
     node.replicator.holds = lambda _: True
     members = {f"web-{n}": make_member(f"web-{n}", http="http:8080") for n in range(1, 200)}
     node.membership.set_members(make_member("n1", http="http:8080"), *members.values())

@@ -10,7 +10,7 @@ from onevalue.document.paths import path_text
 from tests.e2e.test_page import pytestmark, violations
 from tests.e2e.test_page_keys import patch, shop, value_of
 from tests.support.browser import Browser
-from tests.support.harness import Node, Sandbox
+from tests.support.harness import Node, Sandbox, free_address
 from tests.support.switchboard import ON_OFF, SHOP, Switchboard, row, switch
 from tests.support.waiting import ensure_deferred
 
@@ -47,20 +47,22 @@ MARKUP = "<img src=x onerror=alert(1)>"
 @ensure_deferred
 async def test_a_kill_switch_takes_three_taps_on_a_phone(sandbox: Sandbox, browser: Browser) -> None:
     """The link, the switch and the confirmation, without scrolling. Every target is at least 44 px."""
-    [node], page = await shop(sandbox), Switchboard(browser)
+    missing = ["--join", f"{free_address()},{free_address()}", "--join-timeout", "1"]  # an incident, with its banner
+    [node], page = await shop(sandbox, options=missing), Switchboard(browser)
     await patch(node, {"pay": {"refunds": False}}, "for=600")
     browser.open(f"{node.url}/?key=.shop.checkout", 390, touch=True)
     await page.shows("#audit-entries li")
     assert browser.script(SMALL_TARGETS) == []
+    assert browser.script("return document.querySelector('.key').getBoundingClientRect().bottom < innerHeight")
     await page.tap(switch(".shop.checkout"))
     await page.shows("#change-diff", "true → false")
     assert browser.focused() == "change-heading"  # a field would bring up the keyboard
     assert browser.script(SMALL_TARGETS) == []
     await page.tap("#change-go")
-    await page.shows(row(".shop.checkout", ".receipt"), "Saved")
+    await page.shows(row(".shop.checkout", ".receipt"), "Undo")
     assert (await value_of(node))["shop"]["checkout"] is False
     for link, shown in (("#crumbs a", row(".shop.rps")), ("[data-view=history]", "#audit-entries li")):
-        await page.tap(link)
+        await page.click(link)
         await page.shows(shown)
         assert (browser.script(SMALL_TARGETS), browser.overflow()) == ([], 0)
     assert browser.console_errors() == []

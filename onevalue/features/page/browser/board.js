@@ -9,6 +9,7 @@ import { counted, quoted, sentence } from "./words.js";
 
 const RETRY_MS = 2000;
 const MANY_ROWS = 200; // beyond this, rows outside the window are not laid out
+const ALL_POLLED_MAX = 100; // of more hosts, the node polls a sample
 const RECEIPT_MS = 10 * 60_000; // how long a row offers to undo its change
 
 export class Board {
@@ -98,7 +99,8 @@ export class Board {
   count({ hosts }) {
     for (const [path, receipt] of this.receipts) {
       if (Date.now() - receipt.at > RECEIPT_MS) this.receipts.delete(path);
-      receipt.expected = hosts.asked < hosts.expected && hosts.expected > 100 ? hosts.asked : hosts.expected;
+      receipt.isSample = hosts.asked < hosts.expected && hosts.expected > ALL_POLLED_MAX;
+      receipt.expected = receipt.isSample ? hosts.asked : hosts.expected;
       if (hosts.generation >= receipt.generation) receipt.have = Math.max(receipt.have, hosts.have);
     }
   }

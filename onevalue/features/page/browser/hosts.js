@@ -94,10 +94,10 @@ export class HostsView {
       const attributes = { class: "link small", "aria-label": `Remove ${host.name}` };
       cell.append(button("Remove", () => this.open(host.name), attributes));
     }
-    if (host.failed) cell.append(element("p", { class: "fault small", text: host.failed }));
-    if (host.trouble) cell.append(element("p", { class: "fault small", text: host.trouble }));
     const row = element("li", { class: markOf(host) }, this.mark(host), cell);
     row.append(element("span", { class: "condition small", text: statusOf(host, this.page.now()) }));
+    for (const text of [host.failed, host.trouble])
+      if (text) row.append(element("p", { class: "fault small", text }));
     return row;
   }
 

@@ -181,8 +181,9 @@ export class Row {
     }
     this.written = receipt;
     const [mark, words, undo] = this.receipt.children;
-    const { have, expected } = receipt;
-    const spread = expected === 1 ? "Saved" : `On ${have} of ${counted(expected, "host")}`;
+    const { have, expected, isSample } = receipt;
+    const spread =
+      expected === 1 ? "Saved" : `On ${have} of ${counted(expected, isSample ? "sampled host" : "host")}`;
     put(mark, "class", have >= expected ? "mark has-it" : "mark suspect");
     put(words, "text", receipt.note || spread);
     enable(undo, page.writable);
