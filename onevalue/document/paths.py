@@ -51,8 +51,8 @@ def take_path(text: str) -> tuple[Path, str]:
     names, end = [], 0
     while found := _STEP.match(text, end) or _BRACKETS.match(text, end):
         try:
-            names.append(found[1] if found[2] is None else str(json.loads(found[2])))
-        except json.JSONDecodeError:
+            names.append(found[1] if found[2] is None else str(json.loads(found[2])).encode().decode())
+        except ValueError:  # A bad escape, or a lone surrogate.
             break
         end = found.end()
     return tuple(names), text[end:].removeprefix(".") if not names else text[end:]

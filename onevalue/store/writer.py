@@ -280,7 +280,10 @@ class Writer:
     async def _vote(self, voters: Voters, write: WaitingWrite, draft: State) -> State:
         """Have the voters decide a whole-value write. A running rollout ends if every rebase attempt conflicts."""
         if write.authorizer is not None:  # it must see the state that the write replaces
-            return await voters.change(partial(self._proposal, write), write.condition)
+            try:
+                return await voters.change(partial(self._proposal, write), write.condition)
+            except ConflictError as error:
+                raise error if write.condition else NotReadyError(f"{error}; nothing was written", 0.0) from None
         draft = schema_checked(self._with_metadata(draft, write), self.schema, force=write.force)
         if (stage := self._store.current.stage) is not None and stage.id:
             with suppress(ConflictError):

@@ -15,7 +15,7 @@ async def test_a_cluster_is_closed_by_what_init_prints(sandbox: Sandbox) -> None
     """With the printed options two nodes are a cluster. Writes need the token, reads do not, and strangers stay out."""
     hosts = [free_address(), free_address()]
     status, told, _ = await run(NOBODY, sandbox, "init", "--dir", str(sandbox.folder), "--join", ",".join(hosts))
-    start, write = (shlex.split(line) for line in told.splitlines() if line.startswith("    "))
+    start, write, create = (shlex.split(line) for line in told.splitlines() if line.startswith("    "))
     assert (status, start[:2], write[:2]) == (0, ["onevalue", "run"], ["onevalue", "set"])
     one, other = (sandbox.node(f"n{i}", host=host, options=start[2:]) for i, host in enumerate(hosts))
     one.spawn()
@@ -25,6 +25,7 @@ async def test_a_cluster_is_closed_by_what_init_prints(sandbox: Sandbox) -> None
         await node.sees({"n0": "alive", "n1": "alive"})
     assert (await run(one, sandbox, *write[1:]))[0] == 0
     await other.holds(43)
+    assert (await run(one, sandbox, *create[1:]))[0] == 0
     status, _, err = await run(one, sandbox, "set", "44")
     assert (status, "--token-file" in err) == (1, True)
     stranger = await sandbox.node("stranger", join=[one]).start(ready=False)

@@ -1,10 +1,10 @@
 """A short campaign of tokens. `make simulate` runs a long one with fresh seeds."""
 
+from itertools import count
 from unittest.mock import patch
 
 import pytest
 
-from onevalue.features.tokens.ledger import REVOKED
 from tests.simulation.tokens import play
 
 
@@ -16,6 +16,6 @@ def test_no_revoked_token_returns(seed):
 
 
 def test_a_revived_token_would_be_found():
-    """If a grant could replace its revocation."""
-    with patch("onevalue.features.tokens.ledger._rank", lambda text: (text != REVOKED, text)):
+    """If the entry that arrives last won, so that a grant could replace its revocation."""
+    with patch("onevalue.features.tokens.ledger._rank", side_effect=count()):
         assert any("revoked token" in str(play(seed)[1]) for seed in range(20))

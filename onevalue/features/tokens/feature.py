@@ -17,20 +17,25 @@ from onevalue.replication.feature_calls import MemberCalls
 
 def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
     """Load the ledger, and hook it into access checks, replication and the health report."""
-    reactor, replicator = world.reactor, parts.replicator
+    reactor, replicator, fleet = world.reactor, parts.replicator, parts.fleet
     registry = Registry(
         reactor=reactor,
         wall_clock=world.wall_clock,
         journal=parts.journal,
         access=world.access,
-        pace=Pace(parts.store, reactor.seconds, lambda: parts.fleet.hosts().count),
+        pace=Pace(
+            parts.store, reactor.seconds, lambda: fleet.hosts().count, lambda: [each.name for each in fleet.up()]
+        ),
+        is_enabled=world.envelope.requires_encryption,
         changed=partial(replicator.digests.__setitem__, FEATURE),
     )
     load_ledger(registry, world, parts)
     calls = MemberCalls(replicator, partial(world.call_member, path=PATH))
-    sync = LedgerSync(reactor, registry, calls, lambda: world.envelope.requires_encryption)
+    sync = LedgerSync(reactor, registry, calls)
+    blocked = parts.writer.blocked
+    parts.writer.blocked = lambda: blocked() or sync.not_ready
     replicator.sync_messages.connect(sync.compare)
-    health = TokenHealth(replicator.name, reactor.seconds, registry, world.access, parts.fleet)
+    health = TokenHealth(replicator.name, reactor.seconds, registry, world.access, fleet)
     parts.health.checks.append(health.problems)
     parts.health.digests.append(health.digests)
     return Feature(

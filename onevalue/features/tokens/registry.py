@@ -1,9 +1,10 @@
 """This node's tokens: the ledger on disk and in memory, and the access that follows from it."""
 
 from collections.abc import Callable, Mapping, Sequence
+from math import inf
 
 from twisted.application.service import Service
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from onevalue.common.errors import JournalError
@@ -28,6 +29,8 @@ class Registry(Service):
 
     Args:
         wall_clock: seconds since 1970, by which tokens expire.
+        is_enabled: whether calls between nodes are authenticated. If not, this node does not replicate the ledger, and
+            honours no grant, since it would not learn of its revocation.
         changed: called with the ledger's new hash.
 
     Attributes:
@@ -44,8 +47,10 @@ class Registry(Service):
         journal: Journal,
         access: Access,
         pace: Pace,
+        is_enabled: bool,
         changed: Callable[[str], None],
     ) -> None:
+        self.is_enabled = is_enabled
         self.ledger = Ledger()
         self.grants: dict[str, Grant] = {}
         self._reactor = reactor
@@ -54,8 +59,8 @@ class Registry(Service):
         self._access = access
         self._pace = pace
         self._changed = changed
-        self._valid: dict[bytes, IssuedToken] = {}
-        self._next_expiry: int | None = None
+        self._tokens: dict[str, IssuedToken] = {}
+        self._valid_from, self._valid_until = -inf, inf  # between these times, no token expires
         self._timer: IDelayedCall | None = None
 
     def load(self, *, trusts_grants: bool = True) -> None:
@@ -71,9 +76,8 @@ class Registry(Service):
     def merge(self, entries: Mapping[str, str], actions: Sequence[Action] = ()) -> Deferred[JournalError | None]:
         """Put entries into effect at once, and fire like `Journal.save_rows` when they are on disk."""
         changed = self.ledger.merge(entries)
-        if not changed and self._journal.problem is None:
-            return succeed(None)
         self._apply(changed)
+        # Save even if nothing has changed: an earlier merge of the same entries may still be waiting for the disk.
         return self._journal.save_rows([Row(FEATURE, *entry) for entry in changed.items()], actions)
 
     def named(self, name: str) -> dict[str, Grant]:
@@ -96,31 +100,30 @@ class Registry(Service):
     def _apply(self, changed: Entries) -> None:
         for digest, text in changed.items():
             self.grants.pop(digest, None)
-            self._valid.pop(bytes.fromhex(digest), None)
+            self._tokens.pop(digest, None)
             if text != REVOKED and (grant := parse_grant(text)) is not None:
                 self.grants[digest] = grant
                 right = Right.WRITE if grant.write or grant.rollout else Right.READ
-                self._valid[bytes.fromhex(digest)] = IssuedToken(right, grant.name, Scope(grant, self._pace))
+                self._tokens[digest] = IssuedToken(right, grant.name, Scope(grant, self._pace))
         if changed:
             self._publish()
             self._changed(self.ledger.hash)
 
     def _publish(self) -> None:
-        """Drop the expired tokens, and pass the others to the access checks."""
+        """Pass the tokens that have not expired to the access checks."""
         now = self._wall_clock()
-        for digest, grant in self.grants.items():
-            if grant.has_expired(now):
-                self._valid.pop(bytes.fromhex(digest), None)
-        deadlines = (each.expires for each in self.grants.values() if each.expires and not each.has_expired(now))
-        self._next_expiry = min(deadlines, default=None)
-        self._access.issue(self._valid)
+        valid = (digest for digest, grant in self.grants.items() if self.is_enabled and not grant.has_expired(now))
+        self._access.issue({bytes.fromhex(digest): self._tokens[digest] for digest in valid})
+        deadlines = [grant.expires for grant in self.grants.values() if grant.expires is not None]
+        self._valid_from = max((each for each in deadlines if each <= now), default=-inf)
+        self._valid_until = min((each for each in deadlines if each > now), default=inf)
         self._check_expiry()
 
     def _check_expiry(self) -> None:
         cancel(self._timer)
-        if self._next_expiry is None or not self.running:
+        if not self.running or (self._valid_from, self._valid_until) == (-inf, inf):
             return
-        if (left_s := self._next_expiry - self._wall_clock()) > 0:
-            self._timer = self._reactor.callLater(min(left_s, EXPIRY_CHECK_S), self._check_expiry)
+        if self._valid_from <= (now := self._wall_clock()) < self._valid_until:
+            self._timer = self._reactor.callLater(min(self._valid_until - now, EXPIRY_CHECK_S), self._check_expiry)
         else:
             self._publish()

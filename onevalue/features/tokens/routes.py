@@ -8,7 +8,8 @@ from twisted.web.iweb import IRequest
 
 from onevalue.common.members import KEYS_TAG
 from onevalue.common.secret_files import digest_of
-from onevalue.document.paths import Path, PathError, path_of
+from onevalue.document.paths import Path, PathError, find, path_of, path_text
+from onevalue.document.values import Value
 from onevalue.features.tokens.grants import EXPIRES_MAX_S, NAME, Grant
 from onevalue.features.tokens.ledger import GRANT_SIZE_MAX, ISSUED_MAX, REVOKED, Entries
 from onevalue.features.tokens.registry import Registry
@@ -51,7 +52,8 @@ class TokenRoutes:
         now, (author, message) = self._context.wall_clock(), credit_of(request, self._context.access)
         grant = _grant_in(Body(request, ("name", "write", "rollout", "expires_s")), now, author)
         self._require_ready()
-        if not self._sync.is_signed():
+        _refuse_list_elements((*grant.write, *grant.rollout), self._context.store.current.value)
+        if not self._registry.is_enabled:
             raise ProblemError(409, NEEDS_KEY)
         if len(self._registry.ledger.entries) >= ISSUED_MAX:
             raise ProblemError(409, f"this cluster has created {ISSUED_MAX} tokens, which is the limit")
@@ -95,7 +97,7 @@ class TokenRoutes:
                 raise ProblemError(504, f"{error}. {if_unsaved}")
             unreached.add(context.name)
         hosts = context.fleet.hosts()
-        return sorted({*unreached, *hosts.down, *hosts.absent})
+        return sorted({*unreached, *hosts.down, *hosts.left, *hosts.absent})
 
 
 def _grant_in(body: Body, now: float, author: str) -> Grant:
@@ -116,6 +118,12 @@ def _grant_in(body: Body, now: float, author: str) -> Grant:
     if len(grant.text.encode()) > GRANT_SIZE_MAX:
         raise ProblemError(413, f"a token's name and scopes are limited to {GRANT_SIZE_MAX} bytes. Use a common parent")
     return grant
+
+
+def _refuse_list_elements(scopes: Sequence[Path], value: Value) -> None:
+    for parent in (path[:end] for path in scopes for end in range(len(path))):
+        if isinstance(find(value, parent), list):
+            raise ProblemError(409, f"{path_text(parent)} is a list, which is one key. Give the token the whole list")
 
 
 def _paths(body: Body, field: str) -> tuple[Path, ...]:

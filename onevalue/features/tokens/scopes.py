@@ -3,7 +3,7 @@
 The decision compares the states before and after the write, so it does not depend on how the client phrased it.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from math import ceil
 from typing import NoReturn
@@ -38,10 +38,18 @@ class Pace:
     Args:
         seconds: the monotonic clock.
         host_count: returns the number of known hosts.
+        hosts_up: returns the names of the hosts that are up.
     """
 
-    def __init__(self, store: Store, seconds: Callable[[], float], host_count: Callable[[], int]) -> None:
+    def __init__(
+        self,
+        store: Store,
+        seconds: Callable[[], float],
+        host_count: Callable[[], int],
+        hosts_up: Callable[[], Collection[str]],
+    ) -> None:
         self.host_count = host_count
+        self.hosts_up = hosts_up
         self._seconds = seconds
         self._step, self._since_s = _step_of(store.current.stage), seconds()
         store.observe(self._changed)
@@ -76,9 +84,10 @@ class Scope:
         self._require_scope(keys, "change")
         running = base.stage
         is_promotion = running is not None and state.stage is None and is_same(dict(running.next), state.value)
-        if (staged := self._staged(keys)) is not None:
-            if running is None or not is_promotion or intent.for_s or staged not in _pending(base):
-                self._refuse(f"change {_shown(staged)} only in stages, with `onevalue rollout`", may="may")
+        promoted = _pending(base) if is_promotion and not intent.for_s else {}
+        if (staged := self._staged([key for key in keys if key not in promoted])) is not None:
+            self._refuse(f"change {_shown(staged)} only in stages, with `onevalue rollout`", may="may")
+        if running is not None and self._staged(keys) is not None:
             self._require_pause(running, "promote")
         if running is not None or state.stage is not None:
             self._check_rollout(base, state)
@@ -87,10 +96,11 @@ class Scope:
         running, stage = base.stage, state.stage
         before, after = _pending(base), _pending(state)
         if running is not None and stage is not None and (running.key, before) == (stage.key, after):
-            if set(running.on) != set(stage.on):
-                self._require_scope([*before], "add a stage to the rollout of")
-                if self._staged([*before]) is not None:
-                    self._require_pause(running, "add a stage to")
+            is_new_stage = set(running.on) != set(stage.on)
+            if is_new_stage or not stage.id:  # a rollout without an id belongs to its last writer
+                self._require_scope([*before] or [()], "add a stage to the rollout of")
+            if is_new_stage and self._staged([*before]) is not None:
+                self._require_pause(running, "add a stage to")
             return
         if running is not None and (running.start.author if running.id else base.author) != self.grant.name:
             self._require_scope([*before] or [()], "end the running rollout of")
@@ -100,9 +110,14 @@ class Scope:
         if (staged := self._staged([*before, *after])) is not None:
             if running is not None:
                 self._refuse(f"replace the pending value of {_shown(staged)}. Roll back, and start again")
-            hosts = self.pace.host_count()
-            if len(stage.on) > (allowed := max(1, ceil(hosts * FIRST_STAGE_SHARE_MAX))):
-                self._refuse(f"start a rollout of {_shown(staged)} on more than {allowed} of {hosts} hosts")
+            self._require_canaries(stage, staged)
+
+    def _require_canaries(self, stage: Stage, key: Path) -> None:
+        hosts = self.pace.host_count()
+        if len(stage.on) > (allowed := max(1, ceil(hosts * FIRST_STAGE_SHARE_MAX))):
+            self._refuse(f"start a rollout of {_shown(key)} on more than {allowed} of {hosts} hosts")
+        if set(stage.on).isdisjoint(self.pace.hosts_up()):
+            self._refuse(f"start a rollout of {_shown(key)} only on hosts that are down")
 
     def _staged(self, keys: Sequence[Path]) -> Path | None:
         """Return a key that may change only in stages, if there is one."""

@@ -4,7 +4,7 @@ Hashes travel in probe acks and sync messages, so a host that missed a push catc
 response have the same form, `{"entries": {DIGEST: TEXT}, "hashes": {BUCKET: HASH}}`. A push has no `hashes`.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from twisted.application.service import Service
@@ -43,26 +43,24 @@ NEEDS_KEY = "tokens need a cluster key, or anyone could create them. Give all no
 
 
 class LedgerSync(Service):
-    """Sends and serves the calls of PATH.
-
-    Args:
-        is_signed: returns whether calls between nodes are authenticated. If not, the ledger is not replicated.
-    """
+    """Sends and serves the calls of PATH."""
 
     name = "token-sync"
     _log = Logger(namespace="onevalue.features.tokens")
 
-    def __init__(
-        self, reactor: IReactorTime, registry: Registry, calls: MemberCalls, is_signed: Callable[[], bool]
-    ) -> None:
-        self.is_signed = is_signed
+    def __init__(self, reactor: IReactorTime, registry: Registry, calls: MemberCalls) -> None:
         self._reactor = reactor
         self._registry = registry
         self._calls = calls
         self._in_flight = InFlight()
         self._pushes = DeferredSemaphore(PUSHES_MAX)
-        self._reconciling: set[str] = set()
+        self._reconciling: dict[str, bool] = {}  # by peer: whether it began during the initial sync
         self._failures = LimitedLog(self._log, reactor.seconds)
+
+    @property
+    def not_ready(self) -> str | None:
+        """Why a starting node refuses writes: it may have missed a revocation. None once it has caught up."""
+        return "this node is still learning the cluster's tokens" if any(self._reconciling.values()) else None
 
     def stopService(self) -> Deferred[Any]:
         """Cancel all calls, and fire when they have ended."""
@@ -83,17 +81,17 @@ class LedgerSync(Service):
         peer = message.name
         differs = message.merges_by_key and message.digests.get(FEATURE, "") != self._registry.ledger.hash
         has_room = peer not in self._reconciling and len(self._reconciling) < RECONCILIATIONS_MAX
-        if differs and has_room and self.running and self.is_signed():
-            self._reconciling.add(peer)
+        if differs and has_room and self.running and self._registry.is_enabled:
+            self._reconciling[peer] = self._calls.replicator.learning
             reconciling = Deferred.fromCoroutine(self._reconcile(peer)).addErrback(self._failed, peer)
-            self._in_flight.add(reconciling.addBoth(lambda _: self._reconciling.discard(peer)))
+            self._in_flight.add(reconciling.addBoth(lambda _: self._reconciling.pop(peer)))
 
     async def receive(self, body: bytes) -> bytes:
         """Merge a peer's entries, and respond once they are on disk with those that the peer may lack."""
-        if not self.is_signed():
+        if not self._registry.is_enabled:
             raise NotReadyError(NEEDS_KEY, 60.0)
         entries, hashes = _parse(body)
-        if (error := await self._registry.merge(entries)) is not None and hashes is None:
+        if entries and (error := await self._registry.merge(entries)) is not None and hashes is None:
             raise error  # a push must not count as stored
         ledger = self._registry.ledger
         if hashes is None:
@@ -106,7 +104,8 @@ class LedgerSync(Service):
         for _ in range(ROUNDS_MAX):
             before = ledger.hash, sending
             entries, hashes = await self._call(peer, {"entries": sending, "hashes": ledger.hashes()})
-            self._registry.merge(entries)
+            if entries:
+                self._registry.merge(entries)
             sending = ledger.differing(hashes or {}, entries.items())
             if hashes == ledger.hashes() or before == (ledger.hash, sending):  # equal, or a bound prevents progress
                 return

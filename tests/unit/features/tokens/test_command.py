@@ -15,6 +15,7 @@ from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.records import Row
 from onevalue.store.journal.sqlite_rows import read_feature_rows
 from onevalue.web.access import Access
+from tests.support import web_node
 from tests.support.command_in_memory import CommandTestCase, answer
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
@@ -61,6 +62,21 @@ class CommandTests(TokenTestCase):
         self.node.clock.pump([1.0])
         assert (self.reads(old), "expired" in self.run_("token", "list")[1]) == (False, True)
         assert self.reads(self.create("ann"))
+
+    def test_a_token_works_again_when_a_wrong_clock_is_corrected(self):
+        token, right = self.create("ann", "--expires", "1h"), web_node.WALL_TIME_S
+        for wall_time_s, works in ((right + 7200, False), (right, True)):
+            self.patch(web_node, "WALL_TIME_S", wall_time_s)
+            self.node.clock.advance(1)
+            assert self.reads(token) == works
+
+    def test_a_host_that_has_left_is_named(self):
+        self.create("ann")
+        for status in (Status.ALIVE, Status.LEFT):
+            self.node.set_members(
+                make_member("n1", http="http:8080"), make_member("n2", status=status, http="http:8080")
+            )
+        assert json.loads(self.run_("token", "revoke", "ann", "--json")[1])["unreached"] == ["n2"]
 
     def test_revocation_and_expiry_end_streams_and_cached_reads(self):
         tokens = [self.create("revoked"), self.create("expires", "--expires", "5s"), self.create("stays")]
@@ -111,10 +127,13 @@ class CommandTests(TokenTestCase):
     def test_bad_input_changes_nothing(self):
         for words in (["create"], ["list", "a"], ["revoke", "a", "--write", ".a"], ["create", "a", "--expires", "1M"]):
             self.usage("token", *words)
+        self.run_("set", ".hosts=[1]")
         for status, fields in (
             (400, {"name": "a b"}),
             (400, {"name": "a", "write": ["shop"]}),
+            (400, {"name": "a", "write": ['."\\ud800"']}),
             (400, {"name": "a", "expires_s": 0}),
+            (409, {"name": "a", "write": [".hosts.0"]}),
             (413, {"name": "a", "write": [f".{'k' * 1024}"]}),
         ):
             assert self.node.call(ADMIN, "POST /v1/tokens", fields).status == status

@@ -7,6 +7,7 @@ from hashlib import sha256
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
+from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import JournalError, NotReadyError, RemoteProtocolError
@@ -15,6 +16,8 @@ from onevalue.features.tokens.grants import Grant, parse_grant
 from onevalue.features.tokens.ledger import REVOKED, Ledger
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.replication.sync_messages import decode_sync_message, encode_sync_message
+from onevalue.store.journal.journal import Journal
+from tests.support.journals import HeldStorage
 from tests.support.strategies import LAW
 from tests.unit.features.tokens.node import SecuredNode
 
@@ -103,6 +106,32 @@ class SyncTests(SynchronousTestCase):
         self.one.peers = peers
         self.exchange()
         assert list(self.one.registry.grants) == [digest(1)]
+
+    def test_a_starting_node_takes_no_write_until_it_has_caught_up(self):
+        self.other.registry.merge(grants([1]))
+        self.one.replicator.start(0.0, has_peers=True)
+        calling = Deferred()
+        self.one.call_member = lambda *_: calling
+        self.exchange()
+        assert self.one.context.writer.blocked() is not None
+        calling.callback(json.dumps({"entries": grants([1]), "hashes": self.other.registry.ledger.hashes()}).encode())
+        assert self.one.context.writer.blocked() is None
+
+    def test_a_push_of_known_entries_is_confirmed_only_once_they_are_on_disk(self):
+        storage = HeldStorage()
+        self.addCleanup(storage.close)
+        node = SecuredNode(journal=Journal(storage, Clock()))
+        node.registry.merge({digest(1): REVOKED})
+        confirmed = Deferred.fromCoroutine(node.sync.receive(json.dumps({"entries": {digest(1): REVOKED}}).encode()))
+        self.assertNoResult(confirmed)
+        while storage.is_busy:
+            storage.end()
+        self.successResultOf(confirmed)
+
+    def test_a_node_that_does_not_replicate_honours_no_grant(self):
+        node = SecuredNode(envelope=Envelope())
+        node.registry.merge(grants([1]))
+        assert node.context.access.tokens.issued == {}
 
     def test_bad_calls_change_nothing(self):
         push = json.dumps({"entries": grants([1])}).encode()

@@ -1,13 +1,17 @@
 """Every write path, with every kind of token."""
 
+from dataclasses import replace
+from types import SimpleNamespace
+
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.errors import ForbiddenError
-from onevalue.common.members import QueryResult
+from onevalue.common.errors import ConflictError, ForbiddenError
+from onevalue.common.members import QueryResult, Status
 from onevalue.common.secret_files import digest_of
 from onevalue.common.types import Generation
 from onevalue.document.paths import patched
+from onevalue.document.values import canonical, tag_of
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.schema import Schema
 from onevalue.store.state import State
@@ -79,6 +83,7 @@ WRITES = [
     ([], start(BANNER, "n1", "n2", "n3"), "all shop support ci"),
     ([], start(RELEASE, "n1", "n2"), "all shop ci"),
     ([], start(RELEASE, "n1", "n2", "n3"), "all shop"),
+    ([], start(RELEASE, "n1", "nobody"), "all shop ci"),
     ([], start({**RELEASE, **RPS}), "all"),
     ([start(RELEASE)], patch_of(BANNER), "all shop support ci"),
     ([start(RELEASE)], ROLL_BACK, "all shop ci"),
@@ -88,6 +93,7 @@ WRITES = [
     ([start(RELEASE)], ADD_HOSTS, "all shop"),
     ([start(RELEASE)], PROMOTE, "all shop"),
     ([start(RELEASE)], start(BANNER, rollout_id=""), "all shop"),  # replaces it
+    ([start(RPS, rollout_id="")], start(RPS, rollout_id=""), "all"),  # would make it the token's own
     ([start(RPS)], ADD_HOSTS, "all"),
     ([start(RPS)], PROMOTE, "all"),
     ([start(RPS)], patch_of({"$rollout": None}), "all"),
@@ -189,6 +195,18 @@ class TableTests(ScopeTestCase):
         report = "POST /v1/applied", {"etag": self.node.store.current.stage.next_tag, "ok": False}
         assert [self.status(name, report) for name in ("support", "dashboard", "ci")] == [403, 403, 200]
 
+    def test_a_failure_report_in_advance_does_not_end_a_rollout(self):
+        etag = tag_of(canonical(patched(VALUE, RELEASE)))
+        assert self.status("dashboard", ("POST /v1/applied", {"etag": etag, "ok": False})) == 200
+        assert self.node.applied.report is None
+
+    def test_a_strict_write_that_loses_every_race_can_be_retried(self):
+        async def conflict(*_):
+            raise ConflictError("every attempt conflicted")
+
+        self.node.context.writer.voters = SimpleNamespace(not_ready=None, change=conflict)
+        assert self.status("support", put_of(BANNER)) == 503
+
     def test_a_dismissal_needs_scope_over_its_path(self):
         self.prepare([])
         base = self.node.store.current
@@ -257,6 +275,17 @@ class StageTests(ScopeTestCase):
     def test_a_rollout_of_another_key_does_not_unlock_the_release(self):
         self.statuses_after(0, start(BANNER))
         assert self.statuses_after(60, patch_of({"shop": {"banner": "b", "release": "v1"}}), PROMOTE) == [403, 200]
+
+    def test_a_promotion_does_not_make_another_keys_override_permanent(self):
+        self.tokens["ci"] = self.node.create("stages", rollout=[".shop"])
+        self.status("admin", patch_of(CHECKOUT, "?for=3600"))
+        self.statuses_after(0, start({"shop": {"release": "v2", "checkout": False}}))
+        assert self.statuses_after(60, patch_of({"shop": {"release": "v2", "checkout": False}}), PROMOTE) == [403, 200]
+
+    def test_the_first_stage_needs_a_host_that_is_up(self):
+        *others, last = self.node.membership.members()
+        self.node.set_members(*others, replace(last, status=Status.FAILED))
+        assert self.statuses_after(0, start(RELEASE, last.name), start(RELEASE, last.name, "n2")) == [403, 200]
 
     def test_a_rollout_without_an_id(self):
         first, second = start(RELEASE, rollout_id=""), start(RELEASE, "n1", "n2", "n3", rollout_id="")
