@@ -9,6 +9,7 @@ from tests.e2e import test_page
 from tests.e2e.test_page import hosts_are, replace, violations, write
 from tests.support.browser import JSON_VIEW, Browser
 from tests.support.harness import Node, Sandbox
+from tests.support.switchboard import Switchboard
 from tests.support.waiting import ensure_deferred
 
 pytestmark = test_page.pytestmark
@@ -99,6 +100,7 @@ async def test_a_large_value_is_shown_without_its_rollout(sandbox: Sandbox, brow
     await browser.says("value", '"release": "v1.2"')
     assert "$rollout" not in browser.text("value")
     browser.press("e")
+    await Switchboard(browser).shows("#writing-text:not([readonly])")
     replace(browser, '"v1.2"', '"v1.4"')
     assert "rollout" not in browser.text("diff")
     assert '+   "release": "v1.4"' in browser.text("diff")

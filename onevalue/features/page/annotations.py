@@ -29,7 +29,7 @@ class Annotations:
     def __init__(self, files: Mapping[str, Any], subschemas: Sequence[tuple[str, Any]] | None = None) -> None:
         self._files = files
         self._subschemas: list[_Located] = []
-        pending = [("", files.get(""))] if subschemas is None else list(subschemas)
+        pending: list[tuple[str, Any]] = [("", files.get(""))] if subschemas is None else list(subschemas)
         while pending and len(self._subschemas) < SUBSCHEMAS_MAX:
             file, schema = pending.pop(0)
             if isinstance(schema, dict):

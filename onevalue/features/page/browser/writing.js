@@ -43,7 +43,9 @@ export class Writing {
   async edit() {
     this.open("Change the value", null);
     this.enter("edit");
+    this.text.readOnly = true; // a large value takes a moment, and would replace what was typed
     if (!(await this.load())) return;
+    this.text.readOnly = false;
     this.text.value = this.source = this.base.text;
     this.text.setSelectionRange(0, 0);
     this.text.scrollTop = 0;
@@ -84,7 +86,7 @@ export class Writing {
     this.opened += 1;
     this.undoes = undoes; // the tag; null: the text is edited
     this.base = this.wanted = null; // the state that is compared: {tag, text}; and the JSON to write
-    this.busy = this.looking = this.forced = false;
+    this.busy = this.looking = this.forced = this.text.readOnly = false;
     this.rollsBack = false; // what is undone is a rollout
     this.forS = undefined; // the TTL of a change that is restored
     this.timers = undefined; // the effect of an undo on TTLs
