@@ -1,4 +1,4 @@
-"""Show where in a text an error is: its line, with a caret under the position."""
+"""Show where in a string an error is: its line, with a caret under the position."""
 
 from unicodedata import category, east_asian_width
 

@@ -14,8 +14,8 @@ from tests.support.waiting import ensure_deferred, eventually
 async def test_a_cluster_is_closed_by_what_init_prints(sandbox: Sandbox) -> None:
     """With the printed options two nodes are a cluster. Writes need the token, reads do not, and strangers stay out."""
     hosts = [free_address(), free_address()]
-    status, told, _ = await run(NOBODY, sandbox, "init", "--dir", str(sandbox.folder), "--join", ",".join(hosts))
-    start, write, create = (shlex.split(line) for line in told.splitlines() if line.startswith("    "))
+    status, out, _ = await run(NOBODY, sandbox, "init", "--dir", str(sandbox.folder), "--join", ",".join(hosts))
+    start, write, create = (shlex.split(line) for line in out.splitlines() if line.startswith("    "))
     assert (status, start[:2], write[:2]) == (0, ["onevalue", "run"], ["onevalue", "set"])
     one, other = (sandbox.node(f"n{i}", host=host, options=start[2:]) for i, host in enumerate(hosts))
     one.spawn()
@@ -42,7 +42,7 @@ async def test_a_cluster_is_closed_by_what_init_prints(sandbox: Sandbox) -> None
         r"[A-Za-z0-9+/=]{40,}", "".join(path.read_text() for path in sandbox.folder.glob("onevalue.*"))
     )
     assert len(secrets) == 3
-    assert not any(secret in told + sandbox.report() for secret in secrets)
+    assert not any(secret in out + sandbox.report() for secret in secrets)
 
 
 @pytest.mark.without("key-file", "value-dir")  # the test gives a key; a number has no members for a folder
@@ -52,11 +52,11 @@ async def test_status_names_what_is_wrong(sandbox: Sandbox) -> None:
     one, other = await sandbox.cluster(2)
     assert (await one.set(43)).status == 200
     await other.holds(43)
-    status, told, _ = await run(one, sandbox, "status")
-    lines = told.splitlines()
+    status, out, _ = await run(one, sandbox, "status")
+    lines = out.splitlines()
     assert (status, lines[:2]) == (0, ["health   healthy", "value    43"])
     await other.kill()
     await one.sees({other.name: "failed"}, 30)
-    status, told, _ = await run(one, sandbox, "status")
+    status, out, _ = await run(one, sandbox, "status")
     assert status == 0
-    assert re.match(r"health   not healthy: .* down\n", told)
+    assert re.match(r"health   not healthy: .* down\n", out)
