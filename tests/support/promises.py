@@ -28,7 +28,15 @@ from onevalue.web.openapi.components import ANYWHERE
 ROOT = Path(__file__).parents[2]
 PROMISED = ROOT / "tests" / "data" / "promised.txt"
 
-INTERNAL_ROUTES = ("/notify", "/strict", "/page/{name}", "/v1/page/keys", "/v1/page/preview")
+INTERNAL_ROUTES = (
+    "/notify",
+    "/strict",
+    "/peer/audit",
+    "/peer/tokens",
+    "/page/{name}",
+    "/v1/page/keys",
+    "/v1/page/preview",
+)
 """Routes that only nodes and their page use."""
 
 FUNCTIONS = ("get", "set", "patch", "watch")

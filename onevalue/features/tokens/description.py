@@ -25,11 +25,10 @@ def description() -> Description:
             operation(
                 f"POST {PATH}",
                 "syncTokens",
-                "Exchange grants and revocations with another node",
+                "Internal: exchange grants and revocations with another node",
                 answer("the entries that the other node may lack", OBJECT),
                 (503,),
                 parameters=(NONCE_HEADER, SIGNATURE_HEADER),
-                body="StrictCall",
             ),
             operation(
                 "GET /v1/tokens",
