@@ -88,7 +88,7 @@ export class HostsView {
     const name = element(href ? "a" : "b", { href, text: host.name });
     const tags = Object.entries(host.tags).map(([key, text]) => `${key}=${text}`);
     const version = host.version ? [`runs ${host.version}`] : []; // only where it differs from that of this node
-    const about = [host.address, ...tags, ...version, ...(here ? ["this host"] : [])].join(" · ");
+    const about = [host.address, ...tags, ...version, ...(here ? ["this\u00a0host"] : [])].join(" · ");
     const cell = element("div", {}, name, element("span", { class: "muted small", text: ` ${about}` }));
     if (down && this.page.writable && this.page.access.write && this.page.access.scope === undefined) {
       const attributes = { class: "link small", "aria-label": `Remove ${host.name}` };
