@@ -186,7 +186,7 @@ def turn_off_checkout(camera: Camera, shoot: Callable[[int], None]) -> None:
     camera.browser.script("document.querySelector('#change-for').value = '3600'")
     shoot(HOLD_MS)
     camera.browser.script(click("#change-go"))
-    wait_until(camera.shows("On 3 of 3 hosts"), "all hosts have the change")
+    wait_until(camera.shows("Saved on 3 of 3 hosts"), "all hosts have the change")
     time.sleep(SETTLE_S)
     shoot(2 * HOLD_MS)
 

@@ -45,7 +45,9 @@ def violations(browser: Browser) -> list[str]:
     if not browser.script("return 'axe' in window"):
         browser.script(AXE)
     found: list[dict[str, Any]] = browser.driver.execute_async_script(
-        "const done = arguments[0]; axe.run({ resultTypes: ['violations'] }).then((found) => done(found.violations))"
+        """Promise.allSettled(document.getAnimations().map((each) => each.finished)) // text that fades in is pale
+          .then(() => axe.run({ resultTypes: ["violations"] }))
+          .then((found) => arguments[0](found.violations))"""
     )
     return [f"{each['id']}: {[node['html'] for node in each['nodes']]}" for each in found]
 
@@ -231,6 +233,12 @@ async def test_an_impossible_undo_offers_earlier_states(sandbox: Sandbox, browse
     await browser.says("diff", "- 9")
     await write(browser)
     await browser.says("by", "back to")
+    for value in (1, 2, 3):  # with keys, an earlier state would revert those of others too
+        await node.call("PUT", "/v1/value", json={"a": value})
+    await browser.says("history", "2 → 3")
+    browser.script("document.querySelectorAll('#history button')[1].click()")
+    await browser.says("writing-news", "Set the key in its row")
+    assert browser.text("candidates") == ""
     assert browser.console_errors() == []
 
 

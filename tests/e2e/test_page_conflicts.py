@@ -16,13 +16,13 @@ __all__ = ["pytestmark"]
 async def test_an_overwritten_change_can_be_restored(sandbox: Sandbox, browser: Browser) -> None:
     """Show the conflict and both authors. Restoring it shows a diff, and clears the conflict."""
     node = await sandbox.node("n1").start()
-    await node.call("PUT", "/v1/value?author=ann", json={"limit": 100})
+    await node.call("PUT", "/v1/value?author=ann", json={"retries": 3})
     await node.call("PATCH", "/v1/value?author=ann&for=3600", json={"release": "v1.5"})
     written = (await node.value())["time"]
-    mark = [written + 1, 1, "n2~x7k2", "bob", [["release"], ["limit"], []]]
+    mark = [written + 1, 1, "n2~x7k2", "bob", [["release"], ["retries"], []]]
     state = {
         "generation": 1,
-        "value": {"limit": 100, "release": "v1.4"},
+        "value": {"release": "v1.4", "retries": 3},
         "origin": "n2",
         "time": written + 1,
         "author": "bob",
@@ -40,8 +40,8 @@ async def test_an_overwritten_change_can_be_restored(sandbox: Sandbox, browser: 
     browser.driver.back()
     browser.driver.find_element("css selector", "#conflicts button").send_keys(Keys.ENTER)
     await browser.says("diff", '"release": "v1.5"')
-    lines = '  {\n    "limit": 100,\n-   "release": "v1.4"\n+   "release": "v1.5"\n  }'
-    assert browser.text("diff") == f"{lines}\nThis change will expire in 60 min."
+    lines = '  {\n-   "release": "v1.4",\n+   "release": "v1.5",\n    "retries": 3\n  }'
+    assert browser.text("diff") == f"This change will expire in 60 min.\n{lines}"
     await write(browser)
     await browser.says("by", "Changed")
     await browser.says("value", "v1.5")

@@ -72,7 +72,7 @@ async def test_a_switch_counts_the_hosts_and_can_be_undone(sandbox: Sandbox, bro
     page.fill("#change-author", "ann")
     assert page.get("#announcer", "textContent") in {"", "3 of 3 hosts in sync."}
     await page.confirm("shop.checkout: true → false")
-    await page.shows(row(".shop.checkout", ".receipt"), "On 3 of 3 hosts")
+    await page.shows(row(".shop.checkout", ".receipt"), "Saved on 3 of 3 hosts")
     assert (await value_of(nodes[2]))["shop"] == {**SHOP["shop"], "checkout": False}
     assert page.get(switch(".shop.checkout"), "ariaChecked") == "false"
     assert page.get(row(".shop.checkout", ".last"), "textContent") == "ann · just now · INC-412"
@@ -84,9 +84,9 @@ async def test_a_switch_counts_the_hosts_and_can_be_undone(sandbox: Sandbox, bro
     assert await value_of(nodes[0]) == SHOP
     await page.click(switch(".pay.refunds"))
     await page.confirm()
-    await page.shows(row(".pay.refunds", ".receipt"), "On 2 of 3 hosts")
+    await page.shows(row(".pay.refunds", ".receipt"), "Saved on 2 of 3 hosts")
     await page.shows("#hosts", "down since", 20)
-    await page.shows(row(".pay.refunds", ".receipt"), "On 2 of 3 hosts")
+    await page.shows(row(".pay.refunds", ".receipt"), "Saved on 2 of 3 hosts")
     assert browser.console_errors() == []
 
 
@@ -211,8 +211,9 @@ async def test_overrides_and_rollouts_are_badges(sandbox: Sandbox, browser: Brow
     await page.shows("#temporary", "shop.checkout reverts to true")
     await page.click("[aria-label='Extend: shop.checkout']")
     page.choose("#change-for", "4 hours")
+    await page.shows("#change-override", "instead of")
     await page.confirm()
-    await page.shows("#temporary", "3:59:5")
+    await page.shows("#temporary", "4:14:5")  # added to the time that was left
     await page.click("[aria-label='Make permanent: shop.checkout']")
     await page.confirm()
     await page.lacks("#temporary")

@@ -55,6 +55,7 @@ async def test_the_page_offers_what_the_token_allows(sandbox: Sandbox, browser: 
     await page.click("#sign-out")
     await page.sign_in(scoped)
     await page.shows("#user", "storefront")
+    await page.shows("#switches .group-head", "shop")  # before pay
     await page.click(switch(".shop.checkout"))
     assert not browser.shown("change-author")
     await page.confirm()
@@ -63,10 +64,13 @@ async def test_the_page_offers_what_the_token_allows(sandbox: Sandbox, browser: 
     await node.call("DELETE", "/v1/tokens/storefront", headers=AS_ADMIN)
     await page.shows("#gate-why", "revoked")
     assert not browser.shown("user")
+    assert browser.text("why-not") == ""  # the node is fine
     await page.sign_in(ADMIN)
     await page.click(switch(".pay.refunds"))
     await page.confirm()
     await page.shows(row(".pay.refunds", ".last"), "ann")
+    await page.click("#history-all")
+    await page.shows("#audit-entries", "token storefront revoked")
     assert browser.console_errors() == []
 
 

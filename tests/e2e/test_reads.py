@@ -68,7 +68,7 @@ async def test_a_client_that_does_not_read_costs_no_memory_and_gets_all_in_order
     assert resident_mb(node.process.pid) - before_mb < GROWTH_MAX_MB
     transport.resumeProducing()
     answers = WRITES * (READS_PER_WRITE + 1)
-    size = answers * 130  # at least: so `received` is not searched for each piece that comes
-    await raw.until(lambda raw: len(raw.received) > size and raw.received.count(b"HTTP/1.1 ") == answers, 120)
+    end = b"\r\n\r\n%d" % (WRITES - 1)  # of a complete response to the last write's reads
+    await raw.until(lambda raw: end in raw.received[-8:] and raw.received.count(b"HTTP/1.1 ") == answers, 120)
     assert values(raw) == [number for number in range(WRITES) for _ in range(READS_PER_WRITE + 1)]
     raw.abort()

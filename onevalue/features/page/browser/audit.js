@@ -9,6 +9,19 @@ import { counted, sentence } from "./words.js";
 const PAGE_SIZE = 25;
 const TYPING_PAUSE_MS = 300;
 const REFRESH_PAUSE_MS = 2000; // each request makes the node call other hosts
+/** The words for an entry's event, where they differ from its name. */
+const EVENTS = {
+  set: "",
+  action: "",
+  dismiss: "",
+  extend: "override renewed",
+  permanent: "made permanent",
+  expire: "",
+  stage: "rollout stage",
+  promote: "rollout promoted",
+  rollback: "rolled back",
+  unknown: "previous value unknown",
+};
 const FIELDS = { "audit-key": "key", "audit-author": "author", "audit-days": "days" };
 
 export class AuditView {
@@ -69,16 +82,20 @@ export class AuditView {
     this.next = found.next;
     if (found.next === null && byId("audit-more") === document.activeElement) rows[0]?.querySelector("a")?.focus();
     byId("audit-more").hidden = found.next === null;
-    const none = byId("audit-entries").children.length === 0 ? ["No changes."] : [];
-    say("audit-note", [...none, ...found.gaps.map(({ text }) => sentence(text))].join(" "));
+    const gaps = found.gaps.map(({ text }) => text).join("; ");
+    const none = byId("audit-entries").children.length === 0 ? "No changes." : "";
+    say("audit-note", gaps === "" ? none : `Changes may be missing: ${gaps}.`);
     this.redraw();
   }
 }
 
 function row(entry, now) {
   const { key, old_text: old, new_text: next, author, host, message, event, hosts_count: hosts } = entry;
-  const details = [event !== "set" && event, hosts && `on ${counted(hosts, "host")}`];
-  const what = changeLine({ path: key, old, new: next }, key !== (route.key || "."));
+  const details = [EVENTS[event] ?? event, hosts && `on ${counted(hosts, "host")}`];
+  const what =
+    event === "action"
+      ? element("p", { text: `${key} ${next === undefined ? "revoked" : "created"}`, title: next ?? old })
+      : changeLine({ path: key, old, new: next }, key !== (route.key || "."));
   const who = author === "" ? [] : [element("a", { href: linkTo({ view: "history", author }), text: author }), " "];
   const rest = [`at ${host}`, details.filter(Boolean).join(" "), message].filter(Boolean).join(" · ");
   const about = element("p", { class: "muted small" }, ...who, rest);

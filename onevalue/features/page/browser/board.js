@@ -111,7 +111,15 @@ export class Board {
     const sections = { switches: [], settings: [] };
     const rows = new Map();
     const visible = [];
-    for (const group of this.keys.groups) {
+    const unavailable = page.writable
+      ? ""
+      : page.live
+        ? "This node is not accepting writes"
+        : "The page is not connected";
+    // With a scoped token, the groups that it can change come first.
+    const isMine = (group) => group.rows.some(({ names }) => inScope(access, names));
+    const groups = new Set([...this.keys.groups.filter(isMine), ...this.keys.groups]);
+    for (const group of groups) {
       const members = { switches: [], settings: [] };
       for (const data of group.rows) {
         const id = `${data.control} ${data.path}`;
@@ -123,7 +131,7 @@ export class Board {
         const row = this.rows.get(id) ?? new Row(data, this);
         const on = (list) => list.some(({ path }) => overlap(path, data.path));
         const badges = { override, conflict: on(state.lost), stale: on(state.left_off) };
-        const locked = whyLocked(access, data.names) || (page.writable ? "" : "This node is not accepting writes");
+        const locked = whyLocked(access, data.names) || unavailable;
         row.render(data, { access, badges, locked, now, owner: data.path === route.key ? undefined : group.owner });
         row.showReceipt(this.receiptFor(data), page);
         rows.set(id, row);

@@ -6,12 +6,14 @@ import { changes } from "./history.js";
 import { indented, parsed } from "./json.js";
 import { Refusal, ask } from "./requests.js";
 import { overlap } from "./route.js";
-import { sentence } from "./words.js";
+import { clock, sentence } from "./words.js";
 
 const LOOK_TIME_MS = 350; // so that a double tap on a switch cannot confirm it
 const TYPING_PAUSE_MS = 250;
 const RETRY_MS = 1000;
+const FOR_MAX_S = 31 * 86400; // the longest duration that a node accepts
 const AUTHOR = "onevalue.author";
+const TRY_ANOTHER = " Retrying. The page of any other host can make the same change.";
 const JSON_BODY = { "Content-Type": "application/json" };
 
 /** The heading and the button for each kind of change. */
@@ -70,6 +72,7 @@ export class Change {
     byId("change-text").rows = Math.max(3, Math.min(16, byId("change-text").value.split("\n").length + 1));
     byId("change-for-field").hidden = Boolean(strict) || action === "keep" || action === "end";
     byId("change-forever").hidden = byId("change-forever").disabled = action === "extend";
+    say("change-for-label", action === "extend" ? "Extend by" : "Duration");
     byId("change-for").value = action === "extend" ? "3600" : "";
     byId("change-author-field").hidden = this.page.access.author !== ""; // the token names the author
     byId("change-author").value = localStorage.getItem(AUTHOR) ?? "";
@@ -117,7 +120,8 @@ export class Change {
     if (turn !== this.turn) return;
     this.awaited = undefined;
     const failed = preview instanceof Error;
-    if (failed && !(preview instanceof Refusal)) this.retryAt = performance.now() + RETRY_MS;
+    const isSilent = failed && !(preview instanceof Refusal);
+    if (isSilent) this.retryAt = performance.now() + RETRY_MS;
     const [before, after] = [this.preview, preview].map((each) => JSON.stringify(each?.differences));
     if (!failed && this.preview !== null && before !== after)
       say("change-news", "Someone has changed this key in the meantime.");
@@ -125,7 +129,10 @@ export class Change {
     this.preview = failed ? null : preview;
     // Writes of other keys change nothing here, so they do not wipe out the error of a failed write.
     if (isNew) {
-      say("change-problem", sentence(failed ? preview.message : (preview.refusal ?? "")));
+      say(
+        "change-problem",
+        sentence(failed ? preview.message : (preview.refusal ?? "")) + (isSilent ? TRY_ANOTHER : ""),
+      );
       say("change-place", preview.response?.excerpt ?? "");
       byId("change-diff").replaceChildren(...(failed ? [] : this.lines(preview)));
       this.shownAt = performance.now();
@@ -152,9 +159,31 @@ export class Change {
     const allowed = !forces || page.access.scope === undefined;
     enable(byId("change-go"), preview !== null && preview.patch !== "{}" && looked && allowed && !busy && page.live);
     say("change-go", busy ? "Saving" : WORDS[request.action][1] + (forces && allowed ? " anyway" : ""));
-    const override = page.state.temporary.some(({ path }) => overlap(path, request.path));
-    const ends = override && byId("change-for").value === "" && !["keep", "end", "add"].includes(request.action);
-    say("change-override", ends ? "This key has an override. Without a duration, your change is permanent." : "");
+    say("change-override", this.effectOnOverride());
+  }
+
+  /** The override that the key has now, if any. */
+  get override() {
+    const { temporary } = this.page.state;
+    const { path: key } = this.request;
+    return temporary.find(({ path }) => path === key) ?? temporary.find(({ path }) => overlap(path, key));
+  }
+
+  /** The duration of the write in seconds; 0 if it is permanent. An extension adds to the time that is left. */
+  get forS() {
+    const chosen = byId("change-for-field").hidden ? 0 : Number(byId("change-for").value);
+    if (this.request.action !== "extend" || this.override === undefined) return chosen;
+    // The node writes the duration into the history, so it is rounded up to whole minutes.
+    const leftS = Math.ceil(Math.max(0, this.override.until - this.page.now()) / 60) * 60;
+    return Math.min(chosen + leftS, FOR_MAX_S);
+  }
+
+  effectOnOverride() {
+    const { forS, override, page, request } = this;
+    if (override === undefined || ["keep", "end", "add"].includes(request.action)) return "";
+    if (forS === 0) return "This key has an override. Without a duration, your change is permanent.";
+    const [before, after] = [override.until, page.now() + forS].map((time) => clock(time, page.now()));
+    return `The override will expire at ${after} instead of ${before}.`;
   }
 
   /** Keep the preview up to date while the dialog is open. */
@@ -176,7 +205,7 @@ export class Change {
     const all = {
       author,
       message: byId("change-reason").value.trim(),
-      for: byId("change-for-field").hidden ? "" : byId("change-for").value,
+      for: this.forS || "",
       force: preview.refusal ? "true" : "",
     };
     const query = new URLSearchParams(Object.entries(all).filter(([, text]) => text !== ""));

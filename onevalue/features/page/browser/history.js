@@ -43,7 +43,8 @@ export function time(at, now) {
 
 /** One changed key: its path, then the old and new JSON. */
 export function changeLine({ path, old, new: now, by }, named = path !== ".") {
-  const line = element("p", { class: "change" }, ...(named ? [keyLink(path), ": "] : []));
+  const line = element("p", { class: "change" }, ...(named ? [keyLink(path)] : []));
+  if (named && (old ?? now) !== undefined) line.append(": ");
   if (old !== undefined) line.append(element("del", { text: old }));
   if (old !== undefined && now !== undefined && old !== now) line.append(" → ");
   if (now !== undefined) line.append(element("ins", { text: now }));
@@ -60,7 +61,7 @@ export function changes({ differences, differences_count: count, rollout }) {
   const more = count - differences.length;
   if (more > 0) lines.push(element("p", { class: "muted small", text: `and ${more} more` }));
   if (rollout !== undefined) lines.unshift(element("p", { text: `rollout: ${rollout}` }));
-  else if (count === 0) lines.push(element("p", { class: "muted", text: "rewritten, no changes" }));
+  else if (count === 0) lines.push(element("p", { class: "muted", text: "same value" }));
   return lines;
 }
 

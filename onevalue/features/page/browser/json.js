@@ -46,10 +46,11 @@ export function withKey(tree, names, text) {
   if (names.length === 0) return { ...parsed(text), name: tree.name };
   const [name, ...rest] = [JSON.stringify(names[0]), ...names.slice(1)];
   const old = tree.members?.find((each) => each.name === name);
-  const others = (tree.members ?? []).filter((each) => each !== old);
-  if (rest.length === 0 && text === undefined) return { ...tree, members: others };
+  const members = [...(tree.members ?? [])];
+  if (rest.length === 0 && text === undefined) return { ...tree, members: members.filter((each) => each !== old) };
   const part = withKey(old ?? { name, open: "{", members: [], close: "}" }, rest, text);
-  return { name: tree.name, open: "{", members: [...others, { ...part, name }], close: "}" };
+  members[old === undefined ? members.length : members.indexOf(old)] = { ...part, name }; // a moved key would be a diff
+  return { name: tree.name, open: "{", members, close: "}" };
 }
 
 const ROLLOUT = "$rollout";

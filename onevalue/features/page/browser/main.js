@@ -228,7 +228,7 @@ function spoken({ history, state }) {
   const { tag, differences: [first] = [], differences_count: count } = history?.states[0] ?? {};
   if (state.has_keys && tag === state.tag && first !== undefined) {
     const what = count > 1 ? `${count} keys changed` : `${first.path.slice(1)} is now ${first.new ?? "removed"}`;
-    return `${what}, written ${who}.`;
+    return `${what}, written ${count === 1 && first.by ? `by ${first.by}` : who}.`;
   }
   if (state.has_keys) return "";
   return `The value is now ${text === "" || text.length > 120 ? "too long to read out" : text}, written ${who}.`;

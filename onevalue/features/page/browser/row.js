@@ -183,7 +183,7 @@ export class Row {
     const [mark, words, undo] = this.receipt.children;
     const { have, expected, isSample } = receipt;
     const spread =
-      expected === 1 ? "Saved" : `On ${have} of ${counted(expected, isSample ? "sampled host" : "host")}`;
+      expected === 1 ? "Saved" : `Saved on ${have} of ${counted(expected, isSample ? "sampled host" : "host")}`;
     put(mark, "class", have >= expected ? "mark has-it" : "mark suspect");
     put(words, "text", receipt.note || spread);
     enable(undo, page.writable);

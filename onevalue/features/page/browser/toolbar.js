@@ -16,7 +16,7 @@ export class Toolbar {
     }
   }
 
-  render({ access, state, view, writable }) {
+  render({ access, live, state, view, writable }) {
     const hasKeys = state?.has_keys ?? false;
     const key = view === "keys" ? route.key : "";
     for (const tab of byId("tabs").children) put(tab, "aria-current", tab.dataset.view === view ? "page" : undefined);
@@ -29,7 +29,7 @@ export class Toolbar {
       put(chip, "aria-pressed", String(chip.dataset.filter === route.filter));
     enable(byId("add"), writable && access.write);
     enable(byId("edit"), writable && (access.write || !access.signed_in));
-    say("why-not", writable || state === null ? "" : "This node is not accepting writes right now.");
+    say("why-not", writable || !live ? "" : "This node is not accepting writes right now.");
     byId("crumbs").hidden = key === "";
     if (key !== this.key) byId("crumbs").replaceChildren(...crumbs((this.key = key)));
   }

@@ -14,6 +14,7 @@ const AUTHOR = "onevalue.author";
 const ENDS = "A rollout is in progress. This write ends it, and applies to all hosts.";
 const MAY_END = "A rollout is in progress. This write ends it only if it changes one of the rollout's keys.";
 const FORCE_ADVICE = ". To write it anyway, add --force"; // here, the button does that
+const SET_IT = "Set the key in its row instead. Its name links to its earlier values.";
 const LOST = "The page is disconnected. Wait for it to reconnect.";
 
 /** A state's author, for display. */
@@ -164,9 +165,11 @@ export class Writing {
     this.compare(indented(plain(whole)));
   }
 
-  /** The change cannot be undone on its own, so list the earlier states to revert to. */
+  /** The change cannot be undone on its own. List the earlier states, unless a revert would change other keys too. */
   async offer({ text, response }) {
     this.timers = this.byNode = undefined;
+    if (this.page.state.has_keys)
+      return say("writing-news", `Cannot undo this change: ${response.detail}. ${SET_IT}`);
     if (!(await this.load())) return;
     say("writing-news", `Cannot undo this change: ${response.detail}. You can revert to an earlier value instead.`);
     const trees = member(parsed(text), "candidates").members;
@@ -210,7 +213,7 @@ export class Writing {
     const timers = changes.map((each) => `${timerChange(each)}\n`);
     if (this.forS !== undefined) timers.push(`This change will expire in ${duration(this.forS)}.\n`);
     this.same = !shown.some((line) => line.matches("del, ins")) && this.timers === undefined;
-    byId("diff").replaceChildren(...(this.same ? ["Nothing would change."] : [...shown, ...timers]));
+    byId("diff").replaceChildren(...(this.same ? ["Nothing would change."] : [...timers, ...shown]));
     this.look();
   }
 
