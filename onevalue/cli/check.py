@@ -34,7 +34,8 @@ def check(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     refusal = None if schema is None else schema.refusal(value)
     if refusal is not None:
         raise CommandError(refusal)
-    out.write(f"{options.file}: a node would take this value\n")
+    verdict = "valid" if out.isatty() else "a node would take this value"  # scripts may match the released text
+    out.write(f"{options.file}: {verdict}\n")
     warn_about_flags(value, "valid", err)
     return Exit.DONE
 

@@ -122,7 +122,8 @@ def _next_steps(key: Path, tokens: Path, name: str, hosts: Iterable[str], elsewh
         "Writing needs the token. Anyone can read, unless you change that in the token file:": [
             f"onevalue set 43 --token-file {quote(str(tokens))}"
         ],
-        "Keep that token for administrators. Give each person, team and pipeline its own (docs/tokens.md):": [
+        "Keep that token for administrators. To record who uses it, add a name after it in the file: write TOKEN ann\n"
+        "Give each person, team and pipeline its own (docs/tokens.md):": [
             f"onevalue token create ann --write .shop --token-file {quote(str(tokens))}"
         ],
     }

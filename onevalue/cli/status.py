@@ -88,13 +88,14 @@ def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, s
     # Prefer this host's remedies: if it is partitioned, for example, its view of the others is unreliable.
     first = [problem for problem in fleet.problems if problem.here and problem.remedy] or fleet.problems
     remedies = "; ".join(dict.fromkeys(problem.remedy for problem in first if problem.remedy))
+    overrides = override_lines(document.get("temporary") or [], time.time())
     return {
         "health": _health(fleet, out),
         **({"fix" if out.isatty() else "mend": remedies} if remedies else {}),
         "value": _value(state, get_terminal_size().columns - LABEL_WIDTH if out.isatty() else CELL_SHOWN_MAX),
         "changed": _changed(document.get("changed") or state),
         **_rollout(document, fleet),
-        **_temporary(document.get("temporary") or []),
+        **_labelled("override" if out.isatty() else "for now", overrides),
         **_labelled("lost", conflict_lines(document.get("lost") or [], time.time())),
         **_stale_switches(document.get("left_off") or [], time.time()),
         "hosts": _hosts(document, fleet),
@@ -143,11 +144,6 @@ def _rollout(document: Document, fleet: FleetReport) -> dict[str, str]:
     since = _changed(document["rollout"].get("started") or {**document["state"], "message": None})
     command = "To roll it back: onevalue rollout --back"
     return {"rollout": f"on {len(on)} of {fleet.expected} hosts since {since}. {command}"}
-
-
-def _temporary(temporary: Sequence[Document]) -> dict[str, str]:
-    lines = override_lines(temporary, time.time())
-    return _labelled("for now", lines)
 
 
 def conflict_lines(lost: Sequence[Document], now: float) -> list[str]:
@@ -238,10 +234,10 @@ def _since(when: object) -> str:
 
 
 def _exposure(exposure: Sequence[str]) -> str:
-    """Summarize what is accessible without a token or a key. `--all` shows the full text."""
+    """Summarize what other hosts can access without a token or a key. `--all` shows the full text."""
     short = "; ".join(cell(sentence).partition(": ")[0] for sentence in exposure)
     advice = ". To secure it: onevalue init" if any("onevalue init" in sentence for sentence in exposure) else ""
-    return (short or "nothing without authentication") + advice
+    return (short or "nothing to other hosts without authentication") + advice
 
 
 STATUS = Subcommand(add_status_options, status)

@@ -54,6 +54,11 @@ def span(seconds: object) -> str:
     return next((f"{int(seconds / length)} {unit}" for unit, length, least in _UNITS if seconds >= least), "0 s")
 
 
+def time_left(seconds: float) -> str:
+    """Format the time until a deadline. Unlike `span` it rounds, so that 4 h do not become "3 h" after a second."""
+    return next((f"{round(seconds / length)} {unit}" for unit, length, least in _UNITS if seconds >= least), "0 s")
+
+
 def ago(seconds: float) -> str:
     """Format an age, such as "5 min ago". Clock skew can make it "in the future"."""
     return f"{span(seconds)} ago" if seconds > -1 else "in the future"

@@ -4,7 +4,7 @@ import argparse
 from collections.abc import Sequence
 
 from onevalue.cli.subcommand import cell, json_text, seconds, utc, within
-from onevalue.cli.terminal import span
+from onevalue.cli.terminal import span, time_left
 from onevalue.client.responses import Document
 from onevalue.common.limits import FOR_MAX_S, FOR_MIN_S
 
@@ -38,7 +38,7 @@ def override_lines(temporary: Sequence[Document], now: float) -> list[str]:
         until, author, origin = (each.get(name) for name in ("until", "author", "origin"))
         if isinstance(until, int | float):
             outcome = f"reverts to {cell(json_text(each['back']))}" if "back" in each else "is removed"
-            when = f"at {utc(until)} (in {span(until - now)})" if until > now else "now"
+            when = f"at {utc(until)} (in {time_left(until - now)})" if until > now else "now"
             lines.append(f"{cell(each.get('path'))} {outcome} {when}, set by {cell(author or origin)}")
     return lines
 

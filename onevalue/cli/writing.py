@@ -254,6 +254,6 @@ def _summary(written: Reading, before: Reading | None, fleet: FleetReport | None
     if before is None or before.generation + 1 != written.generation:  # another write came in between
         return f"written{where}\n" if isinstance(written.value, dict) else f"{brief(written.value)}{where}\n"
     if isinstance(written.value, dict) and isinstance(before.value, dict):
-        lines = changes(before.value, written.value) or ["no change"]
+        lines = changes(before.value, written.value) or ([] if written.document.get("timers") else ["no change"])
         return f"written{where}\n" + "".join(f"    {each}\n" for each in lines)
     return f"{brief(written.value)}{where} (was {brief(before.value)})\n"

@@ -127,9 +127,9 @@ def _host_problems(name: str, hosts: Hosts) -> Iterator[Problem]:
         failing, "programs on {} hosts failed to apply the value", "revert the change: onevalue undo"
     )
     yield from _summarized(
-        [Problem(text, f"see `onevalue status` on {host}") for host, text in hosts.warnings.items()],
+        [Problem(text, f"for details, run on {host}: onevalue status") for host, text in hosts.warnings.items()],
         "{} hosts have other problems",
-        "see `onevalue members`",
+        "to list them: onevalue members",
     )
 
 
@@ -150,7 +150,7 @@ def _missing(hosts: Hosts, *, asked: bool) -> Iterator[Problem]:
             for host in _latest_first(hosts.down)
             if host not in hosts.absent  # that entry is more specific
         ]
-        yield from _summarized(down, "{} hosts are down", "`onevalue members` lists them")
+        yield from _summarized(down, "{} hosts are down", "to list them: onevalue members")
         absent = [_absent_problem(host, why, hosts.left.get(host)) for host, why in hosts.absent.items()]
         remedy = "check whether they are running and reachable, or remove them from --join"
         fixes = [_fix_mismatch(why) for why in hosts.absent.values() if why not in _ABSENT]

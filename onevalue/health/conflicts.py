@@ -1,10 +1,11 @@
 """The health check for write conflicts. Conflicts replicate with the state, so every host reports the same ones."""
 
 from collections.abc import Iterator
+from shlex import quote
 
 from onevalue.common.escaping import escape_controls
 from onevalue.common.problems import NAMED_MAX, Problem
-from onevalue.document.paths import path_text
+from onevalue.document.paths import Path, path_text
 from onevalue.store.state import State, context_of
 
 PATH_SHOWN_MAX = 80
@@ -17,9 +18,17 @@ def conflict_problems(state: State) -> Iterator[Problem]:
     if paths := sorted({each.path for each in context.conflicts}):
         names = ", ".join(escape_controls(path_text(path)[:PATH_SHOWN_MAX]) for path in paths[:NAMED_MAX])
         more = f" and {len(paths) - NAMED_MAX} more keys" if len(paths) > NAMED_MAX else ""
-        remedy = "restore the change as `onevalue status` shows, or accept the current value: onevalue dismiss"
+        # One command per key, because a scoped token may dismiss only the conflicts of its own keys.
+        commands = "; ".join(dict.fromkeys(map(_dismiss_command, paths[:NAMED_MAX])))
+        remedy = f"restore the overwritten change, or accept the current value: {commands}"
         yield Problem(f"a concurrent write overwrote a change to {names}{more}", remedy)
     if tags := context.possibly_lost:
         named = escape_controls(", ".join(tags[:NAMED_MAX]))
         text = f"the merge with {named} may have overwritten changes that are not listed"
-        yield Problem(text, "compare `onevalue history` on the hosts, restore what is missing, then: onevalue dismiss")
+        yield Problem(text, "compare the history of the hosts, restore what is missing, then: onevalue dismiss")
+
+
+def _dismiss_command(path: Path) -> str:
+    """Return the command that dismisses a key's conflicts, with a placeholder if the key cannot be shown as it is."""
+    text = path_text(path)
+    return f"onevalue dismiss {quote(text) if text == escape_controls(text[:PATH_SHOWN_MAX]) else 'KEY'}"

@@ -153,7 +153,7 @@ class Undo:
             parts = {} if is_layered else _untouched(before.value, write.value, current.value)
             raise CannotUndoError(f"{what} was changed again after {write.tag}", history, parts) from None
         if layers.overrides == now.overrides and is_same(layers.permanent, now.permanent):
-            raise CannotUndoError(f"nothing is left of change {write.tag}: it was reverted or overwritten", history)
+            raise CannotUndoError(f"change {write.tag} has already been reverted or overwritten", history)
         return Reversal(current, write, before, layers.visible, layers if is_layered else None)
 
     async def _newest_change(self, current: State, history: Sequence[State]) -> Reversal:

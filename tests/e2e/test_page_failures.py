@@ -262,7 +262,7 @@ async def test_an_unhealthy_host_is_listed_first_with_its_reason(sandbox: Sandbo
     shutil.rmtree(folder)
     await one.call("PUT", "/v1/value", json={"a": 1})  # a number would not fit the value folders
     await browser.says("headline", "The value file of n2 is stale:", 20)
-    await browser.says("remedies", "see `onevalue status` on n2")
+    await browser.says("remedies", "run on n2: onevalue status")
     await browser.says("hosts", "unhealthy")
     names = browser.script(
         "return [...document.querySelectorAll('#hosts li b, #hosts li a')].map((e) => e.textContent)"

@@ -27,8 +27,8 @@ from onevalue.cli.subcommand import (
 )
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
-from onevalue.common.errors import RemoteProtocolError
-from onevalue.document.paths import path_text
+from onevalue.common.errors import ClientError, RemoteProtocolError
+from onevalue.document.paths import ABSENT, Path, find, path_text, similar_path
 from onevalue.features.audit.cursor_file import CursorFile, split_id
 from onevalue.features.audit.records import LIMIT_MAX, POSITIONS_PER_S, TIME_MAX_S, Event
 
@@ -62,11 +62,13 @@ reported on standard error. With --json, print one JSON object per line.
 
   onevalue audit .payments --since 7d --author ann
   onevalue audit --since 2026-03-03 --until 2026-03-04   one day, in UTC
+  onevalue audit --tokens                                who created and revoked tokens
   onevalue audit --json --cursor-file audit.cursor       only what is new since the last run"""
     add_path(parser, "list only this key and the keys below it")
     parser.add_argument("--since", type=moment, metavar="TIME", help="an age such as 7d, or an ISO 8601 date or time")
     parser.add_argument("--until", type=moment, metavar="TIME", help="list only changes before this time")
     parser.add_argument("--author", metavar="NAME", help="list only changes by NAME, or by NAME@ any host")
+    parser.add_argument("--tokens", action="store_true", help="list only token changes (for administrators)")
     parser.add_argument("--limit", type=within(int, 1, 10**9), metavar="N", help="list at most N changes")
     parser.add_argument(
         "--cursor-file",
@@ -93,13 +95,17 @@ def audit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """List the entries of the audit trail, and report its gaps."""
     if options.since is not None and options.until is not None and options.since >= options.until:
         raise UsageError("--since must be earlier than --until")
+    if options.tokens and options.path:
+        raise UsageError("--tokens takes no PATH")
     filters = {
         "path": path_text(options.path),
         "since": options.since,
         "until": options.until,
         "author": options.author,
+        "event": Event.ACTION if options.tokens else None,
     }
-    reader = _Reader(nodes_of(options), filters, min(options.limit or LIMIT_MAX, LIMIT_MAX))
+    nodes = nodes_of(options)
+    reader = _Reader(nodes, filters, min(options.limit or LIMIT_MAX, LIMIT_MAX))
     if options.cursor_file is None:
         count = _print(islice(reader.entries(), options.limit), out, as_json=options.json)
     else:
@@ -109,11 +115,21 @@ def audit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
             count = _print(entries, out, as_json=options.json)
             cursor.advance((entry["id"] for entry in entries), out)
     if not count and not options.json:
-        err.write("onevalue: no matching changes\n")
+        err.write(f"onevalue: no matching changes{_hint(options.path, nodes)}\n")
     for gap in reader.gaps.values():
         period = f"writes until {utc(gap['until'])}" if gap.get("until") else "writes"
         err.write(f"onevalue: {period} may be missing: {printable(gap['text'])}\n")
     return Exit.DONE
+
+
+def _hint(path: Path, nodes: Nodes) -> str:
+    """Return a suggestion for a path that has no entries, or ""."""
+    if path in {("token",), ("tokens",)}:
+        return ". To list who created and revoked tokens: onevalue audit --tokens"
+    with suppress(ClientError, RemoteProtocolError):  # the audit itself succeeded
+        if path and find(value := nodes.whole().value, path) is ABSENT and (similar := similar_path(value, path)):
+            return printable(f". The value has no {path_text(path)}; a similar key is {path_text(similar)}")
+    return ""
 
 
 class _Reader:
@@ -176,15 +192,28 @@ def _print(entries: Iterable[Document], out: TextIO, *, as_json: bool) -> int:
 
 
 def _row(entry: Document) -> list[str]:
-    texts = entry.get("old_text", "-"), entry.get("new_text", "-")
-    old, new = map(shortened, texts) if entry["event"] == Event.ACTION else _abbreviated(*texts)
-    hosts = entry.get("hosts", [])[:HOSTS_SHOWN_MAX]
-    others = entry.get("hosts_count", 0) - len(hosts)
-    named = ", ".join(hosts) + (f" and {others} more" if others else "")
-    note = _NOTES.get(entry["event"], "").format(hosts=named)
+    old, new, note = _token_cells(entry) if entry["event"] == Event.ACTION else _key_cells(entry)
     message = " ".join(filter(None, (note and f"[{note}]", entry["message"])))
     cells = (entry["key"], old, new, entry["author"], entry["host"], message)
     return [utc(entry["time"]), *(printable(each) or "-" for each in cells)]
+
+
+def _key_cells(entry: Document) -> tuple[str, str, str]:
+    """Return the columns BEFORE and AFTER of a write, and the note about its event."""
+    old, new = _abbreviated(entry.get("old_text", "-"), entry.get("new_text", "-"))
+    hosts = entry.get("hosts", [])[:HOSTS_SHOWN_MAX]
+    others = entry.get("hosts_count", 0) - len(hosts)
+    named = ", ".join(hosts) + (f" and {others} more" if others else "")
+    return old, new, _NOTES.get(entry["event"], "").format(hosts=named)
+
+
+def _token_cells(entry: Document) -> tuple[str, str, str]:
+    """Return the columns BEFORE and AFTER of a token change. The note has a new token's scopes and expiry date."""
+    if (grant := entry.get("new")) is None:
+        return "", "revoked", ""
+    scopes = "; ".join(f"{kind} {' '.join(grant[kind])}" for kind in ("write", "rollout") if grant[kind])
+    expiry = f"; expires {utc(grant['expires']).partition('T')[0]}" if grant["expires"] else ""
+    return "", "created", shortened(scopes or "read-only", VALUE_SHOWN_MAX) + expiry
 
 
 def _abbreviated(old: str, new: str) -> list[str]:

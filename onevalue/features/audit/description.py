@@ -26,6 +26,7 @@ _TIME = number(0, TIME_MAX_S, "number")
 _PARAMETERS = {
     "path": ({**TEXT, "pattern": r"^(\.|$)"}, "only this key and those below it: .flags.checkout"),
     "author": (PARAMETERS["author"][1], "only this author; ann also matches ann@web1"),
+    "event": (words(each.value for each in Event), "only entries with this event; action selects token changes"),
     "since": (_TIME, "only entries from this Unix time on"),
     "until": (_TIME, "only entries before this Unix time"),
     "limit": (number(1, LIMIT_MAX, default=LIMIT_DEFAULT), "maximum number of entries"),
@@ -45,7 +46,7 @@ def description() -> Description:
         }
     )
     summary = "List the changes of each key on all hosts, newest first"
-    method, path, audit = operation("GET /v1/audit", "getAudit", summary, answer("a page of entries", page), (503,))
+    method, path, audit = operation("GET /v1/audit", "getAudit", summary, answer("a page of entries", page), (403, 503))
     audit["parameters"] = [
         {"name": name, "in": "query", "required": False, "description": text, "schema": schema}
         for name, (schema, text) in _PARAMETERS.items()

@@ -66,7 +66,7 @@ _PRUNE_RUNS = (
 _SCAN_END = "SELECT time FROM audit WHERE time >= ? AND time < ? ORDER BY time DESC LIMIT 1 OFFSET ?"
 
 _SELECT = """SELECT * FROM audit WHERE time >= :since AND time < :until AND {page} AND (event = 'lost' OR (
-    (:actions OR event != 'action')
+    (:actions OR event != 'action') AND :event IN ('', event)
     AND (:author = '' OR author = :author OR substr(author, 1, length(:author) + 1) = :author || '@')
     AND (:key = '.' OR key = :key OR substr(key, 1, length(:key) + 1) = :key || '.'
         OR (encloses AND (key = '.' OR substr(:key, 1, length(key) + 1) = key || '.')))

@@ -35,13 +35,14 @@ def decode_query(body: bytes) -> Query:
             if (
                 _is_row(path, [_TEXT] * len(path))
                 and _is_row(period, (_TIME, _TIME))
+                and isinstance(event := obj.get("event", ""), str)
                 and 1 <= limit <= LIMIT_MAX
                 and (before is None or _is_row(before, (_TIME, _TEXT, _INTEGER)))
                 and (after is None or _is_row(after, (_TEXT, _INTEGER)))
             ):
                 since, until = period
                 cursors: Any = before and (*before[:3],), after and (*after[:2],)
-                return Query(tuple(path), author, since, until, limit, actions, *cursors)
+                return Query(tuple(path), author, since, until, limit, actions, *cursors)._replace(event=event)
     raise RemoteProtocolError("an audit query has a missing or invalid field")
 
 

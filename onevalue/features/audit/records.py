@@ -123,6 +123,7 @@ class Query(NamedTuple):
         actions: whether to include actions, such as the creation of tokens.
         before: only entries whose `order` is lower.
         after: a host and a position. Selects the later entries of that host, oldest first instead of newest first.
+        event: only entries with this event; "" for all.
     """
 
     path: Path = ()
@@ -133,6 +134,7 @@ class Query(NamedTuple):
     actions: bool = False
     before: tuple[float, str, int] | None = None
     after: tuple[str, int] | None = None
+    event: str = ""
 
 
 class Page(NamedTuple):

@@ -4,7 +4,7 @@ from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.document.paths import PathError, path_of
-from onevalue.features.audit.records import CURSOR, ID, LIMIT_DEFAULT, LIMIT_MAX, TIME_MAX_S, Query
+from onevalue.features.audit.records import CURSOR, ID, LIMIT_DEFAULT, LIMIT_MAX, TIME_MAX_S, Event, Query
 from onevalue.features.audit.trail import Trail
 from onevalue.store.state import AUTHOR_SIZE_MAX
 from onevalue.web.context import Context
@@ -31,6 +31,8 @@ class AuditRoutes:
         """Respond with the matching entries, and with the hosts and periods that they do not cover."""
         is_administrator = self._access.may_write(request) and self._access.authorizer_of(request) is None
         query = _query_of(request.args)._replace(actions=is_administrator)
+        if query.event == Event.ACTION and not is_administrator:
+            raise ProblemError(403, "only administrators may list token changes. Use a write token from the token file")
         if self._running >= AUDITS_MAX:
             raise ProblemError(503, "too many concurrent audit requests; retry", {"Retry-After": "1"})
         self._running += 1
@@ -61,6 +63,10 @@ def _query_of(args: Parameters) -> Query:
     query = Query(
         path, note(args, "author", AUTHOR_SIZE_MAX), since or 0.0, TIME_MAX_S if until is None else until, limit
     )
+    if event := text(args, "event"):
+        if event not in {*Event}:
+            raise ProblemError(400, f"event must be one of {', '.join(Event)}")
+        query = query._replace(event=event)
     cursor, after = text(args, "cursor"), text(args, "after")
     if cursor:
         if (found := CURSOR.fullmatch(cursor)) is None:

@@ -43,8 +43,10 @@ This command needs a write token from the token file, and a cluster with a key (
   onevalue token create dashboard                                     may only read
   onevalue token list
   onevalue token revoke support
+  onevalue audit --tokens                                             who created and revoked tokens
 
-`revoke` exits with 4 if some hosts could not be reached. They learn of it when they return."""
+`revoke` exits with 4 if some hosts could not be reached. They learn of it when they reach a peer. Repeat the
+command to check: it then exits with 1, as the token is gone, and says whether all hosts have the revocation."""
     parser.add_argument("action", choices=("create", "list", "revoke"), help="what to do")
     parser.add_argument("name", nargs="?", metavar="NAME", help="the person, team or program that uses the token")
     scopes = {
@@ -112,7 +114,10 @@ def _revoke(nodes: Nodes, options: argparse.Namespace, out: TextIO, err: TextIO)
     elif not unreached:
         out.write(f"{cell(options.name)} is revoked on all hosts\n")
     if unreached:
-        err.write(f"onevalue: revoked, except on {cell(unreached)}. The token works there until the host is back\n")
+        err.write(
+            f"onevalue: revoked, except on {cell(unreached)}. The token works there until the host reaches a peer."
+            " Repeat this command to check whether all hosts have the revocation\n"
+        )
     return Exit.UNCONFIRMED if unreached else Exit.DONE
 
 

@@ -37,7 +37,9 @@ class TokenHealth:
             return
         others = [each for each in self._fleet.up() if each.name != self._name]
         if self._registry.grants and (older := [each.name for each in others if KEYS_TAG not in each.tags]):
-            yield Problem(f"tokens from `onevalue token` do not work on {_named(older)}", "upgrade these older nodes")
+            yield Problem(
+                f"tokens from `onevalue token` do not work on {listed_hosts(older)}", "upgrade these older nodes"
+            )
         files = {self._name: _digest_of(self._access.tokens)}
         for member in others:
             response = self._fleet.last_response(member.name)
@@ -45,13 +47,15 @@ class TokenHealth:
             if response is not None and is_fresh and TOKEN_FILE in response.status.digests:
                 files[member.name] = response.status.digests[TOKEN_FILE]
         if missing := [name for name, digest in files.items() if digest == NO_FILE]:
-            yield Problem(f"anyone can write at {_named(missing)}: there is no token file", "add --token-file there")
+            yield Problem(
+                f"anyone can write at {listed_hosts(missing)}: there is no token file", "add --token-file there"
+            )
         counts = Counter(digest for digest in files.values() if digest != NO_FILE)
         usual = max(counts, key=lambda digest: (counts[digest], digest), default=NO_FILE)
         if odd := [name for name, digest in files.items() if digest not in {usual, NO_FILE}]:
             example = min(name for name, digest in files.items() if digest == usual)
             remedy = "give all hosts the same token file, and reload them"
-            yield Problem(f"the token file on {_named(odd)} differs from that on {example}", remedy)
+            yield Problem(f"the token file on {listed_hosts(odd)} differs from that on {example}", remedy)
 
 
 def _digest_of(tokens: Tokens | None) -> str:
@@ -61,6 +65,7 @@ def _digest_of(tokens: Tokens | None) -> str:
     return sha256(ascii(lines).encode()).hexdigest()[:8]
 
 
-def _named(hosts: Sequence[str]) -> str:
+def listed_hosts(hosts: Sequence[str]) -> str:
+    """List the first few hosts, and count the rest."""
     more = f" and {len(hosts) - NAMED_MAX} more" if len(hosts) > NAMED_MAX else ""
     return ", ".join(sorted(hosts)[:NAMED_MAX]) + more

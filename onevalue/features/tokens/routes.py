@@ -11,6 +11,7 @@ from onevalue.common.secret_files import digest_of
 from onevalue.document.paths import Path, PathError, find, path_of, path_text
 from onevalue.document.values import Value
 from onevalue.features.tokens.grants import EXPIRES_MAX_S, NAME, Grant
+from onevalue.features.tokens.health import listed_hosts
 from onevalue.features.tokens.ledger import GRANT_SIZE_MAX, ISSUED_MAX, REVOKED, Entries
 from onevalue.features.tokens.registry import Registry
 from onevalue.features.tokens.sync import NEEDS_KEY, LedgerSync
@@ -72,10 +73,19 @@ class TokenRoutes:
         self._require_ready()
         grants = self._registry.named(token_name)
         if not grants:
-            raise ProblemError(404, "no such token, or it is revoked already. See `onevalue token list`")
+            raise ProblemError(404, await self._not_found())
         actions = [Action(now, author, message, f"token {g.name}", g.permissions(), None) for g in grants.values()]
         unreached = await self._commit(dict.fromkeys(grants, REVOKED), actions, "")
         return respond_json(request, {"name": token_name, "unreached": unreached})
+
+    async def _not_found(self) -> str:
+        """Explain a revocation of an unknown name. It may be a repeated one, so say whether all hosts have it."""
+        text = "no such token: it is revoked already, or the name is wrong (see `onevalue token list`)"
+        if not (self._registry.is_enabled and self._registry.ledger.entries):
+            return text
+        if unconfirmed := self._with_missing_hosts(await self._sync.out_of_sync(self._peers())):
+            return f"{text}. Revoked tokens may still work on {listed_hosts(unconfirmed)}; repeat this to check again"
+        return f"{text}. All hosts have every revocation"
 
     def _require_ready(self) -> None:
         if self._context.access.tokens is None:
@@ -88,16 +98,22 @@ class TokenRoutes:
 
         A failure of this node's disk is an error only if `if_unsaved` has advice for it.
         """
-        context = self._context
         saving = self._registry.merge(entries, actions)
-        others = [each.name for each in context.fleet.up() if each.name != context.name and KEYS_TAG in each.tags]
-        unreached = set(await self._sync.push(entries, others))
+        unreached = await self._sync.push(entries, self._peers())
         if (error := await saving) is not None:
             if if_unsaved:
                 raise ProblemError(504, f"{error}. {if_unsaved}")
-            unreached.add(context.name)
-        hosts = context.fleet.hosts()
-        return sorted({*unreached, *hosts.down, *hosts.left, *hosts.absent})
+            unreached.append(self._context.name)
+        return self._with_missing_hosts(unreached)
+
+    def _peers(self) -> list[str]:
+        """Return the other hosts that are up and support tokens."""
+        context = self._context
+        return [each.name for each in context.fleet.up() if each.name != context.name and KEYS_TAG in each.tags]
+
+    def _with_missing_hosts(self, names: Sequence[str]) -> list[str]:
+        hosts = self._context.fleet.hosts()
+        return sorted({*names, *hosts.down, *hosts.left, *hosts.absent})
 
 
 def _grant_in(body: Body, now: float, author: str) -> Grant:

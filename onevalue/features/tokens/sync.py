@@ -69,12 +69,14 @@ class LedgerSync(Service):
 
     async def push(self, entries: Entries, hosts: Sequence[str]) -> list[str]:
         """Send entries to these hosts. Return the hosts that did not confirm that they have stored them."""
-        pushes = [
-            self._pushes.run(self._call, host, {"entries": entries}).addTimeout(PUSH_TIME_MAX_S, self._reactor)
-            for host in hosts
-        ]
-        results = await DeferredList(pushes, consumeErrors=True)
-        return [host for host, (confirmed, _) in zip(hosts, results, strict=True) if not confirmed]
+        responses = await self._call_all(hosts, {"entries": entries})
+        return [host for host in hosts if host not in responses]
+
+    async def out_of_sync(self, hosts: Sequence[str]) -> list[str]:
+        """Return those of these hosts that did not confirm that they have the same ledger as this node."""
+        hashes = self._registry.ledger.hashes()
+        responses = await self._call_all(hosts, {"entries": {}, "hashes": hashes})
+        return [host for host in hosts if responses.get(host) != hashes]
 
     def compare(self, message: SyncMessage) -> None:
         """Reconcile with the sender of a sync message if its ledger differs. Releases before 0.3.0 have none."""
@@ -109,6 +111,14 @@ class LedgerSync(Service):
             sending = ledger.differing(hashes or {}, entries.items())
             if hashes == ledger.hashes() or before == (ledger.hash, sending):  # equal, or a bound prevents progress
                 return
+
+    async def _call_all(self, hosts: Sequence[str], request: Mapping[str, Any]) -> dict[str, Mapping[str, str] | None]:
+        """Send a request to these hosts. Return the `hashes` of each one that responded."""
+        calls = [
+            self._pushes.run(self._call, host, request).addTimeout(PUSH_TIME_MAX_S, self._reactor) for host in hosts
+        ]
+        results = await DeferredList(calls, consumeErrors=True)
+        return {host: response[1] for host, (responded, response) in zip(hosts, results, strict=True) if responded}
 
     def _call(self, peer: str, request: Mapping[str, Any]) -> Deferred[tuple[Entries, Mapping[str, str] | None]]:
         calling = self._calls.call(peer, canonical(dict(request)), once=True)

@@ -40,6 +40,12 @@ class DismissTests(CommandTestCase):
         assert self.run_("set", ".shop.checkout=false")[0] == 0
         assert self.check() == 0
 
+    def test_the_advice_names_each_key(self):
+        """A scoped token may not dismiss all conflicts. Keys are quoted for the shell, and never truncated."""
+        assert "value: onevalue dismiss .pay; onevalue dismiss .shop.checkout\n" in self.run_("status")[1]
+        self.conflict({"a b": 1, "x" * 99: 1}, {"a b": 2, "x" * 99: 2})
+        assert """onevalue dismiss '."a b"'; onevalue dismiss KEY\n""" in self.run_("status")[1]
+
     def test_a_path_leaves_the_conflicts_of_other_keys(self):
         value = self.node.store.current.value
         status, out, _ = self.run_("dismiss", ".shop", "-m", "beta is right")

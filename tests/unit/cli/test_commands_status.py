@@ -247,7 +247,7 @@ class StatusTests(CommandTestCase):
     def test_exposure_is_summarized(self) -> None:
         """Leave explanations to --all, but name `onevalue init` if the node does."""
         exposure = ["HTTP on [::]:8080 is open: whoever reaches it can write", "gossip is plain: anybody can join"]
-        assert self.lines()["open"] == "nothing without authentication"
+        assert self.lines()["open"] == "nothing to other hosts without authentication"
         short = "HTTP on [::]:8080 is open; gossip is plain"
         assert self.lines(exposure=exposure)["open"] == short
         exposure[1] += ". `onevalue init` makes the key that closes it"

@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import time
 
 from onevalue.common.types import Generation
 from onevalue.document.paths import patched
@@ -9,7 +10,7 @@ from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Source
 from tests.support.command_in_memory import CommandTestCase
-from tests.support.web_node import WebNode
+from tests.support.web_node import WALL_TIME_S, WebNode
 
 JSON = {"Content-Type": "application/json"}
 
@@ -89,6 +90,20 @@ class SetTests(TtlTestCase):
         ):
             assert notice in self.ok("set", *words)
         assert (self.ok("set", '.x="a"'), self.after(7200)) == ("", "a")
+
+    def test_a_new_deadline_is_not_called_no_change(self) -> None:
+        self.ok("set", '.x="a"', "--for", "1h")
+        _, out, err = self.at_terminal("set", '.x="a"', "--for", "2h")
+        assert ("no change" in out, "TTL extended" in err) == (False, True)
+        assert "no change" in self.at_terminal("set", ".log.level.db=1")[1]
+
+    def test_status_rounds_the_time_left(self) -> None:
+        """Its label in a pipe is the released one."""
+        self.ok("set", '.x="a"', "--for", "4h")
+        self.patch(time, "time", lambda: WALL_TIME_S + 4)
+        [line] = (each for each in self.at_terminal("status")[1].splitlines() if "reverts to" in each)
+        assert ("override" in line, "(in 4 h)" in line) == (True, True)
+        assert "\nfor now  .x " in self.run_("status")[1]
 
     def test_assigning_an_object_names_its_unchanged_keys(self) -> None:
         """So it extends their TTL."""

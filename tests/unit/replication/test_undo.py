@@ -125,7 +125,7 @@ class UndoTests(SynchronousTestCase):
     def test_an_overwritten_write_cannot_be_reverted(self) -> None:
         """Say so, instead of writing the present value again."""
         self.make(state(1, 43), state(2, 42))
-        assert "nothing is left" in str(self.refusal(state(1, 43).tag))
+        assert "already been reverted" in str(self.refusal(state(1, 43).tag))
 
     def test_the_origin_knows_the_previous_state(self) -> None:
         """Ask it, since this node may have missed a state."""

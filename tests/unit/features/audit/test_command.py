@@ -62,6 +62,13 @@ class AuditCommandTests(CommandTestCase):
         assert self.new_values("--since", "2023-11-14T22:15", "--until", "2023-11-14T23:17+01:00") == [3, 2]
         assert self.run_("audit", "--since", "7d") == (0, "", "onevalue: no matching changes\n")
 
+    def test_a_mistyped_key_gets_a_hint(self) -> None:
+        """A key that exists, or resembles no other, gets none."""
+        self.write({"payments": 1})
+        assert self.run_("audit", ".paymnets")[2].endswith("no .paymnets; a similar key is .payments\n")
+        for key in (".n", ".other"):
+            assert self.run_("audit", key) == (0, "", "onevalue: no matching changes\n")
+
     def test_invalid_times(self) -> None:
         """A bare number is ambiguous."""
         for text in ("7", "tuesday", "2026-13-01"):

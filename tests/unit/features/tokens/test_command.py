@@ -106,6 +106,34 @@ class CommandTests(TokenTestCase):
         assert (status, self.reads(token.strip(), n2)) == (4, False)
         check_wording(err)
 
+    def test_repeating_a_revocation_says_whether_all_hosts_have_it(self):
+        """A host that is up, but lacks the revocation, is named like one that does not respond."""
+        self.node, n2 = SecuredNode(hosts=2), SecuredNode()
+        self.node.peers["n2"] = n2
+        self.create("ann")
+        del self.node.peers["n2"]
+        assert self.run_("token", "revoke", "ann")[0] == 4
+        assert "may still work on n2" in self.run_("token", "revoke", "ann")[2]
+        self.node.peers["n2"] = n2
+        assert "may still work on n2" in self.run_("token", "revoke", "ann")[2]
+        n2.registry.merge(self.node.registry.ledger.entries)
+        status, _, err = self.run_("token", "revoke", "ann")
+        assert (status, "All hosts have every revocation" in err) == (1, True)
+
+    def test_the_audit_trail_lists_token_changes_on_their_own(self):
+        assert "no PATH" in self.usage("audit", ".shop", "--tokens")
+        token = self.create("bob", "--write", ".shop", "--rollout", ".shop.release", "--expires", "90d")
+        self.run_("set", ".pay.rps=5")
+        self.create("board")
+        self.environ["ONEVALUE_TOKEN"] = token
+        status, _, err = self.run_("audit", "--tokens")
+        assert (status, "403 only administrators" in err) == (1, True)
+        self.environ["ONEVALUE_TOKEN"] = ADMIN
+        self.run_("token", "revoke", "bob", "-m", "left")
+        check_wording(self.run_("audit", "--tokens")[1])
+        assert "onevalue audit --tokens" in self.run_("audit", "token")[2]
+        assert self.node.call(ADMIN, "GET /v1/audit?event=token").status == 400
+
     def test_a_failed_disk(self):
         token = self.create("ann")
         self.node.journal.close()
