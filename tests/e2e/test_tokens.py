@@ -49,6 +49,7 @@ async def test_a_token_works_on_all_hosts_until_it_is_revoked(sandbox, options):
     await n3.kill()
     status, _, errors = await run(n2, sandbox, "token", "revoke", "support", *admin)
     assert (status, "n3" in errors, [await writes(node, token) for node in (n1, n2)]) == (4, True, [401, 401])
+    assert "may still work on n3" in (await run(n2, sandbox, "token", "revoke", "support", *admin))[2]
     await n3.start()
 
     async def is_stored():
@@ -56,6 +57,10 @@ async def test_a_token_works_on_all_hosts_until_it_is_revoked(sandbox, options):
         return await writes(n3, token, b"{}") == 401 and not journal["behind"]
 
     await eventually(is_stored, 10, "n3 has the revocation")
+    await n2.sees({"n1": "alive", "n3": "alive"})
+    assert "All hosts have every revocation" in (await run(n2, sandbox, "token", "revoke", "support", *admin))[2]
+    rows = (await printed(n2, sandbox, "audit", "--tokens", *admin)).splitlines()[1:]
+    assert [row.split()[4:7] for row in rows] == [["revoked", "root", "n2"], ["created", "root", "n1"]]
     for node in (n1, n2):
         await node.kill()
     await n3.stop()
