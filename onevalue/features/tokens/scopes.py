@@ -31,6 +31,11 @@ STAGE_TIME_MIN_S = 60.0
 KEY_SHOWN_MAX = 200
 """Characters of a key in a refusal."""
 
+FIRST_OBJECT_ADVICE = (
+    ". The value is not an object yet: an administrator must first run `onevalue set '{}'`, with --force if a schema"
+    " requires keys"
+)
+
 
 class Pace:
     """Measures, on this node's monotonic clock, how long the running rollout has been at its current stage.
@@ -81,6 +86,8 @@ class Scope:
     def check(self, base: State, state: State, intent: Intent) -> None:
         """Raise ForbiddenError unless the token may make the write that turns `base` into `state`."""
         keys = [*_written(base, state), *intent.named]
+        if isinstance(state.value, dict) and not isinstance(base.value, dict):
+            self._require_scope([()], "change", FIRST_OBJECT_ADVICE)
         self._require_scope(keys, "change")
         running = base.stage
         is_promotion = running is not None and state.stage is None and is_same(dict(running.next), state.value)
@@ -123,18 +130,18 @@ class Scope:
         """Return a key that may change only in stages, if there is one."""
         return next((key for key in keys if overlaps(self.grant.rollout, [key])), None) if self.grant.rollout else None
 
-    def _require_scope(self, keys: Sequence[Path], action: str) -> None:
+    def _require_scope(self, keys: Sequence[Path], action: str, advice: str = "") -> None:
         scopes = {*self.grant.write, *self.grant.rollout}
         for key in keys:
             if not is_within(key, scopes):
-                self._refuse(f"{action} {_shown(key)}")
+                self._refuse(f"{action} {_shown(key)}", advice=advice)
 
     def _require_pause(self, stage: Stage, action: str) -> None:
         if (left_s := STAGE_TIME_MIN_S - self.pace.age_s(stage)) > 0:
             self._refuse(f"{action} the rollout for another {ceil(left_s)} s. Stages must be a minute apart")
 
-    def _refuse(self, what: str, may: str = "may not") -> NoReturn:
-        raise ForbiddenError(f"the token {self.grant.name} {may} {what} (its scope: {self.grant.scope_text})")
+    def _refuse(self, what: str, may: str = "may not", advice: str = "") -> NoReturn:
+        raise ForbiddenError(f"the token {self.grant.name} {may} {what} (its scope: {self.grant.scope_text}){advice}")
 
 
 def _shown(key: Path) -> str:

@@ -233,6 +233,14 @@ class TableTests(ScopeTestCase):
 class SchemaTests(ScopeTestCase):
     """A schema that allows only the empty banner."""
 
+    def test_the_first_object_needs_an_administrator(self):
+        assert self.status("admin", ("PUT /v1/value", 42)) == 200
+        self.node.context.writer.schema = Schema(b'{"type": "object", "required": ["shop"]}', "schema.json")
+        assert self.status("shop", ("PUT /v1/value", BANNER)) == 403
+        assert b"must first run `onevalue set '{}'`, with --force" in self.detail
+        assert self.status("admin", ("PUT /v1/value?force=true", {})) == 200
+        assert self.status("shop", ("PUT /v1/value", BANNER)) == 200
+
     def test_force_is_ignored_and_a_forbidden_write_is_403(self):
         schema = b'{"type": "object", "properties": {"shop": {"properties": {"banner": {"const": ""}}}}}'
         self.node.context.writer.schema = Schema(schema, "schema.json")
