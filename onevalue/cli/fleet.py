@@ -1,13 +1,13 @@
 """Fetch and print the fleet's health report (`GET /v1/fleet`). A read token is enough."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple, TextIO
 
 from onevalue.cli.subcommand import Exit, cell
 from onevalue.cli.terminal import Style, styled
 from onevalue.client.nodes import Nodes
-from onevalue.client.responses import Document, document_of
+from onevalue.client.responses import Document, Reading, document_of
 from onevalue.common.errors import RemoteProtocolError
 
 SETTLE_TIME_S = 1.0
@@ -39,6 +39,7 @@ class FleetReport:
         asked: how many hosts were queried.
         problems: all problems, worst first.
         document: the full response.
+        is_lower_bound: whether more hosts than `have` may have the write that `counting` was given.
     """
 
     expected: int
@@ -46,15 +47,30 @@ class FleetReport:
     asked: int
     problems: tuple[ReportedProblem, ...]
     document: Document
+    is_lower_bound: bool = False
+
+    def counting(self, written: Reading) -> "FleetReport":
+        """Return the report for an earlier write to the same node, with `have` as the hosts known to have that write.
+
+        While others write, few hosts are in sync at any one moment, although their states contain the write.
+        Acknowledgements count those hosts too, if the write asked for any.
+        """
+        held = (written.document.get("acks") or {}).get("held")
+        if self.have is None:
+            return self
+        have = max(self.have, min(held, self.asked)) if isinstance(held, int) else self.have
+        has_moved_on = (self.document.get("state") or {}).get("tag", written.tag) != written.tag
+        return replace(self, have=have, is_lower_bound=has_moved_on and have < self.asked)
 
     @property
     def count(self) -> str:
         """The hosts in sync, as "2 of 3 hosts"; "" if that is unknown or there is only one."""
         if self.have is None or self.expected < 2:
             return ""
+        have = f"at least {self.have}" if self.is_lower_bound else self.have
         if self.expected > NAMED_MAX:
-            return f"{self.have} of the {self.asked} hosts queried"
-        return f"{self.have} of {self.expected} hosts"
+            return f"{have} of the {self.asked} hosts queried"
+        return f"{have} of {self.expected} hosts"
 
     @property
     def cluster(self) -> str:

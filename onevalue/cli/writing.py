@@ -171,7 +171,9 @@ def send_and_report(
     else:
         out.write(written.tag + "\n")
     err.writelines(f"onevalue: {line}\n" for line in _ttl_notices(write, written, before))
-    if fleet is not None and fleet.is_alone:
+    if fleet is not None and fleet.is_alone and fleet.is_lower_bound:
+        err.write("onevalue: written, but later writes hide whether other hosts have it. Use --ack to be sure\n")
+    elif fleet is not None and fleet.is_alone:
         err.write("onevalue: written, but no other host is reachable; it will spread when one reconnects\n")
     if "superseded_by" in written.document:
         newer = reading_of(written.document["superseded_by"]).tag
@@ -228,7 +230,7 @@ def _wait_for_fleet(written: Reading, before: Reading | None, nodes: Nodes) -> t
     """Wait until the write has spread. Return the fleet's health, if known, and the notice of `check_overwritten`."""
     fleet = None
     with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
-        fleet = fleet_of(nodes)
+        fleet = fleet_of(nodes).counting(written)
     is_newest = fleet is not None and (fleet.document.get("state") or {}).get("tag") == written.tag
     return fleet, "" if is_newest else check_overwritten(written, before, nodes)
 

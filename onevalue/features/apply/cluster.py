@@ -37,11 +37,13 @@ class Live:
         reading: the state, including a running rollout.
         overrides: the deadline of each key that has a TTL, in seconds since 1970.
         rolling_out: the keys that a running rollout changes.
+        has_schema: whether the node validates writes.
     """
 
     reading: Reading
     overrides: Mapping[Path, float]
     rolling_out: Collection[Path]
+    has_schema: bool = False
 
     @property
     def is_blank(self) -> bool:
@@ -56,19 +58,22 @@ class Live:
 def read_live(nodes: Nodes) -> Live:
     """Read the state. If the overrides belong to a later state, a write that is conditional on this one fails."""
     state = nodes.whole()
-    overrides = document_of(nodes.read("/v1/status")).get("temporary") or ()  # absent before 0.2.0
+    status = document_of(nodes.read("/v1/status"))
+    overrides = status.get("temporary") or ()  # absent before 0.2.0
     stage = state.state.stage
     return Live(
         state,
         {tuple(each["names"]): each["until"] for each in overrides},
         () if stage is None else owned_registers(stage, state.value),
+        has_schema=status.get("schema") is not None,
     )
 
 
-def require_contact(nodes: Nodes, *, queries: bool = False) -> None:
+def require_contact(nodes: Nodes, *, queries: bool = False) -> int:
     """Raise CommandError unless the node is in contact with most hosts. Otherwise it may lack a recent change.
 
     With `queries`, which needs a write token, the hosts must respond now. Gossip takes seconds to notice a partition.
+    Return the expected number of hosts.
     """
     try:
         reading(nodes.read(f"/v1/value?max_stale={STALE_MAX_S}"))  # fails over to a node that is in contact
@@ -85,6 +90,7 @@ def require_contact(nodes: Nodes, *, queries: bool = False) -> None:
             break
     if expected > 1 and 2 * len(reached) <= expected:
         raise _out_of_contact(f"{expected - len(reached)} of {expected} hosts are down or unreachable")
+    return expected
 
 
 def _out_of_contact(why: str) -> CommandError:

@@ -10,7 +10,6 @@ from typing import Any, TextIO
 
 from onevalue.cli.conflicts import check_overwritten
 from onevalue.cli.flag_warnings import warn_about_flags
-from onevalue.cli.fleet import fleet_of
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.prompts import ask
 from onevalue.cli.shell_syntax import split_command
@@ -19,13 +18,15 @@ from onevalue.cli.terminal import write_json
 from onevalue.cli.writing import ATTEMPTS_MAX, Write, add_message_option
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading
-from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError
+from onevalue.common.errors import ConditionFailedError
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import Value, is_same
 from onevalue.features.apply.arguments import FILE_HELP, add_at_option, read_file, require_subtree
 from onevalue.features.apply.cluster import Live, last_writes, read_live, require_contact
+from onevalue.features.apply.delivery import deliver
 from onevalue.features.apply.plan import Action, Policy, Step, merge_patch_of, plan, result_of
 from onevalue.features.apply.report import Report
+from onevalue.features.apply.validation import schema_refusal
 from onevalue.features.rollouts.runner import BACK, RunningRollout, add_stage_options
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within
@@ -58,7 +59,7 @@ conflict."""
         help="write the file's value of this key or subtree even if it was changed by hand; repeatable",
     )
     parser.add_argument("--prune", action="store_true", help="remove the keys that were removed from the file")
-    parser.add_argument("--dry-run", action="store_true", help="print the plan, and write nothing")
+    parser.add_argument("--dry-run", action="store_true", help="print and validate the plan, and write nothing")
     parser.add_argument("--force", action="store_true", help="write even if the node's schema rejects the value")
     add_message_option(parser)
     add_stage_options(parser.add_argument_group("options for a rollout"), "all hosts at once")
@@ -73,9 +74,9 @@ def apply(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     file = read_file(options.file, options.at, err)
     base = ABSENT if options.base is None else read_file(options.base, (), err)
     nodes = nodes_of(options, writes=not options.dry_run)
-    require_contact(nodes, queries=not options.dry_run)
+    host_count = require_contact(nodes, queries=not options.dry_run)
     asks = base is ABSENT and sys.stdin.isatty() and out.isatty() and not options.json and options.file != "-"
-    return _Apply(nodes, file, base, options, asks, out, err).run()
+    return _Apply(nodes, host_count, file, base, options, asks, out, err).run()
 
 
 @dataclass(frozen=True)
@@ -83,6 +84,7 @@ class _Apply:
     """One run of the command. `asks` means that the user confirms the plan, which then overwrites every difference."""
 
     nodes: Nodes
+    host_count: int
     file: Value
     base: Any
     options: argparse.Namespace
@@ -97,13 +99,11 @@ class _Apply:
                 self.err.write(f"onevalue: --overwrite {printable(path_text(path))} matches no key of the plan\n")
         for _ in range(ATTEMPTS_MAX):
             if conflicts := [step.path for step in report.steps if step.action is Action.CONFLICT]:
-                return self._finish(report, Exit.CONDITION, self._conflict_advice(conflicts))
+                return self._finish(report, Exit.CONDITION, self._conflict_advice(conflicts, report.live))
             if not any(step.writes for step in report.steps):
                 return self._finish(report, Exit.DONE, "Nothing to write")
             if self.options.dry_run:
-                old = report.live.value_for(self.file)
-                warn_about_flags(result_of(old, report.steps), "planned", self.err, before=old)
-                return self._finish(report, Exit.DONE, f"Would write {_count(report.steps)}")
+                return self._dry_run(report)
             if self.asks and ask(f"Write {_count(report.steps)}? [y/N]", self.err) != "y":
                 raise CommandError("nothing was written")
             if (status := self._write_while_valid(report)) is not None:
@@ -133,6 +133,15 @@ class _Apply:
             self.out.flush()
         return report
 
+    def _dry_run(self, report: Report) -> int:
+        old = report.live.value_for(self.file)
+        new = result_of(old, report.steps)
+        validates = report.live.has_schema and not self.options.force
+        if validates and (refusal := schema_refusal(self.nodes, report.steps, new, self.err)):
+            return self._finish(report, Exit.ERROR, f"the node would refuse this plan: {refusal}")
+        warn_about_flags(new, "planned", self.err, before=old)
+        return self._finish(report, Exit.DONE, f"Would write {_count(report.steps)}")
+
     def _write_while_valid(self, report: Report) -> int | None:
         """Write a plan, again and again if others write other keys. Return None if their writes change the plan."""
         for _ in range(ATTEMPTS_MAX):
@@ -153,11 +162,8 @@ class _Apply:
         if patch is None:
             _require_visible(report.steps, "together with a null")
         method, sent = ("PUT", new) if patch is None else ("PATCH", patch)
-        written = Write(sent, new, method, before.tag, message=options.message, force=options.force).send(self.nodes)
-        where = ""
-        with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
-            count = fleet_of(self.nodes).count
-            where = count and f", on {count}"
+        write = Write(sent, new, method, before.tag, message=options.message, force=options.force)
+        written, where = deliver(write, self.nodes, self.host_count)
         if notice := check_overwritten(written, before, self.nodes):
             self.err.write(f"onevalue: {notice}\n")
         warn_about_flags(written.value, "written", self.err, written.document, before.value)
@@ -187,10 +193,12 @@ class _Apply:
             self.err.write(f"onevalue: {summary}\n")
         return status
 
-    def _conflict_advice(self, conflicts: Sequence[Path]) -> str:
+    def _conflict_advice(self, conflicts: Sequence[Path], live: Live) -> str:
         overwrite = " ".join(f"--overwrite {shlex.quote(printable(path_text(path)))}" for path in conflicts)
         why = "the file and the cluster have both changed the keys marked !"
-        if self.base is ABSENT:
+        if all(overlaps(live.overrides, [path]) for path in conflicts):
+            why = "the keys marked ! have temporary overrides"
+        elif self.base is ABSENT:
             why = "without --base, every key that differs is a conflict"
         return f"nothing was written: {why}. To write the file's values anyway, add {overwrite}"
 

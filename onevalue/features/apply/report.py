@@ -1,5 +1,6 @@
 """Format a plan, as lines for people or as JSON."""
 
+import shlex
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -65,7 +66,12 @@ class Report:
             return ("changes" if _has_details(step) else _change(step.live, step.file)) + _new_type(step) + note
         verb = "stays" if step.action is Action.KEEP else "is"
         live = "different" if _has_details(step) else "absent" if step.live is ABSENT else brief(step.live)
-        return f"{verb} {live}{note}; {_in_file(step)}"
+        if step.action is Action.KEEP or self._deadline(step.path) is None:
+            return f"{verb} {live}{note}; {_in_file(step)}"
+        if is_same(step.live, step.file):
+            name = shlex.quote(printable(path_text(step.path)))
+            return f"is {live} only as a temporary override{note}; --overwrite {name} makes it permanent"
+        return f"is {live} as a temporary override{note}; {_in_file(step)}"
 
     def _note(self, path: Path, verb: str) -> str:
         """Return who set a key and what holds it, such as " (set by ann 6 h ago: INC-412)"."""

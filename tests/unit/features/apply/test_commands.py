@@ -7,10 +7,11 @@ import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from onevalue.client.failover import NotSent
+from onevalue.client.failover import Lost, NotSent
 from onevalue.common.members import Status
 from onevalue.common.types import Generation
 from onevalue.document.paths import patched
+from onevalue.store.schema import Schema
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -145,6 +146,34 @@ class ApplyTests(ApplyTestCase):
         assert [self.apply({}, "--at", at)[0] for at in (".limit", ".flags.sale.state")] == [2, 1]
 
 
+class SchemaTests(ApplyTestCase):
+    """A dry run at a node with a schema."""
+
+    def setUp(self):
+        super().setUp()
+        limits = {"properties": {"rps": {"maximum": 20}}}
+        schema = {"properties": {"limits": limits}, "required": ["release"], "dependentRequired": {"a": ["b"]}}
+        self.node.context.writer.schema = Schema(json.dumps(schema).encode(), "schema.json")
+
+    def test_a_dry_run_fails_if_the_write_would(self):
+        for patch in (FASTER, {**FASTER, "checkout": False}, {"release": None, "checkout": False}):
+            status, _, err = self.apply(patch, "--prune", "--dry-run")
+            assert (status, "(schema)" in err, self.apply(patch, "--prune")[0]) == (1, True, 1)
+
+    def test_a_valid_or_forced_plan_passes(self):
+        assert self.apply({"limits": {"rps": 20}, "checkout": False}, "--dry-run")[::2] == (0, "")
+        assert (self.apply(FASTER, "--dry-run", "--force")[::2], self.value) == ((0, ""), BASE)
+
+    def test_keys_that_are_only_valid_together_get_a_warning(self):
+        status, _, err = self.apply({"a": 1, "b": 2}, "--dry-run")
+        assert (status, "could not check" in err) == (0, True)
+
+    def test_an_older_node_gets_a_warning(self):
+        self.script["POST /v1/page/preview"] = [answer(403, {"detail": "this token is read-only"})]
+        status, _, err = self.apply(FASTER, "--dry-run")
+        assert (status, "could not check" in err) == (0, True)
+
+
 class OverrideTests(ApplyTestCase):
     """Keys with a TTL."""
 
@@ -159,7 +188,10 @@ class OverrideTests(ApplyTestCase):
 
     def test_an_override_with_the_files_new_value_is_a_conflict_until_overwritten(self):
         self.by_hand(".checkout=false", "--for", "1h")
-        assert self.apply({"checkout": False})[0] == 3
+        status, out, err = self.apply({"checkout": False})
+        assert (status, "only as a temporary override" in out, "have temporary overrides" in err) == (3, True, True)
+        assert out.endswith("; --overwrite .checkout makes it permanent\n")
+        assert "permanent" not in self.apply({"checkout": "later"})[1]
         assert self.apply({"checkout": False}, "--overwrite", ".checkout", "--stages", "n1")[0] == 1
         assert self.apply({"checkout": False}, "--overwrite", ".checkout")[0] == 0
         assert self.after_two_hours()["checkout"] is False
@@ -233,6 +265,7 @@ class ContactTests(ApplyTestCase):
     def test_a_node_in_contact_is_used(self):
         self.others_answer(n1={}, n2={}, n3={})
         self.members(n2=Status.ALIVE, n3=Status.ALIVE)
+        self.node.clock.callLater(10, self.node.replicator.give_up_confirming)  # no timer runs the replicator here
         assert self.apply(FASTER)[1].endswith("3 of 3 hosts\n")
 
     def test_an_isolated_node_is_refused_but_can_be_compared(self):
@@ -258,6 +291,42 @@ class ContactTests(ApplyTestCase):
     def test_an_unreachable_node_is_reported_as_such(self):
         self.script["GET /v1/value"] = [NotSent("refused")] * 2
         assert "contact" not in self.apply(FASTER)[2]
+
+
+class HostCountTests(ApplyTestCase):
+    """Three hosts, of which only this one is in sync, because the others keep writing."""
+
+    def setUp(self):
+        super().setUp()
+        self.others_answer(n1={}, n2={}, n3={})
+        fleet = {"expected": 3, "asked": 3, "have": 1, "health": {"troubles": []}, "state": {"tag": "9-later"}}
+        self.script["GET /v1/fleet"] = [answer(200, fleet)] * 2
+        self.written = state_json(2, patched(BASE, FASTER))
+
+    def test_hosts_that_acknowledge_are_counted(self):
+        self.script["PUT /v1/value"] = [answer(200, self.written | {"acks": {"needed": 3, "held": 3}})]
+        assert self.apply(FASTER)[1].endswith("Wrote 1 key, on 3 of 3 hosts\n")
+        assert ["ack=all" in request.path for _, request, _ in self.asked if request.method == "PUT"] == [False, True]
+
+    def test_a_missing_acknowledgement_is_neither_counted_nor_an_error(self):
+        self.script["PUT /v1/value"] = [answer(504, {"written": self.written, "acks": {"needed": 3, "held": 2}})]
+        status, out, _ = self.apply(FASTER)
+        assert (status, out.partition(", on ")[2]) == (
+            0,
+            "at least 2 of 3 hosts. For the others, see `onevalue status`\n",
+        )
+
+    def test_an_unknown_outcome_is_an_error(self):
+        self.script["PUT /v1/value"] = [Lost("timed out")]
+        status, out, _ = self.apply(FASTER)
+        assert (status != 0, "Wrote" in out) == (True, False)
+
+    def test_set_counts_acknowledgements_and_otherwise_gives_a_lower_bound(self):
+        _, out, err = self.at_terminal("set", ".limits.rps=25")
+        assert ("on at least 1 of 3 hosts" in out, "--ack" in err, "reachable" in err) == (True, True, False)
+        self.script["PATCH /v1/value"] = [answer(200, self.written | {"acks": {"needed": 3, "held": 3}})]
+        _, out, err = self.at_terminal("set", ".limits.rps=25", "--ack", "all")
+        assert ("on 3 of 3 hosts" in out, err) == (True, "")
 
 
 class DiffTests(ApplyTestCase):
