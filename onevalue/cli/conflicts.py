@@ -3,6 +3,7 @@
 The command never repeats its write, because someone may have overwritten it on purpose, as with a kill switch.
 """
 
+from collections.abc import Collection
 from contextlib import suppress
 
 from onevalue.cli.changes import credit
@@ -11,16 +12,18 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of
 from onevalue.common.errors import ClientError, OvertakenError, RemoteProtocolError
 from onevalue.common.members import HTTP_TAG, VERSION_TAG
-from onevalue.document.paths import changed_paths, path_text, text_at
+from onevalue.document.paths import Path, changed_paths, path_text, text_at
+from onevalue.store.crdt.rebasing import overlaps
 
 
-def check_overwritten(written: Reading, before: Reading | None, nodes: Nodes) -> str:
+def check_overwritten(written: Reading, before: Reading | None, nodes: Nodes, named: Collection[Path] = ((),)) -> str:
     """Return a notice if a later write changed this command's keys again; "" if not, or if the node is unreachable.
 
     Args:
         written: the state that the command's write produced.
         before: the last state read before that write; None if the command read none.
         nodes: the nodes to query.
+        named: the keys that the write named. Others may have changed the rest since `before`.
 
     Raises:
         OvertakenError: a concurrent write has overwritten the change.
@@ -37,7 +40,8 @@ def check_overwritten(written: Reading, before: Reading | None, nodes: Nodes) ->
             who = printable((each.get("by") or {}).get("author") or "someone")
             what = f"{who} changed {printable(each.get('path', ''))} concurrently, and that write won"
             raise OvertakenError(f"{what}. To restore your change, see `onevalue status`")
-    paths = [()] if before is None else changed_paths(before.value, written.value)
+    changed = [()] if before is None else changed_paths(before.value, written.value)
+    paths = [path for path in changed if overlaps(named, [path])]
     replaced = [path for path in paths if text_at(path, newest.value) != text_at(path, written.value)]
     if not replaced:
         return ""

@@ -161,7 +161,7 @@ def send_and_report(
         raise UnconfirmedError(f"{error}{_problems_suffix(nodes)}", error.status, error.document) from None
     depends_on_state = before is not None and (write.method == "PATCH" or write.if_match is not None)
     waits = (out.isatty() and not as_json) or depends_on_state or _may_be_partitioned(written)
-    fleet, notice = _wait_for_fleet(written, before, nodes) if waits else (None, "")
+    fleet, notice = _wait_for_fleet(write, written, before, nodes) if waits else (None, "")
     if as_json:
         write_json(written.document, out)
     elif out.isatty():
@@ -226,13 +226,16 @@ def _ttl_notices(write: Write, written: Reading, before: Reading | None) -> list
     return [f"the change expires in {span(write.for_s)}"]
 
 
-def _wait_for_fleet(written: Reading, before: Reading | None, nodes: Nodes) -> tuple[FleetReport | None, str]:
+def _wait_for_fleet(
+    write: Write, written: Reading, before: Reading | None, nodes: Nodes
+) -> tuple[FleetReport | None, str]:
     """Wait until the write has spread. Return the fleet's health, if known, and the notice of `check_overwritten`."""
     fleet = None
     with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
         fleet = fleet_of(nodes).counting(written)
     is_newest = fleet is not None and (fleet.document.get("state") or {}).get("tag") == written.tag
-    return fleet, "" if is_newest else check_overwritten(written, before, nodes)
+    named = [path for path, _ in leaves(write.sent)] if write.method == "PATCH" else [()]
+    return fleet, "" if is_newest else check_overwritten(written, before, nodes, named)
 
 
 def _may_be_partitioned(written: Reading) -> bool:

@@ -8,7 +8,7 @@ from typing import Any, TextIO
 
 from onevalue.cli.changes import VALUE_SHOWN_MAX, brief
 from onevalue.cli.subcommand import json_text, printable
-from onevalue.cli.terminal import Style, ago, span, styled
+from onevalue.cli.terminal import Style, ago, styled, time_left
 from onevalue.cli.value_arguments import type_name
 from onevalue.document.paths import ABSENT, Path, differences, path_text
 from onevalue.document.values import is_same
@@ -79,7 +79,7 @@ class Report:
         if (by := self.set_by.get(path)) is not None:
             notes.append(f"{verb} by {by.author} {ago(time.time() - by.time)}{by.message and f': {by.message}'}")
         if (until := self._deadline(path)) is not None:
-            notes.append(f"expires in {span(until - time.time())}")
+            notes.append(f"expires in {time_left(until - time.time())}")
         if overlaps(self.live.rolling_out, [path]):
             notes.append("a rollout is changing it")
         return f" ({printable('; '.join(notes))})" if notes else ""

@@ -69,6 +69,13 @@ class ConcurrentWriteTests(CommandTestCase):
         self.bob_writes({**BEFORE, "percent": 50}, concurrently=True)
         assert self.outcome("set", ".checkout=true") == (0, {"checkout": True, "percent": 50}, "")
 
+    def test_a_key_that_others_change_before_and_after_the_write_is_not_reported(self) -> None:
+        """The state that the command read is older than the one that it wrote to."""
+        self.script["GET /v1/value"] = [answer(200, self.node.request("GET", "/v1/value").json)]
+        self.node.request("PATCH", "/v1/value", b'{"percent": 40}', {"Content-Type": "application/json"})
+        self.bob_writes({"checkout": True, "percent": 50}, concurrently=False)
+        assert self.outcome("set", ".checkout=true") == (0, {"checkout": True, "percent": 50}, "")
+
     def test_a_concurrent_write_that_includes_the_same_change_is_no_conflict(self) -> None:
         """The result has the generation of the command's write, and another tag."""
         self.bob_writes({"checkout": True, "percent": 50}, concurrently=True)
