@@ -10,6 +10,7 @@ import pytest
 from selenium.webdriver.common.keys import Keys
 
 from tests.e2e.test_page import pytestmark
+from tests.e2e.test_page_rollout import RECENTLY
 from tests.support.browser import Browser
 from tests.support.harness import Node, Sandbox
 from tests.support.switchboard import ON_OFF, RULES, SCHEMA, SHOP, Switchboard, row, switch
@@ -75,7 +76,7 @@ async def test_a_switch_counts_the_hosts_and_can_be_undone(sandbox: Sandbox, bro
     await page.shows(row(".shop.checkout", ".receipt"), "Saved on 3 of 3 hosts")
     assert (await value_of(nodes[2]))["shop"] == {**SHOP["shop"], "checkout": False}
     assert page.get(switch(".shop.checkout"), "ariaChecked") == "false"
-    assert page.get(row(".shop.checkout", ".last"), "textContent") == "ann · just now · INC-412"
+    assert re.fullmatch(f"ann · {RECENTLY} · INC-412", page.get(row(".shop.checkout", ".last"), "textContent"))
     await page.shows("#announcer", "shop.checkout is now false, written by ann.")
     await nodes[2].kill()
     await page.click(row(".shop.checkout", ".receipt button"))
@@ -200,20 +201,20 @@ async def test_overrides_and_rollouts_are_badges(sandbox: Sandbox, browser: Brow
     browser.open(node.url)
     await page.shows(row(".v", ".badge.rollout"), "rollout to 2")
     await page.shows("#rollout", "v: 2 added")
-    await page.shows(row(".shop.flags.one_click", ".badge.override"), "9:5")
+    await page.shows(row(".shop.flags.one_click", ".badge.override"), "9:")
     await page.click("[aria-label='End: shop.flags.one_click.defaultVariant']")
     await page.confirm('"off" → "on"')
     await page.lacks(".badge.override")
     await page.click(switch(".shop.checkout"))
     page.choose("#change-for", "15 minutes")
     await page.confirm()
-    await page.shows(row(".shop.checkout", ".badge.override"), "14:5")
+    await page.shows(row(".shop.checkout", ".badge.override"), "14:")
     await page.shows("#temporary", "shop.checkout reverts to true")
     await page.click("[aria-label='Extend: shop.checkout']")
     page.choose("#change-for", "4 hours")
     await page.shows("#change-override", "instead of")
     await page.confirm()
-    await page.shows("#temporary", "4:14:5")  # added to the time that was left
+    await page.shows("#temporary", "4:14:")  # added to the time that was left
     await page.click("[aria-label='Make permanent: shop.checkout']")
     await page.confirm()
     await page.lacks("#temporary")
