@@ -16,14 +16,14 @@ from onevalue.document.paths import Path, changed_paths, path_text, text_at
 from onevalue.store.crdt.rebasing import overlaps
 
 
-def check_overwritten(written: Reading, before: Reading | None, nodes: Nodes, named: Collection[Path] = ((),)) -> str:
+def check_overwritten(written: Reading, before: Reading | None, nodes: Nodes, named: Collection[Path] = ()) -> str:
     """Return a notice if a later write changed this command's keys again; "" if not, or if the node is unreachable.
 
     Args:
         written: the state that the command's write produced.
         before: the last state read before that write; None if the command read none.
         nodes: the nodes to query.
-        named: the keys that the write named. Others may have changed the rest since `before`.
+        named: the keys that a PATCH named. Only these are checked, as others may have written since `before`.
 
     Raises:
         OvertakenError: a concurrent write has overwritten the change.
@@ -41,7 +41,7 @@ def check_overwritten(written: Reading, before: Reading | None, nodes: Nodes, na
             what = f"{who} changed {printable(each.get('path', ''))} concurrently, and that write won"
             raise OvertakenError(f"{what}. To restore your change, see `onevalue status`")
     changed = [()] if before is None else changed_paths(before.value, written.value)
-    paths = [path for path in changed if overlaps(named, [path])]
+    paths = [path for path in changed if not named or overlaps(named, [path])]
     replaced = [path for path in paths if text_at(path, newest.value) != text_at(path, written.value)]
     if not replaced:
         return ""

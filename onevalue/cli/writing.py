@@ -26,7 +26,7 @@ from onevalue.client.responses import Reading, reading, reading_of
 from onevalue.client.write_request import wants_others, write_request
 from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError, UnconfirmedError
 from onevalue.common.limits import ACK_TIMEOUT_S
-from onevalue.document.paths import differences
+from onevalue.document.paths import Path, differences
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.registers import leaves
@@ -98,6 +98,11 @@ class Write:
     force: bool = False
     for_s: float | None = None
 
+    @property
+    def named(self) -> list[Path]:
+        """The keys that a PATCH names. A PUT names none."""
+        return [path for path, _ in leaves(self.sent)] if self.method == "PATCH" else []
+
     def send(self, nodes: Nodes) -> Reading:
         """Send the write, and return the new state. Raises the errors of `Nodes.write` and `responses.reading`."""
         request = write_request(
@@ -119,9 +124,8 @@ class Write:
 
 def warn_of_rollout(write: Write, before: Reading, err: TextIO) -> bool:
     """Print a warning and return True if a write would end the rollout in progress."""
-    named = [path for path, _ in leaves(write.sent)] if write.method == "PATCH" else []
     stage = before.state.stage
-    if stage is None or not ends_rollout(stage, before.value, write.makes, named):
+    if stage is None or not ends_rollout(stage, before.value, write.makes, write.named):
         return False
     why = f": {before.state.message}" if before.state.message else ""
     if stage.id:  # the last write may be an unrelated one
@@ -172,7 +176,7 @@ def send_and_report(
         out.write(written.tag + "\n")
     err.writelines(f"onevalue: {line}\n" for line in _ttl_notices(write, written, before))
     if fleet is not None and fleet.is_alone and fleet.is_lower_bound:
-        err.write("onevalue: written, but later writes hide whether other hosts have it. Use --ack to be sure\n")
+        err.write("onevalue: written, but replication is unconfirmed because other writes followed. Use --ack\n")
     elif fleet is not None and fleet.is_alone:
         err.write("onevalue: written, but no other host is reachable; it will spread when one reconnects\n")
     if "superseded_by" in written.document:
@@ -234,8 +238,7 @@ def _wait_for_fleet(
     with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
         fleet = fleet_of(nodes).counting(written)
     is_newest = fleet is not None and (fleet.document.get("state") or {}).get("tag") == written.tag
-    named = [path for path, _ in leaves(write.sent)] if write.method == "PATCH" else [()]
-    return fleet, "" if is_newest else check_overwritten(written, before, nodes, named)
+    return fleet, "" if is_newest else check_overwritten(written, before, nodes, write.named)
 
 
 def _may_be_partitioned(written: Reading) -> bool:

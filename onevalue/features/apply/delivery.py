@@ -1,4 +1,4 @@
-"""Send a plan's write, and count the hosts that have it.
+"""Send a plan's write, and count the hosts that have stored it.
 
 The health report counts only hosts whose state equals the node's, which is rare while others write. Acknowledgements
 also count the hosts whose later state contains the write.
