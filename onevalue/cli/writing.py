@@ -9,7 +9,7 @@ import sys
 from argparse import ArgumentTypeError
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TextIO
 
 from onevalue.cli.changes import brief, changes
@@ -20,9 +20,9 @@ from onevalue.cli.prompts import ask
 from onevalue.cli.subcommand import CommandError, printable
 from onevalue.cli.terminal import span, write_json
 from onevalue.cli.ttl import timer_lines
-from onevalue.client.failover import proposed_state
+from onevalue.client.failover import Request, proposed_state
 from onevalue.client.nodes import Nodes
-from onevalue.client.responses import Reading, reading, reading_of
+from onevalue.client.responses import Document, Reading, document_of, reading, reading_of
 from onevalue.client.write_request import wants_others, write_request
 from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError, UnconfirmedError
 from onevalue.common.limits import ACK_TIMEOUT_S
@@ -103,9 +103,9 @@ class Write:
         """The keys that a PATCH names. A PUT names none."""
         return [path for path, _ in leaves(self.sent)] if self.method == "PATCH" else []
 
-    def send(self, nodes: Nodes) -> Reading:
-        """Send the write, and return the new state. Raises the errors of `Nodes.write` and `responses.reading`."""
-        request = write_request(
+    def request(self) -> Request:
+        """Return the HTTP request."""
+        return write_request(
             self.method,
             canonical(self.sent),
             if_match=self.if_match,
@@ -117,9 +117,26 @@ class Write:
             force=self.force,
             for_s=self.for_s,
         )
+
+    def dry_run(self, nodes: Nodes) -> Document | None:
+        """Have the node validate the write. Return its response, or None if the node is older than 0.4.0.
+
+        Raises:
+            ClientError: the node would refuse the write.
+        """
+        method, _, path = self.method.partition(" ")
+        route = f"{path or '/v1/value'}/dry-run"
+        response = nodes.write(replace(self, method=f"{method} {route}").request(), deed="the write is valid")
+        # An older node checks the token before the route, so only a GET shows that it lacks the route.
+        if response.status in {401, 403, 404} and nodes.read(route).status == 404:
+            return None
+        return document_of(response)
+
+    def send(self, nodes: Nodes) -> Reading:
+        """Send the write, and return the new state. Raises the errors of `Nodes.write` and `responses.reading`."""
         proposed = proposed_state(self.if_match, self.makes) if self.if_none_match is None else None
         more_s = 0.0 if self.ack is None else self.ack_s
-        return reading(nodes.write(request, proposed, more_s, confirmed=wants_others(self.ack)))
+        return reading(nodes.write(self.request(), proposed, more_s, confirmed=wants_others(self.ack)))
 
 
 def warn_of_rollout(write: Write, before: Reading, err: TextIO) -> bool:

@@ -25,6 +25,7 @@ _VALUE = re.compile(rb"/v1/(?:value|undo|dismiss|rollout(?:/[^/]+)?)|/set/[^/]+"
 _APPLIED = b"/v1/applied"  # a reader reports whether it could apply the value
 _HEARTBEAT = b"/v1/heartbeat"  # and whether it makes progress
 _PREVIEW = b"/v1/page/preview"  # computes a patch, and writes nothing
+_DRY_RUN = b"/v1/value/dry-run"
 FLAGS_PREFIX = b"/ofrep/"  # evaluates feature flags by POST, and writes nothing
 _BEARER = re.compile(rb"bearer +([!-~]+) *", re.IGNORECASE)  # RFC 9110, 11.1: the scheme is case-insensitive
 
@@ -84,6 +85,16 @@ class Access:
     def authorizer_of(self, request: IRequest) -> Authorizer | None:
         """Return the authorizer of a request's token; None if its writes are unrestricted."""
         return None if self._tokens is None else self.authorizer_for(_digest_of(request))
+
+    def dry_run_authorizer_of(self, request: IRequest) -> Authorizer | None:
+        """Return the authorizer for a dry run. A reader has none, since it validates a write that another will make.
+
+        Raises:
+            ProblemError: 401 for an invalid token, even if anonymous reads are allowed.
+        """
+        if self.is_anonymous(request) and request.requestHeaders.hasHeader(b"Authorization"):
+            raise _unauthorized(Need.WRITE, sent_one=True)
+        return self.authorizer_of(request) if self.may_write(request) else None
 
     def scope_of(self, request: IRequest) -> Authorizer | None:
         """Return the authorizer of a request's token if that is an issued token, and otherwise None."""
@@ -147,7 +158,7 @@ def need_of(method: bytes, path: bytes) -> Need:
     if method in (b"GET", b"HEAD") and _PAGE.fullmatch(path):
         return Need.NOTHING
     # /get reads with any method, as in the original Go program
-    if path in (b"/get", _APPLIED, _HEARTBEAT, _PREVIEW) or path.startswith(FLAGS_PREFIX):
+    if path in (b"/get", _APPLIED, _HEARTBEAT, _PREVIEW, _DRY_RUN) or path.startswith(FLAGS_PREFIX):
         return Need.READ
     if method in (b"GET", b"HEAD") and path == b"/metrics":
         return Need.READ

@@ -13,7 +13,7 @@ from onevalue.replication.acknowledgements import Confirmed
 from onevalue.store.crdt.merging import stands
 from onevalue.store.state import State
 from onevalue.web.context import Context
-from onevalue.web.responses import ProblemError, respond_json_bytes, state_text
+from onevalue.web.responses import ProblemError, respond_json, respond_json_bytes, state_text
 from onevalue.web.views.overrides import serialize_timer_changes
 from onevalue.web.write_request import Quorum, credit_of, quorum_of
 
@@ -46,6 +46,19 @@ class Writes:
         if quorum is None:  # the common case; a coroutine would add 5 % to its cost
             return written.addCallback(self._respond_unreplicated, request)
         return ensureDeferred(self._respond_after_acks(written, request, quorum, context.now + quorum.timeout_s))
+
+    async def dry_run(self, request: IRequest, write: Write) -> bytes:
+        """Like `carry_out`, for a write by `Writer.dry_run()`. Respond with the value that it would produce."""
+        access = self._context.access
+        author, message = credit_of(request, access)
+        authorizer, base = access.dry_run_authorizer_of(request), self._context.store.current
+        state = await write(author=author, message=message, authorizer=authorizer)
+        request.setHeader(b"ETag", f'"{base.tag}"'.encode())
+        scope = {} if authorizer is None else authorizer.describe()
+        return respond_json(request, {"value": state.newest, "warnings": self._warnings(state), "scope": scope})
+
+    def _warnings(self, state: State) -> list[str]:
+        return [each for check in self.warning_checks for each in check(state.newest)]
 
     def _respond_unreplicated(self, state: State, request: IRequest) -> bytes:
         store = self._context.store  # another node's state may have arrived during the commit
@@ -86,7 +99,7 @@ class Writes:
         # tag for their next If-Match from it, and would otherwise overwrite concurrent changes.
         request.setHeader(b"ETag", f'"{state.tag}"'.encode())
         facts = {"node": self._context.name, "last_contact_s": self._context.membership.last_contact_s()}
-        if warnings := [each for check in self.warning_checks for each in check(state.newest)]:
+        if warnings := self._warnings(state):
             more = {**more, "warnings": warnings}
         if (changes := self._context.writer.timer_changes.get(state)) is not None:
             more = {**more, "timers": serialize_timer_changes(changes, self._context.countdown)}

@@ -18,7 +18,7 @@ from onevalue.cli.terminal import write_json
 from onevalue.cli.writing import ATTEMPTS_MAX, Write, add_message_option
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading
-from onevalue.common.errors import ConditionFailedError
+from onevalue.common.errors import ConditionFailedError, RefusedError
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import Value, is_same
 from onevalue.features.apply.arguments import FILE_HELP, add_at_option, read_file, require_subtree
@@ -102,9 +102,7 @@ class _Apply:
                 return self._finish(report, Exit.CONDITION, self._conflict_advice(conflicts, report.live))
             if not any(step.writes for step in report.steps):
                 return self._finish(report, Exit.DONE, "Nothing to write")
-            if self.options.dry_run:
-                return self._dry_run(report)
-            if self.asks and ask(f"Write {_count(report.steps)}? [y/N]", self.err) != "y":
+            if self.asks and not self.options.dry_run and ask(f"Write {_count(report.steps)}? [y/N]", self.err) != "y":
                 raise CommandError("nothing was written")
             if (status := self._write_while_valid(report)) is not None:
                 return status
@@ -133,13 +131,18 @@ class _Apply:
             self.out.flush()
         return report
 
-    def _dry_run(self, report: Report) -> int:
-        old = report.live.value_for(self.file)
-        new = result_of(old, report.steps)
-        validates = report.live.has_schema and not self.options.force
-        if validates and (refusal := schema_refusal(self.nodes, report.steps, new, self.err)):
+    def _dry_run(self, report: Report, write: Write) -> int:
+        try:
+            response, refusal = write.dry_run(self.nodes), None
+        except RefusedError as error:
+            response, refusal = None, str(error)
+        if response is None and refusal is None:
+            self.err.write("onevalue: the node is older than 0.4.0, so it could not check the whole plan\n")
+            if report.live.has_schema and not write.force:
+                refusal = schema_refusal(self.nodes, report.steps, write.makes)
+        if refusal:
             return self._finish(report, Exit.ERROR, f"the node would refuse this plan: {refusal}")
-        warn_about_flags(new, "planned", self.err, before=old)
+        warn_about_flags(write.makes, "planned", self.err, response, report.live.value_for(self.file))
         return self._finish(report, Exit.DONE, f"Would write {_count(report.steps)}")
 
     def _write_while_valid(self, report: Report) -> int | None:
@@ -163,6 +166,8 @@ class _Apply:
             _require_visible(report.steps, "together with a null")
         method, sent = ("PUT", new) if patch is None else ("PATCH", patch)
         write = Write(sent, new, method, before.tag, message=options.message, force=options.force)
+        if options.dry_run:
+            return self._dry_run(report, write)
         written, where = deliver(write, self.nodes, self.host_count)
         if notice := check_overwritten(written, before, self.nodes):
             self.err.write(f"onevalue: {notice}\n")
@@ -177,7 +182,14 @@ class _Apply:
         if not isinstance(new, dict) or not isinstance(before.value, dict):
             raise CommandError("only an object can be rolled out in stages. Apply the file without --stages")
         _require_visible(report.steps, "in a rollout")
-        running = RunningRollout.prepare(self.nodes, before, new, self.options, self.err)
+        try:
+            running = RunningRollout.prepare(self.nodes, before, new, self.options, self.err)
+        except RefusedError as error:
+            if not self.options.dry_run or error.status not in {401, 403}:
+                raise
+            return self._write(report, live)  # a reader may not query the hosts, but may validate the value
+        if self.options.dry_run:
+            return self._dry_run(report, running.first_write)
         warn_about_flags(new, "rolling out", self.err, before=before.value)
         status = running.run()
         return self._finish(

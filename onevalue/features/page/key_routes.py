@@ -9,7 +9,7 @@ from klein import Klein
 from twisted.internet.defer import DeferredLock
 from twisted.web.iweb import IRequest
 
-from onevalue.common.errors import NoJsonError, RemoteProtocolError
+from onevalue.common.errors import NoJsonError, RemoteProtocolError, SchemaError
 from onevalue.document.flag_documents import flag_warnings
 from onevalue.document.paths import ABSENT, Path, PathError, differences, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, parse_value
@@ -20,7 +20,6 @@ from onevalue.features.page.rows import serialize_groups
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.registers import leaves, value_at
 from onevalue.store.schema import FORCE_ADVICE, Schema
-from onevalue.store.stage import refuse_reserved
 from onevalue.store.state import State
 from onevalue.web.context import Context
 from onevalue.web.requests import Body
@@ -82,7 +81,7 @@ class KeyRoutes:
                 )
             return respond_json_bytes(request, cached.body)
 
-    def preview(self, request: IRequest) -> bytes:
+    async def preview(self, request: IRequest) -> bytes:
         """Respond with the merge patch for a change of one key, its effect, and what speaks against it."""
         body, state = Body(request, ("path", "action", "text"), BODY_SIZE_MAX), self._context.store.current
         path = _path_in(body)
@@ -93,9 +92,12 @@ class KeyRoutes:
         except NoJsonError as error:
             raise ProblemError(400, error.what, extras={"excerpt": error.excerpt}) from None
         new = patched(state.value, patch)
-        refuse_reserved(new)
-        schema, stage = self._context.writer.schema, state.stage
-        refusal = None if schema is None else schema.refusal(new)
+        named, stage, refusal = [each for each, _ in leaves(patch)], state.stage, None
+        authorizer = self._context.access.dry_run_authorizer_of(request)
+        try:
+            await self._context.writer.dry_run().change(lambda _: new, named=named, authorizer=authorizer)
+        except SchemaError as error:  # the only refusal that the page offers to force
+            refusal = str(error).removesuffix(FORCE_ADVICE)
         found = list(differences(value_at(state.value, path), value_at(new, path), path))
         known = set(flag_warnings(state.value))
         preview = {
@@ -103,9 +105,9 @@ class KeyRoutes:
             "patch": canonical(patch).decode(),
             "differences": [_serialize(key, sides) for key, sides in found[:DIFFERENCES_SHOWN_MAX]],
             "differences_count": len(found),
-            "refusal": refusal and refusal.removesuffix(FORCE_ADVICE),
+            "refusal": refusal,
             "warnings": [each for each in flag_warnings(new) if each not in known],
-            "ends_rollout": stage is not None and ends_rollout(stage, state.value, new, [p for p, _ in leaves(patch)]),
+            "ends_rollout": stage is not None and ends_rollout(stage, state.value, new, named),
         }
         return respond_json(request, preview)
 

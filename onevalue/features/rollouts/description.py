@@ -38,6 +38,15 @@ def description() -> Description:
                 body="Stage",
             ),
             operation(
+                "PUT /v1/rollout/dry-run",
+                "dryRunStage",
+                "Validate a PUT of /v1/rollout, and write nothing",
+                answer("the value that the stage's hosts would read", ref("DryRun")),
+                (409, 412, 422),
+                parameters=("If-Match", "If-None-Match", "force", *CREDIT),
+                body="Stage",
+            ),
+            operation(
                 "PATCH /v1/rollout",
                 "addRolloutHosts",
                 "Start the next stage of a rollout by adding hosts to it",

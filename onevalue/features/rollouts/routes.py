@@ -18,6 +18,7 @@ from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.reports import REASON_SIZE_MAX, Report
 from onevalue.store.stage import Stage, UnfitRolloutError
 from onevalue.store.state import shortened
+from onevalue.store.writer import Writer
 from onevalue.web.context import Context
 from onevalue.web.requests import Body, text
 from onevalue.web.responses import ProblemError, respond_json
@@ -45,6 +46,7 @@ class RolloutRoutes:
     def add_to(self, app: Klein) -> None:
         """Register the routes on `app`."""
         app.route("/v1/rollout", methods=["PUT"])(self.begin_stage)
+        app.route("/v1/rollout/dry-run", methods=["PUT"])(self.dry_run_stage)
         app.route("/v1/rollout", methods=["PATCH"])(self.add_hosts)
         app.route("/v1/rollout", methods=["DELETE"])(self.roll_back)
         app.route("/v1/rollout/promote", methods=["POST"])(self.promote)
@@ -53,6 +55,14 @@ class RolloutRoutes:
 
     async def begin_stage(self, request: IRequest) -> bytes:
         """Begin a rollout stage: give the request's new value (`next`) to programs on the listed hosts (`on`)."""
+        return await self._respond(request, await self._stage_write(request, self._context.writer))
+
+    async def dry_run_stage(self, request: IRequest) -> bytes:
+        """Validate a PUT of /v1/rollout, and write nothing."""
+        write = await self._stage_write(request, self._context.writer.dry_run())
+        return await self._respond(request, write, is_dry_run=True)
+
+    async def _stage_write(self, request: IRequest, writer: Writer) -> Write:
         body, context = Body(request, ("on", "next", "id", "old")), self._context
         if not body.strings("on") or not body.has("next"):
             raise ProblemError(400, "a stage needs host names in `on`, and the new value (an object) in `next`")
@@ -67,8 +77,7 @@ class RolloutRoutes:
                 "none of these hosts would read the new value: each is a non-member, a Serf agent, or a node too old"
                 " for rollouts",
             )
-        write = partial(begin_stage, context.writer, stage, condition_of(request), old=old, force=forced(request))
-        return await self._respond(request, write)
+        return partial(begin_stage, writer, stage, condition_of(request), old=old, force=forced(request))
 
     async def add_hosts(self, request: IRequest) -> bytes:
         """Add the hosts listed in the request's `on` field to the rollout with the given `id`."""
@@ -99,9 +108,9 @@ class RolloutRoutes:
         answers = [{"from": name, "payload": payload.decode(errors="replace")} for name, payload in result.answers]
         return respond_json(request, {"answers": answers})
 
-    async def _respond(self, request: IRequest, write: Write) -> bytes:
+    async def _respond(self, request: IRequest, write: Write, *, is_dry_run: bool = False) -> bytes:
         try:
-            return await self._writes.carry_out(request, write)
+            return await (self._writes.dry_run if is_dry_run else self._writes.carry_out)(request, write)
         except (NoRolloutError, UnfitRolloutError) as error:
             status = 404 if isinstance(error, NoRolloutError) else 409
             raise ProblemError(status, str(error), extras={"current": self._context.store.current}) from None

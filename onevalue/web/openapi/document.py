@@ -119,7 +119,7 @@ def operation(
     described: Part = {"operationId": name, "summary": summary}
     described["parameters"] = [_parameter(each) for each in (*re.findall(r"{(\w+)}", path), *parameters)]
     if body is not None:
-        types = [*([MERGE_PATCH] if (method, path) == ("PATCH", "/v1/value") else []), "application/json"]
+        types = [*([MERGE_PATCH] if body == "Patch" else []), "application/json"]
         described["requestBody"] = {"required": True, "content": {each: {"schema": ref(body)} for each in types}}
     described["responses"] = {str(status): responses[status] for status in sorted(responses)}
     return method.lower(), path, described if needs_token else {**described, "security": []}
@@ -196,6 +196,18 @@ def _operations() -> list[Operation]:
             (409, 412, 422, 503, 504),
             parameters=("If-Match", "If-None-Match", "ack", "timeout", "force", "for", *CREDIT),
             body="Patch",
+        ),
+        *(
+            operation(
+                f"{method} /v1/value/dry-run",
+                f"dryRun{body}",
+                f"Validate a {method} of /v1/value, and write nothing",
+                answer("the value that the write would produce", ref("DryRun")),
+                (409, 412, 422),
+                parameters=("If-Match", "If-None-Match", "force", "for", *CREDIT),
+                body=body,
+            )
+            for method, body in (("PUT", "Value"), ("PATCH", "Patch"))
         ),
         operation(
             "GET /v1/value.json",

@@ -251,6 +251,7 @@ def _value(value_size_max: int) -> Part:
             ),
             description="the keys whose TTL the write changes",
         ),
+        "DryRun": record({"value": ref("Value"), "warnings": listed(TEXT), "scope": OBJECT}),
         "Dismissed": record(_conflicts()),
         "History": record(
             {

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from functools import partial
+from typing import Any
 
 from klein import Klein
 from twisted.internet.defer import Deferred
@@ -23,6 +24,7 @@ from onevalue.store.crdt.registers import leaves
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HISTORY_READ_SIZE_MAX, HistoryEntry
 from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.writer import Writer
 from onevalue.web.context import Context
 from onevalue.web.extension import Extension
 from onevalue.web.requests import (
@@ -42,7 +44,7 @@ from onevalue.web.server.response_cache import ContactSample, mark_cacheable
 from onevalue.web.views.merges import serialize_changes
 from onevalue.web.watch import Watchers
 from onevalue.web.write_request import condition_of, forced, lasting_s, refuse_mistaken_parameters
-from onevalue.web.writes import Writes
+from onevalue.web.writes import Write, Writes
 
 
 class ValueRoutes:
@@ -67,6 +69,8 @@ class ValueRoutes:
         app.route("/v1/value", methods=["GET"])(self.read_value)
         app.route("/v1/value", methods=["PUT"])(self.write_value)
         app.route("/v1/value", methods=["PATCH"])(self.patch_value)
+        # Not a parameter: a node of an earlier release would ignore that, and write.
+        app.route("/v1/value/dry-run", methods=["PUT", "PATCH"])(self.dry_run)
         app.route("/v1/value.json", methods=["GET"])(self.read_bare_value)
 
     def read_value(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
@@ -162,35 +166,47 @@ class ValueRoutes:
 
     def write_value(self, request: IRequest) -> Deferred[bytes]:
         """Write the value in the body if the preconditions hold, and respond when enough nodes have acknowledged it."""
-        require_json(request)
-        refuse_mistaken_parameters(request)
-        writer, force = self._context.writer, forced(request)
-        draft = writer.drafts.read(request.content.read(), force=force)
-        write = partial(writer.write, draft, condition_of(request), force=force, for_s=self._lasting_s(request))
-        return self._writes.carry_out(request, write)
+        return self._writes.carry_out(request, self._put(request, self._context.writer))
 
     async def patch_value(self, request: IRequest) -> bytes:
         """Apply the JSON merge patch in the body, and respond like `write_value`."""
+        return await self._writes.carry_out(request, self._patch(request, self._context.writer))
+
+    async def dry_run(self, request: IRequest) -> bytes:
+        """Validate a PUT or PATCH of /v1/value, and write nothing."""
+        parse = self._put if request.method == b"PUT" else self._patch
+        return await self._writes.dry_run(request, parse(request, self._context.writer.dry_run()))
+
+    def _put(self, request: IRequest, writer: Writer) -> Write:
+        require_json(request)
+        refuse_mistaken_parameters(request)
+        force = forced(request)
+        draft = writer.drafts.read(request.content.read(), force=force)
+        return partial(writer.write, draft, condition_of(request), force=force, for_s=self._lasting_s(request))
+
+    def _patch(self, request: IRequest, writer: Writer) -> Write:
         require_json(request, MERGE_PATCH)
         refuse_mistaken_parameters(request)
-        writer, force, condition = self._context.writer, forced(request), condition_of(request)
+        force, condition = forced(request), condition_of(request)
         patch = writer.drafts.read(request.content.read(), force=force).whole
         if is_json_patch(patch):
             raise ProblemError(409, NO_JSON_PATCH, extras={"current": self._context.store.current})
         self._require_object(patch, "the patch")
+        named, for_s = [path for path, _ in leaves(patch)], self._lasting_s(request)
 
         def compute(value: Value) -> Value:
             self._require_object(value, "the value")
             return patched(value, patch)
 
-        named = [path for path, _ in leaves(patch)]
-        write = partial(writer.change, compute, condition, force=force, for_s=self._lasting_s(request), named=named)
-        try:
-            return await self._writes.carry_out(request, write)
-        except ConflictError as error:
-            if condition is not None:
-                raise
-            raise ProblemError(409, str(error), extras={"current": self._context.store.current}) from None
+        async def write(**client: Any) -> State:
+            try:
+                return await writer.change(compute, condition, force=force, for_s=for_s, named=named, **client)
+            except ConflictError as error:
+                if condition is not None:
+                    raise
+                raise ProblemError(409, str(error), extras={"current": self._context.store.current}) from None
+
+        return write
 
     def _lasting_s(self, request: IRequest) -> float:
         context = self._context

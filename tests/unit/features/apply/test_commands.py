@@ -164,14 +164,21 @@ class SchemaTests(ApplyTestCase):
         assert self.apply({"limits": {"rps": 20}, "checkout": False}, "--dry-run")[::2] == (0, "")
         assert (self.apply(FASTER, "--dry-run", "--force")[::2], self.value) == ((0, ""), BASE)
 
-    def test_keys_that_are_only_valid_together_get_a_warning(self):
-        status, _, err = self.apply({"a": 1, "b": 2}, "--dry-run")
-        assert (status, "could not check" in err) == (0, True)
+    def test_keys_are_validated_together(self):
+        assert self.apply({"a": 1, "b": 2}, "--dry-run")[::2] == (0, "")
+        assert self.apply({"a": 1, "checkout": False}, "--dry-run")[0] == 1
 
-    def test_an_older_node_gets_a_warning(self):
-        self.script["POST /v1/page/preview"] = [answer(403, {"detail": "this token is read-only"})]
-        status, _, err = self.apply(FASTER, "--dry-run")
+    def test_an_older_node_checks_single_keys_and_writes_nothing(self):
+        self.script["PUT /v1/value/dry-run"] = [answer(403, {"detail": "this token is read-only"})] * 2
+        self.script["GET /v1/value/dry-run"] = [answer(404, {})] * 2
+        status, _, err = self.apply({"checkout": False}, "--dry-run")
         assert (status, "could not check" in err) == (0, True)
+        assert (self.apply(FASTER, "--dry-run")[0], self.value) == (1, BASE)
+
+    def test_a_refusal_by_scope_is_not_taken_for_an_older_node(self):
+        self.script["PUT /v1/value/dry-run"] = [answer(403, {"detail": "the token ci may not change .checkout"})]
+        status, _, err = self.apply({"checkout": False}, "--dry-run")
+        assert (status, "may not change" in err) == (1, True)
 
 
 class OverrideTests(ApplyTestCase):
