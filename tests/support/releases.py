@@ -19,7 +19,10 @@ WITHOUT_ROLLOUTS = "0c9fe4b"
 TWO_LEVEL = "acaf664"
 """The release that merges only two levels of keys."""
 
-RELEASES = (WITHOUT_ROLLOUTS, "992de76", TWO_LEVEL)
+PREVIOUS = "e43d51b3"
+"""The release that a cluster is upgraded from and rolled back to."""
+
+RELEASES = (WITHOUT_ROLLOUTS, "992de76", TWO_LEVEL, PREVIOUS)
 
 NO_HISTORY = "this is no clone with the whole history, or there is no git"
 
