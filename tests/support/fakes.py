@@ -73,6 +73,8 @@ class FakeMembership(Observable):
         self.forced: list[tuple[str, bool]] = []
         self.round_trips: dict[tuple[str, str], float] = {}
         self.serf_side: Any = None
+        self.exposed: list[str] = []
+        self.member_filter: Any = None
         self._members = list(members) or [make_member(local_name)]
         self._observers = Observers(reraise)  # a fault of an observer fails the test
 
@@ -182,6 +184,14 @@ class FakeMembership(Observable):
     def clocks(self) -> tuple[int, int, int]:
         """See IMembership."""
         return (0, 0, 0)
+
+    def filter_members(self, member_filter: Any) -> None:
+        """See IEngine."""
+        self.member_filter = member_filter
+
+    def exposure(self) -> Sequence[str]:
+        """See IEngine."""
+        return self.exposed
 
     def status(self) -> dict[str, object]:
         """See IMembership."""

@@ -3,13 +3,13 @@
 import json
 import random
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, fields, replace
 from functools import cache
 from types import SimpleNamespace
 from typing import Any
 
 from twisted.internet.address import IPv4Address
-from twisted.internet.defer import Deferred, fail, succeed
+from twisted.internet.defer import Deferred, fail
 from twisted.internet.endpoints import TCP4ServerEndpoint
 from twisted.internet.error import ConnectError, ConnectionDone
 from twisted.internet.task import Clock
@@ -21,27 +21,18 @@ from werkzeug.routing import Rule
 from onevalue.common.metrics import Histogram, LagFigures
 from onevalue.common.scheduler import DONE_PER_TURN, PAUSE_PER_WATCHER_S
 from onevalue.common.types import Generation
-from onevalue.document.values import VALUE_SIZE_DEFAULT
-from onevalue.gossip.settings import SpreadSettings
 from onevalue.gossip.wire.encryption import Envelope
-from onevalue.health.applied import Applied
-from onevalue.health.fleet import Fleet
-from onevalue.health.poller import FleetPoller
-from onevalue.health.report import HealthReport
+from onevalue.node.assembly import assemble
 from onevalue.node.config import NodeConfig
-from onevalue.node.feature import feature_modules
 from onevalue.node.options import Options
-from onevalue.replication import Replicator
+from onevalue.node.world import World
 from onevalue.replication.signing import Signer
-from onevalue.replication.undo import Undo
-from onevalue.store.countdown import Countdown
+from onevalue.replication.sync_messages import Exchange, SyncMessage
 from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.journal import Journal
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
-from onevalue.store.writer import Writer
 from onevalue.web.access import Access
-from onevalue.web.context import Context
 from onevalue.web.server.connection import LimitedChannel
 from onevalue.web.server.factory import CONNECTIONS_MAX, LimitedSite
 from onevalue.web.service import WebService, make_site
@@ -61,6 +52,9 @@ WALL_TIME_S = 1_700_000_000.0
 
 STARTED_S = 1000.0
 """Seconds of the node's reactor at that time."""
+
+
+_SETTINGS = {each.name for each in fields(NodeConfig)}
 
 
 @cache
@@ -167,15 +161,12 @@ class PausingWire(Wire):
 
 
 class WebNode:
-    """One node. Time passes only when the test advances `clock`.
+    """One node, built by the real `assemble` around a fake membership. Time passes only when the test advances `clock`.
 
     Args:
-        more: passed to its Context. May include command-line `options`, such as --ofrep, to enable features. Their
-            services run only after `start_features`.
+        more: fields of its NodeConfig or Context, or command-line `options`, such as --ofrep. The services of
+            features run only after `start_features`.
         serves: False omits the HTTP server `site`, whose routes dominate the construction time.
-
-    Attributes:
-        known_before: by tag of a write, what other nodes report as the value before it.
     """
 
     def __init__(
@@ -198,103 +189,47 @@ class WebNode:
         def wall_clock() -> float:
             return WALL_TIME_S + clock.seconds() - STARTED_S
 
-        self.store = Store(state or State(Generation(0), 42), "n1")
+        config = replace(_config(("--name=n1", *more.pop("options", ()))), cluster_size=cluster_size)
+        config = replace(config, **{name: more.pop(name) for name in [*more] if name in _SETTINGS})
+        if state is not None:
+            config = replace(config, initial=state.value)
+        if expects_others:
+            config = replace(config, join=("10.0.0.2",))
         self.journal = journal or MemoryJournal()
-        self.known_before: dict[str, State] = {}
-        self.store.observe(lambda change: self.journal.learn(change.new, change.source))
         self.membership = FakeMembership()
-        self.replicator = Replicator(name="n1", store=self.store, settings=SpreadSettings(), rng=random.Random(1))
-        writer = Writer(
-            store=self.store,
-            journal=self.journal,
-            replicator=self.replicator,
-            clock=self.clock.seconds,
-            wall_clock=wall_clock,
-            soon=at_once,
-            value_size_max=more.get("value_size_max", VALUE_SIZE_DEFAULT),
-        )
-        self.applied = Applied(seconds=clock.seconds, store=self.store)
-        self.fleet = Fleet(
-            seconds=clock.seconds,
-            store=self.store,
-            replicator=self.replicator,
-            membership=self.membership,
-            report=lambda: self.applied.report,
-            cluster_size=cluster_size,
-        )
-        self.health = HealthReport(
-            seconds=clock.seconds,
-            wall_clock=wall_clock,
-            store=self.store,
-            writer=writer,
-            journal=self.journal,
-            replicator=self.replicator,
-            membership=self.membership,
-            fleet=self.fleet,
-            expects_others=expects_others,
-        )
-        world = SimpleNamespace(
+        self.membership.exposed = ["gossip on 10.0.0.1:7946 is unencrypted"]
+        envelope = envelope or Envelope()
+        world = World(
             reactor=clock,
-            wall_clock=wall_clock,
-            envelope=envelope or Envelope(),
-            access=more.setdefault("access", Access()),
-            connections_max=100,
+            rng=random.Random(1),
             new_id=lambda: "0" * 16,
-            home=DirectoryIdentity("n1"),
-            call_member=lambda contact, body, **_: self.call_member(contact.name, body),
-        )
-        countdown = Countdown(self.store, clock.seconds, wall_clock, self.journal.contents.countdown)
-        parts = SimpleNamespace(
-            store=self.store,
-            writer=writer,
-            health=self.health,
-            membership=self.membership,
-            applied=self.applied,
-            countdown=countdown,
-            journal=self.journal,
-            replicator=self.replicator,
-            fleet=self.fleet,
-            copied=None,
-        )
-        self.features = more.pop("features", None)
-        if self.features is None:
-            config = _config(tuple(more.pop("options", ())))
-            self.features = [module.feature(config, world, parts) for module in feature_modules(config)]
-        self.context = Context(
-            store=self.store,
-            writer=writer,
-            replicator=self.replicator,
-            membership=self.membership,
-            fleet=self.fleet,
-            inquiry=FleetPoller(
-                clock=clock, membership=self.membership, fleet=self.fleet, store=self.store, rng=random.Random(3)
-            ),
-            health=self.health,
-            journal=self.journal,
-            countdown=countdown,
-            undo=Undo(
-                "n1",
-                42 if state is None else state.value,
-                self.store,
-                self.journal,
-                lambda _, tag: succeed(self.known_before.get(tag)),
-                countdown,
-            ),
-            applied=self.applied,
-            signer=Signer(envelope or Envelope(), random.Random(2).randbytes),
-            clock=self.clock,
             wall_clock=wall_clock,
-            name="n1",
-            version="1.2.3",
-            started_s=990.0,
-            lag=lambda: LagFigures(0.001, 0.02, 0, Histogram()),
-            exposure=lambda: ["gossip on 10.0.0.1:7946 is unencrypted"],
+            journal=self.journal,
+            home=DirectoryIdentity("n1", config.cluster_name),
+            transport=None,  # only the gossip engine uses it
+            exchange_states=lambda exchange, message: self.exchange_states(exchange, message),  # noqa: PLW0108  # tests replace it
+            call_member=lambda contact, body, **_: self.call_member(contact.name, body),
+            envelope=envelope,
+            signer=Signer(envelope, random.Random(2).randbytes),
+            access=more.pop("access", None) or Access(),
+            lag=SimpleNamespace(figures=lambda: LagFigures(0.001, 0.02, 0, Histogram())),
             host_names=host_names,
-            expects_others=expects_others,
-            **more,
+            connections_max=100,
         )
+        # Unlike a real node's store, this one starts from any state, and an observer's exception fails the test.
+        self.store = Store(state or State(Generation(0), config.initial), "n1")
+        self.store.observe(lambda change: self.journal.learn(change.new, change.source))
+        parts = assemble(config, world, SimpleNamespace(store=self.store, copied=None), self.membership)
+        parts.writer._queue._soon = at_once  # so that a test need not turn the reactor for each write
+        self.context = replace(parts, version="1.2.3", started_s=STARTED_S - 10, **more)
+        self.replicator, self.applied, self.features = parts.replicator, parts.applied, self.context.features
+        self.fleet, self.health = parts.fleet, parts.health
         if serves:
             self.site = make_site(self.clock, self.context, self.features, connections_max)
+
+    def exchange_states(self, exchange: Exchange, _message: SyncMessage) -> Deferred[SyncMessage | None]:
+        """Fail a sync with another node. Tests may replace this method."""
+        return fail(ConnectError(string=f"{exchange.contact.name} is unreachable"))
 
     def call_member(self, name: str, _body: bytes) -> Deferred[bytes]:
         """Fail a feature's call to another node. Tests may replace this method."""
@@ -422,11 +357,11 @@ def events(content: bytes) -> list[tuple[str, int]]:
     """Return id and value of each event in the content of a stream."""
     found = []
     for block in content.decode().split("\n\n")[:-1]:
-        fields = dict(line.split(": ", 1) for line in block.split("\n") if ": " in line and not line.startswith(":"))
-        if "data" in fields:
-            state = json.loads(fields["data"])
-            assert state["tag"] == fields["id"], "the id of an event is the tag of its state"
-            found.append((fields["id"], state["value"]))
+        lines = dict(line.split(": ", 1) for line in block.split("\n") if ": " in line and not line.startswith(":"))
+        if "data" in lines:
+            state = json.loads(lines["data"])
+            assert state["tag"] == lines["id"], "the id of an event is the tag of its state"
+            found.append((lines["id"], state["value"]))
     return found
 
 

@@ -1,13 +1,16 @@
 """Test the routes that change, read and take back parts of the value, and who wrote them."""
 
 import json
+from dataclasses import replace
 from typing import Any
 
+from twisted.internet.defer import succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
 from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX, State
 from onevalue.store.store import Source
+from tests.support.fakes import make_member
 from tests.support.journals import SlowJournal
 from tests.support.web_node import Response, WebNode, unchunked
 from tests.unit.web.test_history import FullJournal
@@ -167,7 +170,9 @@ class UndoTests(KeysTestCase):
         self.learn(1)
         self.node.store.merge(State(Generation(5), 5, "n2"), Source.EVENT)
         assert "the state before 5-" in self.undo(status=409)["detail"]
-        self.node.known_before[self.node.store.current.tag] = State(Generation(4), 4, "n2", 0.0, "ann")
+        self.node.replicator.members_changed([make_member("n2", "10.0.0.2", http="http:8080")], 0.0)
+        before = {self.node.store.current.tag: State(Generation(4), 4, "n2", 0.0, "ann")}
+        self.node.exchange_states = lambda _, request: succeed(replace(request, before=before[request.before]))
         assert (self.undo()["value"], self.undo()["before"]["author"]) == (4, "ann")
 
     def test_an_undo_that_is_not_possible_offers_earlier_states(self) -> None:

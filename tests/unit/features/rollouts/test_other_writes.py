@@ -3,6 +3,7 @@
 import json
 from typing import Any
 
+from onevalue.common.members import KEYS_TAG
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_DEFAULT, canonical, tag_of
 from onevalue.health import applied
@@ -30,7 +31,7 @@ class IdTestCase(RolloutTestCase):
 
     def setUp(self) -> None:
         self.node = WebNode(state=State(Generation(5), OLD, "n2", 12.5)).start_features()
-        self.node.membership.set_members(make_member("n1", http="http:8080", ov="0.3.0"))
+        self.node.membership.set_members(make_member("n1", http="http:8080", ov="0.3.0", **{KEYS_TAG: "1"}))
 
     def start(self, changes: dict[str, Any] | None = None, **fields: Any) -> Response:
         """Start the rollout r1 of these top-level keys; by default, of release 2."""
