@@ -4,6 +4,8 @@ import gc
 
 import pytest
 
+import tests.unit  # noqa: F401  # loads the Hypothesis profile, which settings elsewhere inherit when they are created
+
 GC_THRESHOLDS = (50_000, 20, 100)
 
 

@@ -7,7 +7,6 @@ installation hint.
 
 import json
 import os
-import random
 import re
 import subprocess
 import sys
@@ -18,6 +17,8 @@ import venv
 import zipfile
 from pathlib import Path
 from urllib.request import Request, urlopen
+
+from loopback import reserve_address
 
 CLONE = Path(__file__).parents[1]
 START_TIME_MAX_S = 20.0
@@ -60,7 +61,7 @@ def check_node(python: Path, directory: Path, *options: str, client: Path | None
         options: the node's options.
         client: the interpreter for the Python client; None means `python`.
     """
-    host = f"127.{random.randrange(1, 250)}.{random.randrange(1, 250)}.{random.randrange(1, 250)}"
+    host = reserve_address()
     url = f"http://{host}:8080"
     command = ["twistd", "--nodaemon", "--pidfile=", "onevalue", "--no-journal", "--advertise", host, *options]
     node = subprocess.Popen([python.with_name(command[0]), *command[1:]], cwd=directory, stdout=subprocess.DEVNULL)

@@ -4,7 +4,6 @@ The documented rollback must restore the old version. Installing only the new wh
 """
 
 import json
-import random
 import re
 import subprocess
 import sys
@@ -16,8 +15,9 @@ from urllib.request import urlopen
 from zipfile import ZipFile
 
 from check_debian import documented_blocks
+from loopback import reserve_address
 
-PREVIOUS_RELEASE = "992de76"
+PREVIOUS_RELEASE = "e43d51b3"
 CLONE = Path(__file__).parents[1]
 START_TIME_MAX_S = 60.0
 
@@ -42,7 +42,7 @@ def with_node(python: Path, directory: Path, *args: str) -> tuple[str, str]:
 
     Return the node's version and the command's output.
     """
-    host = f"127.{random.randrange(1, 250)}.{random.randrange(1, 250)}.{random.randrange(1, 250)}"
+    host = reserve_address()
     options = ["--name", "n1", "--data-dir", "data", "--advertise", host]
     node = subprocess.Popen([python.with_name("onevalue"), "run", *options], cwd=directory, stderr=subprocess.DEVNULL)
     try:

@@ -15,12 +15,13 @@ from pathlib import Path
 from typing import Self
 
 from tests.drills.invariants import Evidence, Restart, faults
-from tests.drills.nodes import Node, free_address
+from tests.drills.nodes import Node
 from tests.drills.reader import Reader
 from tests.drills.records import Written
 from tests.drills.report import Report
 from tests.drills.waiting import DrillError, until
 from tests.drills.writer import Writer, Writes
+from tools.loopback import reserve_address
 
 HISTORY_MAX = 10000
 START_WITHIN_S = 30.0
@@ -103,7 +104,7 @@ class Exercise:
 
     def new_nodes(self, count: int = 3) -> list[Node]:
         """Nodes n1, n2, ... that are to know each other, not started yet."""
-        hosts = [free_address() for _ in range(count)]
+        hosts = [reserve_address() for _ in range(count)]
         options = ("--history-max", str(HISTORY_MAX), "--debug-interval", "0", *self.pace.options)
         return [Node(f"n{i}", host, self.folder, hosts, options) for i, host in enumerate(hosts, start=1)]
 

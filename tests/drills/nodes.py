@@ -1,10 +1,8 @@
 """Control and query one `twistd onevalue` process. This module is independent of the drills."""
 
 import os
-import random
 import re
 import signal
-import socket
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
@@ -13,34 +11,14 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
-from tests.drills.http_client import ANSWER_TIME_MAX_S, HERE, HTTP_PORT, Answer, Place, ask
+from tests.drills.http_client import ANSWER_TIME_MAX_S, HERE, Answer, Place, ask
 from tests.drills.waiting import DrillError
 
 GOSSIP_PORT = 7946
 END_TIME_MAX_S = 20.0
 TWISTD = str(Path(sys.executable).with_name("twistd"))
 LOG_LINES_SHOWN = 5
-ADDRESSES_TRIED_MAX = 1000
 _STAMP = re.compile(r"^\S+ \[[^\]]*\] ")
-
-
-def free_address(*more_tcp_ports: int) -> str:
-    """Return a random loopback address on which our ports are free."""
-    for _ in range(ADDRESSES_TRIED_MAX):
-        address = f"127.{random.randrange(1, 250)}.{random.randrange(1, 250)}.{random.randrange(1, 250)}"
-        try:
-            for kind, port in (
-                (socket.SOCK_STREAM, HTTP_PORT),
-                (socket.SOCK_STREAM, GOSSIP_PORT),
-                (socket.SOCK_DGRAM, GOSSIP_PORT),
-                *((socket.SOCK_STREAM, port) for port in more_tcp_ports),
-            ):
-                with socket.socket(socket.AF_INET, kind) as probe:
-                    probe.bind((address, port))
-        except OSError:
-            continue
-        return address
-    raise DrillError("no loopback address with free ports: other hosts than 127.0.0.1 need Linux")
 
 
 @dataclass(eq=False)

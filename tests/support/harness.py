@@ -17,11 +17,10 @@ import treq
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.web.client import Agent, HTTPConnectionPool
 
-from onevalue.node.config import REDIS_PORT_DEFAULT
-from tests.drills import nodes as drilling
 from tests.support.every_option import every_option
 from tests.support.processes import OUTPUT_SHOWN, Forked, Process, Program, forker
 from tests.support.waiting import PATIENCE, eventually, reactor
+from tools.loopback import reserve_address
 
 HTTP_PORT = 8080
 GOSSIP_PORT = 7946
@@ -38,8 +37,8 @@ NAMESPACE_OPTION = "--net="
 
 
 def free_address() -> str:
-    """Return a loopback address on which all ports of a node are free."""
-    return drilling.free_address(RPC_PORT, REDIS_PORT_DEFAULT)
+    """Return a loopback address that no other test uses."""
+    return reserve_address()
 
 
 @dataclass

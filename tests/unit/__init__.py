@@ -1,7 +1,18 @@
 """Unit tests: trial TestCases with virtual clocks; run by trial and by pytest."""
 
-from hypothesis import settings
+import os
 
-# The duration of an example depends on the machine's load, so it must not fail a test.
-settings.register_profile("onevalue", deadline=None)
+from hypothesis import HealthCheck, settings
+
+# Every run tries the same examples, unless NEW_SEEDS is set. The parent is explicit because Hypothesis has other
+# defaults when CI is set. The duration of an example depends on the machine's load, so it must not fail a test.
+settings.register_profile(
+    "onevalue",
+    settings.get_profile("default"),
+    derandomize=not os.environ.get("NEW_SEEDS"),
+    database=None,
+    deadline=None,
+    print_blob=True,
+    suppress_health_check=[HealthCheck.too_slow],
+)
 settings.load_profile("onevalue")

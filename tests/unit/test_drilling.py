@@ -21,12 +21,13 @@ from tests.drills.catalogue import Drill
 from tests.drills.exercise import Exercise
 from tests.drills.http_client import HTTP_PORT
 from tests.drills.invariants import Evidence, Restart, faults
-from tests.drills.nodes import Node, free_address
+from tests.drills.nodes import Node
 from tests.drills.reader import Reader
 from tests.drills.records import Reads, Written
 from tests.drills.report import Report
 from tests.drills.waiting import DrillError, until
 from tests.drills.writer import Writes
+from tools.loopback import reserve_address
 
 WITHIN_S = 10.0
 
@@ -112,7 +113,7 @@ class ReaderTests(SynchronousTestCase):
     @contextmanager
     def reading(self) -> Iterator[Reader]:
         """Start a reader."""
-        host = free_address()
+        host = reserve_address()
         server = ThreadingHTTPServer((host, HTTP_PORT), Scripted)
         serving = Thread(target=server.serve_forever)
         serving.start()
@@ -168,7 +169,7 @@ class WritesTests(SynchronousTestCase):
     def test_a_write_without_a_response_is_not_acknowledged(self) -> None:
         """Nor refused: it is open."""
         writes = Writes()
-        assert not writes.write(Node("n1", free_address(), Path()), 5)
+        assert not writes.write(Node("n1", reserve_address(), Path()), 5)
         assert (writes.acknowledged, writes.refused, writes.unanswered) == ([], {}, 1)
 
 

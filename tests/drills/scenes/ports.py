@@ -5,8 +5,9 @@ from contextlib import ExitStack
 
 from tests.drills.exercise import Exercise
 from tests.drills.http_client import HTTP_PORT
-from tests.drills.nodes import GOSSIP_PORT, Node, free_address
+from tests.drills.nodes import GOSSIP_PORT, Node
 from tests.drills.report import Report
+from tools.loopback import reserve_address
 
 TAKEN = (
     ("n4", "its HTTP port", socket.SOCK_STREAM, HTTP_PORT),
@@ -27,7 +28,7 @@ def ports(exercise: Exercise) -> None:
         late = []
         for name, what, kind, port in TAKEN:
             report.done(f"{name} is started; {what} is taken by another program")
-            host = free_address()
+            host = reserve_address()
             other = stack.enter_context(socket.socket(type=kind))
             other.bind((host, port))
             if kind == socket.SOCK_STREAM:
