@@ -251,11 +251,6 @@ _SECOND_ENTRY = re.compile(rf"\S{_ENTRY}|^\S+\s+{_ENTRY}|{_ENTRY}\S*[0-9]")
 _SWALLOWED_ENTRY = re.compile(rf"#.*[^#\s]{_ENTRY}(?:{_RANDOM.pattern})")
 """Matches a comment line to which a token entry was appended without a line break."""
 
-_LEAKING_COMMENT = (
-    "the comment contains what looks like a token, and comments are public. Put each token on its own line (a newline"
-    " may be missing), or change the comment"
-)
-
 
 class Right(Enum):
     """What a token permits. Write access includes read access."""
@@ -277,11 +272,13 @@ class Tokens:
         rights: what each token permits, keyed by the token's SHA-256 digest.
         comments: each token's comment, keyed by digest. The comment is recorded as the author of the token's writes.
         issued: the right and the name of each token that is not in the file, keyed by digest.
+        warnings: about lines of the file that are valid, but may be mistakes.
     """
 
     rights: Mapping[bytes, Right] = field(repr=False)
     comments: Mapping[bytes, str] = field(default_factory=dict, repr=False)
     issued: Mapping[bytes, tuple[Right, str]] = field(default_factory=dict, repr=False)
+    warnings: tuple[str, ...] = ()
 
     def right_of(self, token: bytes) -> Right | None:
         """Return the right of a token; None if the token is unknown."""
@@ -339,38 +336,44 @@ def agree(before: Tokens | None, now: Tokens | None, digest: bytes) -> bool:
 def parse_tokens(text: str) -> Tokens:
     """Parse a token file, with lines such as `write TOKEN ann from the shop team`, blank lines and # comments.
 
+    A comment that only looks like a token is dropped with a warning, because comments are published as authors.
+
     Raises:
-        ValueError: there is no token or too many, a line is invalid, or a token is repeated or appears in a comment.
-            The caller prefixes the message with the path. The message gives the line number, but never the line's
-            contents.
+        ValueError: there is no token or too many, a line is invalid, or a token is repeated or appears in another
+            token's comment. The caller prefixes the message with the path. It never shows the line's contents.
     """
     rights: dict[bytes, Right] = {}
     comments: dict[bytes, str] = {}
-    seen: dict[bytes, str] = {}
-    for number, line in enumerate(text.split("\n"), 1):
-        if _SWALLOWED_ENTRY.match(line.strip()):
-            raise ValueError(
-                f"is invalid in line {number}: a comment runs into an entry. Put the entry on its own line"
-            )
-    entries: list[tuple[str, str, str]] = []
+    entries: dict[str, tuple[str, str]] = {}
+    warnings = [
+        f"line {number} of the token file is a comment, but seems to run into an entry. Put the entry on its own line"
+        for number, line in enumerate(text.split("\n"), 1)
+        if _SWALLOWED_ENTRY.match(line.strip())
+    ]
     for where, line in _lines(text):
         try:
             right, token, comment = _parse_token(line)
         except ValueError as error:
             raise ValueError(f"is invalid in {where}: {error}") from None
-        entries.append((where, token, comment))
-        digest = digest_of(token.encode())
-        if digest in seen:
-            raise ValueError(f"is invalid in {where}: it repeats the token of {seen[digest]}. Generate a new one")
-        rights[digest], comments[digest], seen[digest] = right, shown(comment), where
-        if len(rights) > TOKENS_MAX:
+        if token in entries:
+            raise ValueError(f"is invalid in {where}: it repeats the token of {entries[token][0]}. Generate a new one")
+        entries[token] = where, comment
+        if len(entries) > TOKENS_MAX:
             raise ValueError(f"contains more than {TOKENS_MAX} tokens. Remove the unused ones")
+        if token in comment or _SECOND_ENTRY.search(f"{token} {comment}") or _RANDOM.search(comment):
+            comment = ""
+            warnings.append(
+                f"the comment in {where} of the token file may contain a token, so it is not used as the author."
+                " Put each token on its own line (a newline may be missing), or change the comment"
+            )
+        digest = digest_of(token.encode())
+        rights[digest], comments[digest] = right, shown(comment)
     if not rights:
         raise ValueError("contains no token. Add a line `write TOKEN`; `openssl rand -hex 32` generates one")
-    for where, _, comment in entries:
-        if any(token in comment for _, token, _ in entries):
-            raise ValueError(f"is invalid in {where}: {_LEAKING_COMMENT}")
-    return Tokens(rights, comments)
+    for token, (where, comment) in entries.items():
+        if any(other in comment for other in entries.keys() - {token}):
+            raise ValueError(f"is invalid in {where}: its comment, which is public, has another token. Remove it there")
+    return Tokens(rights, comments, warnings=tuple(warnings))
 
 
 def _parse_token(line: str) -> tuple[Right, str, str]:
@@ -378,8 +381,6 @@ def _parse_token(line: str) -> tuple[Right, str, str]:
     first, token, comment, *_ = [*line.split(maxsplit=2), "", ""]
     if first not in {right.value for right in Right}:
         raise ValueError("expected `write TOKEN` or `read TOKEN`")
-    if _SECOND_ENTRY.search(f"{token} {comment}") or _RANDOM.search(comment):
-        raise ValueError(_LEAKING_COMMENT)
     if not TOKEN_LENGTH_MIN <= len(token) <= TOKEN_LENGTH_MAX:
         raise ValueError(f"a token must have {TOKEN_LENGTH_MIN} to {TOKEN_LENGTH_MAX} characters, not {len(token)}")
     if not _TOKEN.fullmatch(token):

@@ -76,7 +76,12 @@ class ParseTests(SynchronousTestCase):
             assert "oooo" not in shown
             assert WRITE not in shown
 
-    def test_a_comment_that_contains_a_token_is_refused(self) -> None:
+    def test_a_comment_that_contains_another_token_is_refused(self) -> None:
+        with pytest.raises(ValueError, match=r"in line 2: .*another token") as caught:
+            parse_tokens(f"# ours\nwrite {WRITE} same as {OTHER}\nread {OTHER}")
+        assert OTHER not in str(caught.value)
+
+    def test_a_comment_that_looks_like_a_token_is_dropped_with_a_warning(self) -> None:
         """It would be published as the author. Appending to a file without a final newline produces such lines."""
         generated, padded = sha256(b"").hexdigest()[:32], "q83v+EjRWe/Jq83v+EjRWe/="
         for text in (
@@ -89,13 +94,14 @@ class ParseTests(SynchronousTestCase):
             f"write {WRITE} {generated}",
             f"write {WRITE} # was: {padded}",
             f"write {WRITE} {'ann ' * 100}({generated})",
-            f"write {WRITE} same as {OTHER}\nread {OTHER}",
+            f"write {WRITE} read/write deploy-pipeline-prod",
             f"write {WRITE} {WRITE}",
             f"#read {generated}read {generated[::-1]}\nwrite {WRITE}",
         ):
-            with pytest.raises(ValueError, match=r"in line 2: .*own line") as caught:
-                parse_tokens(f"# ours\n{text}\n")
-            assert not any(token in str(caught.value) for token in (WRITE, READ, OTHER, generated, padded))
+            tokens = parse_tokens(f"# ours\n{text}\n")
+            [warning] = tokens.warnings
+            assert ([*tokens.comments.values()], "line 2" in warning) == ([""], True)
+            assert not any(token in warning for token in (WRITE, READ, OTHER, generated, padded))
 
     def test_long_names_are_valid_comments(self) -> None:
         for comment in (
