@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Sequence
 
 from onevalue.common.members import Member, older_members
+from onevalue.document.paths import changed_paths, command_for, path_text, text_at
 from onevalue.features.consensus.admission import LINEAGE_CALL, VoterAdmission
 from onevalue.features.consensus.decider import Decider
 from onevalue.features.consensus.forgetting import forget_voters
@@ -13,10 +14,15 @@ from onevalue.node.copied_directory import CopiedDirectory
 from onevalue.node.feature import Feature
 from onevalue.node.world import World
 from onevalue.replication.feature_calls import MemberCalls
+from onevalue.store.crdt.overrides import Layers
 from onevalue.store.journal.journal import Journal
+from onevalue.store.state import State
 
 OLD_SHOWN_MAX = 3
-"""Maximum number of outdated members that a warning lists."""
+"""Maximum number of outdated members, or of keys, that a warning lists."""
+
+COMMAND_SHOWN_MAX = 300
+"""Maximum length of a command in a warning."""
 
 SILENT_HELP = "Voters of a strict cluster that are not responding."
 
@@ -42,7 +48,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         new_id=world.new_id,
     )
     parts.writer.voters, parts.health.voters = decider, config.voters
-    admission = None
+    admission, first = None, parts.store.current
     if parts.copied is not None and parts.copied.awaits_voters:
         admission = _admission(config, world, parts, parts.copied, decider)
 
@@ -57,7 +63,10 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         newest=decider.read,
         status=lambda: {"strict": decider.readiness.status()},
         gauges=lambda: {"onevalue_voters_silent": (SILENT_HELP, len(decider.readiness.silent))},
-        exposure=lambda: exposure(parts.membership.members(), config.voters),
+        exposure=lambda: [
+            *exposure(parts.membership.members(), config.voters),
+            *override_warnings(first, parts.store.current),
+        ],
     )
 
 
@@ -96,3 +105,16 @@ def exposure(members: Iterable[Member], voters: Sequence[str]) -> list[str]:
     more = f" and {len(old) - OLD_SHOWN_MAX} more" if len(old) > OLD_SHOWN_MAX else ""
     where = f"{', '.join(old[:OLD_SHOWN_MAX])}{more}"
     return [f"writes on {where} may bypass the voters: releases before 0.2.0 may not support consensus. Upgrade them"]
+
+
+def override_warnings(first: State, current: State) -> list[str]:
+    """Return a warning while keys still have the value of an override that was pending when the node started."""
+    permanent = Layers.of(first).permanent
+    keys = [k for k in changed_paths(permanent, first.value) if text_at(k, first.value) == text_at(k, current.value)]
+    if not keys:
+        return []
+    more = f" and {len(keys) - OLD_SHOWN_MAX} more" if len(keys) > OLD_SHOWN_MAX else ""
+    command = command_for({key: (text_at(key, permanent) or b"").decode() for key in keys})
+    remedy = f"To revert: {command}" if len(command) <= COMMAND_SHOWN_MAX else "`onevalue audit` has the old values"
+    named = ", ".join(map(path_text, keys[:OLD_SHOWN_MAX])) + more
+    return [f"the override of {named} will not expire: --voters makes it permanent. {remedy}"]
