@@ -1,7 +1,7 @@
 """Bearer tokens: which token each route requires, and who the client of a request is."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from enum import Enum
 from typing import NamedTuple
@@ -13,6 +13,7 @@ from onevalue.common.addresses import HttpAddress
 from onevalue.common.secret_files import Right, Tokens, agree, digest_of
 from onevalue.common.signals import Signal
 from onevalue.store.authorization import Authorizer, Unauthorized
+from onevalue.store.journal.records import Action
 from onevalue.web.responses import ProblemError
 
 REALM = 'Bearer realm="onevalue"'
@@ -27,6 +28,7 @@ _HEARTBEAT = b"/v1/heartbeat"  # and whether it makes progress
 _PREVIEW = b"/v1/page/preview"  # computes a patch, and writes nothing
 _DRY_RUN = b"/v1/value/dry-run"
 FLAGS_PREFIX = b"/ofrep/"  # evaluates feature flags by POST, and writes nothing
+_API_KEY = b"X-API-Key"  # OFREP's alternative to a bearer token
 _BEARER = re.compile(rb"bearer +([!-~]+) *", re.IGNORECASE)  # RFC 9110, 11.1: the scheme is case-insensitive
 
 
@@ -39,11 +41,16 @@ class Need(Enum):
 
 
 class IssuedToken(NamedTuple):
-    """A token that is not in the token file. It may use no privileged route, and its writes have an authorizer."""
+    """A token that is not in the token file. It may use no privileged route, and its writes have an authorizer.
+
+    Attributes:
+        log_refusal: called with the reason for each request that the token may not make.
+    """
 
     right: Right
     name: str
     authorizer: Authorizer
+    log_refusal: Callable[[str], None]
 
 
 class Access:
@@ -51,12 +58,14 @@ class Access:
 
     Attributes:
         changed: sent after each change of `tokens`.
+        history: the creations and revocations of issued tokens, each with the host at which it was made.
     """
 
     _log = Logger(namespace="onevalue.web")
 
     def __init__(self, tokens: Tokens | None = None) -> None:
         self.changed: Signal[[]] = Signal(lambda _: self._log.failure("internal error after a change of the tokens"))
+        self.history: Sequence[tuple[str, Action]] = ()
         self._tokens = tokens
         self._issued: Mapping[bytes, IssuedToken] = {}
 
@@ -115,15 +124,21 @@ class Access:
             return
         bearer = _bearer_of(request)
         if bearer is None and path.startswith(FLAGS_PREFIX):
-            bearer = request.getHeader(b"X-API-Key")  # OFREP's alternative to a bearer token
+            bearer = request.getHeader(_API_KEY)
         right = None if bearer is None else tokens.right_of(bearer)
         if right is None:
             sent = request.requestHeaders.getRawHeaders(b"Authorization", [])
             raise _unauthorized(need, sent_one=bearer is not None or len(sent) > 1)
         if not tokens.permits(right, Right(need.value)):
-            raise _forbidden("this token is read-only; use a write token")
+            raise self._forbidden(request, "this token is read-only; use a write token")
         if need is Need.WRITE and not _VALUE.fullmatch(path) and self.authorizer_of(request) is not None:
-            raise _forbidden("this token may only read and write the value; use a write token from the token file")
+            detail = "this token may only read and write the value; use a write token from the token file"
+            raise self._forbidden(request, detail)
+
+    def _forbidden(self, request: IRequest, detail: str) -> ProblemError:
+        if (issued := self._issued.get(_digest_of(request))) is not None:
+            issued.log_refusal(detail)
+        return ProblemError(403, detail, {"WWW-Authenticate": f'{REALM}, error="insufficient_scope"'})
 
     def may_write(self, request: IRequest) -> bool:
         """Return whether the client that sent a request could also write."""
@@ -142,8 +157,9 @@ class Access:
         return self.tokens.comment_of(bearer)
 
     def agrees(self, before: Tokens | None, request: IRequest) -> bool:
-        """Return whether a request's token has the same rights now as under the previous set of tokens."""
-        return agree(before, self.tokens, _digest_of(request))
+        """Return whether each token in a request has the same rights now as under the previous set of tokens."""
+        keys = request.requestHeaders.getRawHeaders(_API_KEY, [])
+        return all(agree(before, self.tokens, digest) for digest in (_digest_of(request), *map(digest_of, keys)))
 
 
 def need_of(method: bytes, path: bytes) -> Need:
@@ -184,10 +200,6 @@ def _digest_of(request: IRequest) -> bytes:
     return b"" if bearer is None else digest_of(bearer)
 
 
-def _forbidden(detail: str) -> ProblemError:
-    return ProblemError(403, detail, {"WWW-Authenticate": f'{REALM}, error="insufficient_scope"'})
-
-
 def _unauthorized(need: Need, *, sent_one: bool) -> ProblemError:
     """Return the 401 error. Its challenge has an error code only if the request had a token (RFC 6750, 3.1)."""
     if sent_one:
@@ -208,7 +220,7 @@ def http_exposure(http: HttpAddress, tokens: Tokens | None, *, nodes_sign: bool)
     if tokens is None:
         warning = f"HTTP on {http} is open: anyone who reaches it can read and write the value"
         return [f"{warning}. Create tokens with `onevalue init`"] if http.open_to_others else []
-    warnings = []
+    warnings = [*tokens.warnings]
     if not nodes_sign:  # on loopback too: there, tokens protect against other users of this host
         warnings.append(
             f"HTTP on {http} has tokens, but /notify, /strict and /strict/tasks are unauthenticated, so anyone who"

@@ -16,6 +16,9 @@ from onevalue.store.timer_changes import timer_changes
 KEYS_MAX = 1000
 """The most keys logged for one event of a write. Beyond that, the objects that contain them are logged instead."""
 
+WRITE_SIZE_MAX = 256 * 1024
+"""The most bytes of keys, values and details logged for one write. Beyond it, enclosing objects are logged instead."""
+
 KEY_SIZE_MAX = 1024
 """The longest path of an entry, in characters. For a longer one, an object that contains the key is logged."""
 
@@ -62,7 +65,11 @@ def changes_of(write: OwnWrite) -> list[Change]:
         return [_change(_shortened(write.dismisses), _Effect(Event.DISMISS, ABSENT, ABSENT), encloses=True)]
     written = _written(write, before)
     found = [*_rollout_steps(before, state, written), *_grouped(written)]
-    changes = [change for effect, paths in found for change in _bounded(effect, paths)]
+    changes = []
+    for depth in range(max((len(path) for _, paths in found for path in paths), default=0), -1, -1):
+        changes = [change for effect, paths in found for change in _bounded(effect, paths, depth)]
+        if sum(len(f"{c.key}{c.old}{c.new}{c.details}".encode()) for c in changes) <= WRITE_SIZE_MAX:
+            break
     return changes or [_change((), _Effect(Event.UNCHANGED, ABSENT, ABSENT), encloses=False)]
 
 
@@ -134,9 +141,9 @@ def _changed_keys(old: Any, new: Any, path: Path = ()) -> Iterator[Path]:
         yield from _changed_keys(here.get(name, ABSENT), there.get(name, ABSENT), (*path, name))
 
 
-def _bounded(effect: _Effect, paths: list[Path]) -> Iterator[Change]:
-    """Yield a change for each key, or for enclosing objects if the keys exceed a limit."""
-    kept = {_shortened(path): None for path in paths}
+def _bounded(effect: _Effect, paths: list[Path], depth: int) -> Iterator[Change]:
+    """Yield a change for each key, or for enclosing objects if the keys exceed `depth` or a limit."""
+    kept = {_shortened(path[:depth]): None for path in paths}
     while len(kept) > KEYS_MAX:
         depth = max(map(len, kept)) - 1
         kept = {path[:depth]: None for path in kept}

@@ -36,7 +36,7 @@ VALUE_SHOWN_MAX = 40
 """Maximum length of a value in the table, in characters. `--json` prints all that was logged."""
 
 HOSTS_SHOWN_MAX = 3
-"""Hosts of a rollout stage that the table names. The rest are counted."""
+"""Hosts that are named for a rollout stage, or for one kind of gap. The rest are counted."""
 
 _NOTES: Mapping[str, str] = {
     Event.UNCHANGED: "unchanged",
@@ -111,15 +111,26 @@ def audit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     else:
         with CursorFile(options.cursor_file) as cursor:
             # Fetch everything first, so that a failed request leaves nothing printed and unrecorded.
-            entries = [*islice(reader.entries_after(cursor.positions), options.limit)]
+            entries = [*islice(reader.entries_after(cursor), options.limit)]
             count = _print(entries, out, as_json=options.json)
             cursor.advance((entry["id"] for entry in entries), out)
     if not count and not options.json:
         err.write(f"onevalue: no matching changes{_hint(options.path, nodes)}\n")
-    for gap in reader.gaps.values():
-        period = f"writes until {utc(gap['until'])}" if gap.get("until") else "writes"
-        err.write(f"onevalue: {period} may be missing: {printable(gap['text'])}\n")
+    err.writelines(f"onevalue: {printable(line)}\n" for line in _gap_lines(reader.gaps.values()))
     return Exit.DONE
+
+
+def _gap_lines(gaps: Iterable[Document]) -> Iterator[str]:
+    """Describe each gap, or in one line all those of a reason that many hosts share."""
+    by_reason: dict[str, list[Document]] = {}
+    for gap in gaps:
+        by_reason.setdefault(gap["reason"], []).append(gap)
+    for alike in by_reason.values():
+        is_many = len(alike) > HOSTS_SHOWN_MAX
+        for gap in [max(alike, key=lambda each: each.get("until") or TIME_MAX_S)] if is_many else alike:
+            period = f"writes until {utc(gap['until'])}" if gap.get("until") else "writes"
+            others = f". The same holds for {len(alike) - 1} other hosts" if is_many else ""
+            yield f"{period} may be missing: {gap['text']}{others}"
 
 
 def _hint(path: Path, nodes: Nodes) -> str:
@@ -153,12 +164,16 @@ class _Reader:
             yield from page["entries"]
             cursor = page["next"]
 
-    def entries_after(self, positions: Mapping[str, int]) -> Iterator[Document]:
-        """Yield each host's entries after the given position, oldest first."""
-        newest = self._page(limit=1)["newest"]
+    def entries_after(self, cursor: CursorFile) -> Iterator[Document]:
+        """Yield each host's entries after the cursor's position, oldest first."""
+        page = self._page(limit=1)
+        newest, positions = dict(map(split_id, page["newest"])), cursor.positions
+        # For a host that did not respond, `newest` comes from a copy of its data directory.
+        silent = {gap["host"] for gap in page["gaps"] if gap["reason"] not in {"missing", "no_journal", "pruned"}}
+        cursor.rewind({host: last for host, last in newest.items() if host not in silent}, page.get("logs", {}))
         # A gap that ended before a host's last exported entry was reported by an earlier run.
         self.gaps = {key: gap for key, gap in self.gaps.items() if not _is_before(gap, positions.get(gap["host"], 0))}
-        for host, last in map(split_id, newest):
+        for host, last in newest.items():
             if last > (position := positions.get(host, 0)):
                 yield from self.entries(after=f"{position}@{host}")
 

@@ -44,7 +44,7 @@ _TEXTS = {
     Reason.NO_KEY: "requires a read token, so it shares its log only in a cluster with a key; add --key-file",
     Reason.NO_JOURNAL: "runs with --no-journal, and lost its log at a restart",
     Reason.MISSING: "made writes that its log lacks: it lost its disk, was restored, or ran an older release",
-    Reason.PRUNED: "has pruned its oldest entries",
+    Reason.PRUNED: "has pruned old entries, first those of the authors with the most",
 }
 
 
@@ -89,6 +89,14 @@ class KnownWrite(NamedTuple):
         return in_generations or run.first_time - _PRECISION_S <= (self.time or 0.0) <= run.last_time + _PRECISION_S
 
 
+def unlogged(known: Iterable[KnownWrite], pages: Mapping[str, Page]) -> list[KnownWrite]:
+    """Return the writes that are in none of these logs."""
+    runs: dict[str, list[Run]] = {}
+    for run in (run for page in pages.values() for run in page.runs):
+        runs.setdefault(run.host, []).append(run)
+    return [write for write in known if not any(map(write.is_in, runs.get(write.host, ())))]
+
+
 def known_writes(context: CausalContext | None, history: Sequence[KnownWrite], now: float) -> list[KnownWrite]:
     """Return the last write of each process in a version vector, and the writes of the history that it does not name.
 
@@ -115,19 +123,15 @@ def gaps_of(query: Query, pages: Mapping[str, Page], silent: Sequence[Gap], know
         silent: the hosts that are expected to have a log, but did not respond.
         known: the writes that were known before the hosts were queried.
     """
-    runs: dict[str, list[Run]] = {}
-    for run in (run for page in pages.values() for run in page.runs):
-        runs.setdefault(run.host, []).append(run)
-    unlogged: dict[str, list[float | None]] = {}
-    for write in known:
-        if not any(map(write.is_in, runs.get(write.host, ()))):
-            unlogged.setdefault(write.host, []).append(write.time)
+    missing: dict[str, list[float | None]] = {}
+    for write in unlogged(known, pages):
+        missing.setdefault(write.host, []).append(write.time)
     gaps = [
         *silent,
         *(Gap(host, Reason.PRUNED, page.pruned_until) for host, page in pages.items() if page.pruned_until),
     ]
-    for host in sorted(unlogged.keys() - {gap.host for gap in silent}):
-        page, times = pages.get(host), unlogged[host]
+    for host in sorted(missing.keys() - {gap.host for gap in silent}):
+        page, times = pages.get(host), missing[host]
         reason = Reason.GONE if page is None else Reason.MISSING if page.durable else Reason.NO_JOURNAL
         gaps.append(Gap(host, reason, None if None in times else max(filter(None, times), default=None)))
     since = query.since

@@ -1,11 +1,11 @@
-"""The file of `onevalue audit --cursor-file`: a JSON object with the last exported position of each host.
+"""The file of `onevalue audit --cursor-file`: a JSON object with each host's log and its last exported position.
 
 A single time would not do, because a host that was down returns with entries that are older than those of others.
 """
 
 import json
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Self, TextIO
@@ -27,6 +27,7 @@ class CursorFile:
 
     Attributes:
         positions: the last exported position of each host.
+        logs: the id of the log to which each position refers, if the node reported one.
 
     Raises:
         UsageError: the file is not a cursor file.
@@ -36,7 +37,7 @@ class CursorFile:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._new = path.with_name(f"{path.name}.new")
-        self.positions = _read(path)
+        self.positions, self.logs = _read(path)
 
     def __enter__(self) -> Self:
         self._new.touch()
@@ -45,6 +46,17 @@ class CursorFile:
     def __exit__(self, *_: object) -> None:
         self._new.unlink(missing_ok=True)
 
+    def rewind(self, newest: Mapping[str, int], logs: Mapping[str, str]) -> None:
+        """Start again at each host whose log was replaced, or has shrunk because it was restored from a backup.
+
+        Positions follow the host's clock, so those of the new entries may be lower than the saved one.
+        """
+        for host, last in newest.items():
+            is_replaced = host in logs and self.logs.get(host, logs[host]) != logs[host]
+            if is_replaced or last < self.positions.get(host, 0):
+                self.positions[host] = 0
+        self.logs |= logs
+
     def advance(self, ids: Iterable[str], out: TextIO) -> None:
         """Record that these entries were written to `out`, once they have left its buffers."""
         out.flush()
@@ -52,21 +64,21 @@ class CursorFile:
             os.fsync(out.fileno())
         self.positions |= dict(map(split_id, ids))
         with self._new.open("w", encoding="utf-8") as file:
-            json.dump({"audit": self.positions}, file)
+            json.dump({"audit": self.positions, "logs": self.logs}, file)
             file.flush()
             os.fsync(file.fileno())
         self._new.replace(self._path)
 
 
-def _read(path: Path) -> dict[str, int]:
+def _read(path: Path) -> tuple[dict[str, int], dict[str, str]]:
     try:
         with path.open("rb") as file:
             data = file.read(FILE_SIZE_MAX)
     except FileNotFoundError:
-        return {}
+        return {}, {}
     with suppress(ValueError, RecursionError):
         match json.loads(data):
-            case {"audit": dict(positions)} if all(type(each) is int and each >= 0 for each in positions.values()):
-                return positions
+            case {"audit": dict(positions), **rest} if all(type(n) is int and n >= 0 for n in positions.values()):
+                return positions, logs if isinstance(logs := rest.get("logs"), dict) else {}
     what = f"--cursor-file {path}: this file was not created by `onevalue audit`, or is damaged"
     raise UsageError(f"{what}. Choose another file, or remove it to start from the oldest entry")

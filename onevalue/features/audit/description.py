@@ -43,6 +43,7 @@ def description() -> Description:
             "next": {"type": ["string", "null"], "description": "the `cursor` of the next page, if any"},
             "gaps": listed(ref("AuditGap")),
             "newest": listed(TEXT, description="the id of each host's last entry, whatever the filters"),
+            "logs": {**OBJECT, "description": "an id of each host's log. If it changes, read that host from the start"},
         }
     )
     summary = "List the changes of each key on all hosts, newest first"

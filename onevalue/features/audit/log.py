@@ -1,4 +1,4 @@
-"""A node's own audit log: two tables in its journal.
+"""A node's own audit log: tables in its journal.
 
 The tables are created on demand, outside the versioned schema, so earlier releases can open the file and ignore them.
 Everything here runs in the journal's thread, and keeps its state in the database, so a rollback leaves no trace.
@@ -14,12 +14,13 @@ from typing import NamedTuple
 from onevalue.document.paths import Path, path_of, path_text, text_at
 from onevalue.features.audit.changes import Change, change_of, changes_of
 from onevalue.features.audit.records import POSITIONS_PER_S, Entry, Event, Page, Query, Run
+from onevalue.features.audit.retention import prune, pruned_until
 from onevalue.store.crdt.causal import WRITERS_MAX
 from onevalue.store.journal.records import OwnWrite, Transaction
 from onevalue.store.journal.sqlite_rows import has_table
 
 LOG_SIZE_MAX = 64 * 1024 * 1024
-"""Bytes of entries that a host keeps. Beyond that, the oldest are pruned, whatever their age."""
+"""Bytes of entries that a host keeps. Beyond that, some are pruned, whatever their age."""
 
 MEMORY_LOG_SIZE_MAX = 2 * 1024 * 1024
 """The same for a node without a journal on disk."""
@@ -28,7 +29,7 @@ PAGE_SIZE_MAX = 192 * 1024
 """A page ends after this many bytes of entries, so that it fits in a response to another node."""
 
 RUNS_MAX = WRITERS_MAX
-"""The most runs that a log remembers. A version vector names no more."""
+"""The most runs that a log remembers besides its first. A version vector names no more."""
 
 SCAN_ROWS_MAX = 20_000
 """About the most entries that one read examines. Commits wait meanwhile, so a longer search takes several reads."""
@@ -40,7 +41,7 @@ _ROW_OVERHEAD = 80
 """Bytes of numbers, headers and index that SQLite needs for an entry besides its strings."""
 
 _SCHEMA = (
-    # `start` is the total size of all earlier entries, pruned or not.
+    # `start` is the size that the log had before the entry.
     """CREATE TABLE audit (
         time REAL NOT NULL, host TEXT NOT NULL, position INTEGER PRIMARY KEY, key TEXT NOT NULL, event TEXT NOT NULL,
         old TEXT, new TEXT, author TEXT NOT NULL, message TEXT NOT NULL, tag TEXT NOT NULL, details TEXT NOT NULL,
@@ -59,9 +60,9 @@ _EXTEND_RUN = """INSERT INTO audit_runs VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT
     last_generation = max(last_generation, excluded.last_generation), first_time = min(first_time, excluded.first_time),
     last_time = max(last_time, excluded.last_time), position = excluded.position"""
 
-_PRUNE_RUNS = (
-    "DELETE FROM audit_runs WHERE position < (SELECT position FROM audit_runs ORDER BY 1 DESC LIMIT 1 OFFSET ?)"
-)
+# The first run stays, because it identifies the log.
+_PRUNE_RUNS = """DELETE FROM audit_runs WHERE position > (SELECT min(position) FROM audit_runs)
+    AND position < (SELECT position FROM audit_runs ORDER BY 1 DESC LIMIT 1 OFFSET ?)"""
 
 _SCAN_END = "SELECT time FROM audit WHERE time >= ? AND time < ? ORDER BY time DESC LIMIT 1 OFFSET ?"
 
@@ -122,7 +123,8 @@ class AuditLog:
             end += size
         _insert(connection, rows)
         self._extend_run(connection, transaction.writes, [row[0] for row in rows], position)
-        self._prune(connection, end - self._size_max)
+        if end > self._size_max:
+            prune(connection, self._size_max)
 
     def _extend_run(
         self, connection: sqlite3.Connection, writes: Sequence[OwnWrite], times: Sequence[float], position: int
@@ -133,13 +135,6 @@ class AuditLog:
         connection.execute(_EXTEND_RUN, (*run, position))
         if is_new:
             connection.execute(_PRUNE_RUNS, (RUNS_MAX - 1,))
-
-    @staticmethod
-    def _prune(connection: sqlite3.Connection, start: int) -> None:
-        """Delete the entries that begin before `start`."""
-        if start > 0:
-            first_kept = "SELECT position FROM audit WHERE start >= ? ORDER BY position LIMIT 1"
-            connection.execute(f"DELETE FROM audit WHERE position < ({first_kept})", (start,))  # noqa: S608  # a constant
 
     def read(self, query: Query, found: Sequence[Entry], connection: sqlite3.Connection) -> Page | Search:
         """Return the first page of entries that match a query, or the arguments with which to continue the search."""
@@ -154,9 +149,8 @@ class AuditLog:
         if end and not more:
             return Search(query._replace(until=end[0]), entries)
         runs = connection.execute("SELECT * FROM audit_runs ORDER BY position").fetchall()
-        start, time = connection.execute("SELECT start, time FROM audit ORDER BY position LIMIT 1").fetchone()
         newest = {run[0]: run[-1] for run in runs}
-        return Page(entries, more, [Run(*run[:-1]) for run in runs], time if start else 0.0, newest, self._durable)
+        return Page(entries, more, [Run(*run[:-1]) for run in runs], pruned_until(connection), newest, self._durable)
 
 
 def _changes_in(transaction: Transaction) -> Iterator[tuple[float, str, str, str, Change]]:

@@ -142,8 +142,8 @@ class Page(NamedTuple):
 
     Attributes:
         more: whether further entries match.
-        runs: the processes whose writes the log has, including pruned writes.
-        pruned_until: the time of the oldest entry if older ones were pruned; otherwise 0.
+        runs: the processes whose writes the log has, including pruned writes, oldest first.
+        pruned_until: no pruned entry is newer than this time; 0 if none were pruned.
         newest: the last position of each host in the log. A copied data directory has entries of another host.
         durable: whether the log is on disk.
     """

@@ -48,6 +48,7 @@ class AuditRoutes:
                 "next": audit.entries[-1].cursor if audit.more else None,
                 "gaps": [gap.to_json() for gap in audit.gaps],
                 "newest": [f"{position}@{host}" for host, position in sorted(audit.newest.items())],
+                "logs": {**audit.logs},
             },
         )
 

@@ -11,12 +11,14 @@ from onevalue.common.errors import JournalError, NotReadyError
 from onevalue.common.logs import reason
 from onevalue.common.members import HAS_LEFT, HTTP_TAG, KEYS_TAG, Member, Status
 from onevalue.common.secret_files import Right
-from onevalue.features.audit.coverage import Gap, KnownWrite, Reason, gaps_of, known_writes
+from onevalue.features.audit.changes import change_of
+from onevalue.features.audit.coverage import Gap, KnownWrite, Reason, gaps_of, known_writes, unlogged
 from onevalue.features.audit.log import AuditLog, Search
 from onevalue.features.audit.messages import PATH, decode_page, decode_query, encode_page, encode_query
-from onevalue.features.audit.records import Entry, Page, Query
+from onevalue.features.audit.records import POSITIONS_PER_S, Entry, Event, Page, Query
 from onevalue.node.assembly import Parts
 from onevalue.node.world import World
+from onevalue.store.journal.records import Action
 from onevalue.store.journal.sqlite_rows import from_blob
 
 CALLS_MAX = 64
@@ -35,12 +37,14 @@ class Audit(NamedTuple):
     Attributes:
         more: whether further entries match.
         newest: the last position of each host that has entries.
+        logs: an id of the log of each such host that responded. Positions are comparable only within one log.
     """
 
     entries: list[Entry]
     more: bool
     gaps: list[Gap]
     newest: dict[str, int]
+    logs: dict[str, str]
 
 
 class Trail:
@@ -79,6 +83,7 @@ class Trail:
         except JournalError as error:
             silent.append(Gap(name, Reason.UNREACHABLE, error=str(error)))
         known = known_writes(context, history, self._world.wall_clock())
+        actions = _known_actions(query, self._world.access.history)
         body, deadline = encode_query(query, self._world.new_id()), reactor.seconds() + AUDIT_TIME_MAX_S
 
         async def call(member: Member) -> None:
@@ -88,7 +93,12 @@ class Trail:
         slots = DeferredSemaphore(CALLS_MAX)
         calls = [slots.run(lambda member: Deferred.fromCoroutine(call(member)), each) for each in self._callees(query)]
         await DeferredList(calls, fireOnOneErrback=True, consumeErrors=True)
-        return Audit(merged.entries, merged.more, gaps_of(query, merged.pages, silent, known), merged.newest)
+        if query.after is None:  # an export cannot place them in their host's log, so it gets only the gap
+            lost = (_entry_of(each.host, actions[each]) for each in unlogged(actions, merged.pages))
+            merged.add_entries([each for each in lost if query.before is None or each.order < query.before])
+        gaps = gaps_of(query, merged.pages, silent, [*known, *actions])
+        logs = {host: page.runs[0].writer for host, page in merged.pages.items() if page.runs}
+        return Audit(merged.entries, merged.more, gaps, merged.newest, logs)
 
     def _callees(self, query: Query) -> Sequence[Member]:
         """Return the other nodes to call. All may have entries, as actions and strict writes leave no other trace."""
@@ -140,20 +150,41 @@ class _Merge:
         self._query = query
 
     def add(self, host: str, page: Page) -> None:
-        """Add a host's page. An entry that a copied data directory has duplicated is kept once."""
+        """Add a host's page."""
+        self.add_entries(page.entries, more=page.more)
+        self.pages[host] = page._replace(entries=[])
+        self.newest |= {name: max(last, self.newest.get(name, 0)) for name, last in page.newest.items()}
+
+    def add_entries(self, added: Sequence[Entry], *, more: bool = False) -> None:
+        """Add entries. One that a copied data directory has duplicated is kept once."""
         # Beyond the end of an incomplete page, that host's entries are unknown, so the result must end there.
-        ends = [entries[-1] for entries, more in ((self.entries, self.more), (page.entries, page.more)) if more]
-        entries = self._sorted({each.id: each for each in (*page.entries, *self.entries)}.values())
+        ends = [entries[-1] for entries, is_cut in ((self.entries, self.more), (added, more)) if is_cut]
+        entries = self._sorted({each.id: each for each in (*added, *self.entries)}.values())
         ids = [each.id for each in entries]
         count = min([self._query.limit, *(ids.index(each.id) + 1 for each in ends)])
         self.entries, self.more = entries[:count], bool(ends) or count < len(entries)
-        self.pages[host] = page._replace(entries=[])
-        self.newest |= {name: max(last, self.newest.get(name, 0)) for name, last in page.newest.items()}
 
     def _sorted(self, entries: Iterable[Entry]) -> list[Entry]:
         if self._query.after is not None:
             return sorted(entries, key=lambda each: each.position)
         return sorted(entries, key=lambda each: each.order, reverse=True)
+
+
+def _known_actions(query: Query, history: Iterable[tuple[str, Action]]) -> dict[KnownWrite, Action]:
+    """Return the replicated token changes that a query selects. They stand in for entries that a host has lost."""
+    if not query.actions or query.path or query.event not in {"", Event.ACTION}:
+        return {}
+    return {
+        KnownWrite(host, "", -1, action.time): action
+        for host, action in history
+        if query.since <= action.time < query.until
+        and (not query.author or f"{action.author}@".startswith(f"{query.author}@"))
+    }
+
+
+def _entry_of(host: str, action: Action) -> Entry:
+    change, position = change_of(action), int(action.time * POSITIONS_PER_S)
+    return Entry(round(action.time, 6), host, position, *change[:4], action.author, action.message, "", change.details)
 
 
 def _history(connection: sqlite3.Connection) -> list[KnownWrite]:

@@ -1,7 +1,11 @@
 """The `token` subcommand: create, list and revoke scoped tokens."""
 
 import argparse
+import getpass
+import re
+import sys
 from collections.abc import Sequence
+from hashlib import sha256
 from typing import TextIO
 from urllib.parse import quote
 
@@ -14,6 +18,7 @@ from onevalue.cli.subcommand import (
     cell,
     key_path,
     seconds,
+    standard_input,
     table,
     utc,
     within,
@@ -25,10 +30,15 @@ from onevalue.client.responses import Document, Response, document_of, problem_o
 from onevalue.client.write_request import write_request
 from onevalue.document.paths import ABSENT, find, path_text
 from onevalue.document.values import Value, canonical
-from onevalue.features.tokens.grants import EXPIRES_MAX_S
+from onevalue.features.tokens.grants import BY_DIGEST, EXPIRES_MAX_S, PREFIX, SECRET_SIZE
 
 PUSH_WAIT_S = 20.0
 """How long a node may take to notify all other hosts."""
+
+INPUT_SIZE_MAX = 1024
+"""Bytes of standard input from which `revoke -` reads a token."""
+
+_TOKEN = re.compile(f"{PREFIX}[0-9a-f]{{{2 * SECRET_SIZE}}}")
 
 
 def add_token_options(parser: argparse.ArgumentParser) -> None:
@@ -43,6 +53,7 @@ This command needs a write token from the token file, and a cluster with a key (
   onevalue token create dashboard                                     may only read
   onevalue token list
   onevalue token revoke support
+  onevalue token revoke - < leaked.token                              by the token itself
   onevalue audit --tokens                                             who created and revoked tokens
 
 `revoke` exits with 4 if some hosts could not be reached. They learn of it when they reach a peer. Repeat the
@@ -97,6 +108,8 @@ def _create(nodes: Nodes, options: argparse.Namespace, out: TextIO, err: TextIO)
             err.write(
                 "This token is not shown again. Its owner passes it in ONEVALUE_TOKEN, or signs in to the page.\n"
             )
+    if document["expires"] is not None:
+        err.write(f"onevalue: the token expires at {utc(document['expires'])}\n")
     for path in (*write, *rollout):
         if find(value, path) is ABSENT:
             err.write(f"onevalue: created, but the value has no {cell(path_text(path))} yet\n")
@@ -106,19 +119,29 @@ def _create(nodes: Nodes, options: argparse.Namespace, out: TextIO, err: TextIO)
 
 
 def _revoke(nodes: Nodes, options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    route = f"DELETE /v1/tokens/{quote(options.name, safe='')}"
+    route = f"DELETE /v1/tokens/{quote(_name_or_digest(options.name), safe='')}"
     document = _send(nodes, route, b"", options.message, "the token was revoked")
     unreached: Sequence[str] = document["unreached"]
     if options.json:
         write_json(document, out)
     elif not unreached:
-        out.write(f"{cell(options.name)} is revoked on all hosts\n")
+        out.write(f"{cell(document['name'])} is revoked on all hosts\n")
     if unreached:
         err.write(
-            f"onevalue: revoked, except on {cell(unreached)}. The token works there until the host reaches a peer."
-            " Repeat this command to check whether all hosts have the revocation\n"
+            f"onevalue: revoked, except on {cell(unreached)}. The token may work there until the host runs 0.3 or"
+            " later and reaches a peer. Repeat this command to check whether all hosts have the revocation\n"
         )
     return Exit.UNCONFIRMED if unreached else Exit.DONE
+
+
+def _name_or_digest(name: str) -> str:
+    """Replace a token by its digest, since proxies log URLs. For `-`, read the token from standard input."""
+    if name == "-":
+        given = getpass.getpass("token: ").encode() if sys.stdin.isatty() else standard_input(INPUT_SIZE_MAX)
+        if len(given.split()) != 1:
+            raise UsageError("standard input must contain exactly one token")
+        return BY_DIGEST + sha256(given.strip()).hexdigest()
+    return BY_DIGEST + sha256(name.encode()).hexdigest() if _TOKEN.fullmatch(name) else name
 
 
 def _send(nodes: Nodes, route: str, body: bytes, message: str | None, done: str) -> Document:
@@ -127,7 +150,13 @@ def _send(nodes: Nodes, route: str, body: bytes, message: str | None, done: str)
 
 
 def _document_of(response: Response) -> Document:
-    if response.status == 404 and "token" not in str(problem_of(response).get("detail")):
+    detail = str(problem_of(response).get("detail")) if response.status == 404 else ""
+    if "or the name is wrong" in detail:  # release 0.3, whose response reads like a success
+        raise CommandError(
+            "nothing was revoked: no valid token has this name (see `onevalue token list`). This node is too old to"
+            " revoke a token by its text, or to tell whether it was revoked earlier. Use an upgraded node with --url"
+        )
+    if detail and "token" not in detail:
         raise CommandError("this node is too old for `onevalue token`. Upgrade it, or use another with --url")
     return document_of(response)
 

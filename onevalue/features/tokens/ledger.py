@@ -13,17 +13,17 @@ from hashlib import sha256
 from onevalue.common.errors import RemoteProtocolError
 
 Entries = dict[str, str]
-"""A `Grant.text` or REVOKED for each token, by the token's SHA-256 digest in hex."""
+"""A `Grant.text` or REVOKED for each token, by the token's SHA-256 digest in hex, and the records of history.py."""
 
 REVOKED = "revoked"
 
 ISSUED_MAX = 10_000
-"""No token is created once the ledger has this many entries, revoked ones included."""
+"""No token is created once the ledger has this many, revoked ones included. Each has up to three entries."""
 
-GRANTS_MAX = 2 * ISSUED_MAX
+GRANTS_MAX = 6 * ISSUED_MAX
 """The most entries with which a merge still adds grants. Both sides of a partition may have created tokens."""
 
-ENTRIES_MAX = 4 * ISSUED_MAX
+ENTRIES_MAX = 8 * ISSUED_MAX
 """The most entries with which a merge still adds revocations of unknown tokens. One of a known token always fits."""
 
 GRANT_SIZE_MAX = 1024

@@ -1,16 +1,20 @@
 """This node's tokens: the ledger on disk and in memory, and the access that follows from it."""
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from math import inf
 
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.logger import Logger
 
 from onevalue.common.errors import JournalError
+from onevalue.common.logs import LimitedLog
 from onevalue.common.scheduler import cancel
 from onevalue.common.secret_files import Right
 from onevalue.features.tokens.grants import Grant, parse_grant
+from onevalue.features.tokens.history import parse_record
 from onevalue.features.tokens.ledger import REVOKED, Entries, Ledger
 from onevalue.features.tokens.scopes import Pace, Scope
 from onevalue.store.journal.journal import Journal
@@ -35,9 +39,11 @@ class Registry(Service):
 
     Attributes:
         grants: the grants of all tokens that are not revoked, by digest.
+        history: the recorded creations and revocations, each with its host.
     """
 
     name = FEATURE
+    _log = Logger(namespace="onevalue.features.tokens")
 
     def __init__(
         self,
@@ -53,6 +59,8 @@ class Registry(Service):
         self.is_enabled = is_enabled
         self.ledger = Ledger()
         self.grants: dict[str, Grant] = {}
+        self.history: list[tuple[str, Action]] = []
+        access.history = self.history
         self._reactor = reactor
         self._wall_clock = wall_clock
         self._journal = journal
@@ -104,7 +112,11 @@ class Registry(Service):
             if text != REVOKED and (grant := parse_grant(text)) is not None:
                 self.grants[digest] = grant
                 right = Right.WRITE if grant.write or grant.rollout else Right.READ
-                self._tokens[digest] = IssuedToken(right, grant.name, Scope(grant, self._pace))
+                # Each token has its own limit, so that one cannot suppress the lines about another.
+                log = partial(_log_refusal, LimitedLog(self._log, self._reactor.seconds), grant.name)
+                self._tokens[digest] = IssuedToken(right, grant.name, Scope(grant, self._pace, log), log)
+            elif (record := parse_record(text)) is not None:
+                self.history.append(record)
         if changed:
             self._publish()
             self._changed(self.ledger.hash)
@@ -127,3 +139,7 @@ class Registry(Service):
             self._timer = self._reactor.callLater(min(self._valid_until - now, EXPIRY_CHECK_S), self._check_expiry)
         else:
             self._publish()
+
+
+def _log_refusal(lines: LimitedLog, name: str, reason: str) -> None:
+    lines.warn("refused a request with the token {name}: {reason}", name=name, reason=reason)

@@ -1,17 +1,20 @@
 """The routes that create, list and revoke tokens. Only the tokens of the token file may use them."""
 
+import re
 import secrets
 from collections.abc import Sequence
+from difflib import get_close_matches
 
 from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.common.members import KEYS_TAG
-from onevalue.common.secret_files import digest_of
-from onevalue.document.paths import Path, PathError, find, path_of, path_text
+from onevalue.common.secret_files import Right, digest_of
+from onevalue.document.paths import ABSENT, Path, PathError, find, path_of, path_text
 from onevalue.document.values import Value
-from onevalue.features.tokens.grants import EXPIRES_MAX_S, NAME, Grant
+from onevalue.features.tokens.grants import BY_DIGEST, EXPIRES_MAX_S, NAME, PREFIX, SECRET_SIZE, Grant
 from onevalue.features.tokens.health import listed_hosts
+from onevalue.features.tokens.history import record_of, subject_of
 from onevalue.features.tokens.ledger import GRANT_SIZE_MAX, ISSUED_MAX, REVOKED, Entries
 from onevalue.features.tokens.registry import Registry
 from onevalue.features.tokens.sync import NEEDS_KEY, LedgerSync
@@ -21,11 +24,8 @@ from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, respond_json
 from onevalue.web.write_request import credit_of
 
-PREFIX = "ovt_"
-"""The start of every token, by which people and secret scanners recognize it."""
-
-SECRET_SIZE = 24
-"""Random bytes in a token."""
+_PATTERN = re.compile("[*?,]")
+"""Characters by which a key looks like a wildcard, or like a list of keys."""
 
 
 class TokenRoutes:
@@ -53,39 +53,59 @@ class TokenRoutes:
         now, (author, message) = self._context.wall_clock(), credit_of(request, self._context.access)
         grant = _grant_in(Body(request, ("name", "write", "rollout", "expires_s")), now, author)
         self._require_ready()
-        _refuse_list_elements((*grant.write, *grant.rollout), self._context.store.current.value)
+        _check_scopes((*grant.write, *grant.rollout), self._context.store.current.value)
         if not self._registry.is_enabled:
             raise ProblemError(409, NEEDS_KEY)
-        if len(self._registry.ledger.entries) >= ISSUED_MAX:
+        if self._is_administrator(grant.name):
+            raise ProblemError(409, f"{grant.name} is an administrator's name in the token file. Choose another name")
+        if len(self._registry.ledger.entries) - len(self._registry.history) >= ISSUED_MAX:
             raise ProblemError(409, f"this cluster has created {ISSUED_MAX} tokens, which is the limit")
         expired = self._registry.named(grant.name)
         if not all(each.has_expired(now) for each in expired.values()):
             raise ProblemError(409, f"a token named {grant.name} exists. Revoke it first, or choose another name")
         token = PREFIX + secrets.token_hex(SECRET_SIZE)
         entries = {**dict.fromkeys(expired, REVOKED), digest_of(token.encode()).hex(): grant.text}
-        action = Action(now, author, message, f"token {grant.name}", None, grant.permissions())
+        action = Action(now, author, message, subject_of(grant.name), None, grant.permissions())
         unreached = await self._commit(entries, [action], "The token was not returned; revoke its name")
         return respond_json(request, {**grant.to_json(), "token": token, "unreached": unreached})
 
     async def revoke_token(self, request: IRequest, token_name: str) -> bytes:
-        """Revoke every token with this name, and respond with the hosts that do not know yet."""
+        """Revoke the tokens with this name, digest or text, and respond with the hosts that do not know yet."""
         now, (author, message) = self._context.wall_clock(), credit_of(request, self._context.access)
         self._require_ready()
-        grants = self._registry.named(token_name)
+        is_digest = token_name.startswith(BY_DIGEST)
+        digest = token_name.removeprefix(BY_DIGEST) if is_digest else digest_of(token_name.encode()).hex()
+        found = self._registry.grants.get(digest)
+        grants = {digest: found} if found else self._registry.named(token_name)
         if not grants:
-            raise ProblemError(404, await self._not_found())
-        actions = [Action(now, author, message, f"token {g.name}", g.permissions(), None) for g in grants.values()]
+            raise ProblemError(404, await self._not_found(token_name, digest))
+        actions = [Action(now, author, message, subject_of(g.name), g.permissions(), None) for g in grants.values()]
         unreached = await self._commit(dict.fromkeys(grants, REVOKED), actions, "")
-        return respond_json(request, {"name": token_name, "unreached": unreached})
+        return respond_json(request, {"name": found.name if found else token_name, "unreached": unreached})
 
-    async def _not_found(self) -> str:
-        """Explain a revocation of an unknown name. It may be a repeated one, so say whether all hosts have it."""
-        text = "no such token: it is revoked already, or the name is wrong (see `onevalue token list`)"
-        if not (self._registry.is_enabled and self._registry.ledger.entries):
-            return text
-        if unconfirmed := self._with_missing_hosts(await self._sync.out_of_sync(self._peers())):
-            return f"{text}. Revoked tokens may still work on {listed_hosts(unconfirmed)}; repeat this to check again"
-        return f"{text}. All hosts have every revocation"
+    async def _not_found(self, name: str, digest: str) -> str:
+        """Explain why there is no token to revoke. Never repeat `name`, which may be a secret."""
+        registry, tokens = self._registry, self._context.access.tokens
+        if self._is_administrator(name) or (tokens and digest in map(bytes.hex, tokens.rights)):
+            return "nothing was revoked: this token is in the token file. Remove it there on every host, and reload"
+        unconfirmed = self._with_missing_hosts(await self._sync.out_of_sync(self._peers()))
+        hosts = listed_hosts(unconfirmed) if registry.is_enabled else ""
+        was_named = any(action.subject == subject_of(name) and action.new is None for _, action in registry.history)
+        if was_named or registry.ledger.entries.get(digest) == REVOKED:
+            if hosts:
+                return f"the token is revoked already, but may still work on {hosts}; repeat this to check again"
+            return "the token is revoked already. All hosts have every revocation"
+        similar = get_close_matches(name, {grant.name for grant in registry.grants.values()}, 1)
+        advice = f"Did you mean {similar[0]}?" if similar else "See `onevalue token list`."
+        return f"nothing was revoked: no such token. {advice}" + (hosts and f" It may still exist on {hosts}.")
+
+    def _is_administrator(self, name: str) -> bool:
+        """Return whether the writes of a token with this name would be listed as those of an administrator."""
+        tokens, names = self._context.access.tokens, {name.casefold(), name.casefold().partition("@")[0]}
+        return tokens is not None and any(
+            tokens.rights[digest] is Right.WRITE and comment.casefold() in names
+            for digest, comment in tokens.comments.items()
+        )
 
     def _require_ready(self) -> None:
         if self._context.access.tokens is None:
@@ -98,6 +118,8 @@ class TokenRoutes:
 
         A failure of this node's disk is an error only if `if_unsaved` has advice for it.
         """
+        for action in actions:
+            entries |= record_of(self._context.name, action)
         saving = self._registry.merge(entries, actions)
         unreached = await self._sync.push(entries, self._peers())
         if (error := await saving) is not None:
@@ -112,8 +134,10 @@ class TokenRoutes:
         return [each.name for each in context.fleet.up() if each.name != context.name and KEYS_TAG in each.tags]
 
     def _with_missing_hosts(self, names: Sequence[str]) -> list[str]:
-        hosts = self._context.fleet.hosts()
-        return sorted({*names, *hosts.down, *hosts.left, *hosts.absent})
+        """Add the hosts that cannot confirm. One that was rolled back keeps its grants until its next upgrade."""
+        context, hosts = self._context, self._context.fleet.hosts()
+        older = {each.name for each in context.fleet.up()} - {context.name, *self._peers()}
+        return sorted({*names, *older, *hosts.down, *hosts.left, *hosts.absent})
 
 
 def _grant_in(body: Body, now: float, author: str) -> Grant:
@@ -136,10 +160,13 @@ def _grant_in(body: Body, now: float, author: str) -> Grant:
     return grant
 
 
-def _refuse_list_elements(scopes: Sequence[Path], value: Value) -> None:
-    for parent in (path[:end] for path in scopes for end in range(len(path))):
-        if isinstance(find(value, parent), list):
-            raise ProblemError(409, f"{path_text(parent)} is a list, which is one key. Give the token the whole list")
+def _check_scopes(scopes: Sequence[Path], value: Value) -> None:
+    for key in (path[: end + 1] for path in scopes for end in range(len(path))):
+        if isinstance(find(value, key[:-1]), list):
+            raise ProblemError(409, f"{path_text(key[:-1])} is a list, which is one key. Give the token the whole list")
+        if _PATTERN.search(key[-1]) and find(value, key) is ABSENT:
+            advice = "A scope is one key, and includes all keys below it. For several keys, give several scopes"
+            raise ProblemError(409, f"the value has no key {path_text(key)!r}. {advice}")
 
 
 def _paths(body: Body, field: str) -> tuple[Path, ...]:

@@ -35,7 +35,7 @@ PARAMETERS: Mapping[str, tuple[str, Part, str]] = {
     "curGeneration": ("path", number(0, PUSHED_GENERATION_MAX), "its generation"),
     "action": ("path", words(KEY_ACTIONS), "what to do with the key"),
     "name": ("path", TEXT, "name of the file"),
-    "token_name": ("path", TEXT, "name of the token"),
+    "token_name": ("path", TEXT, "name of the token, or sha256: and its digest in hex"),
     "id": ("query", {**TEXT, "pattern": "^[A-Za-z0-9_-]{1,32}$"}, "only the rollout with this id; else 404"),
     "notifier": ("query", TEXT, "name of the sender, for the log"),
     NONCE_HEADER: ("header", TEXT, "required if the cluster has a key"),

@@ -140,6 +140,15 @@ class MergeTests(ClusterTestCase):
         audit = self.audit(after=(B, exported))
         assert ([each.new for each in audit.entries], audit.gaps) == (["2", "3"], [])
 
+    def test_the_id_of_a_log_changes_only_with_its_disk(self) -> None:
+        self.patch(log, "RUNS_MAX", 1)
+        ids = []
+        for number, disk in enumerate((None, None, None, SqliteDisk(self))):
+            self.restart(B, disk)
+            self.write(B, {"n": number})
+            ids.append(self.audit().logs[B])
+        assert [each == ids[0] for each in ids] == [True, True, True, False]
+
 
 class GapTests(ClusterTestCase):
     """What an audit cannot cover."""

@@ -82,6 +82,30 @@ class AuditCommandTests(CommandTestCase):
         status, out, err = self.run_("audit", "--json")
         assert (status, len(out.splitlines()), err.count("\n"), "n2 is down" in err) == (0, 3, 1, True)
 
+    def test_many_gaps_of_one_kind_share_a_line(self) -> None:
+        gone = (make_member(f"h{number}", status=Status.LEFT, http="http:8080") for number in range(540))
+        self.node.membership.set_members(make_member("n2", status=Status.FAILED, http="http:8080"), *gone)
+        left, down = self.run_("audit", "--json")[2].splitlines()
+        assert ("539 other hosts" in left, "n2 is down" in down) == (True, True)
+
+    def test_an_export_starts_again_in_a_replaced_log(self) -> None:
+        """The first host's clock was ahead, and the new log has already passed the saved position."""
+        export = ("--cursor-file", str(self.cursor))
+        self.node.clock.advance(90)
+        self.write({"n": 1})
+        assert self.new_values(*export) == [1]
+        self.node = WebNode(state=State(Generation(1), {"n": 0}))
+        self.cursor.write_text(json.dumps(json.loads(self.cursor.read_text()) | {"logs": {"n1": "the first disk"}}))
+        for number in (2, 3, 4):
+            self.write({"n": number})
+        assert [self.new_values(*export) for _ in range(2)] == [[2, 3, 4], []]
+
+    def test_an_export_starts_again_in_a_log_that_has_shrunk(self) -> None:
+        """The cursor file is one of release 0.3, which names no logs."""
+        self.cursor.write_text(json.dumps({"audit": {"n1": 2 * 10**15}}))
+        self.write({"n": 1})
+        assert [self.new_values("--cursor-file", str(self.cursor)) for _ in range(2)] == [[1], []]
+
     def test_an_older_or_foreign_node(self) -> None:
         """Both are errors."""
         self.script["GET /v1/audit"] = [answer(404, {}), answer(200, {})]

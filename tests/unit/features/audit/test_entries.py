@@ -64,7 +64,8 @@ class WriteTests(AuditTestCase):
         facts = {"id": entry_id, "time": WALL_TIME_S, "author": "ann", "host": "n1", "message": "INC-4"}
         values = {"old": "v1", "old_text": '"v1"', "new": 2**62 + 1, "new_text": "4611686018427387905"}
         entry = {**facts, **values, "key": ".release", "event": "set", "tag": written["tag"]}
-        assert page == {"entries": [entry], "next": None, "gaps": [], "newest": [entry_id]}
+        logs = {"n1": self.node.store.writer}
+        assert page == {"entries": [entry], "next": None, "gaps": [], "newest": [entry_id], "logs": logs}
         schema = api["paths"]["/v1/audit"]["get"]["responses"]["200"]["content"]["application/json"]["schema"]
         jsonschema_rs.validate({**schema, "components": api["components"]}, page)
 
@@ -117,6 +118,11 @@ class WriteTests(AuditTestCase):
         self.write({"long": {"x" * (changes.KEY_SIZE_MAX + 1): 1}})
         assert [key for _, key, _, _ in self.listed()] == [".release", ".shop", ".long"]
         assert [len(self.listed(path=path)) for path in (".shop.a", ".shop.open")] == [1, 0]
+
+    def test_the_bytes_of_one_write_are_bounded(self) -> None:
+        parent = "\N{SNOWMAN}" * 1000
+        self.write({parent: {f"k{number}": 0 for number in range(1000)}})
+        assert [key for _, key, _, _ in self.listed()] == [f".{parent}"]
 
 
 class OverrideTests(AuditTestCase):
@@ -311,6 +317,35 @@ class QueryTests(AuditTestCase):
         assert [each["new"] for each in page["entries"]] == [*range(49, 41, -1)]
         assert [(gap["reason"], gap["until"]) for gap in page["gaps"]] == [("pruned", WALL_TIME_S + 42)]
         assert self.audit(since=WALL_TIME_S + 43)["gaps"] == []
+
+
+class RetentionTests(AuditTestCase):
+    """A full log."""
+
+    def setUp(self) -> None:
+        self.patch(log, "MEMORY_LOG_SIZE_MAX", 8000)
+        super().setUp()
+        self.node.journal.save_rows([], [Action(WALL_TIME_S, "ads", "", "token ci", None, {})])
+        self.write({"release": "v2"}, "author=ann")
+
+    def flood(self, authors: list[str]) -> list[str]:
+        """Make a write for each author, and return the keys of the entries that remain, oldest first."""
+        for number, author in enumerate(authors):
+            self.node.clock.advance(1)
+            self.write({"n": number}, f"author={author}")
+        stored = self.node.journal.read(lambda db: db.execute("SELECT sum(size) FROM audit").fetchone()[0])
+        assert 7000 < self.successResultOf(stored) <= 8000
+        return [key for _, key, _, _ in self.listed()]
+
+    def test_one_author_cannot_erase_others_or_token_changes(self) -> None:
+        assert self.flood([f"ads@host{number}" for number in range(100)])[:3] == ["token ci", ".release", ".n"]
+        [gap] = self.audit()["gaps"]
+        oldest = self.audit(path=".n")["entries"][-1]
+        assert (gap["reason"], gap["until"]) == ("pruned", oldest["time"] - 1)
+
+    def test_among_small_authors_the_oldest_writes_go(self) -> None:
+        assert self.flood([f"job{number}" for number in range(100)])[:2] == ["token ci", ".n"]
+        assert [new for *_, new in self.listed(path=".n")][-50:] == [*range(50, 100)]
 
 
 class AccessTests(AuditTestCase):

@@ -25,7 +25,7 @@ from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.fakes import TurnClock
 from tests.support.golden import check_wording
-from tests.support.web_node import Response, WebNode, unchunked
+from tests.support.web_node import Response, WebNode, start_service, unchunked
 from tests.unit.node.test_options import parse
 
 FLAGS = "/ofrep/v1/evaluate/flags"
@@ -398,6 +398,16 @@ class AccessTests(SynchronousTestCase):
         assert ask(node, "sale", X_API_Key="another-token-of-tests").status == 401
         assert node.get("/v1/value", X_API_Key=READ).status == 401
         assert node.put(b"1", X_API_Key=WRITE).status == 401
+
+    def test_a_stream_ends_when_its_api_key_is_revoked(self) -> None:
+        node = holding({"sale": True})
+        node.context.access.tokens = parse_tokens(f"write {WRITE}\nread {READ}")
+        start_service(node)
+        for token in (READ, WRITE):
+            node.start_request("GET", "/ofrep/v1/events", headers={"X-API-Key": token})
+        assert node.site.traffic.watchers == 2
+        node.context.access.tokens = parse_tokens(f"write {WRITE}\nread {'x' * 16}")
+        assert node.site.traffic.watchers == 1
 
     def test_without_the_option_there_is_nothing(self) -> None:
         """Answer 404."""

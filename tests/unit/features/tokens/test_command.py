@@ -4,6 +4,8 @@ import json
 from dataclasses import replace
 from types import SimpleNamespace
 
+from twisted.logger import capturedLogs, formatEvent
+
 from onevalue.common.members import KEYS_TAG, Status
 from onevalue.common.secret_files import parse_tokens
 from onevalue.common.signals import Signal, reraise
@@ -19,7 +21,7 @@ from tests.support import web_node
 from tests.support.command_in_memory import CommandTestCase, answer
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
-from tests.unit.features.tokens.node import ADMIN, SecuredNode
+from tests.unit.features.tokens.node import ADMIN, READER, SecuredNode
 
 
 class TokenTestCase(CommandTestCase):
@@ -134,6 +136,67 @@ class CommandTests(TokenTestCase):
         assert "onevalue audit --tokens" in self.run_("audit", "token")[2]
         assert self.node.call(ADMIN, "GET /v1/audit?event=token").status == 400
 
+    def test_token_changes_outlive_the_host_that_logged_them(self):
+        self.create("bob", "--write", f".{'k' * 880}", "-m", "hired")
+        self.node.clock.advance(5)
+        self.run_("token", "revoke", "bob", "-m", "left")
+        logged, entries = self.run_("audit", "--tokens"), self.node.registry.ledger.entries
+        self.node = SecuredNode()
+        self.node.registry.merge(entries)
+        _, out, err = self.run_("audit", "--tokens", "--json")
+        recovered = [(each["author"], each["host"], each["message"]) for each in map(json.loads, out.splitlines())]
+        assert recovered == [("root", "n1", "left"), ("root", "n1", "hired")]
+        assert (logged[1].count("token bob"), logged[2], "may be missing: n1" in err) == (2, "", True)
+        assert self.node.call(READER, "GET /v1/audit").json["entries"] == []
+        assert len(self.node.registry.grants) == 0
+
+    def test_a_mistyped_name_does_not_read_like_a_revoked_one(self):
+        token = self.create("support")
+        for name in ("suport", "ovt_" + "0" * 48, "root"):
+            status, _, err = self.run_("token", "revoke", name)
+            assert (status, "nothing was revoked" in err, "All hosts" in err) == (1, True, False)
+            check_wording(err)
+        assert "token file" in self.run_("token", "revoke", "-", stdin=ADMIN.encode())[2]
+        assert self.reads(token)
+
+    def test_a_token_is_revoked_by_its_text_which_is_never_sent(self):
+        piped, typed = self.create("ann"), self.create("bob")
+        assert self.run_("token", "revoke", "-", stdin=f"{piped}\n".encode())[:2] == (
+            0,
+            "ann is revoked on all hosts\n",
+        )
+        assert self.run_("token", "revoke", typed)[:2] == (0, "bob is revoked on all hosts\n")
+        assert "revoked already" in self.run_("token", "revoke", typed)[2]
+        assert [self.reads(token) or token in repr(self.asked) for token in (piped, typed)] == [False, False]
+        assert self.run_("token", "revoke", "-")[0] == 2
+
+    def test_a_host_that_was_rolled_back_has_not_confirmed(self):
+        self.create("ann")
+        self.node.set_members(make_member("n1", http="http:8080"), make_member("n2", http="http:8080", ov="0.2.0"))
+        status, _, err = self.run_("token", "revoke", "ann")
+        assert (status, "except on n2" in err) == (4, True)
+        assert "may still work on n2" in self.run_("token", "revoke", "ann")[2]
+
+    def test_create_prints_the_expiry(self):
+        assert "expires at 2023-11-14T22:14:50Z" in self.run_("token", "create", "ann", "--expires", "90")[2]
+
+    def test_a_scope_that_looks_like_a_pattern_must_exist(self):
+        scopes = (".shop.*", ".shop,.pay", "shop,pay", ".*.banner")
+        assert [self.run_("token", "create", "ann", "--write", each)[0] for each in scopes] == [1] * 4
+        self.run_("set", '.shop."*"=1')
+        self.create("ann", "--write", ".shop.*")
+
+    def test_an_administrators_name_is_refused(self):
+        assert [self.run_("token", "create", name)[0] for name in ("root", "Root", "root@ci", "roots")] == [1, 1, 1, 0]
+
+    def test_refusals_are_logged_with_the_name_of_the_token(self):
+        writer, reader = self.create("ads", "--write", ".ads"), self.create("board")
+        with capturedLogs() as events:
+            for token in (writer, reader):
+                assert self.node.call(token, "PATCH /v1/value", {"pay": {"rps": 0}}).status == 403
+        first, second = (line for line in map(formatEvent, events) if "with the token" in line)
+        assert ("token ads" in first, ".pay.rps" in first, "token board" in second) == (True, True, True)
+
     def test_a_failed_disk(self):
         token = self.create("ann")
         self.node.journal.close()
@@ -159,6 +222,9 @@ class CommandTests(TokenTestCase):
         for status, fields in (
             (400, {"name": "a b"}),
             (400, {"name": "a", "write": ["shop"]}),
+            (400, {"name": "a", "write": [""]}),
+            (400, {"name": "a", "rollout": [".shop."]}),
+            (400, {"name": "a", "expires_s": ""}),
             (400, {"name": "a", "write": ['."\\ud800"']}),
             (400, {"name": "a", "expires_s": 0}),
             (409, {"name": "a", "write": [".hosts.0"]}),
