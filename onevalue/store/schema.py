@@ -166,20 +166,19 @@ class Schema:
 def _with_opaque_unions(schema: Any) -> Any:
     """Rewrite a schema so that the library stops at the first violation, instead of listing every alternative's.
 
-    Nested unions have exponentially many violations, so each union is wrapped in a double `not`, for which the library
-    reports a failure without details. `_alternatives` unwraps such a union.
+    Nested unions have exponentially many violations, so each union becomes the condition of an `if`, for which the
+    library reports no details, but keeps the annotations that `unevaluatedProperties` needs. The `else` always fails,
+    and describes the union for `_alternatives`.
     """
     if isinstance(schema, list):
         return [*map(_with_opaque_unions, schema)]
     if not isinstance(schema, dict):
         return schema
-    # These two depend on annotations from the alternatives, which `not` discards.
-    left_out = ("unevaluatedProperties", "unevaluatedItems")
-    found = {name: _with_opaque_unions(each) for name, each in schema.items() if name not in left_out}
+    found = {name: _with_opaque_unions(each) for name, each in schema.items()}
     for name in ("anyOf", "oneOf"):
         if isinstance(found.get(name), list):  # otherwise it is a property of that name
             others = found.get("allOf", [])
-            hidden = {"not": {"not": {name: found.pop(name)}}}
+            hidden = {"else": {"not": {"x-union": [name, len(found[name])]}}, "if": {name: found.pop(name)}}
             found["allOf"] = [*others, hidden] if isinstance(others, list) else others
     return found
 
@@ -187,14 +186,11 @@ def _with_opaque_unions(schema: Any) -> Any:
 def _alternatives(error: "ValidationError") -> list[str]:
     """Return pointers to the alternatives of a failed union; [] for any other error."""
     match error.kind.value if error.kind.name == "not" else None:
-        case {"not": {"anyOf": [*schemas]}}:
-            name = "anyOf"
-        case {"not": {"oneOf": [*schemas]}}:
-            name = "oneOf"
+        case {"x-union": [name, int(count)]}:
+            steps = [str(step).replace("~", "~0").replace("/", "~1") for step in error.schema_path[:-2]]
+            return [f"#/{'/'.join(steps)}/if/{name}/{index}" for index in range(count)]
         case _:
             return []
-    steps = [str(step).replace("~", "~0").replace("/", "~1") for step in error.schema_path]
-    return [f"#/{'/'.join(steps)}/not/{name}/{index}" for index in range(len(schemas))]
 
 
 def _sentence(path: Path, error: "ValidationError") -> str:
@@ -205,7 +201,7 @@ def _sentence(path: Path, error: "ValidationError") -> str:
             return f"{path_text((*path, limit))} is missing"
         case "falseSchema":
             return f"{_where(path)} is not allowed"
-        case "additionalProperties":
+        case "additionalProperties" | "unevaluatedProperties":
             return f"{path_text((*path, limit[0]))} is unknown"
         case _ if name in _MUST:
             return f"{_where(path)} must {_MUST[name].format(_limit(name, limit))}, not {_shown(error.instance)}"

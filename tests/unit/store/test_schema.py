@@ -83,14 +83,15 @@ class RefusalTests(SynchronousTestCase):
             value = [value]
         assert "must be of type integer" in fault(rule, value)
 
+    def test_an_unevaluated_key_is_named(self) -> None:
+        closed = {"unevaluatedProperties": False, "anyOf": [{"properties": {"a": {}}}]}
+        assert fault({"properties": {"shop": closed}}, {"shop": {"a": 1, "b": 1}}) == ".shop.b is unknown"
+
     def test_a_violation_without_a_location_is_still_refused(self) -> None:
         """There are schemas in which the place cannot be found."""
-        for subschema in (
-            {"unevaluatedProperties": False, "anyOf": [{"properties": {"a": {}}}]},
-            {"properties": {"b": {"$ref": "#/properties/c/anyOf/0"}, "c": {"anyOf": [{"type": "null"}]}}},
-        ):
-            check_wording(fault(subschema, {"b": 1}))
-            assert schema(subschema).refusal({}) is None
+        subschema = {"properties": {"b": {"$ref": "#/properties/c/anyOf/0"}, "c": {"anyOf": [{"type": "null"}]}}}
+        check_wording(fault(subschema, {"b": 1}))
+        assert schema(subschema).refusal({}) is None
         inner = {"$id": "https://shop.example/b", "anyOf": [{"type": "null"}]}
         check_wording(fault({"$ref": "https://shop.example/b", "$defs": {"b": inner}}, 1))
 
