@@ -56,3 +56,8 @@ def variable_in(text: str) -> str | None:
     """Return the first unexpanded `$NAME` or `$(command)`; None if there is none."""
     found = _VARIABLE.search(text)
     return None if found is None else found[0]
+
+
+def without_secrets(url: str) -> str:
+    """Hide the user, password and query of a URL or an address, so that an error can quote it."""
+    return re.sub(r"\?.*", "?***", re.sub(r"^(\w+://)?.*[:/].*@|^(\w+://).*@", r"\1\2***@", url, flags=re.DOTALL))

@@ -15,7 +15,7 @@ from typing import Any, Generic, TypeVar
 from onevalue.common.addresses import split_host_port
 from onevalue.common.errors import ConfigError, RemoteProtocolError
 from onevalue.common.members import HTTP_TAG
-from onevalue.common.option_text import QUOTES, bare, in_units, items, variable_in
+from onevalue.common.option_text import QUOTES, bare, in_units, items, variable_in, without_secrets
 from onevalue.common.secret_files import SecretFile, named
 from onevalue.common.types import GOSSIP_PORT_DEFAULT
 from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
@@ -143,7 +143,7 @@ class Option:
         except ValueError as error:
             variable = variable_in(text)
             why = f"contains the unexpanded variable {variable}. Pass its value instead" if variable else error
-            raise ConfigError(f"--{self.name}: {text!r} {why}") from None
+            raise ConfigError(f"--{self.name}: {without_secrets(text) if '://' in text else text!r} {why}") from None
 
 
 def option(text: str, read: Callable[[str], T], default: T, *, words: str = "", also: str = "", **more: Any) -> T:
@@ -266,7 +266,9 @@ def schema_file(text: str) -> SchemaFile:
 def join_address(text: str) -> str:
     """Validate HOST[:PORT]. It is returned unresolved, because the node resolves it for each attempt."""
     if "://" in text:
-        raise ValueError(f"is a URL: use {text.partition('://')[2].partition('/')[0].partition(':')[0]}")
+        raise ValueError(
+            f"is a URL: use {text.partition('://')[2].rpartition('@')[2].partition('/')[0].partition(':')[0]}"
+        )
     host, _ = split_host_port(text, GOSSIP_PORT_DEFAULT)
     if _NUMBERS.fullmatch(host):
         try:

@@ -146,7 +146,7 @@ def _reject_ineffective(raw: Mapping[str, str]) -> None:
 
     `raw` maps field names to unparsed values.
     """
-    stated = [f"--{OPTIONS[field].name} {text} " for field, text in raw.items()]
+    stated = [f"--{OPTIONS[field].name} {text.lower()} " for field, text in raw.items()]
     for option in map(OPTIONS.__getitem__, raw):
         if not option.beside_agent and "--engine agent " in stated:
             agent_help = "`serf agent -help` lists the agent's own options"

@@ -95,3 +95,11 @@ class PackageTests(SynchronousTestCase):
             assert getattr(onevalue, name) is not None
         for name in ("nothing", "NoSuchError"):
             assert not hasattr(onevalue, name)
+
+
+class PrefixTests(SynchronousTestCase):
+    """A node behind a proxy."""
+
+    def test_only_a_route_of_the_api_is_removed_from_a_url(self):
+        for base in ("http://h/api/v1/onevalue", "http://h/v1/settings", "http://v1"):
+            assert nodes.url_of(base) == nodes.url_of(f"{base}/v1/value") == base

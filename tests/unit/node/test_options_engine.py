@@ -40,6 +40,10 @@ class EngineOptionTests(SynchronousTestCase):
         assert parse().agent is None
         assert parse("--engine", "gossip").agent is None
 
+    def test_the_case_of_the_engine_does_not_matter(self) -> None:
+        assert "cannot be used" in refusal("--engine", "Agent", "--label", "a")
+        assert parse("--engine", "AGENT", "--agent", "10.0.0.1").agent == ("10.0.0.1", 7373)
+
     def test_the_default_agent_is_local(self) -> None:
         """At the usual port."""
         assert parse("--engine", "agent").agent == ("127.0.0.1", 7373)
