@@ -77,9 +77,9 @@ def others_in(reading: Reading) -> dict[Path, str]:
 
 
 def changed_at(path: Path, state: State, before: State | None) -> bool:
-    """Return whether a write changed a key. For the oldest known write, return whether the key exists."""
+    """Return whether a write changed a key. If the state before it is unknown, only the first write counts."""
     if before is None:
-        return text_at(path, state.value) is not None
+        return not path or (state.count <= 1 and text_at(path, state.value) is not None)
     return not path or text_at(path, state.value) != text_at(path, before.value)
 
 

@@ -7,6 +7,7 @@ from onevalue.cli.flag_warnings import warn_about_flags
 from onevalue.cli.sources import content_of, value_from
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, path_in, printable
 from onevalue.cli.value_arguments import FILE_MARK, typed_value
+from onevalue.cli.write_warnings import Warnings
 from onevalue.common.errors import ConfigError
 from onevalue.document.values import VALUE_SIZE_DEFAULT, Value
 from onevalue.store.schema import Schema
@@ -24,26 +25,30 @@ Check that a node would accept the value in a file, for example in CI. No node i
   jq .flags all.json | onevalue check -             from standard input"""
     parser.add_argument("file", metavar="FILE", help="a JSON, YAML or TOML file; - reads JSON from standard input")
     parser.add_argument("--schema", metavar="FILE", help="a JSON Schema that the value must match")
+    Warnings.add_option(parser)
 
 
 def check(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """Validate the value in a file. If a node would reject it, raise an error with the reason."""
+    err = warnings = Warnings(err)
     schema = None if options.schema is None else _schema(options.schema)
     err.writelines(f"onevalue: {printable(each)}\n" for each in (schema.warnings if schema else ()))
     value = _value(options.file, err)
     refusal = None if schema is None else schema.refusal(value)
     if refusal is not None:
         raise CommandError(refusal)
+    warn_about_flags(value, "valid", err)
+    if options.warnings_as_errors and warnings.getvalue():
+        raise CommandError(Warnings.FAILURE)
     verdict = "valid" if out.isatty() else "a node would take this value"  # scripts may match the released text
     out.write(f"{options.file}: {verdict}\n")
-    warn_about_flags(value, "valid", err)
     return Exit.DONE
 
 
 def _value(source: str, err: TextIO) -> Value:
     """Read the value from a file, or parse `source` itself if it looks like JSON."""
     try:
-        return value_from(source.removeprefix(FILE_MARK), VALUE_SIZE_DEFAULT, err=err)
+        return value_from(source.removeprefix(FILE_MARK), VALUE_SIZE_DEFAULT, err=err, assumes_numbers=True)
     except FileNotFoundError:
         if source[:1] not in {"{", "["}:
             raise

@@ -19,6 +19,7 @@ from onevalue.cli.prompts import ask
 from onevalue.cli.sources import value_from
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, add_path
 from onevalue.cli.terminal import indented
+from onevalue.cli.write_warnings import warn_of_types
 from onevalue.cli.writing import (
     Write,
     add_message_option,
@@ -83,6 +84,7 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         while not is_same(value, base.value):
             err.write(diff(base.value, value, err))
             warn_about_flags(value, "valid", err, before=base.value)
+            warn_of_types(base.value, value, "valid", err)
             write = replacement(value, base, options.message, force=options.force)
             warn_of_rollout(write, base, err)
             answer = ask("Write this? [y]es, [n]o, [e]dit again:", err)

@@ -33,7 +33,7 @@ def warn_about_flags(
         before: the previous value, if known.
     """
     reported = (response or {}).get("warnings")
-    items = map(str, reported if reported and isinstance(reported, list) else _mistakes(value))
+    items = map(str, reported if isinstance(reported, list) else _mistakes(value))
     err.writelines(f"onevalue: {done}, but {shortened(printable(each), WARNING_LENGTH_MAX)}\n" for each in items)
     if isinstance(before, dict) and isinstance(flags := before.get("flags"), dict) and (plain := plain_flags(value)):
         err.writelines(f"onevalue: {done}, but {printable(each)}\n" for each in _replaced(flags, plain))

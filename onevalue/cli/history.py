@@ -24,7 +24,7 @@ from onevalue.cli.terminal import write_json
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of, reading_of
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.document.paths import path_text
+from onevalue.document.paths import Path, path_text
 from onevalue.store.state import State
 
 LIMIT_MAX = 10_000
@@ -54,10 +54,7 @@ def history(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
         return Exit.DONE
     enough = limit and min(limit + 1, LIMIT_MAX)  # one extra state, to diff the last entry against
     document = _newest(nodes, LIMIT_MAX if path else enough)
-    listed = [(each, before) for each, before in with_states_before(document) if changed_at(path, each.state, before)]
-    if path and not listed:
-        raise CommandError(f"no write in the node's history changed {path_text(path)}")
-    listed = listed[:limit]
+    listed = _changes_of(path, document)[:limit]
     if options.json:
         write_json({**document, "history": [each.document for each, _ in listed]}, out)
     elif out.isatty():
@@ -65,6 +62,21 @@ def history(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     else:
         out.write(_table(listed))
     return Exit.DONE
+
+
+def last_change(nodes: Nodes, path: Path) -> Reading:
+    """Return the last write that changed a key. Raise CommandError if the node's history has none."""
+    return _changes_of(path, _newest(nodes, LIMIT_MAX))[0][0]
+
+
+def _changes_of(path: Path, document: Document) -> list[tuple[Reading, State | None]]:
+    entries = with_states_before(document)
+    listed = [(each, before) for each, before in entries if changed_at(path, each.state, before)]
+    if path and not listed:
+        name, is_partial = printable(path_text(path)), entries and entries[-1][0].state.count > 1
+        older = f" in its last {len(entries)} states. For older changes: onevalue audit {name}" if is_partial else ""
+        raise CommandError(f"no write in the node's history changed {name}{older}")
+    return listed
 
 
 def with_states_before(document: Document) -> list[tuple[Reading, State | None]]:

@@ -65,6 +65,21 @@ ABBREVIATIONS = {
 }
 """Abbreviations that worked in a release, and that a later option would make ambiguous."""
 
+SYNONYMS = {
+    **dict.fromkeys(("unset", "delete", "del", "remove", "rm"), "set .KEY=null"),
+    **dict.fromkeys(("rollback", "revert", "restore"), "undo` or `rollout --back"),
+    **dict.fromkeys(("put", "write", "patch", "enable", "disable", "toggle"), "set"),
+    **dict.fromkeys(("read", "show", "cat", "list", "ls"), "get"),
+    **dict.fromkeys(("log", "blame"), "history"),
+    **dict.fromkeys(("start", "serve", "server", "agent"), "run"),
+    **dict.fromkeys(("validate", "lint"), "check"),
+    **dict.fromkeys(("--ttl", "--expires"), "--for"),
+    **dict.fromkeys(("--reason", "--comment"), "--message"),
+    **dict.fromkeys(("--host", "--server"), "--url"),
+    "plan": "apply --dry-run",
+}
+"""What to suggest for the commands and options of other tools."""
+
 CONNECTION_OPTIONS = ("--url", "--token-file", "--ca-file", "--timeout")
 """Options with a value that may also precede the subcommand, as `--json` may."""
 
@@ -126,6 +141,18 @@ class Parser(argparse.ArgumentParser):
         """Return the intro, followed by the usage and the options."""
         return f"{self.intro}\n\n{super().format_help()}"
 
+    def parse(self, words: Sequence[str]) -> argparse.Namespace:
+        """Parse the arguments, also with options between them. Suggest a replacement for an unknown option."""
+        options, rest = self.parse_known_args(words)
+        if rest and not any(each.nargs == argparse.REMAINDER for each in self._get_positional_actions()):
+            options, rest = self.parse_known_intermixed_args(words)
+        if rest:
+            known, typed = self._option_string_actions, rest[0].partition("=")[0]
+            close = [SYNONYMS[typed]] if SYNONYMS.get(typed) in known else get_close_matches(typed, known, 1, 0.7)
+            meant = f". Did you mean {close[0]}?" if close and typed.startswith("-") else ""
+            self.error(f"unrecognized arguments: {' '.join(rest)}{meant}")
+        return options
+
     def error(self, message: str) -> NoReturn:
         """Print the error and a pointer to `--help`, and exit."""
         self.exit(Exit.USAGE, f"{self.prog}: {message}\nSee `{self.prog} --help`.\n")
@@ -159,7 +186,9 @@ def _subcommand_first(words: Sequence[str]) -> list[str]:
 
 def _dispatch(chosen: str, words: Sequence[str]) -> int:
     if chosen not in SUBCOMMANDS:
-        meant = "".join(f" A similar one is `{each}`." for each in get_close_matches(chosen, SUBCOMMANDS, 1))
+        is_synonym = chosen in SYNONYMS and not chosen.startswith("-")
+        close = [SYNONYMS[chosen]] if is_synonym else get_close_matches(chosen, SUBCOMMANDS, 1)
+        meant = "".join(f" A similar one is `{each}`." for each in close)
         return _fail(f"unknown command {chosen!r}.{meant}\n`onevalue help` lists all commands.", Exit.USAGE)
     module, name, _ = SUBCOMMANDS[chosen]
     try:
@@ -184,7 +213,7 @@ def _dispatch(chosen: str, words: Sequence[str]) -> int:
 def _run_subcommand(name: str, subcommand: Subcommand, words: Sequence[str]) -> int:
     """Parse the options, run the subcommand and print its errors. Raise OSError if writing to stdout fails."""
     parser = _parser(name, subcommand)
-    options = parser.parse_args([_unabbreviated(name, word) for word in words])
+    options = parser.parse([_unabbreviated(name, word) for word in words])
     try:
         return subcommand.run(options, sys.stdout, sys.stderr)
     except (UsageError, ConfigError) as error:

@@ -12,7 +12,7 @@ from typing import TextIO
 
 from onevalue.cli.exec_errors import why_missing
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, cell, seconds, table, utc, within
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, age, cell, table, utc, within
 from onevalue.cli.task_runner import ROUTE, TaskRunner, why_refused
 from onevalue.cli.terminal import json_for, span
 from onevalue.client.nodes import Nodes
@@ -21,12 +21,9 @@ from onevalue.client.task_attempt import BUSY, FAILED, SILENCE_MAX_S, TaskAttemp
 from onevalue.common.errors import ClientError
 from onevalue.common.voters import TASK_KEEP_MAX_S
 
-PRIVILEGE_WRAPPERS = ("sudo", "doas")
-"""Programs such as sudo that are rejected as task names, because the rest of the command would run unprivileged."""
-
 WRAPPERS = (
     *("sh", "bash", "dash", "zsh", "python", "python3", "node", "ruby", "perl", "php", "java"),
-    *("env", "exec", "nohup", "nice", "ionice", "time", "timeout", "flock", "setsid", "runuser"),
+    *("env", "exec", "nohup", "nice", "ionice", "time", "timeout", "flock", "setsid", "runuser", "sudo", "doas"),
 )
 """Task names that draw a warning: they are more likely the first word of the command."""
 
@@ -59,13 +56,13 @@ Status {FAILED}: the task's outcome is unknown. Status {BUSY}: another host is r
     parser.add_argument("--forget", metavar="NAME", help="remove a task from the list, so that it can run again")
     parser.add_argument(
         "--keep",
-        type=within(seconds, 1, TASK_KEEP_MAX_S),
+        type=within(age, 1, TASK_KEEP_MAX_S),
         metavar="TIME",
         help="forget the task this long after it ends, such as 7d; it may then run again (default: never)",
     )
     parser.add_argument(
         "--older-than",
-        type=seconds,
+        type=age,
         metavar="TIME",
         help="with --forget: forget all tasks that match a pattern, such as 'backup-*', and ended this long ago",
     )
@@ -110,7 +107,7 @@ def _command(name: str, words: list[str], err: TextIO) -> list[str]:
     name_first = f"The name comes first: onevalue once NAME {name} ..."
     if not command:
         raise UsageError(f"once: the command is missing: onevalue once {name} COMMAND")
-    if name in PRIVILEGE_WRAPPERS or (name in WRAPPERS and command[0].startswith("-")):
+    if name in WRAPPERS and command[0].startswith("-"):
         raise UsageError(f"once: {name!r} would be the name of the task, not part of the command. {name_first}")
     if command[0].startswith("-"):
         raise UsageError(f"once: options must come before the name: onevalue once {command[0]} {name} COMMAND")

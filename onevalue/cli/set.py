@@ -25,7 +25,7 @@ from onevalue.cli.subcommand import (
 )
 from onevalue.cli.ttl import add_for_option
 from onevalue.cli.value_arguments import FILE_MARK, depends_on_stored_type, require_utf8, typed_value
-from onevalue.cli.write_warnings import add_yes_option, confirm_removals, key_warnings
+from onevalue.cli.write_warnings import add_yes_option, confirm_write, key_warnings, warn_of_types
 from onevalue.cli.writing import Write, add_message_option, confirm_rollout_end, replacement, send_and_report
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading
@@ -55,14 +55,14 @@ terminal, show what changed and how many hosts are in sync.
   onevalue set 44 --if-match TAG     only if nobody has written since you read TAG
 
 `onevalue edit` opens the value in your editor, and `onevalue undo` reverts a write."""
-    what = parser.add_mutually_exclusive_group()
-    what.add_argument(
+    parser.add_argument(
         "value",
         nargs="*",
         default=(),
         metavar="VALUE",
         help="the value as JSON, @FILE to read a file, - for standard input; or keys as .PATH=VALUE",
     )
+    what = parser.add_mutually_exclusive_group()
     what.add_argument("--string", metavar="TEXT", help="write this string")
     what.add_argument("--stdin", action="store_true", help="read JSON from standard input, as - does")
     what.add_argument(
@@ -103,7 +103,10 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """Write the value or some keys, and print the tag of the new state."""
     if options.ack_timeout is not None and options.ack is None:
         raise UsageError("--ack-timeout requires --ack")
-    if not (options.value or options.stdin) and options.string is None and options.from_history is None:
+    has_option = options.stdin or options.string is not None or options.from_history is not None
+    if options.value and has_option:
+        raise UsageError("pass only one of VALUE, --string, --stdin and --from-history")
+    if not (options.value or has_option):
         raise UsageError("the value is missing. Pass JSON, @FILE for a file, or - for standard input")
     assignments = assignments_in(options.value)
     nodes = nodes_of(options, writes=True)
@@ -118,8 +121,9 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         write, before = _restoring_write(nodes, options.from_history, force=options.force)
     else:
         write, before = _whole_write(options, nodes, err)
-    if before is not None and not options.yes:
-        confirm_removals(before.value, write.makes, out, err)
+    old = None if before is None else before.value
+    if not options.yes:
+        confirm_write(keys, old, write.makes, out, err)
     if not (is_shown or keys or options.from_history or plain_flags(write.makes)):
         before = None  # the write does not depend on it, so a script need not wait for the fleet
     write = replace(
@@ -135,6 +139,7 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if before is not None:
         confirm_rollout_end(write, before, err)
     send_and_report(write, before, nodes, out, err, as_json=options.json)
+    warn_of_types(old, write.makes, "written", err)
     if before is not None:
         missed = warn_about_missed_flags(keys, before.value, err, options.for_s or 0.0)
         others = {path: new for path, new in keys.items() if path not in missed}

@@ -14,12 +14,14 @@ _QUOTED_VARIABLE = re.compile(r'"\$\{?\w+\}?"')
 
 _OPERATOR = re.compile(
     r"""
-    (?<!\S) (?: [;&|]+ | [0-9&]?>>? | <+ ) (?!\S)  # free-standing
-    | (?<!\S) (?: && | \|\| ) | (?: && | \|\| | ; ) (?=\s+\S)  # attached to one of two commands
+    (?<!\S) (?: && | \|\| ) | (?: && | \|\| | ; ) (?=\s+\S)  # attached to one of two commands
+    | (?<!\S) [;&|]+ (?=\s+\S)  # free-standing
     """,
     re.VERBOSE,
 )
-_SUSPICIOUS = re.compile(r"&&|[;|<>`\n]|\$[\w{(]\w*")
+"""An operator between two commands. The second would never run, so the check could pass although it should fail."""
+_FIND_ACTION = re.compile(r"(\s-(?:exec|ok)(?:dir)?\s[^;]*\s);(?!\S)")
+_SUSPICIOUS = re.compile(r"&&|[;|<>`\n]|&$|\$[\w{(]\w*")
 """Characters that are probably meant for a shell, but are also valid in an argument such as a regular expression."""
 
 
@@ -27,13 +29,14 @@ def split_command(option: str, command: str, err: TextIO) -> list[str]:
     """Return the program and arguments in the value of an option. Warn about text that may be meant for a shell.
 
     Raises:
-        UsageError: a quote is not closed, or the command has an unquoted shell operator.
+        UsageError: a quote is not closed, or the command has an unquoted shell operator between two commands.
     """
     try:
         words = shlex.split(command)
     except ValueError as error:
         raise UsageError(f"{option}: {str(error).lower()} in {command!r}") from None
     unquoted = _QUOTED.sub(lambda found: found[0] if _QUOTED_VARIABLE.fullmatch(found[0]) else "_", command.strip())
+    unquoted = _FIND_ACTION.sub(r"\1", unquoted)  # there, the semicolon is an argument
     if found := _OPERATOR.search(unquoted) or _SUSPICIOUS.search(unquoted):
         escaped = re.sub(r'([\\"])', r"\\\1", command)
         with_shell = shlex.quote(f'sh -c "{escaped}"')

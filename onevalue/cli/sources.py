@@ -1,12 +1,15 @@
 """Read a value from a file, or from standard input (`-`). The extension selects JSON, YAML or TOML."""
 
 import sys
-from typing import TextIO
+from collections.abc import Callable
+from functools import cache
+from typing import Any, TextIO
 
 from onevalue.cli.subcommand import path_in
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, TooLargeError
 from onevalue.common.text_files import text_of
-from onevalue.document.formats.conversion import json_of
+from onevalue.document.formats.conversion import Typing, json_of
+from onevalue.document.paths import ABSENT
 from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
 
 STANDARD_INPUT = "-"
@@ -15,14 +18,24 @@ SOURCE_SIZE_MAX = 16 * VALUE_SIZE_MAX
 """Maximum bytes read from a file or stdin. This exceeds the HTTP limit, since indentation is removed before sending."""
 
 
-def value_from(source: str, size_max: int = VALUE_SIZE_MAX, name: str = "", err: TextIO | None = None) -> Value:
+def value_from(
+    source: str,
+    size_max: int = VALUE_SIZE_MAX,
+    name: str = "",
+    err: TextIO | None = None,
+    *,
+    stored: Callable[[], Any] = lambda: ABSENT,
+    assumes_numbers: bool = False,
+) -> Value:
     """Read and parse a value.
 
     Args:
         source: a file path, or `-` for standard input.
         size_max: maximum size of the value as canonical JSON, in bytes.
         name: what to call the source in messages, if not its path.
-        err: receives warnings about numbers that lose digits.
+        err: receives warnings about ambiguous literals.
+        stored: returns the document whose types decide such literals.
+        assumes_numbers: whether `0.10` is a number even if none is stored.
 
     Raises:
         RemoteProtocolError: the content is invalid or too large. The message names the source and the line.
@@ -33,8 +46,13 @@ def value_from(source: str, size_max: int = VALUE_SIZE_MAX, name: str = "", err:
     if len(text) > SOURCE_SIZE_MAX:
         bound = f"a value is limited to {size_max} bytes of canonical JSON"
         raise TooLargeError(f"{name} exceeds {SOURCE_SIZE_MAX} bytes, and {bound}")
+
+    def warn(doubt: NoJsonError) -> None:
+        if err is not None:
+            err.write(f"onevalue: {name}, line {doubt.line}: {doubt.what}\n")
+
     try:
-        text = json_of(text, source)
+        text = json_of(text, source, Typing(cache(stored), warn, assumes_numbers))
         value = parse_value(text, size_max)
     except NoJsonError as error:
         raise RemoteProtocolError(error.in_file(name)) from None

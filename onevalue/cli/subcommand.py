@@ -24,6 +24,8 @@ from onevalue.document.paths import Path, PathError, path_of
 
 _Number = TypeVar("_Number", int, float)
 
+_CAPITAL_M = re.compile(r"[0-9] ?M(?![A-Za-z])")
+
 CELL_SHOWN_MAX = 80
 """Maximum length of a table cell, in characters."""
 
@@ -141,8 +143,8 @@ def utc(seconds: float) -> str:
 
 def seconds(text: str) -> float:
     """Parse a positive duration, in seconds or with units: 10s, 2m, 1h30m."""
-    if re.search(r"[0-9] ?M(?![A-Za-z])", text):
-        raise ArgumentTypeError(f"{text!r} is ambiguous: use m for minutes, or d for days")
+    if _CAPITAL_M.search(text):
+        sys.stderr.write(f"onevalue: warning: the M in {text!r} means minutes. For months, use days: 30d\n")
     try:
         number = float(in_units(text.strip(), SECONDS))
     except ValueError:
@@ -150,6 +152,13 @@ def seconds(text: str) -> float:
     if not 0 < number < math.inf:
         raise ArgumentTypeError(f"must be more than 0 seconds, not {text}")
     return number
+
+
+def age(text: str) -> float:
+    """Parse a duration after which data is deleted. Reading months as minutes would delete too much."""
+    if _CAPITAL_M.search(text):
+        raise ArgumentTypeError(f"{text!r} is ambiguous: use m for minutes, or d for days")
+    return seconds(text)
 
 
 def path_in(text: str) -> FilePath:
@@ -169,11 +178,17 @@ def within(kind: Callable[[str], _Number], low: float, high: float) -> Callable[
         except ValueError:
             raise ArgumentTypeError(f"{text!r} is not an integer") from None
         if not low <= number <= high:
-            raise ArgumentTypeError(f"must be from {low} to {high}, not {text}")
+            bounds = (low, high) if isinstance(number, int) else map(_duration_text, (low, high))
+            raise ArgumentTypeError(f"must be from {' to '.join(map(str, bounds))}, not {text}")
         return number
 
     within_bounds.__name__ = kind.__name__  # argparse uses it: "invalid seconds value"
     return within_bounds
+
+
+def _duration_text(duration_s: float) -> str:
+    unit = next((each for each in "dhm" if duration_s and duration_s % SECONDS[each] == 0), "s")
+    return f"{duration_s / SECONDS[unit]:g}{unit}"
 
 
 def tag(text: str) -> str:
@@ -196,6 +211,8 @@ def add_path(parser: ArgumentParser, what: str) -> None:
 
 def key_path(text: str) -> Path:
     """Parse the path of a key, such as `.flags.checkout`."""
+    if not text:
+        raise ArgumentTypeError("the path is empty. Is a variable unset? The whole value is a single dot")
     text = text if text.startswith(".") else f".{text}"
     try:
         return path_of(text)

@@ -3,16 +3,28 @@
 import argparse
 import shlex
 import sys
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from typing import TextIO
 
+from onevalue.cli.assignments import patch_of
 from onevalue.cli.changes import brief, credit, diff
-from onevalue.cli.history import entries_in, find_in_history
+from onevalue.cli.history import entries_in, find_in_history, last_change
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.prompts import ask
-from onevalue.cli.subcommand import CommandError, Exit, Subcommand, json_text, tag_or_generation, utc
+from onevalue.cli.subcommand import (
+    CommandError,
+    Exit,
+    Subcommand,
+    json_text,
+    key_path,
+    shortened,
+    tag_or_generation,
+    utc,
+)
 from onevalue.cli.ttl import timer_lines
+from onevalue.cli.value_arguments import key_name
 from onevalue.cli.writing import (
     Write,
     add_message_option,
@@ -23,7 +35,9 @@ from onevalue.cli.writing import (
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of, reading_of
 from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
+from onevalue.document.paths import Path, find, patched, path_of, text_at, with_key_from
 from onevalue.document.values import is_same
+from onevalue.store.crdt.rebasing import overlaps
 
 UNDO_OF = "undo of "
 """Prefix of an undo's message, here and on the live page."""
@@ -31,12 +45,13 @@ UNDO_OF = "undo of "
 
 def add_undo_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `undo`."""
-    parser.usage = "%(prog)s [TAG] [options]"
+    parser.usage = "%(prog)s [TAG | .PATH] [options]"
     parser.description = """\
 Revert the last write that changed the value, or the write TAG. Shows a diff and asks for confirmation.
 
   onevalue undo                      revert the last change
   onevalue undo 12                   revert write 12 (see `onevalue history`)
+  onevalue undo .search.cache        revert the last change of this key, and no other key
   onevalue undo --yes                skip the confirmation, for scripts
 
 Later changes to other keys are kept. An undo can itself be undone. An override
@@ -44,28 +59,35 @@ Later changes to other keys are kept. An undo can itself be undone. An override
     parser.add_argument(
         "tag",
         nargs="?",
-        type=tag_or_generation,
-        metavar="TAG",
-        help="tag or generation of the write to revert (default: the last)",
+        type=_target,
+        metavar="TAG|.PATH",
+        help="tag or generation of the write to revert, or a key (default: the last write)",
     )
     parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
     add_message_option(parser)
     add_node_options(parser)
 
 
+def _target(text: str) -> str | Path:
+    return key_path(text) if text.startswith(".") else tag_or_generation(text)
+
+
 def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """Revert a write."""
     nodes = nodes_of(options, writes=True)
-    wanted = options.tag
+    path, wanted = (options.tag, None) if isinstance(options.tag, tuple) else ((), options.tag)
     if wanted is not None and wanted.isdigit():
         wanted = find_in_history(nodes, wanted).tag
-    proposal = _proposal(nodes, wanted)
+    change = last_change(nodes, path) if path else None
+    wanted = wanted if change is None else change.tag
+    proposal = _proposal(nodes, wanted) if change is None else _key_proposal(nodes, change, path)
     current, undone = reading_of(proposal.get("current")), reading_of(proposal.get("undoes"))
     # The newest change in a merged state has no tag: the state's tag means everything that the other side brought.
     has_tag = wanted is not None or undone.state.count - reading_of(proposal.get("before")).state.count <= 1
     what = undone.tag if has_tag else "the newest merged change"
+    what = f"{shortened(key_name(path))} in {what}" if path else what
     err.write(f"This reverts {what}, written {utc(undone.state.time)} by {credit(undone.state)}\n")
-    if options.tag is None and undone.state.message.startswith(UNDO_OF):
+    if not isinstance(options.tag, str) and undone.state.message.startswith(UNDO_OF):
         err.write("That write was an undo, so this reapplies the change. For older writes, see `onevalue history`.\n")
     reason = options.message or f"{UNDO_OF}{what}"
     write = replacement(proposal["value"], current, reason, force=True)  # the schema must not block an undo
@@ -77,15 +99,19 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if "timers" in proposal:  # a value alone cannot recreate a TTL
         err.writelines(f"Then: {line}\n" for line in timer_lines(proposal["timers"]))
         write = replace(write, method="POST /v1/undo", sent={} if wanted is None else {"tag": wanted})
-    again = f"onevalue undo {undone.tag}" if has_tag else "onevalue undo"
+    again = "onevalue undo" + (f" {shlex.quote(key_name(path))}" if path else f" {undone.tag}" if has_tag else "")
+    propose = partial(_proposal, nodes, undone.tag) if change is None else partial(_key_proposal, nodes, change, path)
     if not options.yes:
         _confirm(again, err)
     try:
-        rebase = partial(_rebased, nodes, proposal)
+        rebase = partial(_rebased, propose, proposal)
         send_confirmed(write, current, rebase, nodes, out, err, as_json=options.json)
     except ConditionFailedError as error:
         why = f"someone else has just written, so nothing was undone. Try again: {again}"
         raise ConditionFailedError(why, error.status, error.document) from None
+    except RefusedError as error:
+        hint = "\nTo revert the last change of one key: onevalue undo .PATH" if error.status == 403 and not path else ""
+        raise RefusedError(f"{error}{hint}", error.status, error.document) from None
     return Exit.DONE
 
 
@@ -96,12 +122,14 @@ def _confirm(command: str, err: TextIO) -> None:
         raise CommandError("nothing was written")
 
 
-def _rebased(nodes: Nodes, confirmed: Document, write: Write, *_: object) -> tuple[Write, Reading] | None:
+def _rebased(
+    propose: Callable[[], Document], confirmed: Document, write: Write, *_: object
+) -> tuple[Write, Reading] | None:
     """Reapply an undo to the newest state. Return the write and that state, or None if the TTLs would differ."""
     tag = reading_of(confirmed.get("undoes")).tag
     try:
-        proposal = _proposal(nodes, tag)
-    except RefusedError:
+        proposal = propose()
+    except (RefusedError, CommandError):
         return None
     new, value = reading_of(proposal.get("current")), proposal["value"]
     if _timers(proposal) != _timers(confirmed):
@@ -122,6 +150,31 @@ def _proposal(nodes: Nodes, wanted: str | None) -> Document:
     if "value" not in document:
         raise RemoteProtocolError("invalid response: the value to write is missing")
     return document
+
+
+def _key_proposal(nodes: Nodes, change: Reading, path: Path) -> Document:
+    """Return the proposal for undoing a write, restricted to one key. A list counts as one key."""
+    path = next((path[:end] for end in range(len(path)) if isinstance(find(change.value, path[:end]), list)), path)
+    try:
+        proposal = _proposal(nodes, change.tag)
+    except RefusedError as error:  # another of the write's keys may have changed since
+        parts = {path_of(key): old for key, old in (error.document.get("parts") or {}).items()}
+        if not overlaps(parts, [path]):
+            raise
+        current = nodes.whole()
+        if text_at(path, current.value) != text_at(path, change.value):
+            raise
+        reverted = patched(current.value, patch_of(parts, current.value))
+        proposal = {"current": current.document, "undoes": change.document, "value": reverted}
+    now, timers = reading_of(proposal.get("current")).value, proposal.get("timers", ())
+    value = with_key_from(now, path, proposal["value"])
+    own = [each for each in timers if overlaps([tuple(each["names"])], [path])]
+    if is_same(value, proposal["value"]) and len(own) == len(timers):
+        return proposal
+    if any(each["change"] != "ended" for each in own):
+        why = f"only the undo of the whole write can restore the override of {key_name(path)}"
+        raise CommandError(f"{why}: onevalue undo {change.tag}")
+    return {"current": proposal["current"], "undoes": proposal["undoes"], "value": value}
 
 
 def _alternatives(problem: Document) -> str:

@@ -7,6 +7,7 @@ from onevalue.cli.sources import value_from, warn_about_lost_digits
 from onevalue.cli.subcommand import UsageError, printable
 from onevalue.client.failover import TAG
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, TooLargeError
+from onevalue.document.formats.conversion import TOML_EXTENSIONS, YAML_EXTENSIONS
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, parse_value
 
@@ -60,7 +61,7 @@ def typed_value(text: str, stored: object = ABSENT, path: Path = (), err: TextIO
     require_text(text, path)
     try:
         if text.startswith(FILE_MARK):
-            return unwrapped(_value_in(text.removeprefix(FILE_MARK), err), err)
+            return unwrapped(_value_in(text.removeprefix(FILE_MARK), stored, err), err, path)
         value = parse_value(text.encode(), VALUE_SIZE_MAX)
     except NoJsonError as error:
         return _string(text, stored, path, error)
@@ -74,7 +75,7 @@ def typed_value(text: str, stored: object = ABSENT, path: Path = (), err: TextIO
         err.write(f"onevalue: {text.strip()} is the number {canonical(value).decode()}. A version needs quotes\n")
     if isinstance(value, dict | list):
         warn_about_lost_digits(text, key_name(path), err)
-    return unwrapped(value, err)
+    return unwrapped(value, err, path)
 
 
 def depends_on_stored_type(text: str) -> bool:
@@ -82,27 +83,28 @@ def depends_on_stored_type(text: str) -> bool:
     try:
         return _loses_spelling(text, parse_value(text.encode(), VALUE_SIZE_MAX))
     except RemoteProtocolError:
-        return not text.startswith(FILE_MARK)
+        return not text.startswith(FILE_MARK) or text.lower().endswith((*YAML_EXTENSIONS, *TOML_EXTENSIONS))
 
 
 def _loses_spelling(text: str, value: Value) -> bool:
     return type_name(value) == "a number" and canonical(value).decode() != text.strip()
 
 
-def unwrapped(value: Value, err: TextIO | None = None) -> Value:
-    """Return the value inside the output of `onevalue get --json`, and any other value unchanged."""
+def unwrapped(value: Value, err: TextIO | None = None, path: Path = ()) -> Value:
+    """Return the value inside the output of `onevalue get --json`, unless it is for a key. Otherwise return `value`."""
     if not isinstance(value, dict) or not value.keys() >= {"value", "generation", "origin", "time", "tag"}:
         return value
     if not TAG.fullmatch(str(value["tag"])):
         return value
     if err is not None:
-        err.write(f"onevalue: this is the output of `onevalue get --json`: using the value of state {value['tag']}\n")
-    return value["value"]
+        what = f"storing all of it in {key_name(path)}" if path else f"using the value of state {value['tag']}"
+        err.write(f"onevalue: this is the output of `onevalue get --json`: {what}\n")
+    return value if path else value["value"]
 
 
-def _value_in(source: str, err: TextIO | None) -> Value:
+def _value_in(source: str, stored: object, err: TextIO | None) -> Value:
     try:
-        return value_from(source, err=err)
+        return value_from(source, err=err, stored=lambda: stored)
     except OSError as error:
         what = f"{source} cannot be read: {error.strerror}" if source else "@ must be followed by a file name"
         raise UsageError(f"{printable(what)}. A string that starts with @ needs JSON's double quotes") from None

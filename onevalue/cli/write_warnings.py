@@ -1,62 +1,118 @@
 """Warn about writes that are valid, but may not do what the user expects."""
 
 import argparse
+import io
 import sys
 from collections.abc import Iterator, Mapping
+from itertools import islice
 from typing import TextIO
 
+from onevalue.cli.changes import brief
 from onevalue.cli.prompts import ask
 from onevalue.cli.subcommand import CommandError
 from onevalue.cli.value_arguments import key_name, type_name
 from onevalue.document.json_patch import is_json_patch
-from onevalue.document.paths import ABSENT, Path, find, similar_path
+from onevalue.document.paths import ABSENT, Path, differences, find, similar_path
 from onevalue.document.values import Value
 
 DROPPED_MIN = 5
 """A write that removes fewer keys than this is never questioned, however small the value."""
 
+TYPE_WARNINGS_MAX = 10
 
-def add_yes_option(parser: argparse.ArgumentParser) -> None:
+
+class Warnings(io.StringIO):
+    """Passes warnings on to standard error, and remembers them for `--warnings-as-errors`."""
+
+    FAILURE = "there are warnings, and --warnings-as-errors is set"
+
+    def __init__(self, err: TextIO) -> None:
+        super().__init__()
+        self._err = err
+
+    @staticmethod
+    def add_option(parser: argparse.ArgumentParser) -> None:
+        """Add the option `--warnings-as-errors`."""
+        parser.add_argument("--warnings-as-errors", action="store_true", help="fail if there is a warning; for CI")
+
+    def write(self, text: str) -> int:
+        """Print and record a warning."""
+        self._err.write(text)
+        return super().write(text)
+
+
+def add_yes_option(parser: argparse.ArgumentParser, what: str = "creating a key that resembles another") -> None:
     """Add the option `--yes`."""
-    parser.add_argument("-y", "--yes", action="store_true", help="do not ask or warn before removing most keys")
+    parser.add_argument("-y", "--yes", action="store_true", help=f"do not ask before removing most keys, or {what}")
 
 
-def confirm_removals(old: Value, new: Value, out: TextIO, err: TextIO) -> None:
-    """Warn if a write would remove most keys, or store a JSON Patch in their place. At a terminal, also ask.
-
-    Raises:
-        CommandError: the user declines.
-    """
+def warn_of_removals(old: Value, new: Value, err: TextIO, dropped_min: int = DROPPED_MIN) -> bool:
+    """Warn and return True if a write would remove most keys, or store a JSON Patch in their place."""
     keys = [path for path, _ in _leaves(old, ()) if path]
     dropped = sum(find(new, path) is ABSENT for path in keys)
     if isinstance(old, dict) and is_json_patch(new):
         err.write("onevalue: a JSON Patch is not applied: this write replaces the whole value with the list\n")
-    elif dropped >= DROPPED_MIN and 2 * dropped > len(keys):
+    elif dropped >= dropped_min and 2 * dropped > len(keys):
         err.write(f"onevalue: this write removes {dropped} of {len(keys)} keys\n")
     else:
+        return False
+    return True
+
+
+def confirm_write(keys: Mapping[Path, Value], old: Value, new: Value, out: TextIO, err: TextIO) -> None:
+    """Warn if a write would remove most keys. At a terminal, ask then, or if it creates a key that resembles another.
+
+    Raises:
+        CommandError: the user declines.
+    """
+    is_doubtful = warn_of_removals(old, new, err)
+    if not (sys.stdin.isatty() and out.isatty()):
         return
-    if sys.stdin.isatty() and out.isatty() and ask("Write? [y/N]", err) != "y":
+    for path, value in keys.items():
+        if value is not None and find(old, path) is ABSENT and (similar := _similar(path, keys, old)):
+            err.write(f"onevalue: {key_name(path)} would be a new key, but resembles {key_name(similar)}\n")
+            is_doubtful = True
+    if is_doubtful and ask("Write? [y/N]", err) != "y":
         raise CommandError("nothing was written")
 
 
 def key_warnings(keys: Mapping[Path, Value], before: Value, *, new_keys: bool) -> Iterator[str]:
-    """Yield a clause for each key that changes its type, is missing, or is new and resembles another.
+    """Yield a clause for each key that is missing, or is new and resembles another.
 
     With `new_keys`, report every new key, because the user is not shown a diff.
     """
     for path, new in keys.items():
-        old, name = find(before, path), key_name(path)
-        if old is ABSENT:
-            similar = similar_path(before, path)
-            hint = "" if similar is None else f". A similar key is {key_name(similar)}"
+        if find(before, path) is ABSENT:
+            similar, name = _similar(path, keys, before), key_name(path)
+            hint = f". The similar key {key_name(similar)} is still {brief(find(before, similar))}" if similar else ""
             if new is None:
                 yield f"{name} does not exist, so nothing was removed{hint}"
             elif new_keys or hint:
                 yield f"{name} is new{hint}"
-        elif old is not None and new is not None and type_name(old) != type_name(new) and not _is_flag(path, old, new):
-            yield f"{name} changed from {type_name(old)} to {type_name(new)}"
         if null := next((inner for inner, leaf in _leaves(new, path) if leaf is None and inner != path), None):
             yield f"{key_name(null)} does not exist, because null removes a key"
+
+
+def _similar(path: Path, keys: Mapping[Path, Value], before: Value) -> Path | None:
+    """Return the stored key that a new one resembles, unless the write sets that key too, as a renaming does."""
+    similar = similar_path(before, path)
+    return None if similar in keys else similar
+
+
+def warn_of_types(old: Value, new: Value, done: str, err: TextIO) -> None:
+    """Warn about keys whose type changes. Typed clients, such as OpenFeature's, then return their default."""
+    err.writelines(f"onevalue: {done}, and {each}\n" for each in islice(_type_changes(old, new), TYPE_WARNINGS_MAX))
+
+
+def _type_changes(before: Value, after: Value) -> Iterator[str]:
+    for path, sides in differences(before, after):
+        old, new = sides.get("old"), sides.get("new")
+        if not path or old is None or new is None or _is_flag(path, old, new):
+            continue
+        if type_name(old) != type_name(new):
+            yield f"{key_name(path)} changed from {type_name(old)} to {type_name(new)}"
+        elif isinstance(old, float) and isinstance(new, int):
+            yield f"{key_name(path)} changed from a float to an integer. For typed clients, write {new}.0"
 
 
 def _leaves(value: Value, path: Path) -> Iterator[tuple[Path, Value]]:

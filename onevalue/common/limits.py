@@ -28,3 +28,6 @@ QUERY_TIME_MAX_S = 25.0
 
 STALE_MAX_S = 1e9
 """The largest `max_stale`: about thirty years."""
+
+STAGE_TIME_MIN_S = 60.0
+"""For a token with `--rollout`: the least time between two stages, and between the last stage and the promotion."""

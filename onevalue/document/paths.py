@@ -5,7 +5,7 @@ The dotted path `.flags.checkout` and the JSON pointer `/flags/checkout` both de
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from difflib import get_close_matches
 from math import ceil
 from shlex import quote
@@ -119,18 +119,44 @@ def value_at_path(value: Value, path: Path) -> Value:
 
 
 def similar_path(value: Value, path: Path) -> Path | None:
-    """Return an existing path that resembles a missing one: a name is misspelt, or its dots are not quoted."""
-    for count, name in enumerate(path):
-        if not isinstance(value, dict):
+    """Return an existing path that resembles a missing one.
+
+    The separators may differ (`/shop/checkout`), a name may be misspelt, or a parent may be missing, extra or wrong.
+    """
+    keys = {key: _folded("".join(key)) for key in _keys(value, ()) if key != path[: len(key)]}
+    typed = _folded("".join(path))
+    if same := next((key for key, text in keys.items() if text == typed), None):
+        return same
+    names = tuple(each for name in path for each in name.split("/") if each) or path
+    found: Path = ()
+    for name in names:  # follow the closest name at each level
+        group = find(value, found)
+        if not isinstance(group, dict) or (close := _closest(name, group)) is None:
             break
-        if (dotted := ".".join(path[count:])) in value:
-            return (*path[:count], dotted)
-        if name not in value:
-            names = {each.lower(): each for each in value}
-            close = get_close_matches(name.lower(), names, 1, SIMILARITY_MIN)
-            return (*path[:count], names[close[0]]) if close else None
-        value = value[name]
-    return None
+        found = (*found, close)
+    if found in keys and len(found) == len(names):
+        return found
+    last = _closest(names[-1], {key[-1] for key in keys})
+    elsewhere = [key for key in keys if key[-1] == last]
+    related = [key for key in elsewhere if {*names[:-1]} <= {*key} or {*key[:-1]} <= {*names}]
+    unique = elsewhere if len(elsewhere) == 1 and last == names[-1] else []
+    return min(related or unique, key=len, default=found if found in keys else None)
+
+
+def _keys(value: Value, path: Path) -> Iterator[Path]:
+    for name, each in value.items() if isinstance(value, dict) else ():
+        yield (*path, name)
+        yield from _keys(each, (*path, name))
+
+
+def _folded(text: str) -> str:
+    return re.sub(r"[-_./: ]", "", text).lower()
+
+
+def _closest(name: str, names: Collection[str]) -> str | None:
+    folded = {each.lower(): each for each in sorted(names)}
+    close = get_close_matches(name.lower(), folded, 1, SIMILARITY_MIN)
+    return name if name in names else folded[close[0]] if close else None
 
 
 def with_key(value: Value, path: Path, item: Value) -> Value:

@@ -1,35 +1,118 @@
 """Convert a file to JSON, choosing the format by its extension. Parsers are imported on first use."""
 
+import re
+from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
 
-from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.errors import NoJsonError, RemoteProtocolError
 from onevalue.common.text_files import text_of
-from onevalue.document.values import parse_json
+from onevalue.document.excerpts import located
+from onevalue.document.formats.literals import TOO_DEEP, Ambiguous
+from onevalue.document.paths import ABSENT, Path, find
+from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, parse_json
+
+YAML_EXTENSIONS = (".yaml", ".yml")
+TOML_EXTENSIONS = (".toml",)
+
+AMBIGUITIES_MAX = 10
+"""Maximum number of warnings about the literals of one file."""
+
+_JSON_START = re.compile(rb'\s*(?:$|[{"]|\[\s*[-0-9"{])')
+_EXTENSION_RULE = "Only files named *.yaml, *.yml or *.toml are read as YAML or TOML, and all others as JSON"
 
 
-def json_of(data: bytes, path: str) -> bytes:
+@dataclass(frozen=True, slots=True)
+class Typing:
+    """How to read unquoted literals that are ambiguous by themselves, such as `off` and `0.10`.
+
+    Attributes:
+        stored: returns the document that the file is meant for. Called only if there is such a literal.
+        warn: receives a literal that is accepted, but may not mean what it seems to.
+        assumes_numbers: whether to read `0.10` as a number, with a warning, even if no number is stored.
+    """
+
+    stored: Callable[[], Any] = lambda: ABSENT
+    warn: Callable[[NoJsonError], object] = lambda _: None
+    assumes_numbers: bool = False
+
+
+def json_of(data: bytes, path: str, typing: Typing | None = None) -> bytes:
     """Return a file's content as JSON, for `parse_json` or `parse_value` to validate.
 
-    Valid JSON is returned unchanged whatever the extension, since it has been accepted under any name.
+    Valid JSON is returned unchanged whatever the extension, since it has been accepted under any name. The exception is
+    a TOML file that holds only a table header, such as `["checkout"]`.
 
     Raises:
         NoJsonError: the file is malformed, or holds something that has no exact JSON form.
     """
-    with suppress(RemoteProtocolError):
-        parse_json(data)
-        return data
+    name = path.lower()
     try:
         text = text_of(data)
     except UnicodeDecodeError:
         return data  # `parse_json` reports where
-    if path.lower().endswith((".yaml", ".yml")):
-        from onevalue.document.formats.from_yaml import json_of_yaml  # noqa: PLC0415  # slow to import
+    with suppress(RemoteProtocolError):
+        if isinstance(parse_json(data), list) and name.endswith(TOML_EXTENSIONS):
+            with suppress(NoJsonError):
+                return _converted(text, name, Typing())
+        return data
+    return _converted(text, name, typing or Typing())
 
-        return json_of_yaml(text)
-    if path.lower().endswith(".toml"):
-        from onevalue.document.formats.from_toml import json_of_toml  # noqa: PLC0415  # slow to import
 
-        return json_of_toml(text)
+def _converted(text: str, name: str, typing: Typing) -> bytes:
+    if name.endswith(YAML_EXTENSIONS):
+        from onevalue.document.formats.from_yaml import parse_yaml  # noqa: PLC0415  # slow to import
+
+        return canonical(_resolved(parse_yaml(text), text, typing))
+    if name.endswith(TOML_EXTENSIONS):
+        from onevalue.document.formats.from_toml import parse_toml  # noqa: PLC0415  # slow to import
+
+        return canonical(_resolved(parse_toml(text), text, typing))
     from onevalue.document.formats.from_jsonc import json_of_jsonc  # noqa: PLC0415  # rarely needed
 
-    return json_of_jsonc(text)
+    plain = json_of_jsonc(text)
+    if not name.endswith((".json", ".jsonc")) and not _JSON_START.match(plain):
+        try:
+            parse_json(plain)
+        except NoJsonError as error:
+            raise NoJsonError(f"{error.what}. {_EXTENSION_RULE}", error.line, error.excerpt) from None
+    return plain
+
+
+def _resolved(document: Value, text: str, typing: Typing) -> Value:
+    """Replace each `Ambiguous` by the value that it has at its key. An alias can put one literal at several keys."""
+    doubtful: dict[int, str] = {}
+
+    def resolve(value: Value, path: Path) -> Value:
+        if len(path) > VALUE_DEPTH_MAX:
+            raise NoJsonError(TOO_DEEP)
+        if isinstance(value, dict):
+            return {name: resolve(each, (*path, name)) for name, each in value.items()}
+        if isinstance(value, list):
+            return [resolve(each, (*path, str(index))) for index, each in enumerate(value)]
+        if not isinstance(value, Ambiguous):
+            return value
+        meant, is_certain = _meaning(value, path, text, typing)
+        if not is_certain:
+            doubtful[value.at] = value.advice
+        return meant
+
+    result = resolve(document, ())
+    for at in sorted(doubtful)[:AMBIGUITIES_MAX]:
+        typing.warn(located(text, at, doubtful[at]))
+    return result
+
+
+def _meaning(literal: Ambiguous, path: Path, text: str, typing: Typing) -> tuple[Value, bool]:
+    """Return the value of a literal at a key, and whether it is certain. Raise NoJsonError if it would be misread."""
+    stored = find(typing.stored(), path, find(typing.stored(), (*path[:-1], "0")))  # or a list's first element
+    if literal.number is None:
+        if isinstance(stored, bool):
+            raise located(text, literal.at, f"a boolean is stored here, but {literal.advice}")
+        names_variant = not {"defaultVariant", "targeting", "$evaluators"}.isdisjoint(path)  # in flagd's format
+        return str(literal), isinstance(stored, str) or names_variant
+    is_number = type(stored) in {int, float}
+    if not (is_number or typing.assumes_numbers):
+        raise located(text, literal.at, literal.advice)
+    return literal.number, is_number

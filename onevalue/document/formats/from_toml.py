@@ -1,26 +1,27 @@
 """Convert TOML to JSON.
 
 `tomllib` reports neither the position nor the spelling of a value, so a second pass over the text checks the unquoted
-ones.
+ones. Dates and times become the strings that were written.
 """
 
 import re
 import tomllib
+from collections import deque
 from collections.abc import Iterator
 
 from onevalue.common.errors import NoJsonError
 from onevalue.document.excerpts import located
-from onevalue.document.formats.literals import EMPTY, InexactError, float_of, integer_of, needs_quotes
-from onevalue.document.values import VALUE_DEPTH_MAX, canonical
+from onevalue.document.formats.literals import EMPTY, TOO_DEEP, Ambiguous, InexactError, float_of, integer_of
+from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value
 
-_TOKEN = re.compile(
-    r"""\#.*
-      | "{3}(?:[^\\]|\\[\s\S])*?"{3,5} | '{3}[\s\S]*?'{3,5} | "(?:[^"\\]|\\.)*" | '[^']*'
-      | (?P<word>[\w.:+-]+)
-      | [=\[\]{}]
-    """,
-    re.VERBOSE,
-)
+NESTINGS_MAX = VALUE_SIZE_MAX // 2
+"""Maximum number of dots and opening brackets outside strings. `tomllib` needs about a kilobyte for each."""
+
+_STRING_OR_COMMENT = r"""
+    \#.* | "{3}(?:[^\\]|\\[\s\S]?)*?(?:"{3,5}|\Z) | '{3}[\s\S]*?(?:'{3,5}|\Z) | "(?:[^"\\\n]|\\.)*+"? | '[^'\n]*'?
+"""
+_TOKEN = re.compile(_STRING_OR_COMMENT + r"| (?P<word>[\w.:+-]+(?:[ ][0-9]{2}:[\w.:+-]+)?) | [=\[\]{}]", re.VERBOSE)
+_LONG_KEY = re.compile(rf"(?:\.[ \t]*+[\w-]++[ \t]*+){{{VALUE_DEPTH_MAX}}}")
 _POSITION = re.compile(r"(.*) \(at line (\d+), column (\d+)\)", re.DOTALL)
 _DATE_OR_TIME = re.compile("[0-9]{4}-|[0-9]{2}:")
 _INTEGER = re.compile(r"[-+]?[0-9_]+|0[xob]\w+")
@@ -32,38 +33,52 @@ _CLEARER = {
 """Replacements for messages of `tomllib`."""
 
 
-def json_of_toml(text: str) -> bytes:
-    """Convert a TOML document. Raise NoJsonError if it is malformed or empty, or has no exact JSON form."""
+def parse_toml(text: str) -> Value:
+    """Parse a TOML document. Raise NoJsonError if it is malformed or empty, or has no exact JSON form."""
+    _check_nesting(text)
     try:
-        value = tomllib.loads(text + "\n")  # so that an error in the last line has a position
-        _check_literals(text)
-        if not value:
-            raise NoJsonError(EMPTY)
-        return canonical(value)
+        tomllib.loads(text + "\n")  # so that an error in the last line has a position
     except tomllib.TOMLDecodeError as error:
         raise _syntax_error(text, str(error)) from None
     except ValueError:  # from `int`, for thousands of digits
-        _check_literals(text)
+        _checked_literals(text)
         raise
     except RecursionError:
-        raise NoJsonError(f"the value is nested more than {VALUE_DEPTH_MAX} levels deep") from None
+        raise NoJsonError(TOO_DEEP) from None
+    quoted, floats = _checked_literals(text)
+    if not (value := tomllib.loads(quoted, parse_float=lambda _: floats.popleft())):
+        raise NoJsonError(EMPTY)
+    return value
 
 
-def _check_literals(text: str) -> None:
+def _check_nesting(text: str) -> None:
+    """Refuse what would exhaust memory: `tomllib` stores every prefix of a dotted key."""
+    masked = re.sub(_STRING_OR_COMMENT, lambda found: "_" * len(found[0]), text, flags=re.VERBOSE)
+    if found := _LONG_KEY.search(masked):
+        raise located(text, found.start(), TOO_DEEP)
+    if sum(map(masked.count, ".[{")) > NESTINGS_MAX:
+        raise NoJsonError(f"the file has more than {NESTINGS_MAX} tables, lists and dots")
+
+
+def _checked_literals(text: str) -> tuple[str, deque[Value]]:
+    """Return the text with its dates and times in quotes, and the value of each float in it."""
+    pieces, end = [], 0
+    floats: deque[Value] = deque()
     for found in _unquoted_values(text):
+        word = found[0]
         try:
-            _check_literal(found[0])
+            if _DATE_OR_TIME.match(word):
+                pieces.append(f'{text[end : found.start()]}"{word}"')
+                end = found.end()
+            elif _INTEGER.fullmatch(word):
+                integer_of(word)
+            elif word not in {"true", "false"}:
+                floats.append(float_of(word))
         except InexactError as error:
-            raise located(text, found.start(), str(error)) from None
-
-
-def _check_literal(word: str) -> None:
-    if _DATE_OR_TIME.match(word):
-        raise needs_quotes(word, "is a date or a time, which JSON does not have")
-    if _INTEGER.fullmatch(word):
-        integer_of(word)
-    elif word not in {"true", "false"}:
-        float_of(word)
+            if error.number is None:
+                raise located(text, found.start(), str(error)) from None
+            floats.append(Ambiguous.of(word, found.start(), str(error), error.number))
+    return "".join(pieces) + text[end:], floats
 
 
 def _unquoted_values(text: str) -> Iterator[re.Match[str]]:

@@ -2,21 +2,33 @@
 
 ruamel.yaml parses the syntax. The value is built here from its events, because the library's own loader drops the
 spelling and position of scalars, and does not bound aliases. Unquoted scalars follow the core schema (YAML 1.2.2,
-section 10.3), so `on`, `no` and `12:30` are strings. Merge keys (`<<`) work as in YAML 1.1.
+section 10.3), so `on`, `no` and dates are strings. Merge keys (`<<`) work as in YAML 1.1.
 """
 
 import re
 from collections.abc import Iterator
+from functools import cached_property
+from itertools import count
 from typing import Any
 
 from ruamel.yaml import YAML, events
 from ruamel.yaml.error import MarkedYAMLError
-from ruamel.yaml.reader import ReaderError
+from ruamel.yaml.reader import Reader, ReaderError
+from ruamel.yaml.scanner import Scanner
 
 from onevalue.common.errors import NoJsonError
 from onevalue.common.escaping import escape_controls
 from onevalue.document.excerpts import located
-from onevalue.document.formats.literals import EMPTY, InexactError, float_of, integer_of, needs_quotes, shown
+from onevalue.document.formats.literals import (
+    EMPTY,
+    TOO_DEEP,
+    Ambiguous,
+    InexactError,
+    float_of,
+    integer_of,
+    needs_quotes,
+    shown,
+)
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_deeper
 
 ALIASED_SIZE_MAX = 8 * VALUE_SIZE_MAX
@@ -32,28 +44,21 @@ _CONSTANTS: dict[str, Value] = {
 }
 _INTEGER = re.compile("-?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
 _FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
-_INEXACT = {
-    re.compile(r"[-+]?\.(?:inf|Inf|INF|nan|NaN|NAN)"): "is not in the range of JSON numbers",
-    re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}(?:(?:[Tt]| +)[0-9]{1,2}:[0-9]{2}:[0-9]{2}[-+0-9.:Z ]*)?"): (
-        "is a date, which JSON does not have"
-    ),
-    re.compile(r"[-+]?[0-9]{1,3}(?:_[0-9]{3})+(?:\.[0-9]+)?"): "is a number only in YAML 1.1. For that, remove each _",
-    re.compile(r"\+[0-9]+"): "would lose its sign. For a number, remove the +",
-}
-"""Unquoted scalars that are refused, and why."""
+_NOT_FINITE = re.compile(r"[-+]?\.(?:inf|Inf|INF|nan|NaN|NAN)")
+_GROUPED = re.compile(r"[-+]?[0-9]{1,3}(?:_[0-9]{3})+(?:\.[0-9]+)?")
+_OLD_BOOLEAN = re.compile("y|n|yes|no|on|off|true|false", re.IGNORECASE)
+_SEPARATING_TAB = re.compile(r"(^[ \t]+|\\\t)|\t", re.MULTILINE)  # neither indentation nor an escape
 
 _ODD_SPACE = re.compile(r"(?:^|(?<=:)|(?<=^-))[^\S \t\n]|[^\S \t\n]$|[\u200b\u2060\ufeff]")
 """Unicode whitespace where it looks like indentation or a separator. YAML would make it part of a string."""
 
-_TOO_DEEP = f"the value is nested more than {VALUE_DEPTH_MAX} levels deep"
 
-
-def json_of_yaml(text: str) -> bytes:
-    """Convert a YAML document. Raise NoJsonError if it is malformed or empty, or has no exact JSON form."""
+def parse_yaml(text: str) -> Value:
+    """Parse a YAML document. Raise NoJsonError if it is malformed or empty, or has no exact JSON form."""
     if found := re.search(r"^%YAML ++(?!1\.2\b)", text, re.MULTILINE):
         raise located(text, found.start(), "only YAML 1.2 is supported, where yes and on are strings: remove this line")
     try:
-        return canonical(_Builder(text).document())
+        return _Builder(text).document()
     except MarkedYAMLError as error:
         raise _syntax_error(text, error) from None
     except ReaderError as error:
@@ -62,12 +67,40 @@ def json_of_yaml(text: str) -> bytes:
         raise NoJsonError("invalid YAML: a \\U escape is beyond the range of Unicode") from None
 
 
+class _TabReader(Reader):
+    """Shows the scanner a space for each tab that separates tokens (YAML 1.2.2, 6.2), which it would refuse.
+
+    Scalars keep their tabs, because the scanner copies them with `prefix`.
+    """
+
+    @cached_property
+    def _spaced(self) -> str:
+        return _SEPARATING_TAB.sub(lambda found: found[1] or " ", self.buffer)
+
+    def peek(self, index: int = 0) -> str:
+        return self._spaced[self.pointer + index]
+
+
+class _BlockScanner(Scanner):
+    """Accepts a block scalar whose first line holds only spaces (8.1.1.1), which the library takes for indentation."""
+
+    def scan_block_scalar_indentation(self) -> Any:
+        breaks = []
+        while self.reader.peek(length := next(each for each in count() if self.reader.peek(each) != " ")) == "\n":
+            self.reader.forward(length)
+            breaks.append(self.scan_line_break())
+        more, indent, end = super().scan_block_scalar_indentation()
+        return breaks + more, indent, end
+
+
 class _Builder:
     """Builds the value of one document from the parser's events."""
 
     def __init__(self, text: str) -> None:
         self._text = text
-        self._events: Iterator[Any] = YAML(typ="safe", pure=True).parse(text)
+        parser = YAML(typ="safe", pure=True)
+        parser.Reader, parser.Scanner = _TabReader, _BlockScanner
+        self._events: Iterator[Any] = parser.parse(text)
         self._anchors: dict[str, Value] = {}
         self._aliased_size = 0
         self._nodes = 0
@@ -103,7 +136,7 @@ class _Builder:
         if isinstance(event, events.ScalarEvent):
             value = self._scalar(event)
         elif depth == VALUE_DEPTH_MAX:
-            raise self._error(event, _TOO_DEEP)
+            raise self._error(event, TOO_DEEP)
         elif isinstance(event, events.SequenceStartEvent):
             value = [self._value(each, depth + 1) for each in self._children()]
         else:
@@ -121,7 +154,7 @@ class _Builder:
         merged: dict[str, Value] | None = None
         for event in self._children():
             name = self._value(event, depth)
-            if not isinstance(name, str):
+            if not isinstance(name, str) or (isinstance(name, Ambiguous) and name.number is not None):
                 raise self._error(event, "a key must be a string: put it in quotes")
             is_merge = name == "<<" and _is_unquoted(event)
             if merged is not None if is_merge else name in fields:
@@ -130,7 +163,7 @@ class _Builder:
             if is_merge:
                 merged = self._merged(event, value)
             else:
-                fields[name] = value
+                fields[str(name)] = value
         return {**(merged or {}), **fields}
 
     def _merged(self, event: Any, value: Value) -> dict[str, Value]:
@@ -151,15 +184,17 @@ class _Builder:
         if self._aliased_size > ALIASED_SIZE_MAX:
             raise self._error(event, f"aliases expand to more than {ALIASED_SIZE_MAX} bytes")
         if is_deeper(text, VALUE_DEPTH_MAX - depth):
-            raise self._error(event, _TOO_DEEP)
+            raise self._error(event, TOO_DEEP)
         return self._anchors[event.anchor]
 
     def _scalar(self, event: Any) -> Value:
         try:
             if _is_unquoted(event):
-                return _unquoted_value(event.value)
+                return _unquoted_value(event.value, event.start_mark.index)
             return str(event.value).encode("utf-16", "surrogatepass").decode("utf-16")  # joins "\ud83d\ude00"
         except InexactError as error:
+            if error.number is not None:
+                return Ambiguous.of(event.value, event.start_mark.index, str(error), error.number)
             raise self._error(event, str(error)) from None
         except UnicodeDecodeError:
             raise self._error(event, "a string contains a lone surrogate") from None
@@ -172,12 +207,18 @@ def _is_unquoted(event: Any) -> bool:
     return isinstance(event, events.ScalarEvent) and event.style is None
 
 
-def _unquoted_value(word: str) -> Value:
+def _unquoted_value(word: str, at: int) -> Value:
     if word in _CONSTANTS:
         return _CONSTANTS[word]
-    for pattern, why in _INEXACT.items():
-        if pattern.fullmatch(word):
-            raise needs_quotes(word, why)
+    if _OLD_BOOLEAN.fullmatch(word):
+        return Ambiguous.of(word, at, f'{word} is a string in YAML 1.2: write true or false, or "{word}" for a string')
+    if _NOT_FINITE.fullmatch(word):
+        raise needs_quotes(word, "is not in the range of JSON numbers")
+    if _GROUPED.fullmatch(word):
+        number = float_of(word) if "." in word else integer_of(word)
+        raise needs_quotes(word, "is a number only in YAML 1.1. For that, remove each _", number)
+    if re.fullmatch(r"\+[0-9]+", word):
+        raise needs_quotes(word, "would lose its sign. For a number, remove the +", integer_of(word))
     if _INTEGER.fullmatch(word):
         return integer_of(word)
     if _FLOAT.fullmatch(word):
@@ -189,8 +230,10 @@ def _unquoted_value(word: str) -> Value:
 
 def _syntax_error(text: str, error: Any) -> NoJsonError:
     """Describe a parser error. If the input ends too early, point to the construct that is still open."""
-    at = error.problem_mark.index
+    at = (error.problem_mark or error.context_mark).index
     if error.context_mark is not None and (not text[at:].strip() or "simple key" in error.context):
         at = error.context_mark.index
-    what = "indent with spaces, not tabs" if text[at : at + 1] == "\t" else escape_controls(error.problem)
+    what = (
+        "indent with spaces, not tabs" if text[at : at + 1] == "\t" else escape_controls(error.problem or error.context)
+    )
     return located(text, at, f"invalid YAML: {what}")

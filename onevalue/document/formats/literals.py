@@ -8,9 +8,10 @@ from decimal import Decimal
 from math import isfinite
 
 from onevalue.common.escaping import ellipsized, escape_controls
-from onevalue.document.values import NAME_SHOWN_MAX, VALUE_MAX, VALUE_MIN
+from onevalue.document.values import NAME_SHOWN_MAX, VALUE_DEPTH_MAX, VALUE_MAX, VALUE_MIN
 
 EMPTY = "the file is empty"
+TOO_DEEP = f"the value is nested more than {VALUE_DEPTH_MAX} levels deep"
 
 _LENGTH_MAX = 100  # `int` refuses very long input
 _DROPS_DIGITS = re.compile(
@@ -23,12 +24,42 @@ _DROPS_DIGITS = re.compile(
 
 
 class InexactError(Exception):
-    """A literal has no exact JSON form. The message says what to write instead."""
+    """A literal has no exact JSON form. The message says what to write instead.
+
+    Attributes:
+        number: its value if it was meant as a number; None if even that is unclear.
+    """
+
+    def __init__(self, what: str, number: float | None = None) -> None:
+        super().__init__(what)
+        self.number = number
 
 
-def needs_quotes(word: str, why: str) -> InexactError:
-    """Return the error for a literal that can only be stored as a string."""
-    return InexactError(f'{shown(word)} {why}. For a string, write "{shown(word)}"')
+class Ambiguous(str):
+    """A placeholder for an unquoted literal whose meaning depends on the type of its key, such as `off` or `0.10`.
+
+    Attributes:
+        at: its offset in the file.
+        advice: what is wrong with it, and what to write instead.
+        number: its value as a number; None for a boolean of YAML 1.1.
+    """
+
+    __slots__ = ("advice", "at", "number")
+    at: int
+    advice: str
+    number: float | None
+
+    @classmethod
+    def of(cls, word: str, at: int, advice: str, number: float | None = None) -> "Ambiguous":
+        """Create a placeholder."""
+        found = cls(word)
+        found.at, found.advice, found.number = at, advice, number
+        return found
+
+
+def needs_quotes(word: str, why: str, number: float | None = None) -> InexactError:
+    """Return the error for a literal that would lose its spelling unless it is stored as a string."""
+    return InexactError(f'{shown(word)} {why}. For a string, write "{shown(word)}"', number)
 
 
 def integer_of(word: str) -> int:
@@ -45,8 +76,10 @@ def float_of(word: str) -> float:
     number = float(word)
     if not isfinite(number) or (number == 0 and re.match("[-+0._]*[1-9]", word)):
         raise needs_quotes(word, "is not in the range of JSON numbers")
-    if _DROPS_DIGITS.fullmatch(word.replace("_", "")) or (number and Decimal(word) != Decimal(repr(number))):
-        raise needs_quotes(word, f"would be stored as {number!r}. For that number, write {number!r}")
+    is_rounded = number and Decimal(word) != Decimal(repr(number))
+    if is_rounded or _DROPS_DIGITS.fullmatch(word.replace("_", "")):
+        why = f"would be stored as {number!r}. For that number, write {number!r}"
+        raise needs_quotes(word, why, None if is_rounded else number)
     return number
 
 

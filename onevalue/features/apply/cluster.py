@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from onevalue.cli.changes import changed_at
 from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, fleet_of
-from onevalue.cli.history import LIMIT_MAX, with_states_before
+from onevalue.cli.history import LIMIT_MAX, entries_in, with_states_before
 from onevalue.cli.subcommand import CommandError
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of, reading
@@ -16,6 +16,7 @@ from onevalue.document.paths import Path, path_of
 from onevalue.document.values import Value
 from onevalue.features.rollouts.hosts import QUERIES_MAX, members_of, query_statuses
 from onevalue.store.crdt.rebasing import overlaps, owned_registers
+from onevalue.store.crdt.registers import json_at
 
 STALE_MAX_S = 10
 """A node that has had no contact with a peer for this long, or cannot fetch a newer state, is out of contact."""
@@ -100,6 +101,17 @@ def _out_of_contact(why: str) -> CommandError:
     )
 
 
+def untouched(nodes: Nodes, live: Live, paths: Collection[Path]) -> tuple[list[Path], bool]:
+    """Return those keys that no state in the node's history changes, and whether that history has every write."""
+    states = [live.reading.state]
+    with suppress(ClientError, RemoteProtocolError):
+        states += [each.state for each in entries_in(document_of(nodes.read(f"/v1/history?limit={LIMIT_MAX}")))]
+    counts = {each.count for each in states}
+    values = [each.value for each in states] + ([] if 0 in counts else [{}])  # or else the first write set every key
+    found = [path for path in paths if len({json_at(each, path) for each in values}) == 1]
+    return found, len(counts - {0}) == max(counts)
+
+
 def last_writes(nodes: Nodes, paths: Collection[Path]) -> dict[Path, SetBy]:
     """Return who last changed each of these keys, as far as the node's history says."""
     found: dict[Path, SetBy] = {}
@@ -116,7 +128,7 @@ def _last_writes(nodes: Nodes, query: str, paths: Collection[Path]) -> dict[Path
     found: dict[Path, SetBy] = {}
     for entry, before in entries:
         state = entry.state
-        if state.count == 0 or (before is None and state.count > 1):  # nobody's, or the history ends here
+        if state.count == 0:  # nobody wrote it
             continue
         for path in paths:
             if path not in found and changed_at(path, state, before):

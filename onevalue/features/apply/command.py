@@ -5,7 +5,7 @@ import shlex
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, TextIO
 
 from onevalue.cli.conflicts import check_overwritten
@@ -15,21 +15,24 @@ from onevalue.cli.prompts import ask
 from onevalue.cli.shell_syntax import split_command
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, key_path, printable
 from onevalue.cli.terminal import write_json
+from onevalue.cli.value_arguments import key_name
+from onevalue.cli.write_warnings import DROPPED_MIN, Warnings, add_yes_option, warn_of_removals, warn_of_types
 from onevalue.cli.writing import ATTEMPTS_MAX, Write, add_message_option
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading
 from onevalue.common.errors import ConditionFailedError, RefusedError
-from onevalue.document.paths import ABSENT, Path, path_text
+from onevalue.document.flag_documents import flag_warnings
+from onevalue.document.paths import ABSENT, Path, patched, path_text
 from onevalue.document.values import Value, is_same
 from onevalue.features.apply.arguments import FILE_HELP, add_at_option, read_file, require_subtree
-from onevalue.features.apply.cluster import Live, last_writes, read_live, require_contact
+from onevalue.features.apply.cluster import Live, last_writes, read_live, require_contact, untouched
 from onevalue.features.apply.delivery import deliver
-from onevalue.features.apply.plan import Action, Policy, Step, merge_patch_of, plan, result_of
+from onevalue.features.apply.plan import Action, Policy, Step, merge_patch_of, plan, replaces_group, result_of
 from onevalue.features.apply.report import Report
 from onevalue.features.apply.validation import schema_refusal
 from onevalue.features.rollouts.runner import BACK, RunningRollout, add_stage_options
 from onevalue.store.crdt.rebasing import overlaps
-from onevalue.store.crdt.registers import is_within
+from onevalue.store.crdt.registers import is_within, value_at
 
 
 def add_apply_options(parser: argparse.ArgumentParser) -> None:
@@ -61,6 +64,8 @@ conflict."""
     parser.add_argument("--prune", action="store_true", help="remove the keys that were removed from the file")
     parser.add_argument("--dry-run", action="store_true", help="print and validate the plan, and write nothing")
     parser.add_argument("--force", action="store_true", help="write even if the node's schema rejects the value")
+    Warnings.add_option(parser)
+    add_yes_option(parser, "warn about that or a change of type")
     add_message_option(parser)
     add_stage_options(parser.add_argument_group("options for a rollout"), "all hosts at once")
     add_node_options(parser)
@@ -70,39 +75,51 @@ def apply(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """Plan the changes, and write them unless there is a conflict."""
     if (options.check or options.every) and not options.stages:
         raise UsageError("--check and --every require --stages")
-    options.check = [split_command("--check", each, err) for each in options.check or ()]
-    file = read_file(options.file, options.at, err)
-    base = ABSENT if options.base is None else read_file(options.base, (), err)
+    warnings = Warnings(err)
+    options.check = [split_command("--check", each, warnings) for each in options.check or ()]
     nodes = nodes_of(options, writes=not options.dry_run)
+    base = ABSENT if options.base is None else read_file(options.base, (), None, None)
+    file = read_file(options.file, options.at, warnings, lambda: _types(nodes.whole().value, base))
     host_count = require_contact(nodes, queries=not options.dry_run)
-    asks = base is ABSENT and sys.stdin.isatty() and out.isatty() and not options.json and options.file != "-"
-    return _Apply(nodes, host_count, file, base, options, asks, out, err).run()
+    return _Apply(nodes, host_count, file, base, options, out, err, warnings).run()
+
+
+def _types(live: Value, base: Any) -> Value:
+    """Return the document whose types the file's keys should have: the cluster's, and the base's for missing keys."""
+    return patched(base, live) if isinstance(live, dict) or base is ABSENT else base
 
 
 @dataclass(frozen=True)
 class _Apply:
-    """One run of the command. `asks` means that the user confirms the plan, which then overwrites every difference."""
+    """One run of the command."""
 
     nodes: Nodes
     host_count: int
     file: Value
     base: Any
     options: argparse.Namespace
-    asks: bool
     out: TextIO
     err: TextIO
+    warnings: Warnings
+
+    @property
+    def _is_interactive(self) -> bool:
+        return sys.stdin.isatty() and self.out.isatty() and not self.options.json and self.options.file != "-"
+
+    @property
+    def _asks(self) -> bool:
+        """Whether the user confirms the plan, which then overwrites every difference."""
+        return self.base is ABSENT and self._is_interactive
 
     def run(self) -> int:
         report = self._show(*self._plan())
-        for path in self.options.overwrite or ():
-            if not any(is_within(step.path, [path]) for step in report.steps):
-                self.err.write(f"onevalue: --overwrite {printable(path_text(path))} matches no key of the plan\n")
         for _ in range(ATTEMPTS_MAX):
-            if conflicts := [step.path for step in report.steps if step.action is Action.CONFLICT]:
+            if conflicts := [step for step in report.steps if step.action is Action.CONFLICT]:
                 return self._finish(report, Exit.CONDITION, self._conflict_advice(conflicts, report.live))
+            asks = (self._review(report) and self._is_interactive) or self._asks
             if not any(step.writes for step in report.steps):
-                return self._finish(report, Exit.DONE, "Nothing to write")
-            if self.asks and not self.options.dry_run and ask(f"Write {_count(report.steps)}? [y/N]", self.err) != "y":
+                return self._stop_at_warnings(report) or self._finish(report, Exit.DONE, "Nothing to write")
+            if asks and not self.options.dry_run and ask(f"Write {_count(report.steps)}? [y/N]", self.err) != "y":
                 raise CommandError("nothing was written")
             if (status := self._write_while_valid(report)) is not None:
                 return status
@@ -117,10 +134,55 @@ class _Apply:
         policy = Policy(
             at=options.at,
             prune=options.prune,
-            overwrite=[()] if self.asks or live.is_blank else options.overwrite or (),
+            overwrite=[()] if self._asks or live.is_blank else options.overwrite or (),
             held=[*live.overrides, *live.rolling_out],
         )
-        return plan(value, self.file, self.base, policy), live
+        steps = plan(value, self.file, self.base, policy)
+        if never_applied := self._never_applied(steps, live, policy):
+            steps = plan(value, self.file, self.base, replace(policy, overwrite=[*policy.overwrite, *never_applied]))
+        return steps, live
+
+    def _never_applied(self, steps: Sequence[Step], live: Live, policy: Policy) -> list[Path]:
+        """Return the keys that differ from the base although nobody has changed them here, as in a rebuilt cluster.
+
+        Raises:
+            CommandError: most keys of the base are missing, and the history is too incomplete to say why.
+        """
+        skipped = [
+            step.path
+            for step in steps
+            if not step.writes and step.file is not ABSENT and step.base is not ABSENT
+            if not is_same(step.live, step.base) and not overlaps(policy.held, [step.path])
+        ]
+        paths, is_certain = untouched(self.nodes, live, skipped) if skipped else ([], True)
+        if is_certain:
+            return paths
+        missing = [path for path in paths if value_at(live.reading.value, path) is ABSENT]
+        if missing and 2 * len(missing) >= len(plan({}, self.base, ABSENT, Policy(at=policy.at))):
+            raise CommandError(
+                f"nothing was written: it seems that this cluster never had the base. It lacks {len(missing)} of its"
+                f" keys, such as {key_name(missing[0])}. To add them, apply the file once without --base"
+            )
+        return []
+
+    def _review(self, report: Report) -> bool:
+        """Warn about what a plan skips, and about its likely mistakes. Return whether it removes most keys."""
+        at, steps, warnings = self.options.at, report.steps, self.warnings
+        for path in self.options.overwrite or ():
+            if not any(is_within(step.path, [path]) for step in steps):
+                warnings.write(f"onevalue: --overwrite {printable(path_text(path))} matches no key of the plan\n")
+        if kept := [each for each in steps if not each.writes and each.file is ABSENT and each.base is not ABSENT]:
+            warnings.write(
+                "onevalue: without --prune, keys that the file has dropped stay in the cluster. To remove them, even"
+                f" after the base has moved, add --prune {_overwriting(kept)}\n"
+            )
+        if self.options.yes:
+            return False
+        old = report.live.value_for(self.file)
+        new = result_of(old, steps)
+        warn_of_types(old, new, "planned", warnings)
+        dropped_min = DROPPED_MIN if value_at(self.file, at) else 1
+        return warn_of_removals(value_at(old, at), value_at(new, at), warnings, dropped_min)
 
     def _show(self, steps: Sequence[Step], live: Live) -> Report:
         """Print a plan, with the last writer of each key that was changed by hand."""
@@ -131,19 +193,32 @@ class _Apply:
             self.out.flush()
         return report
 
-    def _dry_run(self, report: Report, write: Write) -> int:
+    def _validate(self, report: Report, write: Write) -> int | None:
+        """Validate a write if an option asks for that. Return the exit status, or None if the write may proceed."""
+        if not (self.options.dry_run or self.options.warnings_as_errors):
+            return None
         try:
             response, refusal = write.dry_run(self.nodes), None
         except RefusedError as error:
             response, refusal = None, str(error)
-        if response is None and refusal is None:
+        if response is None and refusal is None and self.options.dry_run:
             self.err.write("onevalue: the node is older than 0.4.0, so it could not check the whole plan\n")
             if report.live.has_schema and not write.force:
                 refusal = schema_refusal(self.nodes, report.steps, write.makes)
         if refusal:
             return self._finish(report, Exit.ERROR, f"the node would refuse this plan: {refusal}")
-        warn_about_flags(write.makes, "planned", self.err, response, report.live.value_for(self.file))
+        old = report.live.value_for(self.file)
+        known = {*flag_warnings(old), *flag_warnings(old, expected=True)}  # another team's mistake must not block this
+        added = [each for each in (response or {}).get("warnings") or flag_warnings(write.makes) if each not in known]
+        warn_about_flags(write.makes, "planned", self.warnings, {"warnings": added}, old)
+        if (status := self._stop_at_warnings(report)) is not None or not self.options.dry_run:
+            return status
         return self._finish(report, Exit.DONE, f"Would write {_count(report.steps)}")
+
+    def _stop_at_warnings(self, report: Report) -> int | None:
+        if self.options.warnings_as_errors and self.warnings.getvalue():
+            return self._finish(report, Exit.ERROR, f"nothing was written: {Warnings.FAILURE}")
+        return None
 
     def _write_while_valid(self, report: Report) -> int | None:
         """Write a plan, again and again if others write other keys. Return None if their writes change the plan."""
@@ -166,8 +241,8 @@ class _Apply:
             _require_visible(report.steps, "together with a null")
         method, sent = ("PUT", new) if patch is None else ("PATCH", patch)
         write = Write(sent, new, method, before.tag, message=options.message, force=options.force)
-        if options.dry_run:
-            return self._dry_run(report, write)
+        if (status := self._validate(report, write)) is not None:
+            return status
         written, where = deliver(write, self.nodes, self.host_count)
         if notice := check_overwritten(written, before, self.nodes):
             self.err.write(f"onevalue: {notice}\n")
@@ -183,13 +258,13 @@ class _Apply:
             raise CommandError("only an object can be rolled out in stages. Apply the file without --stages")
         _require_visible(report.steps, "in a rollout")
         try:
-            running = RunningRollout.prepare(self.nodes, before, new, self.options, self.err)
+            running = RunningRollout.prepare(self.nodes, before, new, self.options, self.err, self.warnings)
         except RefusedError as error:
             if not self.options.dry_run or error.status not in {401, 403}:
                 raise
             return self._write(report, live)  # a reader may not query the hosts, but may validate the value
-        if self.options.dry_run:
-            return self._dry_run(report, running.first_write)
+        if (status := self._validate(report, running.first_write)) is not None:
+            return status
         warn_about_flags(new, "rolling out", self.err, before=before.value)
         status = running.run()
         return self._finish(
@@ -205,14 +280,20 @@ class _Apply:
             self.err.write(f"onevalue: {summary}\n")
         return status
 
-    def _conflict_advice(self, conflicts: Sequence[Path], live: Live) -> str:
-        overwrite = " ".join(f"--overwrite {shlex.quote(printable(path_text(path)))}" for path in conflicts)
+    def _conflict_advice(self, conflicts: Sequence[Step], live: Live) -> str:
+        overwrite = _overwriting(conflicts)
         why = "the file and the cluster have both changed the keys marked !"
-        if all(overlaps(live.overrides, [path]) for path in conflicts):
+        if not self.options.prune and any(replaces_group(step.path, step.live, step.file) for step in conflicts):
+            why, overwrite = "the file replaces a group of keys with a single value", f"--prune {overwrite}"
+        elif all(overlaps(live.overrides, [step.path]) for step in conflicts):
             why = "the keys marked ! have temporary overrides"
         elif self.base is ABSENT:
             why = "without --base, every key that differs is a conflict"
         return f"nothing was written: {why}. To write the file's values anyway, add {overwrite}"
+
+
+def _overwriting(steps: Sequence[Step]) -> str:
+    return " ".join(f"--overwrite {shlex.quote(printable(path_text(step.path)))}" for step in steps)
 
 
 def _effect(steps: Sequence[Step], live: Live) -> object:

@@ -49,7 +49,7 @@ def diff(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         raise UsageError("pass either a file or --against HOST")
     nodes = nodes_of(options)
     if options.file is not None:
-        other = read_file(options.file, options.at, err)
+        other = read_file(options.file, options.at, err, lambda: nodes.whole().value)
     else:
         connection = {"url": [options.against], "token_file": options.against_token_file or options.token_file}
         others = nodes_of(argparse.Namespace(**vars(options) | connection))

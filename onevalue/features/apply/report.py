@@ -13,7 +13,7 @@ from onevalue.cli.value_arguments import type_name
 from onevalue.document.paths import ABSENT, Path, differences, path_text
 from onevalue.document.values import is_same
 from onevalue.features.apply.cluster import Live, SetBy
-from onevalue.features.apply.plan import Action, Step, replaces_group
+from onevalue.features.apply.plan import Action, Step
 from onevalue.store.crdt.rebasing import overlaps
 
 MARKS = {Action.ADD: "+", Action.CHANGE: "~", Action.REMOVE: "-", Action.KEEP: "=", Action.CONFLICT: "!"}
@@ -90,15 +90,13 @@ class Report:
 
 def _in_file(step: Step) -> str:
     """Say what the file wants for a key that is not written."""
-    is_kept = step.action is Action.KEEP
-    if step.file is ABSENT and not is_kept:
+    if step.file is ABSENT and step.action is not Action.KEEP:
         return "the file removes it"
     if step.file is ABSENT:
         return "not in the file" + ("" if step.base is ABSENT else ", and removals need --prune")
     if _has_details(step):
         return "the file would change:"
-    needs_prune = is_kept and replaces_group(step.path, step.live, step.file)
-    return f"the file says {json_text(step.file)}" + (", which needs --prune" if needs_prune else "")
+    return f"the file says {json_text(step.file)}"
 
 
 def _new_type(step: Step) -> str:

@@ -28,6 +28,7 @@ from onevalue.cli.subcommand import (
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
+from onevalue.common.option_text import SECONDS
 from onevalue.document.paths import ABSENT, Path, find, path_text, similar_path
 from onevalue.features.audit.cursor_file import CursorFile, split_id
 from onevalue.features.audit.records import LIMIT_MAX, POSITIONS_PER_S, TIME_MAX_S, Event
@@ -93,6 +94,8 @@ def moment(text: str) -> float:
 
 def audit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """List the entries of the audit trail, and report its gaps."""
+    if options.since is not None and options.since == options.until and options.since % SECONDS["d"] == 0:
+        options.until += SECONDS["d"]  # the same date twice means that whole day
     if options.since is not None and options.until is not None and options.since >= options.until:
         raise UsageError("--since must be earlier than --until")
     if options.tokens and options.path:

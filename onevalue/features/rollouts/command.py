@@ -15,7 +15,7 @@ from onevalue.cli.sources import STANDARD_INPUT
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError
 from onevalue.cli.terminal import write_json
 from onevalue.cli.value_arguments import FILE_MARK, typed_value
-from onevalue.cli.write_warnings import add_yes_option, confirm_removals, key_warnings
+from onevalue.cli.write_warnings import add_yes_option, confirm_write, key_warnings, warn_of_types
 from onevalue.cli.writing import add_message_option, author
 from onevalue.client.failover import proposed_state
 from onevalue.client.nodes import Nodes
@@ -92,7 +92,7 @@ def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         new = typed_value(FILE_MARK + text if text == STANDARD_INPUT else text, before.value, err=err)
     new = _suitable(new, before.value)
     if not options.yes:
-        confirm_removals(before.value, new, out, err)
+        confirm_write(keys, before.value, new, out, err)
     running = RunningRollout.prepare(nodes, before, new, options, err)
     _warn(keys, before.value, running.new, err)
     status = running.run()
@@ -143,6 +143,7 @@ def _warn(keys: dict[Path, Value], old: Value, new: Value, err: TextIO) -> None:
     err.write(flags.getvalue().replace(": onevalue set ", ", roll out "))
     others = {path: value for path, value in keys.items() if path not in missed}
     err.writelines(f"onevalue: rolling out, and {each}\n" for each in key_warnings(others, old, new_keys=False))
+    warn_of_types(old, new, "rolling out", err)
 
 
 def _suitable(new: Value, old: Value) -> dict[str, Value]:

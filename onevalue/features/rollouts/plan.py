@@ -38,7 +38,7 @@ _PERCENT = re.compile(r"([1-9][0-9]?|100)%")
 
 
 class EmptyStageError(OneValueError):
-    """No host matches the first stage of the rollout."""
+    """No host matches the first stage of the rollout, or a later stage could never have a host."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,9 +124,21 @@ def stages_of(wanted: Sequence[str], hosts: Mapping[str, Mapping[str, str]], val
     return stages
 
 
+def check_stages(wanted: Sequence[str], hosts: Mapping[str, Mapping[str, str]]) -> None:
+    """Raise EmptyStageError for a stage that would be skipped in any cluster, so that the rollout would go too fast."""
+    reached = 0
+    for text in filter(None, wanted):
+        percent = _PERCENT.fullmatch(text)
+        if not percent and re.fullmatch(r"[0-9.]+|[^=]*%.*", text) and not _matching(text, hosts):
+            raise EmptyStageError(f"{text} is neither a host nor a whole percentage from 1% to 100%")
+        if (int(percent[1]) if percent else 99) < reached:
+            raise EmptyStageError(f"{text} comes after {reached}%. Stages are cumulative, so list the smallest first")
+        reached = int(percent[1]) if percent else reached
+
+
 def unmatched_stages(wanted: Sequence[str], hosts: Mapping[str, Mapping[str, str]]) -> list[str]:
     """Return the tags and names in `wanted` that match no host. `stages_of` skips them."""
-    return [text for text in dict.fromkeys(wanted) if text and not (_PERCENT.fullmatch(text) or _matching(text, hosts))]
+    return [text for text in dict.fromkeys(wanted) if not (_PERCENT.fullmatch(text) or _matching(text, hosts))]
 
 
 def _matching(text: str, hosts: Mapping[str, Mapping[str, str]]) -> set[str]:

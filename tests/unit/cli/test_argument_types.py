@@ -6,7 +6,7 @@ from collections.abc import Callable
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli.subcommand import acks, key_path, seconds, tag, within
+from onevalue.cli.subcommand import acks, age, key_path, seconds, tag, within
 from onevalue.client.nodes import split, url_of
 from onevalue.common.types import Generation
 from onevalue.store.state import State
@@ -46,7 +46,6 @@ TAKEN: dict[Callable[[str], object], dict[str, object]] = {
     acks: {"all": "all", "All": "all", "MAJORITY": "majority", "3": "3", "03": "3"},
     key_path: {
         **dict.fromkeys((".a.b", "a.b", '."a".b', '.a."b"'), ("a", "b")),
-        "": (),
         ".": (),
         '."a.b"': ("a.b",),
         **dict.fromkeys(("a.0", ".a[0]", '.["a"][0]'), ("a", "0")),
@@ -65,11 +64,12 @@ TAKEN: dict[Callable[[str], object], dict[str, object]] = {
 """For each type: what people type, and the value that it has."""
 
 REFUSED: dict[Callable[[str], object], tuple[str, ...]] = {
-    seconds: ("ten", "1,5", "", "s", "1M", "1h30", "5 parsecs", "1:30", "0", "-1", "inf", "nan", "0s"),
+    seconds: ("ten", "1,5", "", "s", "1h30", "5 parsecs", "1:30", "0", "-1", "inf", "nan", "0s"),
     tag: ("", "latest", "12", "12-", "HEAD~1", "-1", f"#{TAG}", "12-xyz"),
     acks: ("", "most", "0", "-1", "1.5", "10001", "half", "\u0662"),
     within(int, 1, 9): ("", "all", "5.5", "1k", TAG, "0", "10", "-1"),
-    key_path: (".list[-1]", ".list[a]", "a b", ".a..b", ".a.", "..", ".a=1", '."a'),
+    key_path: (".list[-1]", ".list[a]", "a b", ".a..b", ".a.", "..", ".a=1", '."a', ""),
+    age: ("1M",),
 }
 """Invalid input for each type."""
 

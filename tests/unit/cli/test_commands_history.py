@@ -104,14 +104,14 @@ class HistoryTests(CommandTestCase):
         assert [line.strip() for line in out.splitlines() if line.startswith("  ")] == ["4 -> 5", "no change", "4"]
 
     def test_history_can_be_filtered_by_key(self) -> None:
-        """Look through all that the node keeps. The first write that is known counts, if it has the part."""
+        """Look through all that the node keeps. What the oldest entry changed is unknown."""
         entries = [
             written(9, {**OFF, "percent": 7}),
             written(8, OFF, "INC-4"),
             written(7, {**ON, "x": 1}),
             written(6, ON),
         ]
-        for options, messages in (([], ["INC-4", ""]), (["--limit", "1"], ["INC-4"])):
+        for options, messages in (([], ["INC-4"]), (["--limit", "1"], ["INC-4"])):
             self.serve_history(*entries)
             _, out, _ = self.run_("history", ".flags.checkout", "--json", *options)
             assert [each.get("message", "") for each in json.loads(out)["history"]] == messages

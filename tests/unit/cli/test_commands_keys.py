@@ -89,7 +89,7 @@ class SetTests(KeysTestCase):
             [".a=\udcff"],
         ]:
             check_wording(self.usage("set", *words))
-        assert "not allowed with" in self.usage("set", ".a=1", "--string", "b")
+        assert "only one of" in self.usage("set", ".a=1", "--string", "b")
 
     def test_a_write_records_its_author_and_message(self) -> None:
         """Name the user behind sudo. Cut a long name, and refuse a long reason."""

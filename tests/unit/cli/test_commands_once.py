@@ -180,7 +180,7 @@ class OnceTests(CommandTestCase):
         check_wording(self.usage("once", "--list", "migrate", "true"))
         check_wording(self.usage("once", "migrate"))
         assert "onevalue once --again migrate COMMAND" in self.usage("once", "migrate", "--again", "true")
-        assert "once NAME sudo" in self.usage("once", "sudo", "true")
+        assert "once NAME sudo" in self.usage("once", "sudo", "-u", "app", "true")
         assert "once NAME sh" in self.usage("once", "sh", "-c", "true")
         assert "--forget" in self.usage("once", "--older-than", "1d", "--list")
         assert "--older-than" in self.usage("once", "--forget", "a*")

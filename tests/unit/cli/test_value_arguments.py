@@ -30,8 +30,8 @@ BEFORE: dict[str, Any] = {
 SETTINGS: Value = {f"key{number}": number for number in range(60)}
 
 SILENT: dict[str, dict[str, Value]] = {
-    ".percent=25": {"percent": 25},
-    "'.percent = 25'": {"percent": 25},
+    ".percent=25.0": {"percent": 25.0},
+    "'.percent = 25.0'": {"percent": 25.0},
     "percent=9.90": {"percent": 9.9},
     ".percent=1e3": {"percent": 1000.0},
     "'.release=\"v1.3\"'": {"release": "v1.3"},
@@ -187,7 +187,7 @@ class ValueTests(InputTestCase):
     def test_a_terminal_warns_only_about_new_keys_that_resemble_another(self) -> None:
         self.hold(BEFORE)
         assert self.at_terminal("set", ".new=1")[2] == ""
-        assert self.at_terminal("set", ".percnt=2")[2].endswith("A similar key is .percent\n")
+        assert self.at_terminal("set", ".percnt=2", "-y")[2].endswith(".percent is still 10.5\n")
 
     def test_a_missing_value_is_explained(self) -> None:
         check_wording(self.usage("set"))
@@ -242,10 +242,12 @@ class DestructiveWriteTests(InputTestCase):
         assert (status, "JSON Patch" in err, self.holds({"a": 1})) == (1, True, True)
 
     def test_the_output_of_get_json_restores_its_value(self) -> None:
-        for path, words in ((".", "@~/backup.json"), (".ratio", ".ratio=@~/backup.json")):
-            self.hold(BEFORE)
-            (self.home / "backup.json").write_text(self.run_("get", path, "--json")[1])
-            assert (self.set_(words, BEFORE | {"ratio": {"a": 2}})[0], self.holds(BEFORE)) == (0, True)
+        self.hold(BEFORE)
+        backup = self.run_("get", "--json")[1]
+        (self.home / "backup.json").write_text(backup)
+        assert (self.set_("@~/backup.json", BEFORE | {"ratio": {"a": 2}})[0], self.holds(BEFORE)) == (0, True)
+        assert "all of it" in self.set_(".last=@~/backup.json")[1]
+        assert self.node.store.current.value["last"]["tag"] == json.loads(backup)["tag"]
 
     def test_a_value_that_only_resembles_that_output_is_kept(self) -> None:
         value: Value = {"value": 1, "generation": 2, "origin": "eu", "time": 3, "tag": "v1"}

@@ -1,13 +1,14 @@
 """Tests for the conversion of JSONC, YAML and TOML files to JSON."""
 
 import json
+import tracemalloc
 
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import NoJsonError
 from onevalue.document.formats import from_yaml
-from onevalue.document.formats.conversion import json_of
+from onevalue.document.formats.conversion import Typing, json_of
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, is_same, parse_json
 
 SETTINGS = {"checkout": True, "limits": {"rps": 25, "share": 0.5}, "hosts": ["a", "b"], "note": "größer\n// #1\n"}
@@ -70,6 +71,59 @@ class ConversionTests(SynchronousTestCase):
             parse_json(json_of("a: 1\nb: größer\n".encode("latin-1"), "a.yaml"))
 
 
+class ExtensionTests(SynchronousTestCase):
+    """Files whose name and content suggest different formats."""
+
+    def test_another_format_under_an_unknown_name_gets_the_rule(self):
+        for path, text in (
+            ("/dev/fd/63", "shop:\n  a: 1"),
+            (".env", "A=1"),
+            ("a.properties", "# c\na=1"),
+            ("-", "[a]"),
+        ):
+            assert "*.yaml" in refusal(text, path).what
+        for path, text in (("a.json", "a: 1"), ("-", '{"a": ?}')):
+            assert "*.yaml" not in refusal(text, path).what
+
+    def test_a_toml_header_that_is_also_json_is_a_table(self):
+        assert [read(text, "a.toml") for text in ('["a"]', '[["a"]]', "[1, 2]")] == [{"a": {}}, {"a": [{}]}, [1, 2]]
+
+
+class AmbiguityTests(SynchronousTestCase):
+    """Literals whose meaning depends on what is stored."""
+
+    def read(self, text, stored, path="a.yaml"):
+        """Return the value, and the line of each warning."""
+        doubts = []
+        value = parse_json(json_of(text.encode(), path, Typing(lambda: stored, doubts.append)))
+        return value, [each.line for each in doubts]
+
+    def test_a_yaml_1_1_boolean_is_refused_where_a_boolean_is_stored(self):
+        stored = {"shop": {"checkout": True}, "days": [True]}
+        cases = [f"shop:\n  checkout: {word}" for word in ("off", "No", "ON", "y", "fAlse")]
+        cases += ["\nd: &d off\nshop: {checkout: *d}", "\nd: &d {checkout: off}\nshop: {<<: *d}", "\ndays: [true, no]"]
+        for text in cases:
+            with pytest.raises(NoJsonError, match="line 2: a boolean is stored"):
+                self.read(text, stored)
+
+    def test_it_gets_a_warning_unless_a_string_is_certain(self):
+        text = "country: no\nnew: off\nquoted: 'off'\nflag: {defaultVariant: off, targeting: {if: [a, on]}}\non: 1"
+        value, lines = self.read(text, {"country": "se"})
+        assert (value["country"], value["new"], value["flag"]["defaultVariant"], lines) == ("no", "off", "off", [2])
+
+    def test_any_spelling_of_a_number_is_read_where_a_number_is_stored(self):
+        for word, number in {"0.10": 0.1, "1_000": 1000, "+5": 5, "1e3": 1000.0}.items():
+            assert is_same(self.read(f"a: {word}", {"a": 0.5})[0], {"a": number})
+        assert self.read("a = [1.5, 0.10]\nb = 2.5", {"a": [1]}, "a.toml") == ({"a": [1.5, 0.1], "b": 2.5}, [])
+        for word, stored in (("0644", 1), ("1.10", "1.9"), ("1.10", True)):
+            with pytest.raises(NoJsonError):
+                self.read(f"a: {word}", {"a": stored})
+
+    def test_timestamps_are_the_strings_that_were_written(self):
+        for word in ("2026-12-24", "2026-12-24T10:00:00.50Z", "2026-12-24 10:00:00+01:00", "10:00:00"):
+            assert read(f"a: [{word}]", "a.yaml") == read(f"a = [{word}] # c", "a.toml") == {"a": [word]}
+
+
 class JsoncTests(SynchronousTestCase):
     """JSON with comments and trailing commas."""
 
@@ -112,8 +166,7 @@ class YamlTests(SynchronousTestCase):
             "b: -.inf": "range",
             "b: 1e999": "range",
             "b: 1e-999": "range",
-            "b: 2026-12-24": "date",
-            "b: 2026-12-24T10:00:00Z": "date",
+            "1.10: b": "key must be a string",
             "'a': 2": "duplicate key",
             "b: {<<: {}, <<: {}}": "duplicate key",
             "404: b": "key must be a string",
@@ -131,6 +184,14 @@ class YamlTests(SynchronousTestCase):
         cases = {"b: c: d": "invalid YAML", "b: [1": "invalid YAML", 'b: "c': "invalid YAML", "b:\n\tc: 1": "tabs"}
         check_refusals("a.yaml", "a: 1", {**cases, "b: \x07": "control character", "b:1": "invalid YAML"})
         refusal('a: "\\UFFFFFFFF"', "a.yaml")
+
+    def test_tabs_separate_tokens_and_stay_in_strings(self):
+        text = 'a:\t1\t# c\nb:\t\n-\tx\ty\t\nc: "\t\\\t"\t\nd:\t|\t# c\n  x\ty\n  \tz\n'
+        assert read(text, "a.yaml") == {"a": 1, "b": ["x\ty"], "c": "\t\t", "d": "x\ty\n\tz\n"}
+
+    def test_a_block_scalar_may_start_with_a_line_of_spaces(self):
+        for style in "|>":
+            assert read(f"a: {style}\n \n  x\n", "a.yaml") == {"a": "\nx\n"}
 
     def test_yaml_1_1_is_refused(self) -> None:
         assert refusal("%YAML 1.1\n---\na: on", "a.yaml").line == 1
@@ -179,8 +240,6 @@ class TomlTests(SynchronousTestCase):
         cases = {
             "b = 1.10": "would be stored as 1.1",
             "b = [[1], # c\n{d = 1}, 1.10]": "would be stored as 1.1",
-            "b = {c = 2026-12-24}": "date",
-            "b = 10:00:00": "time",
             "b = nan": "range",
             "b = -inf": "range",
             "b = 9223372036854775808": "64-bit",
@@ -195,3 +254,14 @@ class TomlTests(SynchronousTestCase):
 
     def test_depth_is_bounded(self) -> None:
         assert "nested" in refusal("a = " + "[" * 5000, "a.toml").what
+
+    def test_dotted_keys_are_refused_before_they_exhaust_memory(self):
+        many = "".join(f"k{n}{'.a' * 60} = 1\n" for n in range(2000))
+        for text in ("a" + ".a" * 3000 + " = 1", "[a" + ' . "a"' * 3000 + "]", many):
+            tracemalloc.start()
+            try:
+                what, peak = refusal(text, "a.toml").what, tracemalloc.get_traced_memory()[1]
+            finally:
+                tracemalloc.stop()
+            assert ("more than" in what, peak < 4 << 20) == (True, True)
+        assert read(f"a = '{'.a' * 100}' # {'.a' * 100}", "a.toml") == {"a": ".a" * 100}

@@ -127,7 +127,7 @@ class ApplyTests(ApplyTestCase):
         assert changed == {"action": "change", **path, "old": 10, "new": 25, "base": 10}
 
     def test_a_dry_run_points_out_likely_mistakes(self):
-        patch = {"checkout": "no", "limits": 0, "flags": {"sale": {"defaultVariant": "maybe"}}}
+        patch = {"checkout": "no", "flags": {"sale": {"defaultVariant": "maybe"}}}
         check_wording("".join(self.apply(patch, "--dry-run", "--overwrite", ".flags.sale.state")[1:]))
 
     def test_a_message_with_a_split_character_is_accepted(self):
@@ -179,6 +179,95 @@ class SchemaTests(ApplyTestCase):
         self.script["PUT /v1/value/dry-run"] = [answer(403, {"detail": "the token ci may not change .checkout"})]
         status, _, err = self.apply({"checkout": False}, "--dry-run")
         assert (status, "may not change" in err) == (1, True)
+
+
+class RebuiltClusterTests(ApplyTestCase):
+    """A cluster to which the base was never applied."""
+
+    def rebuild(self, state):
+        self.node = WebNode(state=state).start_features()
+
+    def test_keys_that_nobody_has_changed_are_written(self):
+        self.rebuild(State(Generation(0), 42))
+        self.by_hand("{}")
+        self.by_hand(".checkout=false")
+        assert (self.apply(FASTER)[0], self.value) == (0, patched(BASE, {**FASTER, "checkout": False}))
+
+    def test_an_initial_object_is_not_a_change_by_hand(self):
+        self.rebuild(State(Generation(0), {"release": "v0"}))
+        assert (self.apply({})[0], self.value) == (0, BASE)
+
+    def test_keys_that_were_removed_by_hand_stay_absent(self):
+        self.by_hand("{}")
+        assert (self.apply({})[0], self.value) == (0, {})
+
+    def test_without_the_whole_history_most_keys_must_exist(self):
+        self.rebuild(State(Generation(5000), {"checkout": True}))
+        status, _, err = self.apply({})
+        assert (status, "never had the base" in err, self.value) == (1, True, {"checkout": True})
+        self.rebuild(State(Generation(5000), patched(BASE, {"release": None})))
+        assert (self.apply({})[0], "release" in self.value) == (0, False)
+
+
+class WarningTests(ApplyTestCase):
+    """Plans that are valid, but probably not meant."""
+
+    def check_warning(self, words, file, *options):
+        """Check that a warning fails the plan with --warnings-as-errors, and only then."""
+        command = ("apply", file, "--base", self.file(BASE, "base.json"), *options)
+        for more in (["--warnings-as-errors"], ["--warnings-as-errors", "--dry-run"]):
+            status, _, err = self.run_(*command, *more)
+            assert (status, words in err, self.value) == (1, True, BASE), err
+        status, _, err = self.run_(*command)
+        assert (status, words in err) == (0, True), err
+
+    def yaml(self, old, new):
+        (self.directory / "prod.yaml").write_text(json.dumps(BASE, indent=1).replace(old, new) + " # YAML")
+        return str(self.directory / "prod.yaml")
+
+    def test_a_file_without_keys(self):
+        self.check_warning("removes 7 of 7 keys", self.file({}), "--prune")
+
+    def test_a_subtree_without_keys(self):
+        self.check_warning("removes 1 of 1 keys", self.file({"limits": {}}), "--prune", "--at", ".limits")
+
+    def test_a_terminal_asks_before_it_removes_most_keys(self):
+        command = ("apply", self.file({}), "--base", self.file(BASE, "base.json"), "--prune")
+        assert (self.at_terminal(*command, types="\n")[0], self.value) == (1, BASE)
+        assert (self.at_terminal(*command, "--yes", "--warnings-as-errors")[0], self.value) == (0, {})
+
+    def test_an_invalid_flag(self):
+        file = self.file(patched(BASE, {"flags": {"sale": {"state": "enabled"}}}))
+        self.check_warning("state must be", file)
+        assert [self.run_("check", file, *more)[0] for more in ([], ["--warnings-as-errors"])] == [0, 1]
+
+    def test_an_invalid_flag_of_another_team_blocks_nothing(self):
+        self.by_hand('.flags.sale.state="enabled"')
+        assert self.apply(FASTER, "--warnings-as-errors")[0] == 0
+
+    def test_a_change_of_type(self):
+        self.check_warning("from a boolean to a string", self.file({**BASE, "checkout": "false"}))
+
+    def test_a_skipped_removal_can_be_applied_after_the_base_has_moved(self):
+        file = self.file(patched(BASE, {"release": None}))
+        self.check_warning("--prune --overwrite .release", file)
+        assert self.run_("apply", file, "--base", file, "--prune", "--overwrite", ".release")[0] == 0
+        assert "release" not in self.value
+
+    def test_a_change_that_needs_prune_fails(self):
+        status, _, err = self.apply({"limits": 0})
+        assert (status, self.value) == (3, BASE)
+        assert self.apply({"limits": 0}, *shlex.split(err.partition(", add ")[2]))[0] == 0
+
+    def test_yaml_off_for_a_new_key(self):
+        self.check_warning("prod.yaml, line 2: off", self.yaml('"checkout"', '"new": off, "checkout"'))
+
+    def test_yaml_off_for_a_switch_is_an_error_but_not_in_the_base(self):
+        file = self.yaml('"checkout": true', '"checkout": off')
+        for command in (("apply", file, "--overwrite", "."), ("set", f"@{file}"), ("diff", file)):
+            status, _, err = self.run_(*command)
+            assert (status != 0, "prod.yaml, line 2: a boolean" in err, self.value) == (True, True, BASE)
+        assert self.run_("apply", self.file(BASE), "--base", file)[0] == 0
 
 
 class OverrideTests(ApplyTestCase):

@@ -80,7 +80,7 @@ class PlanTests(SynchronousTestCase):
 
     def test_replacing_a_group_needs_prune(self):
         base = {"t": {"a": 1}}
-        assert [actions(base, {"t": None}, base, prune=each)[".t"] for each in (False, True)] == ["keep", "change"]
+        assert [actions(base, {"t": None}, base, prune=each)[".t"] for each in (False, True)] == ["conflict", "change"]
 
     def test_other_subtrees_are_ignored(self):
         live, file = {"shop": {"a": 1}, "pay": 1}, {"shop": {"b": 1}, "pay": 2}

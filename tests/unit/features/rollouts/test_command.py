@@ -17,6 +17,7 @@ from tests.support.command_in_memory import URL, CommandTestCase, answer
 from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
 from tests.support.web_node import WebNode
+from tests.unit.features.tokens.node import SecuredNode
 
 OLD = {"release": "v1.2"}
 NEXT = {"release": "v1.3"}
@@ -130,7 +131,7 @@ class RolloutTests(CommandTestCase):
         return stages, self.run_("rollout", '.release="v1.3"', *words)[2]
 
     def test_a_check_with_a_shell_operator_is_refused_and_the_advice_works(self) -> None:
-        for check in ("true && false", "true | false", "true a; false", "true 'a b' ||false", "true > log", "true &"):
+        for check in ("true && false", "true | false", "true a; false", "true 'a b' ||false"):
             status, _, err = self.run_("rollout", '.release="v1.3"', "--check", check)
             assert (status, self.node.store.current.value) == (2, OLD), check
             [advised] = shlex.split(err.rpartition("--check ")[2].splitlines()[0])
@@ -143,7 +144,15 @@ class RolloutTests(CommandTestCase):
             assert (bool(stages), err) == (True, ""), check
 
     def test_other_shell_syntax_in_a_check_gets_a_warning(self) -> None:
-        for check in ("true $ONEVALUE_HOSTS", 'true "$A"', "true a|b", "true >/dev/null 2>&1", "true\nfalse"):
+        for check in (
+            "true $ONEVALUE_HOSTS",
+            'true "$A"',
+            "true a|b",
+            "true >/dev/null 2>&1",
+            "true\nfalse",
+            "true > log",
+            "true &",
+        ):
             stages, err = self.plan_only("--check", check)
             assert (bool(stages), "sh -c" in err) == (True, True), check
 
@@ -151,10 +160,27 @@ class RolloutTests(CommandTestCase):
         assert self.run_("rollout", '.release="v1.3"', "--check", "true 'a")[0] == 2
 
     def test_each_stage_without_a_host_is_named(self) -> None:
-        stages, err = self.plan_only("--check", "true", "--stages", "web-2,web3,zone=b,web-2,1%,50,100%,")
+        stages, err = self.plan_only("--check", "true", "--stages", "web-2,web3,zone=b,web-2,1%,,100%")
         assert len(stages) == 2
         first, second, third = err.splitlines()
-        assert ("'web3'" in first, "web-3" in first, "'zone=b'" in second, "'50'" in third) == (True,) * 4
+        assert ("'web3'" in first, "web-3" in first, "'zone=b'" in second, "''" in third) == (True,) * 4
+
+    def test_stages_that_would_vanish_in_any_cluster_are_refused(self) -> None:
+        for stages in ("n1,10,50,100", "100%,10%", "50%,10%", "100%,n1", "n1,12.5%", "n1,0%", "n1,10% 50%"):
+            self.members_respond({"n1": '{"tag": "5-0", "applied": null}'})
+            status, _, err = self.run_("rollout", ".release=v1.3", "--stages", stages, "--check", "true")
+            assert (status, "--stages" in err, self.node.store.current.generation) == (2, True, 5), stages
+
+    def test_the_pace_of_a_rollout_token_is_checked_before_the_first_write(self) -> None:
+        self.node = SecuredNode()
+        self.environ["ONEVALUE_TOKEN"] = self.node.create("ci", write=[".pay"], rollout=[".shop.release"])
+        started = []
+        self.patch(RunningRollout, "run", lambda running: started.append(running.options.every) or Exit.DONE)
+        statuses = []
+        for key, every in ((".shop.release", "5s"), (".shop.release", "40s"), (".pay.new", "5s")):
+            self.members_respond({"n1": '{"tag": "5-0", "applied": null}'})
+            statuses.append(self.run_("rollout", f"{key}=v2", "--every", every, "--check", "true")[0])
+        assert (statuses, started) == ([2, 0, 0], [60, 5])
 
     def test_repeated_stages_add_up(self) -> None:
         stages, err = self.plan_only("--check", "true", "--stages", "web-2", "--stages", "web-1")
