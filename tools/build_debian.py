@@ -15,9 +15,6 @@ PYTHON = "/usr/bin/python3"
 HOME = "opt/onevalue"
 """The same path as in manual installations, so that their units and symlinks keep working."""
 
-SETTINGS = "etc/default/onevalue"
-"""A conffile. If its text changes, dpkg prompts everyone who has edited it, which blocks unattended upgrades."""
-
 CONTROL = """\
 Package: onevalue
 Version: {version}
@@ -69,6 +66,14 @@ def put(root: Path, path: str, text: str, mode: int = 0o644) -> None:
     file.chmod(mode)
 
 
+def add_scripts(root: Path) -> None:
+    """Add the maintainer scripts, and the template from which postinst creates /etc/default/onevalue."""
+    source = CLONE / "deploy" / "debian"
+    put(root, "usr/share/onevalue/default", (source / "default").read_text())
+    for script in ("preinst", "postinst", "prerm", "postrm"):
+        put(root, f"DEBIAN/{script}", (source / script).read_text(), 0o755)
+
+
 def main() -> None:
     """Build the package, and print its path."""
     python = output(PYTHON, "--version").strip()
@@ -83,7 +88,6 @@ def main() -> None:
         make_environment(root, wheel)
         for unit in ("onevalue.service", "onevalue.socket"):
             put(root, f"lib/systemd/system/{unit}", (CLONE / "deploy" / unit).read_text())
-        put(root, SETTINGS, (CLONE / "deploy" / "debian" / "default").read_text())
         put(root, "usr/share/doc/onevalue/copyright", (CLONE / "LICENSE").read_text())
         completion = output(root / HOME / "bin" / "python", root / HOME / "bin" / "onevalue", "completion", "bash")
         put(root, "usr/share/bash-completion/completions/onevalue", completion)
@@ -93,9 +97,7 @@ def main() -> None:
         version, architecture = wheel.name.split("-")[1], output("dpkg", "--print-architecture").strip()
         size_kib = output("du", "-sk", root).split()[0]
         put(root, "DEBIAN/control", CONTROL.format(version=version, architecture=architecture, size_kib=size_kib))
-        put(root, "DEBIAN/conffiles", f"/{SETTINGS}\n")
-        for script in ("preinst", "postinst", "prerm", "postrm"):
-            put(root, f"DEBIAN/{script}", (CLONE / "deploy" / "debian" / script).read_text(), 0o755)
+        add_scripts(root)
         package = CLONE / "build" / f"onevalue_{version}_{architecture}.deb"
         package.parent.mkdir(exist_ok=True)
         output("dpkg-deb", "--root-owner-group", "--build", root, package)

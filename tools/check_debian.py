@@ -27,6 +27,9 @@ WAIT_TIME_MAX_S = 60.0
 PREVIOUS_UNIT = "992de76:dist/onevalue.service"
 """The unit that manual installations use."""
 
+RELEASES = ("acaf664", "e43d51b3")
+"""The releases that have a package."""
+
 MAIN_PID = ("systemctl", "show", "--property=MainPID", "onevalue")
 DROP_IN = """\
 [Service]
@@ -313,17 +316,33 @@ def check_manual_installation(before: Path, current: Path) -> None:
         expect(host.status()["name"], "by-hand", "settings of the manual installation")
 
 
+def check_settings(released: list[Path], current: Path) -> None:
+    """Upgrade from each release and roll back to the last, with edited settings and nobody to answer a prompt."""
+    for before in released:
+        root = bare_copy("settings")
+        for package in (before, current, released[-1], current):
+            shutil.copy(package, root / "root")
+            output("chroot", root, "dpkg", "--install", f"/root/{package.name}")
+            if package is before:
+                (root / SETTINGS).write_text("ONEVALUE_NAME=edited\n")
+            expect((root / SETTINGS).read_text(), "ONEVALUE_NAME=edited\n", f"settings after {package.name}")
+
+
+def build(release: str | None = None) -> Path:
+    """Build the package of a release, or of the working tree."""
+    source = CLONE if release is None else BUILD / release
+    if release is not None:
+        shutil.rmtree(source, ignore_errors=True)
+        output("git", "clone", "--quiet", "--no-checkout", CLONE, source)
+        output("git", "-C", source, "checkout", "--quiet", release)
+    return source / output(sys.executable, source / "tools/build_debian.py").strip()
+
+
 def main() -> None:
-    """Build the current package and an earlier one, and check them."""
-    # The second most recent commit that changed the build script can build a package. A shallow clone may lack it.
-    earlier = output("git", "rev-list", "-1", "--skip=1", "HEAD", "--", "tools/build_debian.py").strip() or "HEAD"
-    source = BUILD / "before"
-    shutil.rmtree(source, ignore_errors=True)
-    output("git", "clone", "--quiet", "--no-checkout", CLONE, source)
-    output("git", "-C", source, "checkout", "--quiet", earlier)
-    before, current = (
-        clone / output(sys.executable, clone / "tools/build_debian.py").strip() for clone in (source, CLONE)
-    )
+    """Build the current package and the released ones, and check them."""
+    released, current = [build(release) for release in RELEASES], build()
+    before = released[-1]
+    check_settings(released, current)
     check_new_host(before, current)
     check_manual_installation(before, current)
     check_reload(current)
