@@ -41,8 +41,10 @@ setup(
     package_data={"onevalue": ["py.typed"], "onevalue.features.page": ["browser/*"]},
     entry_points={"console_scripts": ["onevalue=onevalue.cli.main:main"]},
     install_requires=[
-        "twisted[tls]>=24.11,<27",  # web/server/ uses private names: run the tests before you raise the bound
-        "pyopenssl>=24",
+        # Earlier versions fail TLS handshakes with a current pyOpenSSL. web/server/ uses private names of Twisted, so
+        # run the tests before you raise the upper bound.
+        "twisted[tls]>=26.4,<27",
+        "pyopenssl>=25.2,<27",  # Twisted needs X509 and PKey, which pyOpenSSL is phasing out
         "service-identity>=23.1",  # certificate host name verification
         "klein>=24.8",
         "treq>=24.9",
@@ -50,7 +52,7 @@ setup(
         "werkzeug>=3",  # routing errors raised by Klein
         "zope-interface>=6.2",  # Twisted's interfaces
         "msgpack>=1.0.5",
-        "cryptography>=42",
+        "cryptography>=45.0.7",
         "prometheus-client>=0.20",
         "google-re2>=1.1",  # tag filters of queries: with Python's re, one pattern could stall the node indefinitely
         "ruamel-yaml>=0.19.1",  # YAML 1.2 files; earlier versions depend on a C extension

@@ -34,6 +34,7 @@ from twisted.web.iweb import IPolicyForHTTPS, IResponse
 from onevalue.client import failover
 from onevalue.client.failover import Lost, NotSent, Outcome, Plan, Request
 from onevalue.client.responses import RESPONSE_SIZE_MAX, HostIdentity, Reading, Response, reading, refusal
+from onevalue.client.tls import Endpoints
 from onevalue.client.watched_value import Watched
 from onevalue.client.write_request import plan_write
 from onevalue.common.deferreds import InFlight
@@ -87,8 +88,8 @@ class Client:
         self._authorization = {} if token is None else {"Authorization": f"Bearer {token}"}
         self._timeout_s = timeout_s
         self._rng = rng or secrets.SystemRandom()
-        policy = tls or BrowserLikePolicyForHTTPS()
-        self._agent = Agent(reactor, policy, CONNECT_SHARE * timeout_s, pool=QuietPool(reactor, persistent=False))
+        endpoints = Endpoints(reactor, tls or BrowserLikePolicyForHTTPS(), CONNECT_SHARE * timeout_s)
+        self._agent = Agent.usingEndpointFactory(reactor, endpoints, QuietPool(reactor, persistent=False))
         self._cooperator = Cooperator(scheduler=lambda call: reactor.callLater(0, call))  # not the global reactor
         self._in_flight = InFlight()
         self._watched: list[Watched] = []

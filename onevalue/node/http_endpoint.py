@@ -11,11 +11,13 @@ from contextlib import suppress
 from ipaddress import ip_address
 from typing import Any
 
+from cryptography.x509 import load_pem_x509_certificates
 from OpenSSL import SSL, crypto
 from twisted.internet.endpoints import AdoptedStreamServerEndpoint, SSL4ServerEndpoint, serverFromString
-from twisted.internet.interfaces import IStreamServerEndpoint
-from twisted.internet.ssl import Certificate, CertificateOptions, DiffieHellmanParameters, PrivateCertificate
+from twisted.internet.interfaces import IOpenSSLContextFactory, IStreamServerEndpoint
+from twisted.internet.ssl import CertificateOptions, DiffieHellmanParameters
 from twisted.python.filepath import FilePath
+from zope.interface import implementer
 
 from onevalue.common.addresses import EVERYWHERE, LOOPBACK, HttpAddress, http_at, split_host_port
 from onevalue.common.types import HTTP_PORT_DEFAULT, port_number
@@ -23,7 +25,6 @@ from onevalue.common.types import HTTP_PORT_DEFAULT, port_number
 _SCHEMES = {"tcp": "http", "tcp6": "http", "ssl": "https"}
 _INHERITED = "systemd:"
 _NAME = re.compile(r"(?<=:)name=([^:]*)")
-_CERTIFICATE = re.compile(b"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
 _FAMILIES = {socket.AF_INET: "INET", socket.AF_INET6: "INET6", socket.AF_UNIX: "UNIX"}
 
 
@@ -77,21 +78,31 @@ def endpoint_of(reactor: Any, description: str) -> IStreamServerEndpoint:
     """
     endpoint: IStreamServerEndpoint = serverFromString(reactor, description)
     arguments = _arguments(description)
-    if not isinstance(endpoint, SSL4ServerEndpoint) or "extraCertChain" in arguments:
+    if not isinstance(endpoint, SSL4ServerEndpoint):
         return endpoint
-    key_file = arguments.get("privateKey", "server.pem")  # the defaults are Twisted's
-    key, chain = FilePath(key_file).getContent(), FilePath(arguments.get("certKey", key_file)).getContent()
-    own = PrivateCertificate.loadPEM(chain + b"\n" + key)
-    method, parameters = arguments.get("sslmethod"), arguments.get("dhParameters")
-    options = CertificateOptions(
-        privateKey=own.privateKey.original,
-        certificate=own.original,
-        extraCertChain=[Certificate.loadPEM(each).original for each in _CERTIFICATE.findall(chain)[1:]],
-        method=None if method is None else getattr(SSL, method),
-        dhParameters=None if parameters is None else DiffieHellmanParameters.fromFile(FilePath(parameters)),
-    )
     port, backlog = int(arguments["port"]), int(arguments.get("backlog", 50))
-    return SSL4ServerEndpoint(reactor, port, options, backlog, arguments.get("interface", ""))
+    return SSL4ServerEndpoint(reactor, port, _ServerContext(arguments), backlog, arguments.get("interface", ""))
+
+
+@implementer(IOpenSSLContextFactory)
+class _ServerContext:
+    """Twisted's TLS settings, with files that OpenSSL loads itself, since pyOpenSSL deprecates X509 and PKey."""
+
+    def __init__(self, arguments: dict[str, str]) -> None:
+        method, parameters = arguments.get("sslmethod"), arguments.get("dhParameters")
+        self._context: SSL.Context = CertificateOptions(
+            method=None if method is None else getattr(SSL, method),
+            dhParameters=None if parameters is None else DiffieHellmanParameters.fromFile(FilePath(parameters)),
+        ).getContext()
+        key_file = arguments.get("privateKey", "server.pem")  # the defaults are Twisted's
+        self._context.use_certificate_chain_file(arguments.get("certKey", key_file))
+        self._context.use_privatekey_file(key_file)
+        if "extraCertChain" in arguments:
+            for each in load_pem_x509_certificates(FilePath(arguments["extraCertChain"]).getContent()):
+                self._context.add_extra_chain_cert(each)
+
+    def getContext(self) -> SSL.Context:
+        return self._context
 
 
 _POSITIONS = ("port", "privateKey", "certKey", "sslmethod", "interface", "backlog", "extraCertChain", "dhParameters")

@@ -71,7 +71,7 @@ class Authorities:
             trusted = platformTrust() if known is None else trustRootFromCertificates(known)
             self._context = CertificateOptions(trustRoot=trusted).getContext()
             # Accept a listed intermediate CA as a trust anchor, as the client and curl do.
-            store: crypto.X509Store = self._context.get_cert_store()  # type: ignore[assignment]  # each context has one
+            store: Any = self._context.get_cert_store()
             store.set_flags(crypto.X509StoreFlags.PARTIAL_CHAIN)
         return Verified(self._context, address)
 
@@ -93,8 +93,8 @@ class Verified:
         connection.set_verify(SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT, self._verifier(protocol))
         return connection
 
-    def _verifier(self, protocol: Any) -> Callable[[SSL.Connection, crypto.X509, int, int, int], bool]:
-        def verify(_: SSL.Connection, certificate: crypto.X509, error: int, depth: int, ok: int) -> bool:
+    def _verifier(self, protocol: Any) -> Callable[[SSL.Connection, Any, int, int, int], bool]:
+        def verify(_: SSL.Connection, certificate: Any, error: int, depth: int, ok: int) -> bool:
             why = None if ok else _WHY.get(error, _UNTRUSTED)
             if ok and depth == 0:
                 why = self._wrong_address(certificate)
@@ -105,7 +105,7 @@ class Verified:
 
         return verify
 
-    def _wrong_address(self, certificate: crypto.X509) -> str | None:
+    def _wrong_address(self, certificate: Any) -> str | None:
         """Return why a certificate does not match the address; None if it does."""
         try:
             verify_certificate_ip_address(certificate.to_cryptography(), self._address)

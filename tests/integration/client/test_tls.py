@@ -1,0 +1,126 @@
+"""The Twisted client's certificate check and failover, over real TLS connections on loopback."""
+
+import json
+import shutil
+import socket
+import tempfile
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from twisted.internet import reactor
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.protocol import Factory, Protocol
+from twisted.internet.ssl import Certificate, CertificateOptions, optionsForClientTLS
+from twisted.trial.unittest import TestCase
+from twisted.web.client import BrowserLikePolicyForHTTPS
+from twisted.web.resource import Resource
+from twisted.web.server import Site
+
+from onevalue.client import Client, UnreachableError
+from onevalue.node.http_endpoint import endpoint_of
+from tests.support.certificates import Authority, Pair
+from tests.support.scripted_node import state_json
+
+HOST = "127.0.0.1"
+
+
+class Node(Resource):
+    """Responds to any request with the value 7, and records the tokens that it receives."""
+
+    isLeaf = True
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.tokens = []
+
+    def render(self, request) -> bytes:
+        self.tokens.append(request.getHeader("Authorization"))
+        return json.dumps(state_json(5, 7)).encode()
+
+
+class TlsTests(TestCase):
+    """Only a node with a trusted certificate for its name receives the token."""
+
+    def setUp(self) -> None:
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.directory)
+        self.authority = Authority.new(self.directory)
+        self.trusted = Certificate.loadPEM(self.authority.file.read_bytes())
+        self.good, self.bad = Node(), Node()
+        self.addCleanup(self.flushLoggedErrors)  # Twisted logs the errors of its own check
+
+    async def serve(self, node: Node, pair: Pair, host: str = HOST) -> str:
+        port = await endpoint_of(reactor, pair.endpoint(HOST, 0)).listen(Site(node, timeout=None))
+        self.addCleanup(port.stopListening)
+        return f"https://{host}:{port.getHost().port}"
+
+    def serve_plain(self, protocol) -> str:
+        port = reactor.listenTCP(0, Factory.forProtocol(protocol), interface=HOST)
+        self.addCleanup(port.stopListening)
+        return f"https://{HOST}:{port.getHost().port}"
+
+    def client(self, *urls: str, creator=None, **options) -> Client:
+        policy = BrowserLikePolicyForHTTPS(self.trusted)
+        if creator is not None:
+            policy = SimpleNamespace(creatorForNetloc=lambda *_: creator)
+        client = Client(reactor, urls, token="secret", tls=policy, **{"timeout_s": 60, **options})
+        self.addCleanup(client.stop)
+        return client
+
+    async def test_a_certificate_that_does_not_name_the_host_is_refused(self) -> None:
+        for names in [(), ("127.0.0.2",), ("other.example",), ("*.example",), ("*.shop.example",), ("1234",)]:
+            for host in (HOST, "localhost"):
+                url = await self.serve(self.bad, self.authority.pair("localhost", *names), host)
+                with pytest.raises(UnreachableError):
+                    await self.client(url).get()
+                assert self.bad.tokens == [], (names, host)
+
+    async def test_a_write_fails_over_after_a_failed_handshake(self) -> None:
+        class HangingUp(Protocol):
+            def dataReceived(self, _) -> None:
+                self.transport.loseConnection()
+
+        urls = [
+            await self.serve(self.bad, self.authority.pair("nameless")),
+            await self.serve(self.bad, self.authority.pair("expired", HOST, days=-1)),
+            await self.serve(self.bad, Authority.new(self.directory, "other").pair("untrusted", HOST)),
+            self.serve_plain(HangingUp),
+            await self.serve(self.good, self.authority.pair("good", "localhost"), "localhost"),
+        ]
+        assert (await self.client(*urls).set(7)).value == 7
+        assert (self.bad.tokens, self.good.tokens) == ([], ["Bearer secret"])
+
+    async def test_a_write_whose_handshake_times_out_was_not_sent(self) -> None:
+        with socket.create_server((HOST, 0)) as silent, pytest.raises(UnreachableError, match=r"timed out|timeout"):
+            await self.client(f"https://{HOST}:{silent.getsockname()[1]}", timeout_s=0.1).set(7)
+
+    async def test_cancelling_a_handshake_closes_the_connection(self) -> None:
+        greeted, closed = Deferred(), Deferred()
+
+        class Silent(Protocol):
+            def dataReceived(self, _) -> None:
+                if not greeted.called:
+                    greeted.callback(None)
+
+            def connectionLost(self, _) -> None:
+                closed.callback(None)
+
+        written = self.client(self.serve_plain(Silent)).set(7)
+        await greeted
+        written.cancel()
+        with pytest.raises(CancelledError):
+            await written
+        await closed
+
+    async def test_a_policy_may_expect_another_name_or_none(self) -> None:
+        named = await self.serve(self.good, self.authority.pair("named", "n1.example"))
+        nameless = await self.serve(self.good, self.authority.pair("nameless"))
+        for url, creator in [
+            (named, optionsForClientTLS("n1.example", self.trusted)),
+            (nameless, CertificateOptions(trustRoot=self.trusted)),
+            (nameless, CertificateOptions()),
+        ]:
+            assert (await self.client(url, creator=creator).get()).value == 7
+        with pytest.raises(UnreachableError):
+            await self.client(nameless, creator=optionsForClientTLS("n1.example", self.trusted)).get()
