@@ -11,6 +11,7 @@ from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
 from onevalue.node.world import World
+from onevalue.web.openapi.schemas import Description
 
 HEALTHY_HELP = "1 if the last attempt to write the value there succeeded."
 
@@ -34,6 +35,9 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     return Feature(
         copies=[*copies.values()],
         status=lambda: {name: copy.status() for name, copy in copies.items()},
+        description=lambda: Description(
+            status={"value_dir": {"type": "object", "description": "the path, health and tag of --value-dir"}}
+        ),
         gauges=lambda: {
             f"onevalue_{name}_healthy": (HEALTHY_HELP, copy.problem is None) for name, copy in copies.items()
         },

@@ -347,6 +347,12 @@ def _cluster(feature_fields: Part) -> Part:
             "type": ["object", "null"],
             "description": "the voters of a strict cluster, and whether they are reachable",
         },
+        "schema": {"type": ["object", "null"], "description": "the path, title and hash of --schema"},
+        "value_file": {"type": ["object", "null"], "description": "the path, health and tag of --value-file"},
+        **{
+            name: {"type": ["object", "null"], "description": f"the address, clients and requests of --{name}"}
+            for name in ("rpc", "redis")
+        },
         "last_contact_s": ref("LastContact"),
         "reactor": record(
             {"lag_s": SECONDS, "lag_max_s": SECONDS, "stalls": COUNT},

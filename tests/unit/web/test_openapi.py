@@ -181,6 +181,14 @@ class AnswerTests(SynchronousTestCase):
         body = response.body.decode() if media_type == "text/plain" else response.json
         jsonschema_rs.validate({**content["schema"], "components": DOCUMENT["components"]}, body)
 
+    def test_each_field_of_the_status_is_described(self) -> None:
+        for options in ([], ["--value-file=/v", "--value-dir=/d", "--rpc=::1", "--redis=1", "--ofrep"]):
+            node = WebNode(options=options)
+            components = node.get("/v1/openapi.json").json["components"]
+            status, schema = node.get("/v1/status").json, components["schemas"]["Status"]
+            assert set(status) - set(schema["properties"]) == set()
+            jsonschema_rs.validate({**schema, "components": components}, status)
+
     def test_answers_to_readers(self) -> None:
         """Read from a node with two members."""
         node = WebNode(state=State(Generation(3), {"a": [1, None]}, "n2", 12.5))

@@ -316,6 +316,12 @@ class DistTests(SynchronousTestCase):
         assert len(queries) > 15
         _check_names(queries, self.names)
 
+    def test_no_panel_is_empty_if_the_value_is_an_object(self) -> None:
+        node = full_node()
+        node.store.merge(State(Generation(2), {"a": 1}, "n2", WALL_TIME_S), Source.EVENT)
+        dashboard = json.loads((DEPLOY / "grafana-dashboard.json").read_text())
+        _check_names(list(_expressions(dashboard)), {"up", *(name for name, _ in scrape(node))})
+
     def test_alerts_query_existing_metrics_and_give_a_remedy(self) -> None:
         """Find a sentence for people, and a chapter of the documentation, for each alert."""
         groups = yaml.safe_load((DEPLOY / "prometheus-alerts.yml").read_text())["groups"]
