@@ -10,6 +10,9 @@ SEEDS ?= 200
 # Keep bytecode caching on: tests start hundreds of processes, and each would recompile all modules.
 unexport PYTHONDONTWRITEBYTECODE
 
+# Sets iterate in the same order in every run. `make test-extended` tries other orders.
+test test-all unit: export PYTHONHASHSEED = 0
+
 .PHONY: run demo drills test test-all test-extended unit lint format promises bench figures picture pictures simulate fuzz package deb packages clean
 
 # Keep the data in this clone, so that an experiment cannot become the initial value of a real fleet.
@@ -23,7 +26,7 @@ demo: $(VENV)/installed-schema ## start three nodes with example settings on 127
 drills: $(VENV)/installed ## failure drills (docs/drills.md); ARGS="kill stop" or ARGS=all, without ARGS a list
 	$(BIN)/python -m tests.drills $(ARGS)
 
-test: $(VENV)/installed-test ## unit and smoke tests, in about three minutes; ARGS=--cov adds coverage
+test: $(VENV)/installed-test ## unit, integration and smoke tests, in about two minutes; ARGS=--cov adds coverage
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow and not extended" $(ARGS)
 
 # These tests mostly wait, so they get more workers. Tests that need a missing program, such as a browser, are skipped.
@@ -32,13 +35,14 @@ test-all: $(VENV)/installed-test ## the slow tests: simulations, failures, brows
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "slow and not alone and not extended" $(ARGS)
 	$(BIN)/python -m pytest -m "alone and not extended" tests/e2e $(ARGS)
 
-test-extended: $(VENV)/installed-lint $(VENV)/installed-test ## what CI omits: more seeds, larger clusters and longer runs of the same tests
+test-extended: $(VENV)/installed-lint $(VENV)/installed-test ## what CI omits: new seeds, larger clusters and longer runs of the same tests
+	NEW_SEEDS=yes $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal tests/unit tests/integration $(ARGS)
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "extended and not alone" $(ARGS)
 	$(BIN)/python -m pytest -m "extended and alone" tests/e2e $(ARGS)
 	$(BIN)/python tools/check_package.py --all
 
-unit: TESTS = tests.unit
-unit: $(VENV)/installed-test ## run the unit tests with trial
+unit: TESTS = tests.unit tests.integration
+unit: $(VENV)/installed-test ## run the unit and integration tests with trial
 	$(BIN)/python -m twisted.trial --temp-directory=_trial_temp $(TESTS)
 
 lint: $(VENV)/installed-lint $(VENV)/installed-test ## style, types

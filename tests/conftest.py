@@ -1,12 +1,17 @@
-"""Order the tests, divide them between `make test` and `make test-all`, and measure coverage of unit tests only."""
+"""Order the tests, divide them between `make test` and `make test-all`, and measure the coverage of the fast ones."""
 
 import gc
+from pathlib import Path
 
 import pytest
 
-import tests.unit  # noqa: F401  # loads the Hypothesis profile, which settings elsewhere inherit when they are created
+import tests.support.determinism  # noqa: F401  # before any test module creates Hypothesis settings
 
 GC_THRESHOLDS = (50_000, 20, 100)
+
+
+def _is_trial(item: pytest.Item) -> bool:
+    return item.path.relative_to(Path(__file__).parent).parts[0] in {"unit", "integration"}
 
 
 @pytest.hookimpl(trylast=True)
@@ -16,7 +21,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     It does so for the first test that is a function, whatever that needs. So trial cannot come second. After the unit
     tests come the long ones: a long test at the end would run alone.
     """
-    items.sort(key=lambda item: ("unit" not in item.path.parts, item.get_closest_marker("long") is None))
+    items.sort(key=lambda item: (not _is_trial(item), item.get_closest_marker("long") is None))
 
 
 def pytest_collection_finish() -> None:
@@ -27,8 +32,8 @@ def pytest_collection_finish() -> None:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark every test outside tests/unit as slow, unless it is a smoke test."""
-    if "unit" not in item.path.parts:
+    """Mark every test outside tests/unit and tests/integration as slow, unless it is a smoke test."""
+    if not _is_trial(item):
         item.add_marker("no_cover")  # coverage finds no other lines there, and makes simulations four times as slow
         if item.get_closest_marker("smoke") is None:
             item.add_marker("slow")

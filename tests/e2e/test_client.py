@@ -28,6 +28,7 @@ from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
 from tests.support.scripted_node import STREAM_HEAD, Script, answer, certified, event, scripted_node, state_json
 from tests.support.waiting import ensure_deferred, eventually, reactor
+from tools.loopback import refusing_port
 
 
 @ensure_deferred
@@ -239,7 +240,7 @@ async def test_an_exchange_is_bounded(sandbox: Sandbox) -> None:  # noqa: ARG001
             assert why in outcome.reason
     stop.set()
     assert await in_thread(NOBODY, request, 5.0) == NotSent("Connection refused")
-    assert isinstance(await in_thread("http://no.such.name.invalid", request, 5.0), NotSent)
+    assert isinstance(await in_thread("http://empty..label", request, 5.0), NotSent)
     with scripted_node(lambda connection, _: connection.sendall(answer(404, {}))) as node:
         assert await in_thread(node.url + "/base/", request, 5.0) == Response(404, None, b"{}")
         assert node.requests[0].startswith(b"GET /base/v1/value HTTP/1.1\r\n")
@@ -252,9 +253,9 @@ def test_each_address_of_a_name_is_tried(monkeypatch: pytest.MonkeyPatch) -> Non
     with silent_port() as silent, scripted_node(lambda connection, _: connection.sendall(told)) as node:
         for ports, answers in [
             ([silent, node.port], True),
-            ([9, silent, node.port], True),
+            ([refusing_port(), silent, node.port], True),
             ([node.port, silent], True),
-            ([silent, 9], False),
+            ([silent, refusing_port()], False),
         ]:
             found = [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", port)) for port in ports]
             monkeypatch.setattr(socket, "getaddrinfo", lambda *_, found=found, **__: found)

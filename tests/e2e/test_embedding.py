@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.page_blocks import ROOT
-from tests.unit.node.test_tap import free_port
+from tools.loopback import reserve_port
 
 pytestmark = pytest.mark.smoke
 
@@ -49,7 +49,7 @@ def test_an_application_embeds_a_node(tmp_path: Path) -> None:
     page = (ROOT / "docs" / "architecture.md").read_text("utf-8")
     example = page.partition("```python\n")[2].partition("```")[0]
     (tmp_path / "shop.tac").write_text(BEFORE + example + AFTER)
-    ports = {f"ONEVALUE_{name}": f"127.0.0.1:{free_port('127.0.0.1')}" for name in ("HTTP", "BIND")}
+    ports = {f"ONEVALUE_{name}": f"127.0.0.1:{reserve_port()}" for name in ("HTTP", "BIND")}
     twistd = [Path(sys.executable).with_name("twistd"), "--pidfile=", "-ny", "shop.tac"]
     environ = {**os.environ, **ports, "NOTIFY_SOCKET": "/the/socket/of/the/application"}
     done = subprocess.run(twistd, cwd=tmp_path, env=environ, capture_output=True, text=True, timeout=60, check=True)

@@ -13,6 +13,7 @@ import pytest
 
 from tests.support.harness import Node, Sandbox
 from tests.support.waiting import ensure_deferred, eventually, pause
+from tools.loopback import refusing_port
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
 SECURITY_MAX = 1.5
@@ -123,7 +124,7 @@ async def test_a_node_that_learns_is_not_ready_yet(sandbox: Sandbox) -> None:
     """Its status says so, and it is ready when its join timeout is over."""
     systemd = Systemd(sandbox.folder)
     node = watched(sandbox, systemd)
-    node.join = ["127.0.0.1:9"]
+    node.join = [f"127.0.0.1:{refusing_port()}"]
     node.options = ["--join-timeout", "2"]
     node.spawn()
     await systemd.until("READY=1")

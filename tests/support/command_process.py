@@ -8,10 +8,11 @@ from pathlib import Path
 import onevalue
 from tests.support.harness import Node, Sandbox
 from tests.support.processes import Forked, Process, forker
+from tools.loopback import refusing_port
 
 ROOT = Path(onevalue.__file__).parents[1]
 COMMAND_TIME_MAX_S = 30.0
-NOBODY = "http://127.0.0.1:9"
+NOBODY = f"http://127.0.0.1:{refusing_port()}"
 """An address without a node."""
 
 

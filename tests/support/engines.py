@@ -66,7 +66,7 @@ def gossiping(name: str, host: str, join: Sequence[str], key: bytes | None = Non
         tags={"http": HTTP.tag(host), VERSION_TAG: __version__, KEYS_TAG: "1", "role": "web"},
         swim_settings=LAN,
         settings=SerfSettings(),
-        rng=random.Random(),
+        rng=random.Random(name),
         held_events=[EVENT_NAME],
         envelope=envelope,
     )
@@ -96,7 +96,7 @@ async def external(sandbox: Sandbox, name: str, partner: SerfAgent, key: bytes |
         endpoint=TCP4ClientEndpoint(reactor, agent.host, RPC_PORT),
         at=f"{agent.host}:{RPC_PORT}",
         auth_file=None,
-        rng=random.Random(),
+        rng=random.Random(name),
         http_tag=HTTP.tag,
     )
     watched = Watched(engine, agent.host, agent)

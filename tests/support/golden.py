@@ -41,7 +41,7 @@ def _place_of_caller() -> tuple[Path, str]:
     assert frame is not None, "call check_wording from a test method"
     case = frame.f_locals["self"]
     setattr(case, _CALLS, getattr(case, _CALLS, 0) + 1)
-    package, _, name = case.id().removeprefix("tests.unit.").partition(".")
+    package, _, name = case.id().split(".", 2)[2].partition(".")
     return DIRECTORY / f"{package}.txt", f"{name} {getattr(case, _CALLS)}"
 
 

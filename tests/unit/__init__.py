@@ -1,18 +1,3 @@
-"""Unit tests: trial TestCases with virtual clocks; run by trial and by pytest."""
+"""Unit tests: trial TestCases without sockets or real clocks; run by trial and by pytest."""
 
-import os
-
-from hypothesis import HealthCheck, settings
-
-# Every run tries the same examples, unless NEW_SEEDS is set. The parent is explicit because Hypothesis has other
-# defaults when CI is set. The duration of an example depends on the machine's load, so it must not fail a test.
-settings.register_profile(
-    "onevalue",
-    settings.get_profile("default"),
-    derandomize=not os.environ.get("NEW_SEEDS"),
-    database=None,
-    deadline=None,
-    print_blob=True,
-    suppress_health_check=[HealthCheck.too_slow],
-)
-settings.load_profile("onevalue")
+import tests.support.determinism  # noqa: F401  # trial has no conftest.py

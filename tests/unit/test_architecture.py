@@ -201,7 +201,7 @@ COMMANDS = (
 )
 """What runs without a node."""
 
-WITH_TWISTED = ("client.api", "client.watched_value")
+WITH_TWISTED = ("client.api", "client.tls", "client.watched_value")
 """The client for Twisted programs."""
 
 

@@ -27,7 +27,7 @@ from tests.support.cluster_game import Game
 from tests.support.skips import takes_long
 from tests.support.strategies import LONG_LAW
 
-LIVES = settings(LONG_LAW, derandomize=True, stateful_step_count=20)
+LIVES = settings(LONG_LAW, stateful_step_count=20)
 """The same lives each time: a campaign of the simulator looks at more of them."""
 
 HOSTS_MAX = 5

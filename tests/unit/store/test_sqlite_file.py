@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import random
 import shutil
 import sqlite3
 import stat
@@ -314,7 +315,7 @@ class RefusalTests(Folder):
 
     def test_garbage_is_refused(self) -> None:
         """Call a file damaged that is no database."""
-        self.path.write_bytes(os.urandom(3 * PAGE_SIZE))
+        self.path.write_bytes(random.Random(1).randbytes(3 * PAGE_SIZE))
         self.assert_refused("damaged", "move it away")
 
     def test_an_empty_file_is_refused(self) -> None:

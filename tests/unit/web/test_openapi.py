@@ -7,6 +7,7 @@ from typing import Any, cast
 
 import jsonschema_rs
 import schemathesis
+import urllib3  # noqa: F401  # schemathesis imports it lazily, and its import binds a socket
 from klein.resource import KleinResource
 from twisted.internet.defer import fail, succeed
 from twisted.trial.unittest import SynchronousTestCase

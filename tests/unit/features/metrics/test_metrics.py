@@ -2,14 +2,11 @@
 
 import json
 import re
-import shutil
-import tempfile
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
 import yaml
-from prometheus_client import ProcessCollector
 from prometheus_client.parser import text_string_to_metric_families
 from twisted.internet.interfaces import IReactorThreads
 from twisted.trial.unittest import SynchronousTestCase
@@ -19,7 +16,6 @@ from onevalue.common.members import Status
 from onevalue.common.membership import EngineFigures
 from onevalue.common.metrics import Histogram
 from onevalue.common.types import Generation
-from onevalue.features.metrics.exposition import OwnProcess
 from onevalue.features.redis.server import RedisService
 from onevalue.features.serf_rpc.server import CONNECTIONS_MAX
 from onevalue.gossip.reports import figures_of
@@ -263,18 +259,6 @@ class MetricsTests(SynchronousTestCase):
         for accept in ("application/openmetrics-text; version=new", "text/plain; version=1.x", "\xff", ";=,"):
             answer = node.get("/metrics", Accept=accept)
             assert (answer.status, answer.headers["content-type"].partition(";")[0]) == (200, "text/plain"), accept
-
-    def test_process_metrics_work_with_a_restricted_proc(self) -> None:
-        """Show the start time without /proc/stat, which deploy/onevalue.service hides."""
-        folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, folder)
-        (folder / "self").symlink_to("/proc/self")
-        families = {family.name: family for family in OwnProcess(proc=str(folder), registry=None).collect()}
-        assert {"process_resident_memory_bytes", "process_cpu_seconds", "process_open_fds"} <= set(families)
-        [known] = [
-            each for each in ProcessCollector(registry=None).collect() if each.name == "process_start_time_seconds"
-        ]
-        assert abs(families[known.name].samples[0].value - known.samples[0].value) < 2.0
 
     def test_a_thread_renders_a_snapshot(self) -> None:
         """Readers do not wait for it, and what changes meanwhile does not show."""

@@ -1,6 +1,5 @@
 """Tests of each command of the agent RPC: what it does to the node, and what it answers."""
 
-import os
 from typing import Any
 
 from twisted.internet.error import ConnectionRefusedError  # noqa: A004  # Twisted has its own
@@ -309,7 +308,7 @@ class KeyTests(RpcTestCase):
 
     def test_an_invalid_key_is_rejected(self) -> None:
         """Ask no member, and do not repeat the text in the error."""
-        for text in ("", "xx", "c2hvcnQ=", os.urandom(5).hex()):
+        for text in ("", "xx", "c2hvcnQ=", "0123456789"):
             header, body = self.client().ask("use-key", 1, rpc.Key(text))
             assert "a key must be" in header["Error"]
             assert not text or text not in header["Error"]

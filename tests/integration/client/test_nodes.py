@@ -2,7 +2,6 @@
 
 import json
 import os
-import socket
 from unittest import mock
 
 import pytest
@@ -10,13 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import onevalue
 from onevalue.client import nodes
+from tests.support.command_process import NOBODY
 from tests.support.scripted_node import answer, scripted_node, state_json
-
-
-def free_url() -> str:
-    """Return the address of a port at which nobody listens."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return f"http://127.0.0.1:{listener.getsockname()[1]}"
 
 
 class RequestTests(SynchronousTestCase):
@@ -25,7 +19,7 @@ class RequestTests(SynchronousTestCase):
     def test_the_last_responding_node_is_tried_first(self) -> None:
         """The next one is asked when it fails."""
         with scripted_node(lambda link, _: link.sendall(answer(200, state_json(3, "x")))) as node:
-            asked = onevalue.Nodes([free_url(), node.url], token="a-token")
+            asked = onevalue.Nodes([NOBODY, node.url], token="a-token")
             assert (asked.get().value, asked.urls[0]) == ("x", node.url)
             assert b"Authorization: Bearer a-token\r\n" in node.requests[0]
 
@@ -50,7 +44,7 @@ class RequestTests(SynchronousTestCase):
 
     def test_each_failure_has_its_exception(self) -> None:
         """A refusal, a failed condition, a lost write, and no node at all."""
-        asked = onevalue.Nodes([free_url()])
+        asked = onevalue.Nodes([NOBODY])
         with pytest.raises(onevalue.UnreachableError):
             asked.set(1)
         with pytest.raises(onevalue.UnfitValueError):

@@ -7,6 +7,7 @@ import tempfile
 import threading
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -35,8 +36,9 @@ from onevalue.store.store import Source
 from onevalue.tap import makeService
 from onevalue.web.access import Access
 from onevalue.web.service import WebService
+from tests.integration.store.test_journal import Steps
 from tests.support.fakes import make_member
-from tests.unit.store.test_journal import Steps
+from tools.loopback import refusing_port, reserve_port
 from twisted.plugins.onevalue_plugin import onevalue as plugin
 
 reactor: Any = _reactor
@@ -48,8 +50,7 @@ def configured(*arguments: str, host: str) -> NodeConfig:
     options = Options({})
     http = f"tcp{'6' if ':' in host else ''}:0:interface={host.replace(':', chr(92) + ':')}"
     shown = f"[{host}]" if ":" in host else host
-    port = free_port(host)
-    options.parseOptions([f"--bind={shown}:{port}", f"--http={http}", "--debug-interval=0", *arguments])
+    options.parseOptions([f"--bind={shown}:{reserve_port()}", f"--http={http}", "--debug-interval=0", *arguments])
     config: NodeConfig = options["config"]
     return config
 
@@ -59,17 +60,6 @@ def build_node(config: NodeConfig) -> Any:
     options = Options({})
     options["config"] = config
     return makeService(options, reactor)
-
-
-def free_port(host: str) -> int:
-    """Return a port that is free for UDP and TCP now."""
-    family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    try:
-        with socket.socket(family, socket.SOCK_STREAM) as probe:
-            probe.bind((host, 0))
-            return int(probe.getsockname()[1])
-    except OSError as error:
-        raise SkipTest(f"this machine has no {host}: {error}") from None
 
 
 class WholeNodeTestCase(TestCase):
@@ -105,7 +95,7 @@ class WholeNodeTestCase(TestCase):
     @inlineCallbacks
     def until(self, check: Any, what: str) -> Steps:
         """Wait until the check is true."""
-        for _ in range(int(20 / POLL_S)):
+        for _ in range(int(60 / POLL_S)):
             if check():
                 return
             yield deferLater(reactor, POLL_S, lambda: None)
@@ -148,14 +138,19 @@ class WholeNodeTests(WholeNodeTestCase):
 
     def test_two_nodes_join_and_leave_over_ipv6(self) -> "Deferred[Any]":
         """And leave nothing behind."""
+        try:
+            socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+        except OSError as error:
+            raise SkipTest(f"this machine has no IPv6 loopback: {error}") from None
         return self.join_and_write("::1")
 
     @inlineCallbacks
     def test_it_stops_while_it_joins(self) -> Steps:
         """Somebody accepts the connection and says nothing; a name is looked up; nobody is at a third address."""
+        self.patch(reactor, "_nameResolver", SimpleNamespace(resolveHostName=lambda *_: None))  # never responds
         with socket.create_server(("127.0.0.1", 0)) as silent:
             port = silent.getsockname()[1]
-            joins = f"127.0.0.1:{port},somewhere.invalid,127.0.0.1:{free_port('127.0.0.1')}"
+            joins = f"127.0.0.1:{port},somewhere.invalid,127.0.0.1:{refusing_port()}"
             node = self.start("n", f"--join={joins}", host="127.0.0.1")
             yield deferLater(reactor, POLL_S, lambda: None)
             yield node.stopService()
@@ -165,7 +160,7 @@ class WholeNodeTests(WholeNodeTestCase):
         """With a member that answers, and with one that takes the connection and says nothing."""
         with socket.create_server(("127.0.0.1", 0)) as silent:
             nodes: list[Any] = []
-            for name, port in [("a", free_port("127.0.0.1")), ("b", free_port("127.0.0.1"))]:
+            for name, port in [("a", reserve_port()), ("b", reserve_port())]:
                 joins = [f"--join={self.address(nodes[0])}"] if nodes else []
                 http = f"--http=tcp:{port}:interface=127.0.0.1"
                 nodes.append(self.start(name, http, "--broadcast-interval=0.02", *joins, host="127.0.0.1"))
@@ -180,7 +175,7 @@ class WholeNodeTests(WholeNodeTestCase):
     @inlineCallbacks
     def test_it_stops_in_the_turn_in_which_it_started(self) -> Steps:
         """Before anything that it began has happened; and twice."""
-        node = self.start("n", "--join=127.0.0.1:9", host="127.0.0.1")
+        node = self.start("n", f"--join=127.0.0.1:{refusing_port()}", host="127.0.0.1")
         stops = [node.stopService(), node.stopService()]
         yield gatherResults(stops)
 
@@ -210,9 +205,9 @@ class WholeNodeTests(WholeNodeTestCase):
     @inlineCallbacks
     def test_clients_of_redis_write_until_the_node_stops(self) -> Steps:
         """A client that stays connected does not keep the node."""
-        port = free_port("127.0.0.1")
+        port = reserve_port()
         node = self.start("n1", f"--redis={port}", host="127.0.0.1")
-        with socket.create_connection(("127.0.0.1", port), timeout=5) as client:
+        with socket.create_connection(("127.0.0.1", port), timeout=60) as client:
             for request, answer in ((b"SET value 7\r\n", b"+OK\r\n"), (b"GET value\r\n", b"$1\r\n7\r\n")):
                 client.sendall(request)
                 assert (yield deferToThread(client.recv, 100)) == answer

@@ -19,10 +19,10 @@ from onevalue.features.files.value_file import CHECK_INTERVAL_S, RETRY_MIN_S, Un
 from onevalue.node.value_paths import check_directory
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
+from tests.integration.features.files.test_value_file import Folder, Followed, state
+from tests.integration.store.test_journal import Steps
 from tests.support.golden import check_wording
-from tests.unit.features.files.test_value_file import Folder, Followed, state
 from tests.unit.node.test_options import parse
-from tests.unit.store.test_journal import Steps
 
 
 def contents(folder: Path) -> dict[str, str]:

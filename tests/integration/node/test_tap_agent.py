@@ -17,7 +17,8 @@ from onevalue.node.host import KEYRING_NAME
 from onevalue.node.options import Options
 from onevalue.node.reloading import Reloader
 from onevalue.replication.broadcaster import Broadcaster
-from tests.unit.node.test_tap import build_node, free_port
+from tests.integration.node.test_tap import build_node
+from tools.loopback import refusing_port
 
 reactor: Any = _reactor
 OLD, NEW = bytes(range(16)), bytes(range(32))
@@ -40,7 +41,7 @@ class NodeBesideAgentTests(TestCase):
     def start(self) -> Any:
         """Return a node whose agent does not answer."""
         options = Options({})
-        nobody = f"127.0.0.1:{free_port('127.0.0.1')}"
+        nobody = f"127.0.0.1:{refusing_port()}"
         told = ["--engine", "agent", "--agent", nobody, "--name", "n1", "--http", "tcp:0:interface=127.0.0.1"]
         told += ["--key-file", str(self.file), "--data-dir", str(self.folder / "n1"), "--join-timeout", "0.05"]
         options.parseOptions([*told, "--debug-interval", "0"])

@@ -39,11 +39,11 @@ from onevalue.features.files.value_file import (
 from onevalue.node.value_paths import check_path
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
+from tests.integration.store.test_journal import ANSWER_TIMEOUT_S, HalfClock, Steps
 from tests.support.certificates import Authority
 from tests.support.golden import check_wording
 from tests.unit.node.test_node import node_of
 from tests.unit.node.test_options import parse
-from tests.unit.store.test_journal import ANSWER_TIMEOUT_S, HalfClock, Steps
 from tests.unit.store.test_sqlite_file import as_nobody
 
 

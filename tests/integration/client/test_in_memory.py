@@ -17,8 +17,8 @@ import onevalue
 from onevalue.client import in_memory
 from onevalue.client.responses import Reading
 from onevalue.store.stage import Stage, staged
+from tests.support.command_process import NOBODY
 from tests.support.scripted_node import STREAM_HEAD, ScriptedNode, answer, event, scripted_node, state_json
-from tests.unit.client.test_nodes import free_url
 
 PATIENCE_S = 20.0
 
@@ -54,7 +54,7 @@ class WatchTests(SynchronousTestCase):
     def test_only_the_first_use_blocks(self) -> None:
         """Nothing is opened before. A change is in memory at once, and an older state never."""
         sender = Sender(event(4, {"a": 1}))
-        node, watched = self.watch(sender, free_url())
+        node, watched = self.watch(sender, NOBODY)
         assert (node.requests, watched.staleness_s) == ([], math.inf)
         assert watched.value == {"a": 1}
         assert 0 <= watched.staleness_s < PATIENCE_S
@@ -86,7 +86,7 @@ class WatchTests(SynchronousTestCase):
 
     def test_without_any_node_there_is_the_default_or_an_error(self) -> None:
         """The first use waits until all nodes have failed, and no longer."""
-        asked = onevalue.Nodes([free_url(), free_url()], timeout_s=PATIENCE_S)
+        asked = onevalue.Nodes([NOBODY, NOBODY], timeout_s=PATIENCE_S)
         watched, other = asked.watch(default={"a": 0}), asked.watch()
         self.addCleanup(watched.stop)
         self.addCleanup(other.stop)
@@ -99,7 +99,7 @@ class WatchTests(SynchronousTestCase):
     def test_continuing_without_a_node_is_logged(self) -> None:
         """With the default, and with a value that may be old. A stream that ends and begins again is no trouble."""
         records = self.logged()
-        nobody = onevalue.Nodes([free_url(), free_url()]).watch(default=0)
+        nobody = onevalue.Nodes([NOBODY, NOBODY]).watch(default=0)
         self.addCleanup(nobody.stop)
         assert nobody.value == 0
         warning = records.get_nowait()
@@ -161,7 +161,7 @@ class WatchTests(SynchronousTestCase):
         watched.stop()
         waiting.join(PATIENCE_S)
         assert (waiting.is_alive(), watched.value) == (False, 1)
-        unused = onevalue.Nodes([free_url()]).watch()
+        unused = onevalue.Nodes([NOBODY]).watch()
         unused.stop()
         with pytest.raises(onevalue.UnreachableError, match="no node has responded"):
             _ = unused.value

@@ -16,9 +16,9 @@ from onevalue.health.node_status import encode_host_status
 from onevalue.store.reports import Report
 from onevalue.store.state import State
 from onevalue.store.store import Source
+from tests.integration.features.rollouts.test_writes import BACK, NEW, OLD, OTHER_URL, STAGE, DisturbedCase
 from tests.support.command_in_memory import URL, answer
 from tests.support.web_node import WebNode
-from tests.unit.features.rollouts.test_writes import BACK, NEW, OLD, OTHER_URL, STAGE, DisturbedCase
 
 PROMOTE, WAIT = "POST /v1/rollout/promote", "GET /v1/value?wait="
 

@@ -16,11 +16,12 @@ from onevalue.gossip.agent import flow, rpc
 from onevalue.gossip.agent.rpc import encode_request
 from onevalue.node.reloading import Reloader
 from onevalue.node.service import StartError
-from tests.unit.node.test_tap import WholeNodeTestCase, build_node, configured, free_port
-from tests.unit.store.test_journal import Steps
+from tests.integration.node.test_tap import WholeNodeTestCase, build_node, configured
+from tests.integration.store.test_journal import Steps
+from tools.loopback import reserve_port
 
 reactor: Any = _reactor
-HOST = "127.0.0.3"
+HOST = "127.0.0.1"
 HELLO = encode_request("handshake", 0, rpc.Handshake())
 
 
@@ -46,7 +47,7 @@ class RpcNodeTests(WholeNodeTestCase):
 
     def serve(self, *arguments: str) -> tuple[Any, RpcService, int]:
         """Return a node with an RPC, the service of the RPC, and its port."""
-        port = free_port(HOST)  # of an address of its own, as the node looks for free ports too
+        port = reserve_port()
         node = self.start("n", f"--rpc={HOST}:{port}", *arguments, host="127.0.0.1")
         return node, self.part(node, RpcService), port
 
@@ -81,8 +82,8 @@ class RpcNodeTests(WholeNodeTestCase):
     @inlineCallbacks
     def test_a_port_that_is_taken_keeps_the_node_from_starting(self) -> Steps:
         """Name the port in one line; the node can be stopped all the same."""
-        port = free_port(HOST)
-        with socket.create_server((HOST, port)):
+        with socket.create_server((HOST, 0)) as taken:
+            port = taken.getsockname()[1]
             node: Any = build_node(configured("--name=n", "--no-journal", f"--rpc={HOST}:{port}", host="127.0.0.1"))
             with pytest.raises(StartError, match=f"cannot listen on {HOST} port {port}"):
                 node.privilegedStartService()
