@@ -252,6 +252,7 @@ async def drip(raw: Raw, data: bytes) -> None:
 
 
 @ensure_deferred
+@pytest.mark.alone
 async def test_half_sent_requests_are_closed_and_others_are_answered(sandbox: Sandbox) -> None:
     """200 half-sent requests, others that drip in, and half streams of gossip all end in bounded time; /get goes on."""
     node = await sandbox.node("n").start()

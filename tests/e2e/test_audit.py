@@ -4,6 +4,7 @@ import json
 import time
 from base64 import b64encode
 
+import pytest
 from twisted.internet.defer import Deferred, gatherResults
 
 from tests.e2e.test_page_below_a_path import KINDS_OF_UPSTREAMS, NGINX
@@ -31,6 +32,7 @@ async def write(nodes: list[Node], numbers: range) -> None:
 
 
 @ensure_deferred
+@pytest.mark.alone
 async def test_every_host_lists_every_write_once(sandbox: Sandbox) -> None:
     """After 1,000 writes with a restart and a crash. An export catches up with the host that was down."""
     nodes = first, second, third = await sandbox.cluster(3)

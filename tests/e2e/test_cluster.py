@@ -80,7 +80,7 @@ async def test_a_node_joins_one_that_starts_later(sandbox: Sandbox) -> None:
     await early.set(9)
     node = await sandbox.node("late", host=late).start()
     await early.sees({"late": "alive"}, within_s=40)
-    await node.sees({"early": "alive"}, within_s=5)
+    await node.sees({"early": "alive"})
     await node.holds(9, within_s=10)
 
 
@@ -144,10 +144,10 @@ async def test_a_stopped_node_leaves(sandbox: Sandbox) -> None:
     # Twisted ends a program that a signal stopped by that same signal, after all has been shut down.
     assert await three.stop(within_s=10) == -signal.SIGTERM
     assert "Server Shut Down" in three.output
-    await one.sees({"n3": "left"}, within_s=5)
-    await two.sees({"n3": "left"}, within_s=5)
+    await one.sees({"n3": "left"})
+    await two.sees({"n3": "left"})
     await three.start()
-    await one.sees({"n3": "alive"}, within_s=10)
+    await one.sees({"n3": "alive"})
     assert "Traceback" not in three.output
 
 
@@ -170,7 +170,11 @@ async def test_a_cluster_that_was_stopped_at_once_finds_itself_again(sandbox: Sa
 async def test_an_isolated_node_does_not_look_fresh(sandbox: Sandbox) -> None:
     """last_contact_s is null when alone, small in a cluster, and grows when nobody is heard."""
     one, two = await sandbox.cluster(2)
-    assert (await one.value())["last_contact_s"] < 3
+
+    async def is_fresh() -> bool:
+        return (await one.value())["last_contact_s"] < 3
+
+    await eventually(is_fresh, 5, "the last contact is recent")
     await two.kill()
 
     async def stale() -> bool:

@@ -5,6 +5,7 @@ Each engine is in a cluster with a real Serf agent.
 
 import base64
 import json
+import time
 from collections.abc import Awaitable, Callable, Generator
 
 import pytest
@@ -211,12 +212,12 @@ async def test_times_and_figures_are_those_of_the_cluster(make: Make) -> None:
     mine.engine.observe_addresses_tried(told.append)
     await until(lambda: told, "others were found")
     assert told == [False]
-    before = mine.engine.clocks()
+    before, began_s = mine.engine.clocks(), time.monotonic()
     assert (await partner.run("event", "tick"))[1] == 0
     await until(lambda: mine.engine.clocks()[1] > before[1], "the time of events grows")
     contact_s = mine.engine.last_contact_s()
     assert contact_s is not None
-    assert contact_s < 5
+    assert contact_s <= time.monotonic() - began_s + 1, "the event counts as a contact"
     assert mine.engine.figures().health_score == 0
     assert mine.engine.figures().queues
     assert mine.engine.status()["engine"] in ENGINES

@@ -211,6 +211,7 @@ async def test_no_acknowledged_write_is_lost_when_a_node_is_killed(sandbox: Sand
 
 
 @ensure_deferred
+@pytest.mark.alone
 async def test_a_node_stops_in_time_while_a_peer_hangs(sandbox: Sandbox) -> None:
     """SIGTERM beside a peer that is stopped and answers nothing: it ends within its budget, and others see it leave."""
     one, two, hung = await sandbox.cluster(3)

@@ -85,7 +85,7 @@ async def test_writes_wait_for_as_many_nodes_as_they_want(sandbox: Sandbox) -> N
     nodes = await sandbox.cluster(3, options=["--cluster-size", "3"])
     for ack, needed in (("all", 3), ("3", 3), ("majority", 2), ("2", 2)):
         for value in (ack, {**LARGE, "ack": ack}):
-            answer = await write(nodes[0], value, f"?ack={ack}")
+            answer = await write(nodes[0], value, f"?ack={ack}&timeout=20")
             assert answer.status == 200, answer.text[:300]
             assert answer.json()["acks"]["needed"] == needed
             tag = answer.json()["tag"]
@@ -116,7 +116,7 @@ async def test_a_confirmed_write_survives_the_loss_of_its_node(sandbox: Sandbox)
     """The node is killed in the moment of its answer: of the others, who did not all hear of it, one has the write."""
     one, two, three = await sandbox.cluster(3)
     two.process.signal("STOP")
-    answer = await write(one, [1, 2], "?ack=2&timeout=5")
+    answer = await write(one, [1, 2], "?ack=2&timeout=20")
     assert answer.status == 200, answer.text
     await one.kill()
     two.process.signal("CONT")

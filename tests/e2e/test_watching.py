@@ -86,6 +86,7 @@ async def test_a_write_on_one_node_reaches_a_watcher_of_another(sandbox: Sandbox
 
 
 @ensure_deferred
+@pytest.mark.alone
 async def test_reads_wait_on_another_node_than_the_write(sandbox: Sandbox) -> None:
     """For a change, and for the generation of one's own write; or until the time is up."""
     one, two = await sandbox.cluster(2)
@@ -152,6 +153,7 @@ async def test_readers_that_do_not_read_cost_little(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
+@pytest.mark.alone
 async def test_a_node_that_stops_ends_what_waits(sandbox: Sandbox) -> None:
     """Streams are complete, long polls answered, and a reader that does not read holds up nothing."""
     node = await sandbox.node("n1").start()

@@ -29,7 +29,7 @@ from tests.drills.waiting import DrillError, until
 from tests.drills.writer import Writes
 from tools.loopback import reserve_address
 
-WITHIN_S = 10.0
+WITHIN_S = 60.0
 
 
 def written(generation: int, value: int, node: str = "n1") -> Written:

@@ -7,9 +7,9 @@ from random import Random
 from typing import Any
 
 from twisted.internet import reactor as _reactor
-from twisted.internet.defer import CancelledError, Deferred, TimeoutError, fail, inlineCallbacks, succeed  # noqa: A004  # Twisted has its own
+from twisted.internet.defer import CancelledError, Deferred, TimeoutError, fail, inlineCallbacks  # noqa: A004  # Twisted has its own
 from twisted.internet.protocol import Factory, Protocol
-from twisted.internet.task import Clock
+from twisted.internet.task import Clock, deferLater
 from twisted.logger import capturedLogs, formatEvent
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase, TestCase
@@ -35,6 +35,7 @@ from tests.integration.store.test_journal import Steps
 from tests.support.fakes import FakeMembership, at_once, make_member
 from tests.support.golden import check_wording
 from tests.support.journals import MemoryJournal
+from tools.loopback import refusing_port
 
 reactor: Any = _reactor
 INTERVAL_S = 2.0
@@ -290,7 +291,13 @@ class ExchangeTests(TestCase):
     def serve(self, answer: bytes, *, close: bool = False) -> tuple[Contact, "Deferred[None]"]:
         """Start a member, and return it with a Deferred that fires when its connection is closed."""
         lost: Deferred[None] = Deferred()
-        factory = ScriptedFactory(lambda: Scripted(answer, lost, close=close))
+        self.asked = asked = Deferred()
+
+        def accept() -> Scripted:
+            asked.callback(None)
+            return Scripted(answer, lost, close=close)
+
+        factory = ScriptedFactory(accept)
         port = reactor.listenTCP(0, factory, interface="127.0.0.1")
         self.addCleanup(port.stopListening)
         return Contact("n2", "127.0.0.1", port.getHost().port, "http", original=False), lost
@@ -318,7 +325,7 @@ class ExchangeTests(TestCase):
             b"HTTP/1.1 503 No\r\nContent-Length: 0\r\n\r\n",
             b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}",
             b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n",
-            b"HTTP/1.1 302 There\r\nLocation: http://127.0.0.1:1/\r\nContent-Length: 0\r\n\r\n",
+            b"HTTP/1.1 302 There\r\nLocation: http://127.0.0.1:%d/\r\nContent-Length: 0\r\n\r\n" % refusing_port(),
             b"\xff\x00 nonsense\r\n\r\n",
         ]:
             contact, lost = self.serve(answer, close=True)
@@ -338,7 +345,11 @@ class ExchangeTests(TestCase):
         """Close the connection of a silent member, also if it has sent headers."""
         for answer in [b"", b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{"]:
             contact, lost = self.serve(answer)
-            exchange = self.exchange(contact).addTimeout(0.2, reactor)
+            clock = Clock()
+            exchange = self.exchange(contact).addTimeout(1, clock)
+            yield self.asked
+            yield deferLater(reactor, 0.05)  # the headers usually arrive meanwhile; the result is the same if not
+            clock.advance(1)
             yield self.assertFailure(exchange, TimeoutError)
             yield lost
 
@@ -346,7 +357,6 @@ class ExchangeTests(TestCase):
     def test_a_refused_connection_fails(self) -> Steps:
         """Fail at once."""
         contact, _ = self.serve(b"")
-        yield succeed(None)
-        nobody = Contact("n3", "127.0.0.1", 1, "http", original=False)
+        nobody = Contact("n3", "127.0.0.1", refusing_port(), "http", original=False)
         assert contact.port != nobody.port
         yield self.assertFailure(self.exchange(nobody), Exception)

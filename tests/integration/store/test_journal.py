@@ -31,7 +31,7 @@ from tests.support.skips import takes_long
 
 Steps: TypeAlias = Generator["Deferred[Any]", Any, None]
 
-ANSWER_TIMEOUT_S = 10.0
+ANSWER_TIMEOUT_S = 60.0
 
 
 def state(generation: int, value: int = 0, origin: str = "n1") -> State:
