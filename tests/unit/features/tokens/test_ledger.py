@@ -44,7 +44,7 @@ class LedgerTests(SynchronousTestCase):
         one, other = Ledger(), Ledger()
         for each in merged:
             one.merge(each)
-        for each in random.Random(1).sample(merged * 2, 2 * len(merged)):
+        for each in random.sample(merged * 2, 2 * len(merged)):
             other.merge(each)
         assert (one.entries, one.hash, one.hashes()) == (other.entries, other.hash, other.hashes())
         assert all(one.entries[key] == REVOKED for each in merged for key, text in each.items() if text == REVOKED)
