@@ -107,7 +107,7 @@ def warn_of_types(old: Value, new: Value, done: str, err: TextIO) -> None:
 def _type_changes(before: Value, after: Value) -> Iterator[str]:
     for path, sides in differences(before, after):
         old, new = sides.get("old"), sides.get("new")
-        if not path or old is None or new is None or _is_flag(path, old, new):
+        if not path or old is None or "new" not in sides or _is_flag(path, old, new):
             continue
         if type_name(old) != type_name(new):
             yield f"{key_name(path)} changed from {type_name(old)} to {type_name(new)}"

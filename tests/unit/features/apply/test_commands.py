@@ -248,6 +248,9 @@ class WarningTests(ApplyTestCase):
     def test_a_change_of_type(self):
         self.check_warning("from a boolean to a string", self.file({**BASE, "checkout": "false"}))
 
+    def test_a_yaml_key_without_a_value(self):
+        self.check_warning("from a boolean to null", self.yaml('"checkout": true', '"checkout": '))
+
     def test_a_skipped_removal_can_be_applied_after_the_base_has_moved(self):
         file = self.file(patched(BASE, {"release": None}))
         self.check_warning("--prune --overwrite .release", file)
