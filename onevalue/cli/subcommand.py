@@ -155,7 +155,7 @@ def seconds(text: str) -> float:
 
 
 def age(text: str) -> float:
-    """Parse a duration after which data is deleted. Reading months as minutes would delete too much."""
+    """Parse a duration that may well be months, such as a retention period, so that `1M` is ambiguous."""
     if _CAPITAL_M.search(text):
         raise ArgumentTypeError(f"{text!r} is ambiguous: use m for minutes, or d for days")
     return seconds(text)

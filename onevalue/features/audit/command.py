@@ -16,10 +16,10 @@ from onevalue.cli.subcommand import (
     Subcommand,
     UsageError,
     add_path,
+    age,
     json_text,
     path_in,
     printable,
-    seconds,
     shortened,
     table,
     utc,
@@ -87,7 +87,7 @@ def moment(text: str) -> float:
         return min(max(0.0, parsed.replace(tzinfo=parsed.tzinfo or UTC).timestamp()), TIME_MAX_S)
     if not text.replace(".", "").isdigit():  # a bare number could be an age, a year or a Unix time
         with suppress(argparse.ArgumentTypeError):
-            return max(0.0, time.time() - seconds(text))
+            return max(0.0, time.time() - age(text))
     forms = "an age such as 30m or 7d, a date such as 2026-03-03, or a time such as 2026-03-03T14:00+01:00"
     raise argparse.ArgumentTypeError(f"invalid time {text!r}: expected {forms}")
 

@@ -15,9 +15,9 @@ from onevalue.cli.subcommand import (
     Exit,
     Subcommand,
     UsageError,
+    age,
     cell,
     key_path,
-    seconds,
     standard_input,
     table,
     utc,
@@ -68,7 +68,7 @@ command to check: it then exits with 1, as the token is gone, and says whether a
     for option, what in scopes.items():
         parser.add_argument(option, action="append", type=key_path, metavar="PATH", help=f"{what}; repeatable")
     parser.add_argument(
-        "--expires", type=within(seconds, 1, EXPIRES_MAX_S), metavar="TIME", help="12h, 90d (default: never)"
+        "--expires", type=within(age, 1, EXPIRES_MAX_S), metavar="TIME", help="12h, 90d (default: never)"
     )
     add_message_option(parser)
     add_node_options(parser)
