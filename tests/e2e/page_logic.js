@@ -109,6 +109,12 @@ async function words() {
   same(clock(1e9, 2e9).length > 9, true, "the time of another day");
 }
 
+async function floats() {
+  const { withFloats } = await import("/page/json.js");
+  const kept = withFloats('{"a": 0.5, "b": [1e-7, 2], "c": 1}', '{"a": 0, "b": [1, 3], "c": 2, "d": 4}');
+  same(kept.replace(/\s/g, ""), '{"a":0.0,"b":[1.0,3],"c":2,"d":4}', "a float stays a float");
+}
+
 async function colours() {
   const { hueOf } = await import("/page/main.js");
   const names = ["production", "staging", "dev", "test", "qa"];
@@ -144,7 +150,7 @@ async function streams() {
     ["lost", "it stops"], ["denied", "who?"]], "what a stream says of answers");
 }
 
-async function resting() {
+async function suspension() {
   const { Stream } = await import("/page/stream.js");
   const told = [];
   let heard = () => {};
@@ -154,14 +160,15 @@ async function resting() {
     Object.defineProperty(document, "hidden", { value: hidden, configurable: true });
     document.dispatchEvent(new Event("visibilitychange"));
   };
-  const one = new Stream("/v1/live", { headers: () => ({}) }, on, 50);
+  const one = new Stream("/v1/live", { headers: () => ({}) }, on);
   let live = comes("live");
   one.start();
   await live;
   const rests = comes("connecting");
   turn(true);
   await rests;
-  same([one.abort, one.timer, one.resting], [null, null, true], "who rests has nothing open, and tries nothing");
+  one.retryNow(); // as after a sign-in in another tab
+  same([one.abort, one.timer, one.suspended], [null, null, true], "a hidden page has no connection");
   live = comes("live");
   turn(false);
   await live;
@@ -169,6 +176,6 @@ async function resting() {
   turn(true); // it tries nothing any more
 }
 
-Promise.all([sse(), backoff(), json(), merging(), words(), colours(), refusals(), streams()])
-  .then(resting)
+Promise.all([sse(), backoff(), json(), merging(), words(), floats(), colours(), refusals(), streams()])
+  .then(suspension)
   .then(() => done(wrong), (error) => done([String(error)]));

@@ -363,7 +363,7 @@ async def test_hidden_tabs_release_their_connections(sandbox: Sandbox, browser: 
     try:
         tabs = []
         for _ in range(CONNECTIONS_PER_HOST + 1):
-            tabs.append(browser.open_tab(node.url, hidden_max_ms=100))
+            tabs.append(browser.open_tab(node.url))
             await browser.says("connection", "live")
             browser.script(KEEP_TEXTS, "connection", "announcer")
         browser.show_tab(tabs[0])

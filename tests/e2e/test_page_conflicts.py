@@ -38,6 +38,9 @@ async def test_an_overwritten_change_can_be_restored(sandbox: Sandbox, browser: 
     await browser.says("settings", "conflict")
     assert violations(browser) == []
     browser.driver.back()
+    browser.driver.find_element("css selector", "#conflicts button:last-child").send_keys(Keys.ENTER)
+    await browser.says("dismissing-heading", "Dismiss the conflict of release?")
+    browser.press(Keys.ENTER)  # Cancel has the focus
     browser.driver.find_element("css selector", "#conflicts button").send_keys(Keys.ENTER)
     await browser.says("diff", '"release": "v1.5"')
     lines = '  {\n-   "release": "v1.4",\n+   "release": "v1.5",\n    "retries": 3\n  }'

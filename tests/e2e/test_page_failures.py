@@ -190,7 +190,7 @@ async def test_a_tab_that_was_hidden_says_how_old_its_value_is(sandbox: Sandbox,
     """It was hidden for an hour. The node does not answer when it is shown, and then it is gone."""
     node = await sandbox.node("n1").start()
     try:
-        browser.open_tab(node.url, hidden_max_ms=100)
+        browser.open_tab(node.url)
         await browser.says("value", "42")
         browser.script(TURN, True)
         await browser.says("connection", "connecting")

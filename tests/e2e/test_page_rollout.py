@@ -48,7 +48,7 @@ async def test_a_rollout_is_shown_and_rolled_back(sandbox: Sandbox, browser: Bro
     await browser.says("diff", '+   "release": "v1.2"')
     assert browser.text("writing-heading") == "Roll back the rollout?"
     await write(browser)
-    await browser.says("history", "rollout: taken back")
+    await browser.says("history", "rollout: rolled back")
     assert (await node.value())["value"] == OLD
     assert not browser.shown("rollout")
     assert browser.console_errors() == []
@@ -144,6 +144,6 @@ async def test_other_writes_leave_a_rollout_with_an_id_running(sandbox: Sandbox,
     await browser.says("diff", '+   "release": "v1.2"')
     await node.call("PATCH", "/v1/value", json={"percent": 50})
     await write(browser)
-    await browser.says("history", "rollout: taken back")
+    await browser.says("history", "rollout: rolled back")
     assert (await node.value())["value"] == {**OLD, "percent": 50}
     assert browser.console_errors() == []

@@ -86,7 +86,7 @@ async def test_tabs_share_a_sign_in(sandbox: Sandbox, browser: Browser) -> None:
     await page.shows("#user", "storefront")
     first = browser.driver.current_window_handle
     try:
-        browser.open_tab(f"{node.url}/?key=.shop.checkout", hidden_max_ms=60_000)
+        browser.open_tab(f"{node.url}/?key=.shop.checkout")
         await page.click(switch(".shop.checkout"))
         await page.shows("#change-go:not([aria-disabled])")
         await node.call("DELETE", "/v1/tokens/storefront", headers=AS_ADMIN)

@@ -51,14 +51,9 @@ class Browser:
         self.console_errors()
         self.driver.get(url)
 
-    def open_tab(self, url: str, *, hidden_max_ms: int) -> str:
-        """Open the page in a new tab in front of all others, and return its handle.
-
-        The page suspends its stream after `hidden_max_ms` in the background, instead of a minute.
-        """
+    def open_tab(self, url: str) -> str:
+        """Open the page in a new tab in front of all others, and return its handle."""
         self.driver.switch_to.new_window("tab")
-        shorter = f"const later = setTimeout; setTimeout = (f, ms) => later(f, ms === 60000 ? {hidden_max_ms} : ms);"
-        self.driver.execute_cdp_cmd("Page.addScriptToEvaluateOnNewDocument", {"source": shorter})
         self.driver.get(url)
         return self.driver.current_window_handle
 

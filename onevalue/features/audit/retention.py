@@ -31,8 +31,8 @@ _SCHEMA = (
     "CREATE TABLE audit_pruned AS SELECT 0.0 AS time",
 )
 
-# The newest entry always stays: it holds the log's position and size.
-_OLDEST = f"""FROM audit WHERE position < :newest AND coalesce({_OWNER.format("audit")} = :owner, event != 'action')"""
+_OLDEST = f"""FROM audit NOT INDEXED
+    WHERE position <= :end AND coalesce({_OWNER.format("audit")} = :owner, event != 'action')"""
 _STEP_END = f"""SELECT position FROM (SELECT position, sum(size) OVER (ORDER BY position) AS freed {_OLDEST})
     WHERE freed >= :size LIMIT 1"""
 
@@ -44,12 +44,14 @@ def prune(connection: sqlite3.Connection, size_max: int) -> None:
     [newest] = connection.execute("SELECT max(position) FROM audit").fetchone()
     while (total := connection.execute("SELECT sum(size) FROM audit_owners").fetchone()[0]) > size_max:
         owner, size = connection.execute("SELECT owner, max(size) FROM audit_owners").fetchone()
-        step = {"newest": newest, "owner": owner if size > size_max * LARGE_SHARE else None}
-        [step["end"]] = connection.execute(_STEP_END, {**step, "size": size_max * STEP_SHARE}).fetchone() or [newest]
-        [time] = connection.execute(f"SELECT max(time) {_OLDEST} AND position <= :end", step).fetchone()
+        # The newest entry always stays: it holds the log's position and size.
+        step = {"end": newest - 1, "owner": owner if size > size_max * LARGE_SHARE else None}
+        if found := connection.execute(_STEP_END, {**step, "size": size_max * STEP_SHARE}).fetchone():
+            step["end"] = found[0]
+        [time] = connection.execute(f"SELECT max(time) {_OLDEST}", step).fetchone()
         if time is None:
             break
-        connection.execute(f"DELETE {_OLDEST} AND position <= :end", step)
+        connection.execute(f"DELETE {_OLDEST}", step)
         connection.execute("UPDATE audit_pruned SET time = max(time, ?)", (time,))
     connection.execute("DELETE FROM audit_owners WHERE size = 0")
     connection.execute("UPDATE audit SET start = ? - size WHERE position = ?", (total, newest))

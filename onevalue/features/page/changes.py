@@ -2,11 +2,12 @@
 
 from collections.abc import Mapping
 
-from onevalue.document.paths import Path, differences, path_text
+from onevalue.document.paths import ABSENT, Path, differences, find, path_text
 from onevalue.document.values import Value, canonical
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.reports import step_between
 from onevalue.store.state import State
+from onevalue.store.timer_changes import timer_changes
 
 DIFFERENCES_LISTED_MAX = 5
 """The number of differences shown per state; the rest are only counted."""
@@ -24,9 +25,23 @@ def serialize_change(
     """
     if before is None:
         return _serialize_differences([((), {"new": state.newest})])
-    fields = _serialize_differences([*differences(before.newest, state.newest)], others)
-    step = step_between(before, state)
-    return {**fields, "rollout": step} if step else fields
+    found, step = [*differences(before.newest, state.newest)], step_between(before, state)
+    if step:  # later stages and the promotion do not change the newest value, but should name their keys too
+        return {**_serialize_differences(found or [*differences(before.value, state.newest)], others), "rollout": step}
+    return _serialize_differences(found, others) if found else _serialize_timers(before, state)
+
+
+def _serialize_timers(before: State, state: State) -> dict[str, object]:
+    """Serialize the keys of which a write changed only the TTL."""
+    timers, fields = timer_changes(before, state), []
+    for path, old, new, _ in timers[:DIFFERENCES_LISTED_MAX]:
+        if old is not None and new is not None:
+            note = "override extended" if new.until >= old.until else "override shortened"
+        else:
+            note = "override ended, value kept" if new is None else "override"
+        sides = {} if (value := find(state.value, path)) is ABSENT else {"old": value, "new": value}
+        fields.append({**_serialize_difference(path, sides), "note": note})
+    return {"differences": fields, "differences_count": len(timers)}
 
 
 def serialize_stage(state: State, *, whole: bool) -> dict[str, object]:

@@ -32,7 +32,9 @@ from onevalue.web.openapi.schemas import (
 
 def description() -> Description:
     """Return the OpenAPI description of the page's routes and of the events of /v1/live."""
-    change = fields({"path": {**TEXT, "pattern": r"^\.[a-z]+$"}, "action": words(ACTIONS)}, {"text": TEXT})
+    change = fields(
+        {"path": {**TEXT, "pattern": r"^\.[a-z]+$"}, "action": words(ACTIONS)}, {"text": TEXT, "base": TEXT}
+    )
     return Description(operations=_operations(), schemas={**_events(), "KeyChange": change})
 
 
@@ -86,7 +88,7 @@ def _events() -> Part:
     """Return the schemas of the events of `/v1/live`, each named after its event: `LiveHosts` for `hosts`."""
     difference = record(
         {"path": {**TEXT, "description": "such as .flags.checkout; a dot alone is the whole value"}},
-        {"old": TEXT, "new": TEXT, "by": {**TEXT, "description": "the author, if not that of the state"}},
+        {"old": TEXT, "new": TEXT, "note": TEXT, "by": {**TEXT, "description": "the author, if not that of the state"}},
         description="a changed key, with an excerpt of its JSON before and after",
     )
     changes: Part = {

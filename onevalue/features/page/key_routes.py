@@ -12,9 +12,9 @@ from twisted.web.iweb import IRequest
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, SchemaError
 from onevalue.document.flag_documents import flag_warnings
 from onevalue.document.paths import ABSENT, Path, PathError, differences, patched, path_of, path_text
-from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, parse_value
+from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
 from onevalue.features.page.annotations import Annotations
-from onevalue.features.page.key_changes import rewriting_override, setting, switching
+from onevalue.features.page.key_changes import rebased, rewriting_override, setting, switching
 from onevalue.features.page.last_writes import LastWrites
 from onevalue.features.page.rows import serialize_groups
 from onevalue.store.crdt.rebasing import ends_rollout
@@ -83,12 +83,16 @@ class KeyRoutes:
 
     async def preview(self, request: IRequest) -> bytes:
         """Respond with the merge patch for a change of one key, its effect, and what speaks against it."""
-        body, state = Body(request, ("path", "action", "text"), BODY_SIZE_MAX), self._context.store.current
+        body, state = Body(request, ("path", "action", "text", "base"), BODY_SIZE_MAX), self._context.store.current
         path = _path_in(body)
         if not isinstance(state.value, dict):
             raise ProblemError(409, "the value is not an object, so it has no keys")
         try:
-            patch = _patch_for(state, path, body.text("action"), body.optional("text", (str,), ""))
+            action, text = body.text("action"), body.optional("text", (str,), "")
+            if action == "set" and (base := body.optional("base", (str,), None)) is not None:
+                patch, overwritten = _edit(state, path, base, text)
+            else:
+                patch, overwritten = _patch_for(state, path, action, text), []
         except NoJsonError as error:
             raise ProblemError(400, error.what, extras={"excerpt": error.excerpt}) from None
         new = patched(state.value, patch)
@@ -106,7 +110,13 @@ class KeyRoutes:
             "differences": [_serialize(key, sides) for key, sides in found[:DIFFERENCES_SHOWN_MAX]],
             "differences_count": len(found),
             "refusal": refusal,
-            "warnings": [each for each in flag_warnings(new) if each not in known],
+            "warnings": [
+                *(
+                    f"this overwrites someone's change of {path_text(key)}"
+                    for key in overwritten[:DIFFERENCES_SHOWN_MAX]
+                ),
+                *(each for each in flag_warnings(new) if each not in known),
+            ],
             "ends_rollout": stage is not None and ends_rollout(stage, state.value, new, named),
         }
         return respond_json(request, preview)
@@ -136,6 +146,14 @@ def _patch_for(state: State, path: Path, action: str, text: str) -> Value:
         case "keep" | "end":
             return rewriting_override(state, path, keeps=action == "keep")
     raise RemoteProtocolError(f"action must be one of {', '.join(ACTIONS)}")
+
+
+def _edit(state: State, path: Path, base: str, text: str) -> tuple[Value, list[Path]]:
+    """Return the patch for an editor that was opened with `base`, and the keys at which it overwrites later changes."""
+    before = parse_value(base.encode(), VALUE_SIZE_MAX) if base else ABSENT
+    current = value_at(state.value, path)
+    new, overwritten = rebased(before, parse_value(text.encode(), VALUE_SIZE_MAX), current, path)
+    return {} if is_same(new, current) else setting(state.value, path, new), overwritten
 
 
 def _serialize(path: Path, sides: dict[str, Value]) -> dict[str, str]:

@@ -20,7 +20,7 @@ from onevalue.common.scheduler import cancel
 from onevalue.features.page.poll_schedule import PollSchedule
 from onevalue.features.page.topics import HISTORY_SENT_MAX, LiveTopics, RecentEvents, RecentStates, serialize_node
 from onevalue.health.fleet import ALL_ASKED_MAX
-from onevalue.replication.undo import own_line
+from onevalue.replication.undo import layered_line
 from onevalue.store.crdt.attribution import as_news, changes_of_others
 from onevalue.store.journal.records import HistoryEntry
 from onevalue.store.state import State
@@ -142,7 +142,7 @@ class LiveFeed:
     def _remember(self, entries: Sequence[HistoryEntry]) -> None:
         if self._pages:
             others = {entry.state.tag: entry.changes for entry in entries}
-            self._recent.remember([*own_line(entries), self._context.store.current], others)
+            self._recent.remember([*layered_line(entries), self._context.store.current], others)
             self._touch(self._history)
 
     def _left(self, result: T) -> T:

@@ -7,6 +7,7 @@ import { adjust, linkTo, route } from "./route.js";
 import { counted, sentence } from "./words.js";
 
 const PAGE_SIZE = 25;
+const GAPS_SHOWN_MAX = 3;
 const TYPING_PAUSE_MS = 300;
 const REFRESH_PAUSE_MS = 2000; // each request makes the node call other hosts
 /** The words for an entry's event, where they differ from its name. */
@@ -82,7 +83,9 @@ export class AuditView {
     this.next = found.next;
     if (found.next === null && byId("audit-more") === document.activeElement) rows[0]?.querySelector("a")?.focus();
     byId("audit-more").hidden = found.next === null;
-    const gaps = found.gaps.map(({ text }) => text).join("; ");
+    const more = found.gaps.length > GAPS_SHOWN_MAX ? `; and ${found.gaps.length - GAPS_SHOWN_MAX} more` : "";
+    const texts = found.gaps.slice(0, GAPS_SHOWN_MAX).map(({ text }) => text);
+    const gaps = texts.join("; ") + more;
     const none = byId("audit-entries").children.length === 0 ? "No changes." : "";
     say("audit-note", gaps === "" ? none : `Changes may be missing: ${gaps}.`);
     this.redraw();

@@ -1,10 +1,11 @@
 // The list of keys: switches first, then the other settings, each grouped by parent. Rows are updated in place.
 
-import { arrange, byId, element, enable, enabled, put, say } from "./dom.js";
+import { arrange, byId, element, enable, enabled, put, refresh, say } from "./dom.js";
 import { ask } from "./requests.js";
-import { inView, linkTo, overlap, route } from "./route.js";
+import { inView, linkTo, navigate, overlap, route } from "./route.js";
 import { Row } from "./row.js";
 import { inScope, whyLocked } from "./session.js";
+import { AUTHOR, forDevice } from "./storage.js";
 import { counted, quoted, sentence } from "./words.js";
 
 const RETRY_MS = 2000;
@@ -26,6 +27,11 @@ export class Board {
     for (const id of ["add", "key-add"]) when(id, add);
     when("key-edit", () => this.single.editJson());
     when("key-remove", () => this.change({ action: "remove", path: route.key }));
+    byId("teams").addEventListener("change", ({ target }) => {
+      const key = target.value;
+      target.value = "";
+      navigate(linkTo({ key }));
+    });
   }
 
   pressed(control, press) {
@@ -80,7 +86,11 @@ export class Board {
   render(page) {
     const shown = page.view === "keys" && page.state !== null;
     byId("board").hidden = !shown;
-    if (!shown) return;
+    if (!shown) {
+      byId("key-remove").hidden = byId("teams").hidden = true;
+      this.inputs = undefined;
+      return;
+    }
     const isOutdated = this.isStale || page.state !== this.loadedFor;
     if (isOutdated && !this.isLoading && page.connection === "live" && !document.hidden) this.load(page.state);
     say("board-problem", this.problem ?? "");
@@ -148,6 +158,7 @@ export class Board {
     }
     for (const [id, node] of this.groups) if (!node.isConnected) this.groups.delete(id);
     this.drawFrame(page, visible);
+    this.drawTeams();
   }
 
   /** This page's last change of a key, until the key changes again. */
@@ -172,6 +183,15 @@ export class Board {
     put(node.firstChild.lastChild, "text", about);
     arrange(node.lastChild, rows);
     return node;
+  }
+
+  /** Offer the top-level objects, which usually are the teams. */
+  drawTeams() {
+    const grouped = this.keys.groups.filter(({ path }) => path !== ".");
+    const names = [...new Set(grouped.map(({ rows }) => quoted(rows[0].names[0])))];
+    const options = names.map((name) => element("option", { value: `.${name}`, text: name }));
+    refresh(byId("teams"), [element("option", { value: "", text: "Go to…" }), ...options]);
+    byId("teams").hidden = names.length < 2;
   }
 
   /** Everything around the rows: the counts, and the actions on the key that the URL names. */
@@ -203,7 +223,7 @@ export class Board {
 function matcher({ access }, now) {
   const words = route.q.toLowerCase().split(/\s+/).filter(Boolean);
   const midnight = new Date(now * 1000).setHours(0, 0, 0, 0) / 1000;
-  const me = access.author || localStorage.getItem("onevalue.author");
+  const me = access.author || forDevice.get(AUTHOR);
   const filters = {
     overridden: (_, override) => override !== undefined,
     today: ({ by }) => by?.time >= midnight,

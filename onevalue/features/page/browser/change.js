@@ -6,13 +6,13 @@ import { changes } from "./history.js";
 import { indented, parsed } from "./json.js";
 import { Refusal, ask } from "./requests.js";
 import { overlap } from "./route.js";
+import { AUTHOR, forDevice } from "./storage.js";
 import { clock, sentence } from "./words.js";
 
 const LOOK_TIME_MS = 350; // so that a double tap on a switch cannot confirm it
 const TYPING_PAUSE_MS = 250;
 const RETRY_MS = 1000;
 const FOR_MAX_S = 31 * 86400; // the longest duration that a node accepts
-const AUTHOR = "onevalue.author";
 const TRY_ANOTHER = " Retrying. The page of any other host can make the same change.";
 const JSON_BODY = { "Content-Type": "application/json" };
 
@@ -29,8 +29,8 @@ const WORDS = {
 };
 
 /** Ask the node what a change would do. Throws like `ask`. */
-export async function previewOf({ path, action, text }) {
-  const body = JSON.stringify({ path, action: action === "extend" ? "keep" : action, text });
+export async function previewOf({ path, action, text, base }) {
+  const body = JSON.stringify({ path, action: action === "extend" ? "keep" : action, text, base });
   return JSON.parse(await ask("v1/page/preview", { method: "POST", headers: JSON_BODY, body }));
 }
 
@@ -75,7 +75,7 @@ export class Change {
     say("change-for-label", action === "extend" ? "Extend by" : "Duration");
     byId("change-for").value = action === "extend" ? "3600" : "";
     byId("change-author-field").hidden = this.page.access.author !== ""; // the token names the author
-    byId("change-author").value = localStorage.getItem(AUTHOR) ?? "";
+    byId("change-author").value = forDevice.get(AUTHOR);
     byId("change-reason").value = "";
     this.clear();
     this.ready();
@@ -106,6 +106,7 @@ export class Change {
       action,
       path: action === "add" ? byId("change-path").value : path,
       text: edits ? byId("change-text").value : text,
+      base: edits && action === "set" ? text : undefined, // so that only the user's own edits are written
     };
   }
 
@@ -201,7 +202,7 @@ export class Change {
   async write() {
     const { preview, request } = this;
     const author = byId("change-author-field").hidden ? "" : byId("change-author").value.trim();
-    if (author !== "") localStorage.setItem(AUTHOR, author);
+    if (author !== "") forDevice.set(AUTHOR, author);
     const all = {
       author,
       message: byId("change-reason").value.trim(),

@@ -4,6 +4,7 @@ import { button, byId, element, enable, enabled, keyLink, say } from "./dom.js";
 import { ask } from "./requests.js";
 import { inView } from "./route.js";
 import { whyLocked } from "./session.js";
+import { AUTHOR, forDevice } from "./storage.js";
 import { ago, brief, sentence } from "./words.js";
 
 const whoOf = ({ author, origin }) => author || `a client of ${origin || "an unknown host"}`;
@@ -13,6 +14,18 @@ export class ConflictsView {
   constructor(restore) {
     this.restore = restore;
     this.signature = "";
+    byId("dismissing-cancel").addEventListener("click", () => byId("dismissing").close());
+    byId("dismissing-form").addEventListener("submit", (event) => {
+      event.preventDefault();
+      byId("dismissing").close();
+      dismiss(this.dismissing);
+    });
+  }
+
+  confirmDismissal(conflict) {
+    this.dismissing = conflict;
+    say("dismissing-heading", `Dismiss the conflict of ${conflict.path.slice(1) || "the value"}?`);
+    byId("dismissing").showModal();
   }
 
   render(page) {
@@ -42,7 +55,7 @@ export class ConflictsView {
       "div",
       { class: "row" },
       ...restore,
-      action("Dismiss", () => dismiss(conflict)),
+      action("Dismiss", () => this.confirmDismissal(conflict)),
     );
     const badge = element("span", { class: "badge conflict", text: "conflict" });
     return element("li", {}, badge, element("p", {}, keyLink(path), text), actions);
@@ -50,7 +63,7 @@ export class ConflictsView {
 }
 
 async function dismiss({ names }) {
-  const query = new URLSearchParams({ author: localStorage.getItem("onevalue.author") ?? "" });
+  const query = new URLSearchParams({ author: forDevice.get(AUTHOR) });
   const request = {
     method: "POST",
     headers: { "Content-Type": "application/json" },

@@ -42,7 +42,7 @@ export function time(at, now) {
 }
 
 /** One changed key: its path, then the old and new JSON. */
-export function changeLine({ path, old, new: now, by }, named = path !== ".") {
+export function changeLine({ path, old, new: now, by, note }, named = path !== ".") {
   const line = element("p", { class: "change" }, ...(named ? [keyLink(path)] : []));
   if (named && (old ?? now) !== undefined) line.append(": ");
   if (old !== undefined) line.append(element("del", { text: old }));
@@ -51,6 +51,7 @@ export function changeLine({ path, old, new: now, by }, named = path !== ".") {
   if (old === now) line.querySelector("del")?.remove();
   if (path !== "." && (old === undefined) !== (now === undefined))
     line.append(now === undefined ? " removed" : " added");
+  if (note !== undefined) line.append(` (${note})`);
   if (by !== undefined) line.append(element("span", { class: "muted small", text: ` by ${by}` }));
   return line;
 }
@@ -60,7 +61,8 @@ export function changes({ differences, differences_count: count, rollout }) {
   const lines = differences.map((each) => changeLine(each));
   const more = count - differences.length;
   if (more > 0) lines.push(element("p", { class: "muted small", text: `and ${more} more` }));
-  if (rollout !== undefined) lines.unshift(element("p", { text: `rollout: ${rollout}` }));
+  const step = rollout === "taken back" ? "rolled back" : rollout; // programs may depend on the node's words
+  if (step !== undefined) lines.unshift(element("p", { text: `rollout: ${step}` }));
   else if (count === 0) lines.push(element("p", { class: "muted", text: "same value" }));
   return lines;
 }
@@ -69,7 +71,7 @@ export function changes({ differences, differences_count: count, rollout }) {
 function about({ author, message, origin, spread_s: spread }) {
   const who = element("b", { text: author ?? `at ${origin || "an unknown host"}` });
   const soon = typeof spread === "number" && `replicated in ${duration(spread)}`;
-  const rest = [message, soon];
+  const rest = [message?.replace(/^rollout taken back: /, ""), soon];
   return element("p", { class: "muted small" }, who, ...rest.filter(Boolean).map((text) => ` · ${text}`));
 }
 

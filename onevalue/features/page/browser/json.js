@@ -53,6 +53,22 @@ export function withKey(tree, names, text) {
   return { name: tree.name, open: "{", members, close: "}" };
 }
 
+/** The JSON `text`, with 0.0 for 0 wherever `before` has a float, because typed clients refuse an integer there. */
+export function withFloats(before, text) {
+  const convert = (old, tree) => {
+    if (tree.members === undefined) {
+      const isFloat = /^-?\d+[.eE]/.test(old?.text ?? "") && /^-?\d{1,15}$/.test(tree.text);
+      return isFloat ? { ...tree, text: `${tree.text}.0` } : tree;
+    }
+    if (old?.open !== tree.open) return tree;
+    const olds = new Map(old.members.map((each, at) => [each.name ?? at, each]));
+    return { ...tree, members: tree.members.map((each, at) => convert(olds.get(each.name ?? at), each)) };
+  };
+  const tree = parsed(text);
+  const converted = convert(parsed(before), tree);
+  return same(tree, converted) ? text : indented(converted);
+}
+
 const ROLLOUT = "$rollout";
 
 /** A value without its rollout: what hosts read that are not in the stage. */

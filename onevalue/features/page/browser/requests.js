@@ -1,5 +1,7 @@
 // Requests to the node: the bearer token, and readable errors.
 
+import { forDevice, forTab } from "./storage.js";
+
 const KEY = `onevalue.token ${location.pathname}`; // a proxy may serve several clusters from one origin
 const RESPONSE_TIME_MAX_MS = 15_000;
 const WORDS = {
@@ -16,12 +18,12 @@ const WORDS = {
 /** The token. It lasts until the user signs out, or else until the tab is closed. */
 export const token = {
   get text() {
-    return sessionStorage.getItem(KEY) ?? localStorage.getItem(KEY) ?? "";
+    return forTab.get(KEY) || forDevice.get(KEY);
   },
   /** Store a token, or delete it with "". `staySignedIn` shares it with other tabs, such as a runbook's links. */
   keep(text, staySignedIn = false) {
-    for (const storage of [sessionStorage, localStorage]) storage.removeItem(KEY);
-    if (text !== "") (staySignedIn ? localStorage : sessionStorage).setItem(KEY, text);
+    forTab.set(KEY, staySignedIn ? "" : text);
+    forDevice.set(KEY, staySignedIn ? text : "");
   },
   /** Call `listener` when another tab has changed the token, or when the node has stopped accepting it. */
   observe(listener) {

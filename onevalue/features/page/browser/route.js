@@ -24,21 +24,27 @@ export function adjust(fields) {
   changed(false);
 }
 
+/** Go to a relative URL without reloading the page. */
+export function navigate(url) {
+  history.pushState(null, "", url);
+  navigated();
+}
+
+function navigated() {
+  read();
+  changed(true);
+}
+
 /** Follow links within the page without reloading it. `onChange(navigated)` is called after each change. */
 export function followRoute(onChange) {
   changed = onChange;
   read();
-  const navigated = () => {
-    read();
-    changed(true);
-  };
   window.addEventListener("popstate", navigated);
   document.addEventListener("click", (event) => {
     const link = event.target.closest("a[href^='?']");
     if (link === null || event.ctrlKey || event.metaKey || event.shiftKey || event.button !== 0) return;
     event.preventDefault();
-    history.pushState(null, "", link.getAttribute("href"));
-    navigated();
+    navigate(link.getAttribute("href"));
   });
 }
 

@@ -4,7 +4,6 @@
 import { detailOf, unexpected } from "./requests.js";
 
 export const SILENCE_MAX_MS = 12_000; // the node sends something every 5 s
-export const HIDDEN_MAX_MS = 60_000; // a browser has six connections to a host, for all its tabs
 export const PAUSE_FIRST_MS = 500;
 export const PAUSE_MAX_MS = 10_000;
 
@@ -15,59 +14,49 @@ export function pauseMs(failures, chance) {
 }
 
 /**
- * A stream that stays open from `start` on, except while the tab has been hidden for more than `hiddenMaxMs`.
+ * A stream that stays open from `start` on, except while the page is hidden. A browser has six connections to a
+ * host for all its tabs and its back/forward cache, so even a short grace period lets a few links use them up.
  *
  * `on.event(name, object)` receives each event. `on.state(word, detail)` receives "connecting" (also while
  * suspended), "live", "lost" (detail: the reason) and "denied" (detail: the node's error; the stream then
  * waits for `retryNow`). `on.opened(response)` receives the response of each connection.
  */
 export class Stream {
-  constructor(url, token, on, hiddenMaxMs = HIDDEN_MAX_MS) {
+  constructor(url, token, on) {
     this.url = url;
     this.token = token;
     this.on = on;
-    this.hiddenMaxMs = hiddenMaxMs;
     this.failures = 0;
     this.receivedAt = null; // performance.now() of the last byte; null while it is not live
     this.freshAt = null; // Date.now() then, which also counts while the computer sleeps; it stays when the stream ends
     this.abort = null; // of the last attempt; null while waiting for a token or suspended
     this.timer = null;
     this.watchdog = null;
-    this.hiding = null; // the timer that suspends the stream
-    this.resting = false;
+    this.suspended = false;
   }
 
   start() {
-    document.addEventListener("visibilitychange", () => this.turned());
-    window.addEventListener("online", () => this.hurry());
+    document.addEventListener("visibilitychange", () => (document.hidden ? this.suspend() : this.resume()));
+    window.addEventListener("online", () => this.resume());
     window.addEventListener("offline", () => this.abort?.abort("this computer is offline"));
     this.connect();
-    this.turned(); // a tab may be opened behind another
   }
 
-  /** The tab has been hidden, or shown. */
-  turned() {
-    clearTimeout(this.hiding);
-    if (document.hidden) this.hiding = setTimeout(() => this.rest(), this.hiddenMaxMs);
-    else if (this.resting) this.connect();
-    else this.hurry();
-  }
-
-  /** Suspend the stream until the tab is shown. This does not count as a failure. */
-  rest() {
+  /** Close the stream until the page is shown. This does not count as a failure. */
+  suspend() {
     if (this.abort === null) return;
     const { abort } = this;
     this.abort = null; // first, so that the abort is not reported as a lost connection
-    abort.abort("nobody sees the page");
+    abort.abort("the page is hidden");
     clearTimeout(this.timer);
     this.timer = null;
-    this.resting = true;
+    this.suspended = true;
     this.stop("connecting");
   }
 
-  /** Skip the backoff and reconnect now, or check a live connection for silence. */
-  hurry() {
-    if (this.timer !== null) this.retryNow();
+  /** Reconnect now if the stream is suspended or backing off, or check a live connection for silence. */
+  resume() {
+    if (this.suspended || this.timer !== null) this.retryNow();
     else if (this.receivedAt !== null) this.watch();
   }
 
@@ -79,8 +68,9 @@ export class Stream {
   }
 
   async connect() {
+    this.suspended = document.hidden; // a tab may open behind another, or learn of a new token while hidden
+    if (this.suspended) return;
     const abort = (this.abort = new AbortController());
-    this.resting = false;
     this.receivedAt = null;
     this.on.state("connecting");
     this.arm(SILENCE_MAX_MS);

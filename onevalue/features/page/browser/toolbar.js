@@ -9,6 +9,9 @@ export class Toolbar {
   /** `edit()` opens the editor for the whole document. */
   constructor(edit) {
     byId("edit").addEventListener("click", edit);
+    byId("tools-toggle").addEventListener("click", ({ target }) =>
+      put(target, "aria-expanded", String(target.getAttribute("aria-expanded") !== "true")),
+    );
     byId("search").addEventListener("input", ({ target }) => adjust({ q: target.value, key: "" }));
     for (const chip of byId("filters").children) {
       const { filter } = chip.dataset;
@@ -24,7 +27,7 @@ export class Toolbar {
     byId("toolbar").hidden = key !== "";
     byId("search").hidden = view === "history" || (!hasKeys && (state?.size ?? 0) < 100);
     if (byId("search") !== document.activeElement) byId("search").value = route.q;
-    byId("filters").hidden = byId("add").hidden = view !== "keys";
+    byId("filters").hidden = byId("add").hidden = byId("tools-toggle").hidden = view !== "keys";
     for (const chip of byId("filters").children)
       put(chip, "aria-pressed", String(chip.dataset.filter === route.filter));
     enable(byId("add"), writable && access.write);

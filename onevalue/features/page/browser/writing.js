@@ -4,13 +4,13 @@
 import { diffLines } from "./diff.js";
 import { button, byId, element, enable, enabled, say } from "./dom.js";
 import { Editor, LINES_MAX } from "./editor.js";
-import { faultOf, indented, member, merged, next, parsed, plain, withKey } from "./json.js";
+import { faultOf, indented, member, merged, next, parsed, plain, withFloats, withKey } from "./json.js";
 import { Refusal, ask } from "./requests.js";
+import { AUTHOR, forDevice } from "./storage.js";
 import { endedBy, timerChange } from "./temporary.js";
 import { clock, duration } from "./words.js";
 
 const LOOK_TIME_MS = 800; // so that a double click cannot skip the review
-const AUTHOR = "onevalue.author";
 const ENDS = "A rollout is in progress. This write ends it, and applies to all hosts.";
 const MAY_END = "A rollout is in progress. This write ends it only if it changes one of the rollout's keys.";
 const FORCE_ADVICE = ". To write it anyway, add --force"; // here, the button does that
@@ -30,8 +30,9 @@ export class Writing {
     byId("writing-form").addEventListener("submit", (event) => {
       event.preventDefault();
       if (!enabled(this.go)) return;
-      if (this.step === "edit") this.review();
-      else this.write();
+      if (this.step !== "edit") return this.write();
+      this.text.value = withFloats(this.source, this.text.value);
+      this.review();
     });
     this.editor = new Editor(this);
     byId("writing-back").addEventListener("click", () => this.enter("edit"));
@@ -94,7 +95,7 @@ export class Writing {
     this.byNode = undefined; // if the node computes the undo: the request's body, and whether other keys may change
     this.text.value = byId("message").value = "";
     byId("author-field").hidden = this.page.access.author !== ""; // the token names the author
-    byId("author").value = byId("author-field").hidden ? "" : (localStorage.getItem(AUTHOR) ?? "");
+    byId("author").value = byId("author-field").hidden ? "" : forDevice.get(AUTHOR);
     byId("diff").replaceChildren();
     byId("candidates").replaceChildren();
     for (const id of ["writing-news", "writing-fault", "writing-problem", "as-text"]) say(id, "");
@@ -345,7 +346,7 @@ export class Writing {
 
   put() {
     const author = byId("author").value.trim();
-    if (!byId("author-field").hidden) localStorage.setItem(AUTHOR, author);
+    if (!byId("author-field").hidden) forDevice.set(AUTHOR, author);
     const force = this.forced || this.undoes !== null ? "true" : ""; // an undo bypasses the schema
     const all = { author, message: byId("message").value.trim(), force, for: this.forS ?? "" };
     const about = Object.entries(all).filter(([, text]) => text !== "");

@@ -43,8 +43,8 @@ class PageNode(WebNode):
     def rows(self):
         return {row["path"]: row for group in self.groups() for row in group["rows"]}
 
-    def preview(self, action, path, text=None):
-        body = {"action": action, "path": path, **({} if text is None else {"text": text})}
+    def preview(self, action, path, text=None, **more):
+        body = {"action": action, "path": path, **more, **({} if text is None else {"text": text})}
         return self.request("POST", "/v1/page/preview", json.dumps(body).encode(), JSON)
 
     def change(self, action, path, text=None, **query):

@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
-from onevalue.features.page.changes import DIFFERENCE_SIZE_MAX, DIFFERENCES_LISTED_MAX
+from onevalue.features.page.changes import DIFFERENCE_SIZE_MAX, DIFFERENCES_LISTED_MAX, serialize_change
 from onevalue.features.page.poll_schedule import ASK_INTERVAL_S, ASK_PAUSE_S, ASK_SOON_S, PollSchedule
 from onevalue.features.page.topics import (
     ANSWER_TIME_MAX_S,
@@ -16,6 +16,7 @@ from onevalue.features.page.topics import (
 from onevalue.health.node_status import HostStatus
 from onevalue.store.state import State
 from tests.support.web_node import WebNode
+from tests.unit.features.page.node import PageNode
 
 ALL = ("n1", "n2", "n3")
 
@@ -240,3 +241,27 @@ class HappeningTests(SynchronousTestCase):
             ring.add("event", f"{number} " + "x" * 1000, 1.0)
         told = ring.serialize()
         assert (len(told), len(str(told[0]["text"]))) == (EVENTS_MAX, TEXT_SHOWN_MAX)
+
+
+class UnchangedValueTests(SynchronousTestCase):
+    """Writes that leave the newest value as it is still name their keys."""
+
+    def setUp(self):
+        self.node = PageNode({"on": True})
+
+    def differences(self, *write, **query):
+        before = self.node.store.current
+        self.node.write(*write, **query)
+        return serialize_change(before, self.node.store.current)["differences"]
+
+    def test_a_change_of_a_ttl(self):
+        self.node.override({"on": False})
+        found = [self.differences("PATCH", {"on": False}, **query) for query in ({"for": 600}, {"for": 9}, {})]
+        notes = ("override extended", "override shortened", "override ended, value kept")
+        assert found == [[{"path": ".on", "old": "false", "new": "false", "note": note}] for note in notes]
+
+    def test_later_stages_and_the_promotion(self):
+        self.node.write("PUT", {"id": "r", "on": ["n1"], "next": {"on": False}}, "/v1/rollout")
+        change = [{"path": ".on", "old": "true", "new": "false"}]
+        assert self.differences("PATCH", {"id": "r", "on": ["n2"]}, "/v1/rollout") == change
+        assert self.differences("POST", {"id": "r"}, "/v1/rollout/promote") == change

@@ -80,6 +80,42 @@ class PreviewTests(SynchronousTestCase):
         assert not self.node.preview("set", ".shop.rps", "2").json["ends_rollout"]
 
 
+class EditorTests(SynchronousTestCase):
+    """A key changes while its editor is open."""
+
+    EDITED = RULES | {"targeting": {"fractional": [["on", 50], ["off", 50]]}}
+
+    def save(self, meanwhile, edited):
+        node = PageNode({"flags": {"f": RULES}})
+        node.write("PATCH", {"flags": {"f": meanwhile}})
+        found = node.preview("set", ".flags.f", json.dumps(edited), base=json.dumps(RULES)).json
+        return json.loads(found["patch"]), found["warnings"]
+
+    def test_only_the_edited_fields_are_written(self):
+        patch = {"flags": {"f": {"targeting": self.EDITED["targeting"]}}}
+        for meanwhile in ({"state": "DISABLED"}, {"metadata": {"owner": "ann"}}, {"variants": {"on": None}}):
+            assert self.save(meanwhile, self.EDITED) == (patch, [])
+
+    def test_without_edits_nothing_is_written(self):
+        for meanwhile in ({"state": "DISABLED"}, None, False):
+            assert self.save(meanwhile, RULES) == ({}, [])
+
+    def test_overwriting_a_concurrent_change_gets_a_warning(self):
+        for meanwhile, key in (({"targeting": {"fractional": None, "if": []}}, "f.targeting"), (None, "f")):
+            [warning] = self.save(meanwhile, self.EDITED)[1]
+            assert warning.endswith(f".flags.{key}")
+
+    def test_a_float_stays_a_float(self):
+        node = PageNode({"rate": 0.5, "count": 1, "f": {"low": 0.1, "steps": [0.5]}})
+        for path, text, patch in (
+            (".rate", "0", '{"rate":0.0}'),
+            (".rate", "true", '{"rate":true}'),
+            (".count", "0", '{"count":0}'),
+            (".f", '{"low": 1, "steps": [1]}', '{"f":{"low":1.0,"steps":[1.0]}}'),
+        ):
+            assert node.preview("set", path, text).json["patch"] == patch
+
+
 class SwitchTests(SynchronousTestCase):
     """Turning booleans and flags on and off."""
 

@@ -54,7 +54,7 @@ class RolloutTests(LiveTestCase):
         stages = (staged(OLD, Stage(on, NEXT)) for on in (("n1",), ("n1", "n2")))
         states = self.told(OLD, *stages, NEXT)["history"]["states"]
         assert [each.get("rollout") for each in states[:4]] == ["on all hosts", "on 2 hosts", "on 1 host", None]
-        assert [each["differences"] for each in states[:3]] == [[], [], CHANGED]
+        assert [each["differences"] for each in states[:3]] == [CHANGED] * 3
 
 
 class FailedRunTests(LiveTestCase):
