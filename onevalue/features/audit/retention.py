@@ -15,24 +15,25 @@ LARGE_SHARE = 1 / 16
 """The share of the log above which a group is pruned before all others."""
 
 STEP_SHARE = 1 / 128
-"""The share of the log that is freed at a time, since finding a group's oldest entries takes a scan."""
+"""The share of the log that is freed at a time, so that most writes need not prune."""
 
 _OWNER = "CASE {0}.event WHEN 'action' THEN '@' ELSE substr({0}.author, 1, instr({0}.author || '@', '@') - 1) END"
 _ADD = "ON CONFLICT (owner) DO UPDATE SET size = size + excluded.size"
 
 # Triggers keep the sizes right while release 0.3 writes to the log. They cost nothing until it is full.
 _SCHEMA = (
-    "CREATE TABLE audit_owners (owner TEXT PRIMARY KEY, size INTEGER NOT NULL) WITHOUT ROWID",
-    f"INSERT INTO audit_owners SELECT {_OWNER.format('audit')}, size FROM audit WHERE true {_ADD}",
+    # An owner has no entries up to the position `pruned`, so its next scan starts there.
+    "CREATE TABLE audit_owners (owner TEXT PRIMARY KEY, size INTEGER NOT NULL, pruned INTEGER NOT NULL) WITHOUT ROWID",
+    f"INSERT INTO audit_owners SELECT {_OWNER.format('audit')}, size, 0 FROM audit WHERE true {_ADD}",
     f"""CREATE TRIGGER audit_added AFTER INSERT ON audit BEGIN
-        INSERT INTO audit_owners VALUES ({_OWNER.format("new")}, new.size) {_ADD}; END""",
+        INSERT INTO audit_owners VALUES ({_OWNER.format("new")}, new.size, 0) {_ADD}; END""",
     f"""CREATE TRIGGER audit_removed AFTER DELETE ON audit BEGIN
         UPDATE audit_owners SET size = size - old.size WHERE owner = {_OWNER.format("old")}; END""",
     "CREATE TABLE audit_pruned AS SELECT 0.0 AS time",
 )
 
-_OLDEST = f"""FROM audit NOT INDEXED
-    WHERE position <= :end AND coalesce({_OWNER.format("audit")} = :owner, event != 'action')"""
+_OLDEST = f"""FROM audit NOT INDEXED WHERE position > :start AND position <= :end
+    AND coalesce({_OWNER.format("audit")} = :owner, event != 'action')"""
 _STEP_END = f"""SELECT position FROM (SELECT position, sum(size) OVER (ORDER BY position) AS freed {_OLDEST})
     WHERE freed >= :size LIMIT 1"""
 
@@ -43,15 +44,16 @@ def prune(connection: sqlite3.Connection, size_max: int) -> None:
         connection.execute(statement)
     [newest] = connection.execute("SELECT max(position) FROM audit").fetchone()
     while (total := connection.execute("SELECT sum(size) FROM audit_owners").fetchone()[0]) > size_max:
-        owner, size = connection.execute("SELECT owner, max(size) FROM audit_owners").fetchone()
-        # The newest entry always stays: it holds the log's position and size.
-        step = {"end": newest - 1, "owner": owner if size > size_max * LARGE_SHARE else None}
+        owner, size, start = connection.execute("SELECT owner, max(size), pruned FROM audit_owners").fetchone()
+        step = {"owner": owner, "start": start} if size > size_max * LARGE_SHARE else {"owner": None, "start": 0}
+        step["end"] = newest - 1  # the newest entry always stays: it holds the log's position and size
         if found := connection.execute(_STEP_END, {**step, "size": size_max * STEP_SHARE}).fetchone():
             step["end"] = found[0]
         [time] = connection.execute(f"SELECT max(time) {_OLDEST}", step).fetchone()
         if time is None:
             break
         connection.execute(f"DELETE {_OLDEST}", step)
+        connection.execute("UPDATE audit_owners SET pruned = :end WHERE owner = :owner", step)
         connection.execute("UPDATE audit_pruned SET time = max(time, ?)", (time,))
     connection.execute("DELETE FROM audit_owners WHERE size = 0")
     connection.execute("UPDATE audit SET start = ? - size WHERE position = ?", (total, newest))

@@ -87,12 +87,13 @@ class KeyRoutes:
         path = _path_in(body)
         if not isinstance(state.value, dict):
             raise ProblemError(409, "the value is not an object, so it has no keys")
+        overwritten: list[Path] = []
         try:
             action, text = body.text("action"), body.optional("text", (str,), "")
             if action == "set" and (base := body.optional("base", (str,), None)) is not None:
                 patch, overwritten = _edit(state, path, base, text)
             else:
-                patch, overwritten = _patch_for(state, path, action, text), []
+                patch = _patch_for(state, path, action, text)
         except NoJsonError as error:
             raise ProblemError(400, error.what, extras={"excerpt": error.excerpt}) from None
         new = patched(state.value, patch)
