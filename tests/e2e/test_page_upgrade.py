@@ -24,7 +24,8 @@ async def test_a_page_that_was_open_says_that_it_is_old(sandbox: Sandbox, browse
     await node.start()
 
     async def is_old() -> bool:
-        return "This page is old." in browser.script("return document.body.innerText")
+        text = browser.script("return document.body.innerText")
+        return "This page is outdated." in text or "This page is old." in text  # the wording before 0.3
 
     await eventually(is_old, 30, "the page says that it is old")
     assert (await node.set(43)).status == 200

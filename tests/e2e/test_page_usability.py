@@ -155,6 +155,8 @@ async def test_axe_finds_nothing(sandbox: Sandbox, browser: Browser, looks: tupl
     await page.shows(".key .fault")
     await page.shows(".receipt")
     check("the keys")
+    if browser.shown("tools-toggle"):
+        await page.click("#tools-toggle")
     await page.click("#add")
     page.fill("#change-path", "a")
     page.fill("#change-text", "[1,]")
