@@ -12,6 +12,7 @@ from onevalue.common.errors import BusyError
 from onevalue.common.types import Generation, Rng
 from onevalue.replication.peers import Contact
 from onevalue.replication.sync_messages import SyncMessage
+from onevalue.store.crdt.causal import RULES
 from onevalue.store.crdt.merging import contains, stands
 from onevalue.store.state import State
 
@@ -119,7 +120,9 @@ class PendingAcks:
 
     def holds(self, name: str, message: SyncMessage, current: State) -> None:
         """Record that a member has stored the state from its sync message on disk. `current` is this node's state."""
-        known = current if message.digest == current.digest else message.state
+        # An earlier release's digest never equals ours, so its tag must do.
+        is_same = message.digest == current.digest if message.rules == RULES else message.tag == current.tag
+        known = current if is_same else message.state
         for waiting in self._waiting:
             if waiting.counts(name) and waiting.is_in(message, known):
                 waiting.held[name] = None

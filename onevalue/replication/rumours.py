@@ -15,7 +15,7 @@ An event carries the value if that fits, else a patch (patches.py), else only th
 
 import math
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from onevalue.common.deadlines import earliest
@@ -219,10 +219,11 @@ def encode_event(
 
     The payload is the first of these that fits:
 
-    1. The whole state. If necessary the message is omitted, then the author; anti-entropy delivers both.
+    1. The whole state. If necessary the message is omitted; anti-entropy delivers it.
     2. An announcement with a patch. Author and message are always included, because nodes with equal tags never
        exchange a large state.
-    3. The announcement {"tag", "origin", "time"}. Older releases treat form 2 as form 3.
+    3. The whole state without its author, whose name is then missing from the receivers' stamps.
+    4. The announcement {"tag", "origin", "time"}.
 
     Args:
         state: the state to send.
@@ -233,20 +234,25 @@ def encode_event(
         cluster: the token that identifies this cluster (`ClusterName.event_token`).
     """
     named = {"cluster": canonical(cluster)} if cluster else {}
-    if len(state.text) <= OWN_EVENT_SIZE_MAX:
+
+    def whole(shorter: State) -> Iterator[bytes]:
         source = {"from": canonical(sender)} if state.is_merged else {}
         bases = [basis, basis.bare] if basis is not None and (basis.intent.also or basis.intent.named) else [basis]
-        for shorter in (state, state.changed(message=""), state.changed(message="", author="")):
-            for known in bases:
-                more = source if known is None else source | basis_fields(known)
-                if len(payload := object_text(shorter.json_fields | more | named)) <= OWN_EVENT_SIZE_MAX:
-                    return payload
-    if patch and (state.is_strict or (basis is not None and basis.on and not state.is_merged)):
-        facts = {name: text for name, text in state.json_fields.items() if name not in {"value", "generation"}}
-        base = {"after": canonical(base_tag)} if basis is None else basis_fields(basis)
-        payload = object_text(facts | base | named | {"tag": canonical(state.tag), "patch": patch})
-        if len(payload) <= OWN_EVENT_SIZE_MAX and not is_deeper(patch, VALUE_DEPTH_MAX):
-            return payload
+        for known in bases if len(state.text) <= OWN_EVENT_SIZE_MAX else ():
+            yield object_text(shorter.json_fields | source | named | ({} if known is None else basis_fields(known)))
+
+    def forms() -> Iterator[bytes]:
+        yield from whole(state)
+        yield from whole(state.changed(message=""))
+        has_base = state.is_strict or (basis is not None and basis.on and not state.is_merged)
+        if patch and has_base and not is_deeper(patch, VALUE_DEPTH_MAX):
+            facts = {name: text for name, text in state.json_fields.items() if name not in {"value", "generation"}}
+            base = {"after": canonical(base_tag)} if basis is None else basis_fields(basis)
+            yield object_text(facts | base | named | {"tag": canonical(state.tag), "patch": patch})
+        yield from whole(state.changed(message="", author=""))
+
+    if (payload := next((each for each in forms() if len(each) <= OWN_EVENT_SIZE_MAX), None)) is not None:
+        return payload
     holder = canonical(sender if state.is_merged else state.origin)
     return object_text({"tag": canonical(state.tag), "origin": holder, "time": canonical(state.time), **named})
 

@@ -131,7 +131,7 @@ def staged(value: Value, stage: Stage) -> Value:
         raise UnfitRolloutError(f"the name {reserved[0]!r} is reserved for rollouts")
     rollout: dict[str, Value] = {"on": list(stage.on), "next": dict(stage.next), "from": tag_of(canonical(value))}
     if stage.id:
-        rollout |= {"id": stage.id, "start": [*stage.start]}
+        rollout |= {"id": stage.id, "start": [*stage.start.key, stage.start.author]}
     result: Value = {**value, ROLLOUT: rollout}
     require_size(result, VALUE_SIZE_MAX)
     if is_deeper(canonical(result), VALUE_DEPTH_MAX):

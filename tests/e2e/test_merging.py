@@ -1,6 +1,7 @@
 """Changes on two sides of a cut, or at the same moment: all of them stand, and what is lost is named on every host."""
 
 import json
+import time
 
 import pytest
 
@@ -113,6 +114,49 @@ async def test_the_later_write_of_a_key_wins_and_the_conflict_is_reported(sandbo
         await eventually(lambda at=at: fleet.command(at, "status", "--check"), 10, f"web-{at} is healthy")
         assert not await named(at)
     await fleet.hold({"checkout": False, "percent": 20, "release": "v1.4"})
+
+
+@ensure_deferred
+async def test_only_a_write_of_its_key_undoes_a_kill_switch(sandbox: Sandbox, network: Network) -> None:
+    """The on-call writes on web-3, which is partitioned. Everything on the other side is written later."""
+    fleet = Fleet(sandbox, network)
+    await fleet.start(3)
+    flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
+    first = {
+        "checkout": True,
+        "search": True,
+        "release": 1,
+        "flags": {"sale": flag},
+        "pay": {"eu": 1},
+        "ads": {"on": 1},
+    }
+    await fleet.command(1, "set", json.dumps(first))
+    await fleet.hold(first)
+    await fleet.cut(3)
+    await fleet.command(3, "set", ".checkout=false", ".search=false", '.flags.sale.state="DISABLED"', ".release=0")
+    ads = {f"{host}{number}": 1 for host in "ab" for number in range(600)}
+    for at, host in ((1, "a"), (3, "b")):
+        await fleet.command(at, "set", *(f".ads.{name}=1" for name in ads if name[0] == host))
+    for description in ("Winter", "Spring"):
+        await fleet.command(2, "set", f".flags.sale.description={description}")
+    await fleet.command(1, "set", ".search=true", "--for", "30d")
+    await fleet.command(1, "set", ".pay=null", "--for", "1h")
+    with pytest.raises(AssertionError, match=r"an override hides the object \.pay"):
+        await fleet.command(1, "set", ".pay.note=hello")
+    await fleet.command(1, "rollout", ".release=2", "--stages", "web-1,web-2", "--every", "0.1s", "--check", "true")
+    await fleet.remedy(3)
+    flags = {"sale": flag | {"state": "DISABLED", "description": "Spring"}}
+    await fleet.hold({"checkout": False, "search": True, "release": 0, "flags": flags, "ads": {"on": 1, **ads}})
+    for at in (1, 2, 3):
+
+        async def lists_both(at: int = at) -> bool:
+            lost = json.loads(await fleet.command(at, "status", "--json"))["lost"]
+            assert all(each["author"] and time.time() - each["time"] < 600 for each in lost), lost
+            return {each["path"]: each["value"] for each in lost} == {".search": False, ".release": 2}
+
+        await eventually(lists_both, 10, f"web-{at} lists the hidden switch and the promotion")
+    with pytest.raises(AssertionError, match="exit status 6"):
+        await fleet.command(2, "status", "--check")
 
 
 @ensure_deferred

@@ -1,7 +1,6 @@
-"""A rolling upgrade of real nodes from release acaf664, under writes, and the downgrade of one node afterwards."""
+"""A rolling upgrade of real nodes from the previous release and the rollback, both under writes."""
 
 import json
-import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from itertools import count
@@ -12,10 +11,11 @@ from twisted.internet.error import ConnectError
 from twisted.web.client import RequestTransmissionFailed, ResponseFailed
 
 from onevalue.common.members import VERSION_TAG
-from onevalue.document.paths import Path
+from onevalue.document.paths import Path, patched
 from onevalue.store.crdt.registers import value_at
+from tests.support.command_process import run
 from tests.support.harness import Node, Sandbox
-from tests.support.releases import TWO_LEVEL, code_of
+from tests.support.releases import PREVIOUS, TWO_LEVEL, code_of
 from tests.support.waiting import POLL_S, at_once, ensure_deferred, eventually, pause, started
 
 DOCUMENT = {
@@ -28,8 +28,6 @@ DOCUMENT = {
     }
     for team in ("pay", "search", "mail")
 }
-
-TTL_S = 5
 
 
 class Writers:
@@ -102,74 +100,65 @@ async def agreed(nodes: list[Node]) -> Any:
     return await eventually(check, 10, "all nodes agree")
 
 
-async def is_deep(node: Node) -> bool:
-    """Return whether a node's context is deep. Fetch its state as a new node does."""
-    request = {"name": "test", "learning": True, "keys": True, "state": {"generation": 0, "value": 0}}
-    state = (await node.call("POST", "/notify", json=request)).json()["state"]
-    assert ("context" in state) != ("past" in state), state
-    return "context" in state
-
-
 async def overrides(node: Node) -> list[str]:
     """Return the paths of the pending overrides."""
     return sorted(each["path"] for each in (await status(node))["temporary"])
 
 
-@pytest.mark.without("key-file")  # the test fetches states as a node does
+@pytest.mark.without("key-file")  # the test exchanges states as a node does
 @ensure_deferred
-async def test_a_rolling_upgrade_and_a_downgrade_lose_nothing(sandbox: Sandbox) -> None:
-    """Any write ends a rollout of the old release, so the writers pause while its canary is upgraded."""
-    old = {"PYTHONPATH": code_of(TWO_LEVEL)}
-    one, two, three = nodes = await sandbox.cluster(3, environ=old)
-    writers = Writers(one, three)
+async def test_a_rolling_upgrade_and_a_rollback_lose_nothing(sandbox: Sandbox) -> None:
+    """An override and a rollout are pending throughout. The host `late` is down until the others are upgraded."""
+    old = {"PYTHONPATH": code_of(PREVIOUS)}
+    one, two, three, late = hosts = await sandbox.cluster(4, environ=old)
+    nodes, writers = hosts[:3], Writers(one, three)
     assert (await one.call("PUT", "/v1/value?ack=all", json=DOCUMENT)).status == 200
     await patch(two, {"mail": {"enabled": False}}, "&for=3600")
+    value = await agreed(hosts)
+    stage = {"id": "r1", "on": [two.name], "old": value, "next": patched(value, {"mail": {"release": "v2"}})}
+    assert (await three.call("PUT", "/v1/rollout?ack=all", json=stage)).status == 200
+    await late.stop()
+
+    async def check(nodes: list[Node], overridden: list[str]) -> None:
+        value = await agreed(nodes)
+        assert {path: value_at(value, path) for path in writers.acknowledged} == writers.acknowledged
+        for node in nodes:
+            mail = json.loads(await node.get())["mail"]
+            assert (mail["release"], mail["enabled"]) == ("v2" if node is two else "v1", False), node.name
+            assert (await overrides(node), (await status(node))["lost"]) == (overridden, []), node.name
 
     async with writers.running():
-        await restart(one, nodes, {})
-    value = await agreed(nodes)
-    assert [await is_deep(node) for node in nodes] == [False] * 3
-
-    released = {**value, "mail": {**value["mail"], "release": "v2"}}
-    stage = await three.call("PUT", "/v1/rollout?ack=all", json={"on": [two.name], "next": released})
-    await restart(two, nodes, {})
-    assert [json.loads(await node.get()) for node in nodes] == [value, released, value]
-    promotion = await three.call("PUT", "/v1/value?ack=all", json=released, headers={"If-Match": stage.header("ETag")})
-    assert promotion.status == 200, promotion.text
-    await patch(two, {"mail": {"log": {"db": "warn"}}})
-    assert [await is_deep(node) for node in nodes] == [False] * 3
-
-    begun = time.monotonic()
-    await patch(three, {"pay": {"enabled": False}}, f"&for={TTL_S}")
-    async with writers.running():
-        await restart(three, nodes, {})
-
-    async def has_expired() -> bool:
-        return bool((await agreed(nodes))["pay"]["enabled"])
-
-    await agreed(nodes)
-    assert [await is_deep(node) for node in nodes] == [True] * 3
-    await eventually(has_expired, 30, "the override of .pay.enabled expires")
-    assert time.monotonic() - begun >= TTL_S
-
+        for node in nodes:
+            await restart(node, nodes, {})
+    await check(nodes, [".mail.enabled"])
     await patch(one, {"mail": {"log": {"app": "debug"}}}, "&for=3600")
-    value = await agreed(nodes)
-    await restart(three, nodes, old)
-    assert (await three.value())["value"] == value
-    assert len((await three.call("GET", "/v1/history")).json()["history"]) > 5
-    await patch(one, {"pay": {"release": "v3"}})
-    await patch(three, {"search": {"release": "v4"}})
+    async with writers.running():
+        await late.start()
+        await patch(late, {"mail": {"log": {"db": "warn"}}})
+    await check(hosts, [".mail.enabled", ".mail.log.app"])
+    await check_no_loop(late, hosts)
 
-    value = await agreed(nodes)
-    assert [value[team]["release"] for team in ("mail", "pay", "search")] == ["v2", "v3", "v4"]
-    assert (value["mail"]["enabled"], value["mail"]["log"]) == (False, {"app": "debug", "db": "warn"})
-    assert {path: value_at(value, path) for path in writers.acknowledged} == writers.acknowledged
-    for node in (one, two):
-        assert await overrides(node) == [".mail.enabled", ".mail.log.app"]
-    await check_no_loop(three, nodes)
-    assert [(await status(node))["lost"] for node in nodes] == [[]] * 3
-    for node in (one, two):
-        assert (await node.call("GET", "/v1/fleet")).json()["health"]["troubles"] == []
+    async with writers.running():
+        for node in nodes:
+            await restart(node, hosts, old)
+    await check(hosts, [".mail.enabled", ".mail.log.app"])
+    assert (await one.call("POST", "/v1/rollout/promote?ack=all", json={"id": "r1"})).status == 200
+    mail = (await agreed(hosts))["mail"]
+    assert (mail["release"], mail["log"]) == ("v2", {"app": "debug", "db": "warn"})
+
+
+@ensure_deferred
+async def test_a_host_of_release_0_2_gets_the_value_and_fails_the_health_check(sandbox: Sandbox) -> None:
+    new = await sandbox.node("new").start()
+    assert (await new.call("PUT", "/v1/value", json=DOCUMENT)).status == 200
+    old = await sandbox.node("forgotten", join=[new], environ={"PYTHONPATH": code_of(TWO_LEVEL)}).start()
+    await new.sees({"forgotten": "alive"})
+    await patch(new, {"pay": {"enabled": False}}, "&for=3600")
+    await patch(old, {"mail": {"release": "v2"}})
+    value = await agreed([new, old])
+    assert (value["pay"]["enabled"], value["mail"]["release"], await overrides(new)) == (False, "v2", [".pay.enabled"])
+    code, output, _ = await run(new, sandbox, "status", "--check")
+    assert (code, "a release before 0.3 runs on forgotten" in output) == (6, True), output
 
 
 async def check_no_loop(old: Node, nodes: list[Node]) -> None:
@@ -194,4 +183,4 @@ async def check_no_loop(old: Node, nodes: list[Node]) -> None:
     for node in (old, nodes[0], old):  # a response is also a valid request
         message = (await node.call("POST", "/notify", json=message)).json()
         assert "state" not in message, node.name
-    assert "digest" in message
+    assert "context_digest" in message

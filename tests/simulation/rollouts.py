@@ -35,7 +35,7 @@ from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.journal.journal import RETRY_MAX_S
 from onevalue.store.reports import Report
 from onevalue.store.stage import ROLLOUT, Stage
-from onevalue.store.state import State, context_of
+from onevalue.store.state import State
 from onevalue.store.store import Condition
 from tests.simulation.checker import Checker, Violation
 from tests.simulation.rollout_checker import FAILS_ON, RELEASE, RolloutChecker, fails_on
@@ -360,8 +360,7 @@ class Rollouts:
         for _ in range(FINISH_S):
             if commander.outcome:
                 break
-            if not self._is_upgrade_pending(other):
-                self._play(self._write(other, self._patch(other, self._number())), written.append)
+            self._play(self._write(other, self._patch(other, self._number())), written.append)
             yield
         for _ in range(HOLD_S):
             yield
@@ -369,15 +368,6 @@ class Rollouts:
             raise Violation(f"after a rollout under a steady writer: {why}")
         if commander.outcome != FINISHED and not commander.outcome.startswith(REFUSED):
             raise Violation(f"a good value does not reach all hosts: {commander.outcome or 'the rollout takes long'}")
-
-    def _is_upgrade_pending(self, node: SimNode) -> bool:
-        """Return whether a concurrent write may still end a rollout (docs/guarantees.md, "During an upgrade").
-
-        That is so if the value came from an older program, and a peer of unknown version has not returned.
-        """
-        is_inherited = "leap" in self._scenario.faults or self._scenario.old > 0
-        is_two_level = not context_of(node.current).is_deep
-        return is_inherited and is_two_level and bool(node.parts.membership.lost())
 
     def _next(self) -> None:
         self._later(self._rng.expovariate(1 / PAUSE_S), self._roll_out_some)

@@ -213,7 +213,7 @@ class Run:
             self._writes += 1
             self._checker.acknowledged(node, host, state, known)
             if self.scenario.parts:
-                self._parts.acknowledged(host, path, number, state)
+                self._parts.acknowledged(host, path, number)
             if needed:
                 self._confirm(node, state, needed)
 
@@ -242,7 +242,7 @@ class Run:
         condition: Condition | None,
         acknowledged: Callable[[State], None],
     ) -> None:
-        compute = partial(self._parts.changed, node, path=path, number=number)
+        compute = partial(self._parts.changed, path=path, number=number)
         writing = Deferred.fromCoroutine(node.parts.writer.change(compute, condition))
         writing.addCallbacks(acknowledged, lambda failure: failure.trap(WriteRefusedError) and None)
 

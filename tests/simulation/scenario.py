@@ -60,7 +60,7 @@ class Scenario:
         faults_s: the duration of the fault phase.
         rollouts: whether values are rolled out in stages. If so, clients write objects.
         parts: whether each client changes its own key, never the whole value.
-        old: the fraction of hosts that start on release acaf664.
+        old: the fraction of hosts that start on the previous release.
         upgrade_s: they are upgraded within this time. Those scheduled after `faults_s` stay on the old release.
     """
 

@@ -8,13 +8,12 @@ import sys
 
 import pytest
 
-from onevalue.store.state import context_of
 from tests.simulation.__main__ import main
 from tests.simulation.campaign import campaign, play
 from tests.simulation.run import Run
 from tests.simulation.scenario import FAULTS, draw
-from tests.simulation.upgrade import converted, is_old
-from tests.support.releases import NO_HISTORY, TWO_LEVEL, is_importable
+from tests.simulation.upgrade import is_old
+from tests.support.releases import NO_HISTORY, PREVIOUS, is_importable
 
 SMOKE_SEEDS = (2, 4, 14)
 """Short runs that cover rollouts, encryption and large values."""
@@ -42,14 +41,12 @@ def test_no_invariant_is_violated(seed: int) -> None:
 
 @pytest.mark.parametrize(("seed", "is_finished"), [(93, True), (295, False)])
 def test_a_rolling_upgrade_loses_nothing(seed: int, *, is_finished: bool) -> None:
-    """Contexts become deep after the last upgrade, and stay two-level while an old node remains."""
-    if not is_importable(TWO_LEVEL):
+    if not is_importable(PREVIOUS):
         pytest.skip(NO_HISTORY)
     run = Run(draw(seed))
     assert run.play().violation is None, f"python -m tests.simulation --seed {seed}"
     assert run.cluster.old_generation > 0
     assert any(map(is_old, run.cluster.nodes)) != is_finished
-    assert {context_of(converted(node.current)).is_deep for node in run.cluster.nodes} == {is_finished}
 
 
 def test_first_writes_after_a_restart_merge_by_key() -> None:

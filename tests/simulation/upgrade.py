@@ -1,4 +1,4 @@
-"""A rolling upgrade during a run: some hosts start on the real code of release acaf664, and restart on today's.
+"""A rolling upgrade during a run: some hosts start on the real code of the previous release, and restart on today's.
 
 That release builds its own nodes and disks, on today's simulated clock and network. Their classes are not today's, so
 code that handles any node must rely on attributes, not on types.
@@ -8,21 +8,20 @@ import json
 from collections.abc import Callable, Sequence
 from dataclasses import astuple, fields, is_dataclass
 from functools import partial
-from operator import attrgetter
 from random import Random
 from typing import Any
 
 from onevalue.simulation.cluster import Cluster, Host, SimNode
 from onevalue.simulation.disk import Disk
 from onevalue.store.journal.records import Contents, LamportClocks, Peer
-from onevalue.store.state import State, state_from_json
+from onevalue.store.state import State, state_from_json, with_context
 from tests.simulation.scenario import Scenario
-from tests.support.releases import TWO_LEVEL, is_importable, module_of
+from tests.support.releases import PREVIOUS, is_importable, module_of
 
 DOWNTIME_S = 2.0
 """The longest time between the stop of an old node and the start of the new one."""
 
-old_module = partial(module_of, TWO_LEVEL)
+old_module = partial(module_of, PREVIOUS)
 
 
 def is_old(obj: object) -> bool:
@@ -32,21 +31,20 @@ def is_old(obj: object) -> bool:
 
 def converted(state: Any) -> State:
     """Return a state of either release as today's code reads it from its JSON."""
-    return state_from_json(json.loads(state.json_with_past)) if is_old(state) else state
+    return state_from_json(json.loads(state.json_with_context)) if is_old(state) else state
 
 
 class UpgradingCluster(Cluster):
     """A cluster in which a share `scenario.old` of the hosts starts on the old release.
 
-    The hosts that all nodes join are among them, so that a new node knows of an old one before it writes. If git does
-    not have the release, all hosts run today's code.
+    If git does not have the release, all hosts run today's code.
     """
 
     def __init__(self, scenario: Scenario, on_start: Callable[[SimNode, Host], None]) -> None:
         super().__init__(scenario.seed, scenario.nodes, scenario.link, scenario.settings, on_start)
         rng = Random(f"{scenario.seed} upgrade")
         count = max(scenario.seeds, round(scenario.old * scenario.nodes))
-        self.has_upgrade = scenario.old > 0 and is_importable(TWO_LEVEL)
+        self.has_upgrade = scenario.old > 0 and is_importable(PREVIOUS)
         self._plan = [
             (host, rng.uniform(0, scenario.upgrade_s), rng.uniform(0, DOWNTIME_S))
             for host in self.hosts[:count]
@@ -57,11 +55,6 @@ class UpgradingCluster(Cluster):
         self._stopped = False
         for host, _, _ in self._plan:
             host.disk = old_module("simulation.disk").Disk(Random(f"{self.seed} disk {host.index}"))
-
-    @property
-    def old_hosts(self) -> list[Host]:
-        """The hosts whose upgrade has not begun."""
-        return [host for host, _, _ in self._plan if host not in self._upgraded]
 
     @property
     def old_generation(self) -> int:
@@ -101,9 +94,6 @@ class UpgradingCluster(Cluster):
         old = module.Cluster(self.seed, 0, self.network.link, _old_settings(self.settings))
         old.clock, old.network = self.clock, self.network
         node: Any = old._build(host, join)
-        # Today's names of the attributes that checkers and faults use.
-        type(node.parts).replicator = property(attrgetter("spread"))
-        type(node.parts.journal).problem = property(attrgetter("trouble"))
         self._old_nodes.append(node)
         return node
 
@@ -118,7 +108,7 @@ def _old_settings(settings: Any) -> Any:
 
 def _converted_contents(old: Any) -> Contents:
     return Contents(
-        state=old.state and converted(old.state),
+        state=old.state and with_context(converted(old.state)),
         peers=tuple(Peer(*astuple(peer)) for peer in old.peers),
         clocks=old.clocks and LamportClocks(*astuple(old.clocks)),
         vote=old.vote,

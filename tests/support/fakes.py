@@ -8,7 +8,17 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.task import Clock
 from zope.interface import implementer
 
-from onevalue.common.members import KeyResult, Member, MemberEvent, QueryRequest, QueryResult, Status, UserEvent
+from onevalue.common.members import (
+    HTTP_TAG,
+    MERGES_BY_KEY,
+    KeyResult,
+    Member,
+    MemberEvent,
+    QueryRequest,
+    QueryResult,
+    Status,
+    UserEvent,
+)
 from onevalue.common.membership import EngineFigures, IMembership
 from onevalue.common.observers import Observable, Observers
 from onevalue.common.signals import reraise
@@ -40,10 +50,12 @@ def make_member(
     status: Status = Status.ALIVE,
     suspect: bool = False,
     port: int = 7946,
+    is_old: bool = False,
     **tags: str,
 ) -> Member:
     """Return a member."""
-    return Member(name, address, port, status, suspect, tags)
+    current = dict([MERGES_BY_KEY]) if HTTP_TAG in tags and not is_old else {}
+    return Member(name, address, port, status, suspect, tags | current)
 
 
 @implementer(IMembership)

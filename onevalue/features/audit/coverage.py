@@ -104,7 +104,7 @@ def known_writes(context: CausalContext | None, history: Sequence[KnownWrite], n
     """
     if context is None:
         return [each for each in history if not now - SETTLE_S < (each.time or 0.0) <= now]
-    times = {(stamp.host, stamp.generation): stamp.time for stamp in context.stamps.values()}
+    times = {(stamp.host, stamp.generation): stamp.wall_time for stamp in context.stamps.values()}
     times |= {(each.host, each.generation): each.time for each in history if each.time}
     found = [each for each in history if each.generation <= context.versions_floor]
     for writer, generation in context.versions.items():

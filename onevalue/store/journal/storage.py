@@ -111,7 +111,7 @@ class FileStorage:
 
     def _disconnect(self) -> None:
         if self._connection is not None:
-            self._connection.close()
+            sqlite_file.close(self._connection)
 
     def _stop(self, result: T) -> T:
         self._pool.stop()

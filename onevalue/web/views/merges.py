@@ -46,4 +46,4 @@ def serialize_conflicts(state: State, *, as_strings: bool = False) -> list[dict[
 
 def serialize_stamp(stamp: Stamp) -> dict[str, object]:
     """Return who made a change, and when."""
-    return {"author": stamp.author, "origin": stamp.host, "time": stamp.time, "generation": stamp.generation}
+    return {"author": stamp.author, "origin": stamp.host, "time": stamp.wall_time, "generation": stamp.generation}

@@ -10,12 +10,14 @@ from onevalue.store.crdt import conflicts, local_writes, merging, overrides, reb
 from onevalue.store.crdt.causal import CausalContext
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.crdt.overrides import Layers
+from onevalue.store.crdt.view import View
 from onevalue.store.state import State, context_of
 from tests.simulation.merging.model import BrokenError
 from tests.simulation.merging.nodes import Node
 from tests.simulation.merging.schedules import play
 
-_merge, _winner, _start, _deep = merging.merge, merging._winner, Node.start, local_writes._deep
+_merge, _winner, _start = merging.merge, merging._winner, Node.start
+_bounded, _context_after = CausalContext.bounded, local_writes._context_after
 
 
 @dataclass(frozen=True)
@@ -33,12 +35,24 @@ def _without_generation(one: State, other: State) -> State:
     return made if made in {one, other} else made.changed(generation=max(one, other).generation)
 
 
-def _winner_by_generation(small: State, big: State, path: Any) -> State:
-    def timeless(side: State) -> State:
-        stamps = {each: stamp._replace(time=0.0) for each, stamp in context_of(side).stamps.items()}
-        return side.changed(context=replace(context_of(side), stamps=stamps))
+def _winner_by_generation(small: View, big: View, path: Any) -> View:
+    def timeless(side: View) -> View:
+        stamps = side.context.stamps.updated(
+            {key: each._replace(time=0.0) for key, each in side.context.stamps.items()}
+        )
+        return side._replace(context=replace(side.context, stamps=stamps))
 
-    return small if _winner(timeless(small), timeless(big), path).text == small.text else big
+    first = timeless(small)
+    return small if _winner(first, timeless(big), path) is first else big
+
+
+def _oldest_stamps_pruned(self: CausalContext, earlier: Any = None) -> CausalContext:
+    oldest = sorted(self.stamps, key=lambda path: (self.stamps[path].generation, path))[:-4]
+    return _bounded(replace(self, stamps=self.stamps.updated(dict.fromkeys(oldest))), earlier)
+
+
+def _without_twins(view: View, lost: Any) -> CausalContext:
+    return replace(conflicts.with_conflicts(view, lost), twins=frozenset())
 
 
 def _save_at_once(self: Node) -> None:
@@ -51,16 +65,16 @@ def _same_name(self: Node) -> None:
 
 
 def _after_all_stamps(base: State, state: State, stamp: Any, intent: Intent) -> CausalContext:
-    time = local_writes._after(stamp.time, context_of(base).stamps.values())
-    return _deep(base, state, stamp if intent.at else stamp._replace(time=time), intent)
+    time = local_writes._after(stamp.time, [each.time for each in context_of(base).stamps.values()])
+    return _context_after(base, state, stamp if intent.at else stamp._replace(time=time), intent)
 
 
 def _stamping_expiry(base: State, state: State, stamp: Any, intent: Intent) -> CausalContext:
-    return _deep(base, state, stamp, replace(intent, expires=None))
+    return _context_after(base, state, stamp, replace(intent, expires=None))
 
 
-def _all_overrides(one: State, other: State, permanent: Any) -> Any:
-    return Layers(permanent, context_of(one).overrides | context_of(other).overrides), []
+def _all_overrides(one: View, other: View, permanent: Any) -> Layers:
+    return Layers(permanent, one.context.overrides | other.context.overrides)
 
 
 BUGS: dict[str, Bug] = {
@@ -80,7 +94,7 @@ BUGS: dict[str, Bug] = {
         is_quick=False,
     ),
     "a write takes the time of its clock": Bug(local_writes, "_after", lambda clock, _: clock, is_quick=False),
-    "one fast clock affects every key": Bug(local_writes, "_deep", _after_all_stamps),
+    "one fast clock affects every key": Bug(local_writes, "_context_after", _after_all_stamps),
     "a host has the same name after it lost its disk": Bug(Node, "start", _same_name, is_quick=False),
     "the side with more writes wins": Bug(merging, "_winner", _winner_by_generation),
     "an ended rollout goes on": Bug(merging, "_has_ended_stage", lambda *_: False, is_quick=False),
@@ -89,18 +103,23 @@ BUGS: dict[str, Bug] = {
     "every merge ends a rollout": Bug(merging, "with_surviving_rollout", lambda _small, _big, merged: merged),
     "canaries miss other writes": Bug(rebasing, "rebased", lambda stage, *_: stage),
     "an event names the tag of its base, not its digest": Bug(CausalContext, "digest", lambda _, tag: tag),
-    "the fields of a flag are mixed": Bug(registers, "is_flag", lambda *_: False),
+    "the rules of a flag are mixed": Bug(registers, "_ATOMIC", ""),
     "repeating a value is no write": Bug(local_writes, "asserted", lambda *_: []),
     "repeating an override does not extend it": Bug(overrides, "asserted", lambda *_: []),
-    "an expiry is a write of its keys": Bug(local_writes, "_deep", _stamping_expiry),
+    "an expiry is a write of its keys": Bug(local_writes, "_context_after", _stamping_expiry),
     "an ended override returns in a merge": Bug(merging, "merge_overrides", _all_overrides),
     "an override hides a later permanent write": Bug(overrides, "_is_overwritten", lambda *_: False, is_quick=False),
     "every concurrent override loses": Bug(overrides, "_is_overwritten", lambda *_: True),
-    "a merge may make a flag invalid": Bug(overrides, "_is_broken", lambda *_: False, is_quick=False),
-    "a two-level TTL is forgotten": Bug(merging, "still_there", lambda *_: frozenset(), is_quick=False),
-    "the conversion drops second-level stamps": Bug(
-        CausalContext, "recorded", lambda self, path: self.stamps.get(path), is_quick=False
+    "old stamps are pruned": Bug(CausalContext, "bounded", _oldest_stamps_pruned),
+    "the pruning floor decides between values": Bug(
+        CausalContext, "knows", lambda self, stamp, _: self.has_seen(stamp), is_quick=False
     ),
+    "a key without a tombstone was never removed": Bug(merging, "_has_removed", lambda *_: False),
+    "a key without a tombstone was always removed": Bug(merging, "_has_removed", lambda *_: True),
+    "pruning causes no warning": Bug(merging, "is_doubtful", lambda *_: False),
+    "a lost write with the same value is forgotten": Bug(merging, "with_conflicts", _without_twins),
+    "any write resolves every conflict": Bug(local_writes, "unresolved", lambda *_: ()),
+    "the end of a rollout is an ordinary write": Bug(local_writes, "_backdated", lambda *_: {}),
 }
 
 

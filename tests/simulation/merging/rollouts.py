@@ -1,4 +1,4 @@
-"""Checks rollouts with an id: what a write does to one, and when one survives a merge of deep contexts."""
+"""Checks rollouts with an id: what a write does to one, and when one survives a merge."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -24,8 +24,9 @@ def id_in(value: Any) -> str:
     return str((rollout_in(value) or {}).get("id", ""))
 
 
-def _owned(value: Any) -> set[Path]:
-    return set(differences(registers_of(value, deep=True), registers_of(rollout_in(value)["next"], deep=True)))
+def owned(value: Any) -> set[Path]:
+    """Return the registers that the rollout in a value changes."""
+    return set(differences(registers_of(value), registers_of(rollout_in(value)["next"])))
 
 
 def _patch(value: Any) -> Texts:
@@ -36,9 +37,9 @@ def check_write(base: Any, made: Any, intent: Intent) -> None:
     """Check that a write ends a rollout exactly if it must, and otherwise leaves the rollout's changes as they are."""
     if not id_in(base) or intent.sets_stage:
         return
-    changed, owned = differences(registers_of(base, deep=True), registers_of(made, deep=True)), _owned(base)
-    is_named = any(path in owned or is_inside(path, owned) for path in intent.named)
-    ends = is_named or any(overlaps(path, owned) for path in changed) or not (changed or intent.named)
+    changed, keys = differences(registers_of(base), registers_of(made)), owned(base)
+    is_named = any(path in keys or is_inside(path, keys) for path in intent.named)
+    ends = is_named or any(overlaps(path, keys) for path in changed) or not (changed or intent.named)
     if (id_in(made) != id_in(base)) != (
         rollout_must_end := not isinstance(made, dict) or (ends and not intent.expires)
     ):
@@ -60,18 +61,17 @@ def check_state(value: Any, known: Sequence[Write]) -> None:
                 raise BrokenError(f"the rollout {name} has ended, and is back in {value}")
             _check_survivor(value, stages, others, known)
         elif not is_ended and not any(each in others and _outranks(each, start) for each in starts):
-            owned = set[Path]().union(*map(_owned, stages))
+            keys = set[Path]().union(*map(owned, stages))
             written = [path for each in known if not start.knew(each) for path in (*each.changes, *each.leaves)]
-            is_converted = any(each.is_two_level for each in known if not start.knew(each))
             # An expiry lists no changes, but it too ends a rollout if it reverts the document to a non-object.
             was_replaced = any(not isinstance(each.value, dict) for each in known if not start.knew(each))
             if (
                 isinstance(value, dict)
-                and not (is_converted or was_replaced)
+                and not was_replaced
                 and () not in written
-                and not any(overlaps(path, owned) for path in written)
+                and not any(overlaps(path, keys) for path in written)
             ):
-                raise BrokenError(f"the rollout {name} is gone from {value}, and nobody has written {sorted(owned)}")
+                raise BrokenError(f"the rollout {name} is gone from {value}, and nobody has written {sorted(keys)}")
 
 
 def _outranks(other: Write, start: Write) -> bool:
@@ -81,14 +81,14 @@ def _outranks(other: Write, start: Write) -> bool:
 def _check_survivor(value: Any, stages: Sequence[Any], others: Sequence[Write], known: Sequence[Write]) -> None:
     if missing := {host for each in stages for host in rollout_in(each)["on"]} - set(rollout_in(value)["on"]):
         raise BrokenError(f"a merge has taken the new value away from {sorted(missing)}")
-    intended = {path for each in stages for path in (*_patch(each), *_owned(each))}
+    intended = {path for each in stages for path in (*_patch(each), *owned(each))}
     if stray := [path for path in _patch(value) if not overlaps(path, intended)]:
         raise BrokenError(f"canaries miss a change of {stray} in {value}")
     has_expiry = any(each.is_expiry for each in known)  # it may change which keys are owned
     if not has_expiry and _patch(value) != _patch(stages[0]):
         raise BrokenError(f"a merge has changed the rollout from {_patch(stages[0])} to {_patch(value)}")
     for write in () if has_expiry else others:
-        for path in (path for path, text in write.changes.items() if text != OBJECT and path in _owned(value)):
+        for path in (path for path, text in write.changes.items() if text != OBJECT and path in owned(value)):
             # A write that lost to a concurrent one may have left no stamp.
             if not any(each.is_beside(write) and overlaps(path, each.changes) for each in known):
                 raise BrokenError(f"the rollout {id_in(value)} has survived {write}")

@@ -97,27 +97,13 @@ def test_the_same_value_from_two_people_ends_no_rollout():
     assert ROLLOUT in story.end()
 
 
-def test_a_flag_is_never_mixed():
-    """One side sets the default of a flag, the other renames its variants: the flag is that of one side."""
-    flag = {"default": "on", "variants": {"on": 1, "off": 0}}
+def test_a_flag_merges_by_field():
+    flag = {"state": "ENABLED", "variants": {"on": 1, "off": 0}}
     story = Story(flags={"sale": flag})
-    story.write("B", flags={"sale": {"default": "yes", "variants": {"yes": 1, "no": 0}}})
-    story.write("A", flags={"sale": {**flag, "default": "off"}})
-    sale = story.end()["flags"]["sale"]
-    assert sale["default"] in sale["variants"]
-
-
-def test_two_level_clusters_are_not_mixed():
-    """Staging and production meet. One value wins whole, and a node reports it."""
-    story = Story("two-level")
-    story.cluster.checker.exact = False
-    values = [{"db": "staging", "mail": 0}, {"db": "live", "pay": 1}]
-    for node, value in zip(story.cluster.nodes, values, strict=False):
-        story.cluster.clock += 60
-        story.cluster.write(node, value)
-        node.end()
-    assert story.end() in values
-    assert any(node.doubted for node in story.cluster.nodes)
+    story.write("B", flags={"sale": {**flag, "state": "DISABLED"}})
+    story.write("A", flags={"sale": {**flag, "description": "Winter sale"}})
+    assert story.end()["flags"]["sale"] == {**flag, "state": "DISABLED", "description": "Winter sale"}
+    assert story.lost == {}
 
 
 def test_a_lost_event_freezes_no_node():
@@ -255,12 +241,7 @@ def test_an_injected_bug_is_found(bug):
     assert find(bug, range(SEEDS)) is not None
 
 
-@pytest.mark.parametrize("seed", [823965597, 11277133])
-def test_rare_legal_schedules_are_not_violations(seed):
-    """An override equal to the permanent value, and an expiry that reverts a document with a rollout to a scalar."""
+@pytest.mark.parametrize("seed", [173, 350, 669, 1542, 2562, 3309, 3654, 3707, 3782])
+def test_pruning_hides_no_loss_and_revives_no_conflict(seed):
+    """A pruned tombstone of an initial value, and states that absorbed a lost write without a new generation."""
     assert play(seed) is None
-
-
-def test_a_field_that_went_with_its_flag_has_an_author():
-    """An override showed the flag as a plain object when another node removed it."""
-    assert play(17393894) is None

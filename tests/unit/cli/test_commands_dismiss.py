@@ -9,6 +9,7 @@ from onevalue.features.rollouts.stages import begin_stage
 from onevalue.store.crdt.causal import CONFLICTS_MAX
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.crdt.merging import merge
+from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State, context_of, with_context
 from tests.support.command_in_memory import CommandTestCase, answer
@@ -89,7 +90,9 @@ class DismissTests(CommandTestCase):
         assert (status, "rollout" in err, self.node.store.current) == (1, True, before)
 
     def test_a_rollout_with_an_id_keeps_running(self):
-        stage = Stage(("n1",), {**self.node.store.current.value, "release": 2}, "r1")
+        stage = Stage(
+            ("n1",), {**self.node.store.current.value, "release": 2}, "r1", Stamp(3.0, 3, self.node.store.writer)
+        )
         Deferred.fromCoroutine(begin_stage(self.node.context.writer, stage))
         assert self.run_("dismiss")[0] == 0
         assert (self.node.get("/v1/status").json["lost"], self.node.store.here.value["release"]) == ([], 2)

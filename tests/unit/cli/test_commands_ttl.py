@@ -55,7 +55,7 @@ class RepairTests(TtlTestCase):
         self.ok("set", '.f.sale={"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "off"}')
         self.ok("set", '.f.sale.state="DISABLED"', "--for", "10m")
         self.node.clock.advance(1)
-        self.ok(*self.overwritten({"f": {"sale": {"note": "cy"}}}, '.f.sale.defaultVariant="on"'))
+        self.ok(*self.overwritten({"f": {"sale": {"note": "cy"}}}, '.f.sale.note="ann"'))
         fields = [self.after(0, f".f.sale.{name}") for name in ("state", "note", "defaultVariant")]
         assert (fields, self.run_("status", "--check")[0]) == (["DISABLED", "cy", "off"], 0)
         assert self.after(600, ".f.sale.state") == "ENABLED"
@@ -244,32 +244,3 @@ class UndoTests(TtlTestCase):
         assert "override of .log.level.db ended" in self.undo()
         assert (self.after(0, ".log.level.app"), self.after(0, ".log.level.db")) == ("2", "1")
         self.expect_the_original_deadline()
-
-
-class UpgradeTests(TtlTestCase):
-    """A cluster that still has a member of release 0.2."""
-
-    def setUp(self) -> None:
-        super().setUp()
-        self.node = WebNode(state=State(Generation(0), {"x": "original", "log": {"level": {"app": 1, "db": 1}}}))
-        self.node.start_features().context.writer.merges_by_key = lambda: False
-
-    def test_a_sibling_makes_an_override_permanent_and_says_so(self) -> None:
-        """That is the rule of that release."""
-        self.ok("set", ".log.level.app=2", "--for", "10m")
-        assert "override of .log.level.app made permanent" in self.ok("set", ".log.level.db=2")
-
-    def test_undoing_an_expiry_restores_the_value_without_a_ttl(self) -> None:
-        """As in that release."""
-        self.ok("set", '.x="override"', "--for", "10m")
-        assert self.after(601) == "original"
-        self.ok("undo", "--yes")
-        assert self.after(601) == "override"
-
-    def test_the_first_write_after_the_upgrade_ends_an_override(self) -> None:
-        """Undo recreates it."""
-        self.ok("set", '.x="override"', "--for", "10m")
-        self.node.context.writer.merges_by_key = lambda: True
-        self.ok("set", '.x="other"')
-        self.undo()
-        assert (self.after(599), self.after(2)) == ("override", "original")

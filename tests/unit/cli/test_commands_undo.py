@@ -52,6 +52,18 @@ class PromptTestCase(CommandTestCase):
 class UndoTests(PromptTestCase):
     """`onevalue undo`."""
 
+    def test_it_refuses_after_someone_has_repeated_the_value(self) -> None:
+        tag = self.node.store.current.tag
+        self.write(".on=false")
+        for arguments in ((), (tag,)):
+            status, _, err = self.run_("undo", "--yes", *arguments)
+            assert (bool(status), f"wrote .on again after {tag}" in err, self.value["on"]) == (True, True, False)
+
+    def test_writes_of_one_key_are_undone_in_reverse_order(self) -> None:
+        for tag in reversed([self.write(f".percent={percent}") for percent in (20, 30, 40)]):
+            assert self.run_("undo", "--yes", "-m", "too soon", tag)[0] == 0
+        assert self.value == {"on": False, "percent": 10}
+
     def test_it_shows_the_diff_and_prompts(self) -> None:
         """Show who had written it and why, and write only after a yes."""
         tag = self.node.store.current.tag

@@ -50,7 +50,7 @@ class ChangeLinesTests(SynchronousTestCase):
     def test_a_changed_ttl_is_logged(self) -> None:
         self.learn({"debug": True})
         extended = State(Generation(2), {"debug": True}, "n1", 5.0, "ann", "INC-412")
-        intent = Intent([("debug",)], 60.0, deepens=True)
+        intent = Intent([("debug",)], 60.0)
         self.store.merge(apply_write(self.store.current, extended, "n1~1", intent), Source.EVENT)
         assert self.lines[-1] == "ann on n1 changed the TTL of .debug, generation 2: INC-412"
 
@@ -96,14 +96,12 @@ class ChangeLinesTests(SynchronousTestCase):
         check_wording(conflict)
 
     def test_merging_two_clusters_is_logged(self) -> None:
-        """One value stands whole, and the history has the other."""
         first = self.store.current
         self.store.merge(apply_write(first, State(Generation(1), "ours", "n1", 5.0), "n1"), Source.SET)
         self.lines.clear()
         theirs = apply_write(first, State(Generation(1), "theirs", "n2", 500.0), "n2")
         self.store.merge(theirs, Source.NOTIFY)
-        assert "1-" in self.lines[1]
-        assert "may have overwritten" in self.lines[1]
+        assert 'conflict on the value: "ours" by someone on n1' in self.lines[1]
         assert self.store.current == theirs
 
     def test_a_write_that_changes_nothing_has_no_line(self) -> None:

@@ -87,7 +87,7 @@ class EventTests(SynchronousTestCase):
         self.hear()
         assert self.held.digest == self.other.current.digest
         assert self.held.context is not None
-        assert self.held.context.stamp(("b",)).time == first
+        assert self.held.view.stamp(("b",)).time == first
 
     def test_a_concurrent_local_change_is_kept(self) -> None:
         """Merge both, and tell nobody but by the own event."""

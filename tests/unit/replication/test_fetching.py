@@ -297,7 +297,7 @@ class SyncMessageTests(SynchronousTestCase):
         said = Node(initial=large(3)).replicator.sync_message()
         announced = decode_sync_message(encode_sync_message(said))
         assert (announced.state, announced.tag, announced.generation) == (None, large(3).tag, 3)
-        assert len(encode_sync_message(said)) < 100
+        assert len(encode_sync_message(said)) < 120
         small = state(3, "x" * (STATE_SENT_SIZE_MAX - 2))
         assert decode_sync_message(encode_sync_message(Node(initial=small).replicator.sync_message())).state == small
 

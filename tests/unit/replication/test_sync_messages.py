@@ -21,6 +21,7 @@ from tests.support.strategies import LAW, states, texts, values
 
 GOOD = {
     "name": "b",
+    "rules": 4,
     "keys": True,
     "learning": False,
     "state": {"generation": 3, "value": 30, "origin": "b", "time": 5.0},
@@ -85,7 +86,9 @@ class SyncMessageTests(SynchronousTestCase):
             ],
         }
         odd: list[object] = [None, [], [GOOD], "a", 1, {}]
-        odd += [{key: GOOD[key] for key in GOOD if key != missing} for missing in GOOD if missing != "keys"]
+        odd += [
+            {key: GOOD[key] for key in GOOD if key != missing} for missing in GOOD if missing not in {"keys", "rules"}
+        ]
         odd += [{**GOOD, key: one} for key, several in bad.items() for one in several]
         for obj in odd:
             with pytest.raises(RemoteProtocolError):

@@ -6,7 +6,7 @@ from onevalue.common.problems import Problem
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.replication.unrelated import UnrelatedHistories
-from onevalue.store.crdt.local_writes import Intent, apply_write
+from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from tests.support.replication_node import member
@@ -15,9 +15,8 @@ INITIAL = State(Generation(0), {})
 
 
 def written(base: State, host: str, value: Value) -> State:
-    """Return a host's write with a deep context."""
     state = State(Generation(base.generation + 1), value, host, 100.0 + base.generation)
-    return apply_write(base, state, f"{host}~1", Intent(deepens=True))
+    return apply_write(base, state, f"{host}~1")
 
 
 class UnrelatedTests(SynchronousTestCase):

@@ -11,7 +11,7 @@ from onevalue.document.values import Value, canonical
 from onevalue.store.crdt.attribution import changes_of_others, credits_between, overruled
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.crdt.merging import merge, stands
-from onevalue.store.state import ERA_SIZE, State, context_of, with_context
+from onevalue.store.state import ERA_SIZE, State, with_context
 from tests.support.strategies import LAW
 
 FIRST = with_context(State(Generation(0), {"a": 0, "b": {"x": 0}}))
@@ -72,7 +72,7 @@ class MergeTests(SynchronousTestCase):
         ahead = write(FIRST, "n1", {"a": 1, "b": {"x": 0}}, 9000.0)
         ann = write(write(ahead, "n2", {"a": 3, "b": {"x": 0}}, 4.5), "n2", {"a": 2, "b": {"x": 0}}, 5.0)
         assert ann.time == 5.0
-        assert context_of(ann).stamp(("a",)).time > 9000.0
+        assert ann.view.stamp(("a",)).time > 9000.0
         both = merge(ann, write(ahead, "n3", {"a": 1, "b": {"x": 1}}, 4.0))
         assert (both.value, both.time, both.author) == ({"a": 2, "b": {"x": 1}}, 5.0, "n2's")
 

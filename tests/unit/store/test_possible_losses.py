@@ -7,11 +7,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
-from onevalue.store.crdt.causal import CONFLICTS_MAX, POSSIBLE_LOSSES_MAX, STAMPS_MAX, WRITERS_MAX, CausalContext
+from onevalue.store.crdt.causal import CONFLICTS_MAX, POSSIBLE_LOSSES_MAX, TOMBSTONES_MAX, WRITERS_MAX, CausalContext
 from onevalue.store.crdt.causal_parser import context_from_json
 from onevalue.store.crdt.local_writes import apply_write
-from onevalue.store.crdt.merging import is_doubtful, merge
+from onevalue.store.crdt.merging import merge
 from onevalue.store.state import State, context_of, with_context
+from tests.support import writes
 
 
 def write(base, host, keys, time=1.0):
@@ -52,19 +53,18 @@ class ReportedTests(SynchronousTestCase):
         full = merge(write(FIRST, "n1", numbered(CONFLICTS_MAX, 1)), write(FIRST, "n2", numbered(CONFLICTS_MAX, 2)))
         assert context_of(merge(write(full, "n1", {"a": 1}), write(full, "n2", {"a": 2}))).possibly_lost
 
-    def test_more_stamps_than_are_kept(self):
-        base = write(FIRST, "n0", numbered(1000, 0, "x") | numbered(1000, 0, "y"))
-        one, other = write(base, "n1", numbered(1000, 1, "x")), write(base, "n2", numbered(1000, 1, "y"))
-        assert context_of(merge(one, other)).possibly_lost
-
-    def test_a_node_that_returns_after_its_writer_would_have_been_pruned(self):
-        offline = write(FIRST, "n1", {"a": 1})
+    def test_a_node_that_returns_after_its_writer_was_pruned_keeps_its_write(self):
+        offline = write(FIRST, "n1", {"a": 1}, time=2.0)
         merged = merge(offline, after_many_writers(FIRST))
-        assert (merged.value["a"], context_of(merged).possibly_lost) == (0, [offline.tag])
+        assert (merged.value["a"], context_of(merged).possibly_lost) == (1, [offline.tag])
 
-    def test_two_clusters(self):
-        staging = write(EMPTY, "s1", {"db": "staging"}, time=500.0)
-        assert context_of(merge(FIRST, staging)).possibly_lost == [min(FIRST, staging).tag]
+    def test_a_removal_whose_tombstone_was_pruned(self):
+        base = write(FIRST, "n0", numbered(TOMBSTONES_MAX + 1, 0))
+        removed = writes.write(
+            writes.write(base, {"a": None}, "n1", 5.0), numbered(TOMBSTONES_MAX + 1, None), "n1", 6.0
+        )
+        merged = merge(writes.write(removed, {"b": None}, "n1", 7.0), write(base, "n2", {"a": 1}, time=4.0))
+        assert (merged.value["a"], bool(context_of(merged).possibly_lost)) == (1, True)
 
 
 class QuietTests(SynchronousTestCase):
@@ -78,15 +78,16 @@ class QuietTests(SynchronousTestCase):
             assert not context_of(merged).possible_losses
 
     def test_a_large_document(self):
-        self.assert_quiet(write(FIRST, "n0", numbered(STAMPS_MAX + 100, 0)))
+        self.assert_quiet(write(FIRST, "n0", numbered(600, 0)))
 
     def test_a_fleet_with_many_past_writers(self):
-        self.assert_quiet(after_many_writers(FIRST))
+        self.assert_quiet(after_many_writers(FIRST))  # the writer of .a and .b is pruned on both sides
 
-    def test_a_write_of_a_release_without_contexts_is_only_logged(self):
-        older = with_context(State(Generation(2), {"a": 5, "b": 0}))
-        merged = merge(FIRST, older)
-        assert (context_of(merged).possibly_lost, is_doubtful(FIRST, older, merged)) == ([], True)
+    def test_many_concurrent_writes_and_removals(self):
+        base = write(FIRST, "n0", numbered(1000, 0, "x") | numbered(1000, 0, "y"))
+        one = writes.write(writes.write(base, numbered(1000, None, "x"), "n1"), {"b": None}, "n1")
+        merged = merge(one, write(base, "n2", numbered(1000, 1, "y")))
+        assert (merged.value, context_of(merged).possible_losses) == ({"a": 0, **numbered(1000, 1, "y")}, {})
 
 
 class DismissalTests(SynchronousTestCase):
@@ -108,11 +109,10 @@ class DismissalTests(SynchronousTestCase):
         unseen = merge(write(self.merged, "n1", {"a": 1}), write(self.merged, "n2", {"a": 2}))
         assert [each.path for each in context_of(merge(unseen, dismissed(self.merged))).conflicts] == [("a",)]
 
-    def test_only_an_active_warning_changes_the_digest(self):
-        """So it replicates, and earlier releases, which drop it, agree again after the dismissal."""
-        for state, differs in ((self.merged, True), (dismissed(self.merged), False)):
-            assert context_from_json(state.context.to_json()) == state.context
-            assert (replace(state.context, possible_losses={}).digest(state.tag) != state.digest) == differs
+    def test_a_warning_and_its_dismissal_replicate(self):
+        for state in (self.merged, dismissed(self.merged)):
+            assert writes.received(state).context == state.context
+            assert replace(state.context, possible_losses={}).digest(state.tag) != state.digest
 
     def test_active_warnings_are_pruned_last(self):
         old = {f"{generation}-x": True for generation in range(10, 10 + POSSIBLE_LOSSES_MAX)}

@@ -10,7 +10,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.types import Generation
 from onevalue.document.paths import patched
 from onevalue.document.values import VALUE_SIZE_MAX
-from onevalue.store.crdt.causal import STAMPS_MAX
 from onevalue.store.crdt.local_writes import SETS_STAGE, Intent, after_expiry, apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.rebasing import carry_over
@@ -27,7 +26,7 @@ class MergeTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.now = 1000.0
-        self.before = self.write(State(Generation(0), {}), "a", OLD, Intent(deepens=True))
+        self.before = self.write(State(Generation(0), {}), "a", OLD, Intent())
         self.rolling = self.start(self.before, "a", {"release": 2})
 
     def write(self, base: State, host: str, whole: Any, intent: Intent = SETS_STAGE) -> State:
@@ -73,10 +72,9 @@ class MergeTests(SynchronousTestCase):
             written = self.set(self.before, "b", {"release": release}, for_s)
             assert self.merged(self.add(self.rolling, "c"), written).whole == written.value
 
-    def test_it_ends_even_if_the_stamp_of_that_write_was_pruned(self) -> None:
+    def test_it_ends_even_after_many_other_writes(self) -> None:
         written = self.set(self.before, "b", {"release": 3})
-        written = self.set(written, "b", {f"k{number}": 1 for number in range(STAMPS_MAX + 1)})
-        assert ("release",) not in context_of(written).stamps
+        written = self.set(written, "b", {f"k{number}": 1 for number in range(600)})
         result = self.merged(self.rolling, written)
         assert result.whole == written.value
 
@@ -123,7 +121,26 @@ class MergeTests(SynchronousTestCase):
         written = self.set(self.before, "b", {"checkout": False})
         assert self.merged(rolling, written).whole == written.value
 
-    def test_every_rollout_ends_in_a_merge_of_two_level_contexts(self) -> None:
-        before = self.write(State(Generation(0), {}), "a", OLD)
-        written = self.set(before, "b", {"checkout": False})
-        assert self.merged(self.start(before, "a", {"release": 2}), written).whole == written.value
+    def test_a_promotion_loses_to_a_concurrent_write_from_before_any_stage(self) -> None:
+        written = self.set(self.before, "b", {"release": 3})
+        rolling = self.add(self.start(self.set(self.before, "a", {"checkout": False}), "a", {"release": 2}), "c")
+        promoted = self.write(rolling, "a", rolling.newest)
+        result = self.merged(written, promoted)
+        assert result.whole == {"release": 3, "checkout": False}
+        assert [(each.path, each.text, each.stamp.wall_time) for each in context_of(result).conflicts] == [
+            (("release",), b"2", promoted.time)
+        ]
+
+    def test_each_key_of_a_promotion_yields_by_itself(self) -> None:
+        written = self.set(self.before, "b", {"release": 3})
+        rolling = self.start(self.set(self.before, "a", {"checkout": 0}), "a", {"release": 2, "checkout": 1})
+        assert self.merged(written, self.write(rolling, "a", rolling.newest)).whole == {"release": 3, "checkout": 1}
+
+    def test_a_rollback_beats_a_concurrent_promotion_which_becomes_a_conflict(self) -> None:
+        back = self.write(self.rolling, "b", OLD)
+        result = self.merged(back, self.write(self.rolling, "a", self.rolling.newest))
+        assert (result.whole, [each.text for each in context_of(result).conflicts]) == (OLD, [b"2"])
+
+    def test_a_rollback_does_not_undo_a_concurrent_write(self) -> None:
+        written = self.set(self.before, "c", {"release": 3})
+        assert self.merged(written, self.write(self.rolling, "b", OLD)).whole == written.value

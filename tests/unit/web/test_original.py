@@ -8,7 +8,6 @@ from zope.interface import provider
 from onevalue.common.errors import JournalError
 from onevalue.common.types import Generation
 from onevalue.replication.sync_messages import (
-    SYNC_MESSAGE_SIZE_MAX,
     SyncMessage,
     decode_sync_message,
     encode_sync_message,
@@ -181,7 +180,7 @@ class NotifyTests(SynchronousTestCase):
     def test_a_malformed_statement_is_400(self) -> None:
         """Answer 400 with the reason, and change nothing. Do not read the body as a form."""
         node = WebNode()
-        for body in [b"", b"{", b"[]", b'{"name":"n2"}', b"\xff", b"[" * 60000, b" " * (SYNC_MESSAGE_SIZE_MAX + 1)]:
+        for body in [b"", b"{", b"[]", b'{"name":"n2"}', b"\xff", b"[" * 60000, b" " * 500_000]:
             headers = {"Content-Type": "application/x-www-form-urlencoded"}
             response = node.request("POST", "/notify", body, headers)
             assert (response.status, response.headers["content-type"]) == (400, "text/plain; charset=utf-8")

@@ -139,11 +139,13 @@ class OtherWriteTests(IdTestCase):
             self.patch_value(patch)
             assert ROLLOUT not in self.value, patch
 
-    def test_a_flag_is_owned_as_a_whole(self) -> None:
+    def test_only_the_changed_fields_of_a_flag_are_owned(self) -> None:
         self.start({"flags": {"f": {**FLAG, "defaultVariant": "on"}}})
         self.patch_value({"flags": {"g": FLAG}})
         assert self.is_running
         self.patch_value({"flags": {"f": {"state": "DISABLED"}}})
+        assert self.canary["flags"]["f"] == {**FLAG, "state": "DISABLED", "defaultVariant": "on"}
+        self.patch_value({"flags": {"f": {"defaultVariant": "off"}}})
         assert not self.is_running
 
     def test_a_new_key_in_an_object_that_the_rollout_removes_ends_it(self) -> None:
@@ -243,7 +245,6 @@ class UndoTests(IdTestCase):
 
     def test_undo_of_another_write_leaves_the_rollout_running(self) -> None:
         self.start()
-        self.patch_value({"checkout": False})
         self.patch_value({"checkout": False})
         self.undo()
         assert (self.canary, self.others) == ({**OLD, **release(2)}, OLD)

@@ -247,9 +247,9 @@ class HealthTests(TokenTestCase):
         files = {"n2": own, "n3": {"token-file": "0badf00d"}, "n4": {"token-file": "none"}, "old": {}}
         self.others_answer(**{name: {"digests": digests} for name, digests in files.items()})
         members = self.node.membership.members()
-        self.node.set_members(*(m if m.name == "old" else replace(m, tags={**m.tags, KEYS_TAG: "1"}) for m in members))
+        self.node.set_members(*(replace(m, tags={"http": m.tags["http"]}) if m.name == "old" else m for m in members))
         problems = self.node.call(ADMIN, "GET /v1/fleet").json["health"]["troubles"]
-        assert len(problems) == 3
+        assert len(problems) == 4
         check_wording("\n".join(f"{each['text']}: {each['mend']}" for each in problems))
 
 

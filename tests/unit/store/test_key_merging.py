@@ -10,30 +10,26 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConflictError, TooLargeError
 from onevalue.common.types import Generation
-from onevalue.document.paths import patched, path_text
+from onevalue.document.paths import path_text
 from onevalue.document.values import canonical
+from onevalue.health.merging import flag_problems
 from onevalue.store.crdt.attribution import credits_between, overruled
-from onevalue.store.crdt.causal import STAMPS_MAX
 from onevalue.store.crdt.conflicts import KEYS_LISTED_MAX
 from onevalue.store.crdt.local_writes import Intent, after_expiry, apply_write
 from onevalue.store.crdt.merging import merge
-from onevalue.store.crdt.overrides import TIMERS_MAX, check_flags, check_limits
-from onevalue.store.crdt.registers import diff, leaves, overlay, patch_from_json, patch_to_json
-from onevalue.store.state import State, context_of, state_from_json, with_context
+from onevalue.store.crdt.overrides import TIMERS_MAX
+from onevalue.store.crdt.registers import diff, overlay, patch_from_json, patch_to_json
+from onevalue.store.state import State, context_of, with_context
+from tests.support import writes
 from tests.support.strategies import LAW, values
+from tests.support.writes import EMPTY, received
 
 HOUR = 3600.0
-EMPTY = with_context(State(Generation(0), {}))
 FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 
 
-def write(base: State, patch: Any, host: str = "a", time: float = 1.0, for_s: float = 0.0, deep: bool = True) -> State:
-    """Return the state after a PATCH, as another node receives it."""
-    state = State(Generation(base.generation + 1), patched(base.value, patch), host, time, host)
-    made = apply_write(base, state, host, Intent([path for path, _ in leaves(patch)], for_s, deepens=deep))
-    check_flags(base, made)
-    check_limits(made, adds_timer=for_s > 0)
-    return state_from_json(json.loads(made.json_with_context))
+def write(*arguments: Any, **options: Any) -> State:
+    return received(writes.write(*arguments, **options))
 
 
 def expire(base: State, host: str = "a") -> State:
@@ -80,13 +76,48 @@ class RegisterTests(SynchronousTestCase):
         state = partition({"db": {"host": "a", "port": 1}}, {"db": {"port": 2}}, {"db": {"host": "b", "port": 1}})
         assert state.value == {"db": {"host": "b", "port": 1}}
 
-    def test_a_flag_is_atomic_at_any_depth(self):
+    def test_a_flag_merges_by_field_except_for_its_rules(self):
         def sale(**fields):
             return {"shop": {"flags": {"sale": fields}}}
 
-        state = partition(sale(**FLAG), sale(state="DISABLED"), sale(targeting={"if": []}))
-        assert state.value == sale(**FLAG, targeting={"if": []})
-        assert [*conflicts(state)] == [".shop.flags.sale"]
+        state = partition(sale(**FLAG), sale(state="DISABLED"), sale(description="Winter"))
+        assert (state.value, conflicts(state)) == (sale(**FLAG | {"state": "DISABLED"}, description="Winter"), {})
+        state = partition(sale(**FLAG, targeting={}), sale(targeting={"if": []}), sale(targeting={"in": []}))
+        assert state.value == sale(**FLAG, targeting={"in": []})
+        assert conflicts(state) == {".shop.flags.sale.targeting": b'{"if":[]}'}
+
+    def test_a_switch_survives_any_number_of_other_writes(self):
+        base = write(EMPTY, {"checkout": True, "ads": {}})
+        sides = [write(base, {"checkout": False}, "l", 2.0), base]
+        for at, host in enumerate("lr"):
+            sides[at] = write(sides[at], {"ads": {f"{host}{number}": 1 for number in range(600)}}, host, 3.0)
+        state = merge(*sides)
+        assert (state.value["checkout"], len(state.value["ads"]), conflicts(state)) == (False, 1200, {})
+
+    def test_a_conflict_outlasts_writes_of_other_fields_and_of_its_parent_s_other_keys(self):
+        state = partition({"f": {"sale": FLAG}}, {"f": {"sale": {"state": "A"}}}, {"f": {"sale": {"state": "B"}}})
+        state = write(state, {"f": {"sale": {"description": "Winter"}, "other": 1}})
+        assert conflicts(state) == {".f.sale.state": b'"A"'}
+        assert conflicts(write(state, {"f": {"sale": {"state": "B"}}})) == {}
+
+    def test_an_equal_concurrent_write_becomes_a_conflict_if_the_other_is_reverted(self):
+        base = write(EMPTY, {"x": 0})
+        left, right = write(base, {"x": 1}, "l", 2.0), write(base, {"x": 1}, "r", 3.0)
+        reverted = write(right, {"x": 0}, "r", 4.0)
+        assert conflicts(merge(left, right)) == {}
+        for other in (left, merge(left, right)):
+            assert (merge(other, reverted).value, conflicts(merge(other, reverted))) == ({"x": 0}, {".x": b"1"})
+
+    def test_a_merge_that_is_too_large_keeps_the_switches_of_both_sides(self):
+        left, right = {"l": "x" * 70_000, "a": False}, {"r": "x" * 70_000, "b": False}
+        base = write(EMPTY, dict.fromkeys("abcd", True))
+        sides = (
+            write(write(base, left, "l"), {"c": False}, "l", 2.0, HOUR),
+            write(write(base, right, "r"), {"d": False}, "r", 2.0, HOUR),
+        )
+        state = merge(*sides)
+        assert [state.value[name] for name in "abcd"] == [False] * 4
+        assert conflicts(state).keys() == {".l", ".r"} - {f".{name}" for name in state.value} != set()
 
     def test_a_replaced_large_object_is_one_conflict(self):
         keys = [f"k{number}" for number in range(5 * KEYS_LISTED_MAX)]
@@ -101,20 +132,15 @@ class RegisterTests(SynchronousTestCase):
         base = write(write(EMPTY, {"x": 0, "y": 0}), {"y": 1}, "fast", 2 * HOUR)
         left = write(write(base, {"x": 1}, "l", 2.0), {"x": 2}, "l", 2.5)
         assert merge(left, write(base, {"x": 3}, "r", 3.0)).value == {"x": 3, "y": 1}
-        assert context_of(write(base, {"y": 2}, "l", 2.0)).stamp(("y",)).time > 2 * HOUR
-
-    def test_stamps_are_pruned_by_generation(self):
-        state = write(write(EMPTY, {"old": 0}, "fast", 2 * HOUR), dict.fromkeys(map(str, range(STAMPS_MAX)), 0))
-        assert context_of(state).recorded(("old",)) is None
-        assert len(context_of(state).stamps) == STAMPS_MAX
+        assert write(base, {"y": 2}, "l", 2.0).view.stamp(("y",)).time > 2 * HOUR
 
     def test_a_new_host_does_not_replace_the_document(self):
         """It starts from the default initial value, writes more often than the fleet, and later."""
         first = with_context(State(Generation(0), 0))
         fleet = write(first, {"checkout": True, "release": "v1"}, "fleet")
-        for writes, expected in (([1, 2, 3], {}), ([{"a": 1}, {"a": 2}, {"a": 3}], {"a": 3})):
+        for written, expected in (([1, 2, 3], {}), ([{"a": 1}, {"a": 2}, {"a": 3}], {"a": 3})):
             stray = first
-            for value in writes:
+            for value in written:
                 stray = write(stray, value, "new", HOUR)
             assert merge(fleet, stray).value == {**fleet.value, **expected}
             assert not any(each.repair for each in overruled(merge(fleet, stray))), "it would replace the document"
@@ -139,7 +165,9 @@ class OverrideTests(SynchronousTestCase):
             (1, 2 * HOUR, 2, HOUR, [2, 1, 0]),
         ):
             state = partition({"x": 0}, {"x": left}, {"x": right}, left_s, right_s)
-            assert ([each["x"] for each in course(state)], conflicts(state)) == (expected, {})
+            assert [each["x"] for each in course(state)] == expected
+            assert conflicts(state) == ({} if left == right else {".x": b"1"}), "the override hides the other write"
+        assert conflicts(expire(partition({"x": 0}, {"x": 1}, {"x": 2}, right_s=HOUR))) == {}
 
     def test_a_later_permanent_write_ends_an_override_with_a_conflict(self):
         state = partition({"x": 0}, {"x": 1}, {"x": 2}, left_s=HOUR)
@@ -155,11 +183,20 @@ class OverrideTests(SynchronousTestCase):
             flags = [each["f"]["sale"] for each in course(partition({"f": {"sale": FLAG}}, *sides))]
             assert flags == [{**FLAG, "state": "DISABLED", "targeting": 1}, {**FLAG, "targeting": 1}]
 
-    def test_a_merge_does_not_make_a_flag_invalid(self):
+    def test_a_flag_that_a_merge_makes_invalid_is_reported(self):
         off, removal = {"f": {"sale": {"defaultVariant": "off"}}}, {"f": {"sale": {"variants": {"off": None}}}}
         state = partition({"f": {"sale": FLAG}}, removal, off, right_s=HOUR)
-        assert course(state) == [{"f": {"sale": {**FLAG, "variants": {"on": True}}}}]
-        assert conflicts(state) == {".f.sale.defaultVariant": b'"off"'}
+        assert ["the default variant of .f.sale " in each.text for each in flag_problems(state)] == [True]
+        assert [*flag_problems(expire(state))] == []
+
+    def test_a_write_may_not_remove_keys_that_an_override_hides(self):
+        first = write(EMPTY, {"pay": {"eu": 1, "us": 2}})
+        for hiding in (None, False):
+            state = write(first, {"pay": hiding}, for_s=HOUR)
+            with pytest.raises(ConflictError, match=r"hides the object \.pay"):
+                write(state, {"pay": {"note": "hello"}})
+            assert course(write(state, {"pay": {"note": "hello"}}, for_s=HOUR))[-1] == first.value
+            assert course(write(state, first.value)) == [first.value]
 
     def test_a_write_that_makes_the_permanent_flag_invalid_is_refused(self):
         state = write(write(EMPTY, {"f": {"sale": FLAG}}), {"f": {"sale": {"defaultVariant": "off"}}}, for_s=HOUR)
@@ -202,30 +239,3 @@ class OverrideTests(SynchronousTestCase):
         state = partition({"x": 0}, {"l": "x" * 70_000}, {"r": "x" * 70_000}, left_s=HOUR)
         assert len(state.value) == 2
         assert conflicts(state).keys() == {".l", ".r"} - {f".{name}" for name in state.value}
-
-
-class UpgradeTests(SynchronousTestCase):
-    """Two-level contexts that become deep."""
-
-    FIRST = write(EMPTY, {"log": {"level": {"app": 0, "db": 0, "old": 0}}}, deep=False)
-
-    def test_a_two_level_ttl_is_split_by_key(self):
-        state = write(self.FIRST, {"log": {"level": {"app": 1}}}, time=2.0, for_s=HOUR, deep=False)
-        state = write(state, {"log": {"level": {"db": 2}}}, time=3.0)
-        assert [each["log"]["level"] for each in course(state)] == [
-            {"app": 1, "db": 2, "old": 0},
-            {"app": 0, "db": 2, "old": 0},
-        ]
-
-    def test_a_key_that_was_removed_before_the_conversion_stays_removed(self):
-        removed = write(write(self.FIRST, {"log": {"level": {"old": None}}}, time=2.0, deep=False), {"y": 1})
-        state = merge(removed, write(self.FIRST, {"log": {"level": {"db": 2}}}, "stale", 3.0))
-        assert state.value["log"]["level"] == {"app": 0, "db": 2}
-
-    def test_a_write_of_a_downgraded_host_keeps_overrides_and_stamps(self):
-        deep = write(write(self.FIRST, {"x": 1}, "ann"), {"log": {"level": {"app": 1}}}, time=2.0, for_s=HOUR)
-        received = with_context(deep.changed(context=None))
-        assert merge(deep, received).context == merge(received, deep).context == deep.context
-        state = merge(deep, write(received, {"log": {"level": {"db": 2}}}, "old", 3.0, deep=False))
-        assert course(state)[-1]["log"]["level"] == {"app": 0, "db": 2, "old": 0}
-        assert context_of(state).stamp(("x",)).author == "ann"

@@ -1,0 +1,108 @@
+"""Store the causal context of the current state, at a cost that depends on what has changed.
+
+The table `context` holds it as JSON, together with the state's tag. While a node runs, a large stamp table is kept
+apart, in `stamp_log`: one row has all entries, and each later row those that a commit changed. Release 0.3 ignores the
+log, so the stamps move back into `context` when the journal is closed. After a crash, that release finds the overrides
+and conflicts, and treats all stamps as pruned.
+"""
+
+import json
+import sqlite3
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.document.values import Value, canonical
+from onevalue.store.crdt.causal_parser import context_from_json, table_from_json
+from onevalue.store.crdt.stamp_table import StampTable
+from onevalue.store.crdt.upgrade import older_conflicts
+from onevalue.store.journal.sqlite_rows import has_table
+from onevalue.store.state import CONTEXT_NAMES, State, context_of, with_context
+
+INLINE_STAMPS_MAX = 8
+"""Up to this many stamps are cheaper to rewrite than to log."""
+
+ROW_OVERHEAD = 4
+"""The number of entries that a row of the log counts for, besides its own."""
+
+LOG_GROWTH_MAX = 4
+"""The log starts over when it has this many times the entries of the table."""
+
+_CONTEXT = (
+    "CREATE TABLE IF NOT EXISTS context (one INTEGER PRIMARY KEY CHECK (one = 1), tag TEXT NOT NULL,"
+    " context TEXT NOT NULL)"
+)
+_LOG = (
+    "CREATE TABLE IF NOT EXISTS stamp_log (entries INTEGER PRIMARY KEY, checksum TEXT NOT NULL, stamps TEXT NOT NULL)"
+)
+"""`entries` counts the entries of all rows up to this one, and `checksum` is that of the table which they yield."""
+
+
+def write_context(connection: sqlite3.Connection, states: Sequence[State]) -> None:
+    """Write the causal context of the stored current state, if that state is among the given ones."""
+    row = connection.execute("SELECT tag FROM current").fetchone()
+    state = next((each for each in reversed(states) if each.context is not None and row == (each.tag,)), None)
+    if state is None:
+        return
+    context = context_of(state)
+    if len(context.stamps) <= INLINE_STAMPS_MAX:
+        _write_row(connection, state.tag, state.context_text)
+        return
+    _append_to_log(connection, context.stamps)
+    apart: dict[str, Value] = {"older": int(state.generation), "stamp_log": str(context.stamps.checksum)}
+    _write_row(connection, state.tag, canonical(context.to_json() | older_conflicts(context) | apart))
+
+
+def inline_stamps(connection: sqlite3.Connection, state: State) -> None:
+    """Move the stamps of the stored current state from the log into `context`, in a transaction of their own."""
+    query = "SELECT 1 FROM context WHERE tag = ? AND context LIKE '%\"stamp_log\":%'"
+    if has_table(connection, "context") and connection.execute(query, (state.tag,)).fetchone():
+        with suppress(ValueError, RemoteProtocolError):
+            _write_row(connection, state.tag, _with_context(connection, state, "context").context_text)
+
+
+def with_stored_context(connection: sqlite3.Connection, state: State) -> State:
+    """Return a state with its stored causal context, if any. There may be none if another release wrote the state."""
+    for table in CONTEXT_NAMES:
+        with suppress(ValueError, RemoteProtocolError):  # missing or damaged, but not essential
+            return _with_context(connection, state, table)
+    return state
+
+
+def _with_context(connection: sqlite3.Connection, state: State, table: str) -> State:
+    query = f"SELECT {table} FROM {table} WHERE tag = ?"  # noqa: S608  # a constant name
+    if not (has_table(connection, table) and (row := connection.execute(query, (state.tag,)).fetchone())):
+        raise ValueError("no context is stored")
+    context = context_from_json(obj := json.loads(row[0]))
+    if "stamp_log" in obj:
+        stamps = _read_log(connection)
+        is_intact = str(stamps.checksum) == obj["stamp_log"]
+        context = replace(context, stamps=stamps) if is_intact else context_from_json({**obj, "rules": 0})
+    return with_context(state.changed(context=context))
+
+
+def _write_row(connection: sqlite3.Connection, tag: str, text: bytes) -> None:
+    connection.execute(_CONTEXT)
+    connection.execute("INSERT OR REPLACE INTO context VALUES (1, ?, ?)", (tag, text.decode()))
+
+
+def _append_to_log(connection: sqlite3.Connection, stamps: StampTable) -> None:
+    connection.execute(_LOG)
+    last = connection.execute("SELECT entries, checksum FROM stamp_log ORDER BY entries DESC LIMIT 1").fetchone()
+    entries, checksum = last or (0, "")
+    paths = stamps.changed_since(int(checksum)) if str(checksum).isdecimal() else None
+    if paths is None or entries > LOG_GROWTH_MAX * len(stamps):
+        connection.execute("DELETE FROM stamp_log")
+        entries, paths = 0, set(stamps)
+    if paths:
+        row = entries + len(paths) + ROW_OVERHEAD, str(stamps.checksum), canonical(stamps.to_json(paths)).decode()
+        connection.execute("INSERT INTO stamp_log VALUES (?, ?, ?)", row)
+
+
+def _read_log(connection: sqlite3.Connection) -> StampTable:
+    """Return the logged stamps; none if the log is damaged."""
+    with suppress(ValueError, RemoteProtocolError, sqlite3.OperationalError):
+        rows = connection.execute("SELECT stamps FROM stamp_log ORDER BY entries").fetchall()
+        return table_from_json(json.loads(text) for (text,) in rows)
+    return StampTable()
