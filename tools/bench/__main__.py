@@ -18,6 +18,7 @@ BENCHMARKS: dict[str, Callable[..., str]] = {
     "reads": throughput.reads,
     "flags": throughput.flags,
     "writes": throughput.writes,
+    "cost": throughput.cost,
     "key": latency.key,
     "delivery": latency.delivery,
     "footprint": footprint.footprint,

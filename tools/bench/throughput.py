@@ -99,8 +99,34 @@ def _writes(directory: Path, count: int, *, quick: bool) -> Iterator[tuple[objec
 
 
 def _patches(node: Server, document: bytes, *, quick: bool) -> Result | None:
-    node.request("PUT", "/v1/value?force=true", document)
-    return measure([Load(node, "PATCH", "/v1/value", f'{{"counter": {COUNTER}}}'.encode())], quick=quick)[0]
+    _write_each_flag(node, document)
+    return measure([_patch_load(node)], quick=quick)[0]
+
+
+def cost(directory: Path, *, quick: bool) -> str:
+    """The CPU time of a write to one key of a large document, compared with a `PUT` of an integer."""
+    (directory / "large").mkdir()
+    with cluster(1, directory) as [plain], cluster(1, directory / "large") as [node]:
+        _write_each_flag(node, LARGE)
+        put, patch = map(
+            _per_cpu_s, measure([Load(plain, "PUT", "/v1/value", COUNTER.encode()), _patch_load(node)], quick=quick)
+        )
+    rows = (
+        ("`PUT` of an integer", put, "1.0"),
+        (f"`PATCH` of one key in {describe(LARGE)}", patch, f"{put / patch:.1f}" if put and patch else None),
+    )
+    return table(("Durable writes per CPU second", "OneValue", "Relative cost"), rows)
+
+
+def _patch_load(node: Server) -> Load:
+    return Load(node, "PATCH", "/v1/value", f'{{"counter": {COUNTER}}}'.encode())
+
+
+def _write_each_flag(node: Server, document: bytes) -> None:
+    """Store a document as a year of edits would, so that each flag has a stamp of its own."""
+    node.request("PUT", "/v1/value?force=true", b'{"counter": 0}')
+    for name, flag in json.loads(document)["flags"].items():
+        node.request("PATCH", "/v1/value", json.dumps({"flags": {name: flag}}).encode())
 
 
 def _etcd_body(**fields: object) -> bytes:
