@@ -1,17 +1,21 @@
 """Order the tests, divide them between `make test` and `make test-all`, and measure the coverage of the fast ones."""
 
 import gc
+import pkgutil
+from importlib import import_module
 from pathlib import Path
 
 import pytest
 
+import onevalue
 import tests.support.determinism  # noqa: F401  # before any test module creates Hypothesis settings
 
+TESTS = Path(__file__).parent
 GC_THRESHOLDS = (50_000, 20, 100)
 
 
 def _is_trial(item: pytest.Item) -> bool:
-    return item.path.relative_to(Path(__file__).parent).parts[0] in {"unit", "integration"}
+    return item.path.relative_to(TESTS).parts[0] in {"unit", "integration"}
 
 
 @pytest.hookimpl(trylast=True)
@@ -24,11 +28,37 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     items.sort(key=lambda item: (not _is_trial(item), item.get_closest_marker("long") is None))
 
 
+def pytest_configure() -> None:
+    """Collect garbage less often: simulations allocate a lot."""
+    gc.set_threshold(*GC_THRESHOLDS)
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Do not even import the modules that have only slow tests, if those are deselected."""
+    directory = collection_path.relative_to(TESTS).parts[0] if TESTS in collection_path.parents else ""
+    if config.option.markexpr.startswith("not slow") and directory in {"e2e", "simulation"}:
+        return (collection_path.match("test_*.py") and b"smoke" not in collection_path.read_bytes()) or None
+    return None
+
+
 def pytest_collection_finish() -> None:
-    """Exempt the collected tests from garbage collection, and collect less often: simulations allocate a lot."""
+    """Import the whole package. Hypothesis draws constants from the loaded modules, which must not vary by worker."""
+    for module in pkgutil.walk_packages(onevalue.__path__, "onevalue."):
+        if not module.name.endswith("__main__"):
+            import_module(module.name)
+    _collect_garbage()
+
+
+def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:
+    """Collect the garbage of each module's tests."""
+    if nextitem is None or nextitem.path != item.path:
+        _collect_garbage()
+
+
+def _collect_garbage() -> None:
+    """Exempt the survivors from later collections, which would otherwise get slower and slower."""
     gc.collect()
     gc.freeze()
-    gc.set_threshold(*GC_THRESHOLDS)
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

@@ -224,6 +224,7 @@ class Routes(Klein):
         self.url_map.merge_slashes = False  # //get is 404, not a redirect to /get
         self._rules: dict[str, str] = {}
         self._handlers: dict[str, object] = {}
+        self._urls: set[str] = set()
 
     def route(self, url: str, *args: Any, **kwargs: Any) -> Callable[[Any], Any]:
         """Return a decorator that registers a handler at `url`, or raises ValueError if the route or name is taken.
@@ -235,7 +236,9 @@ class Routes(Klein):
         def register_once(handler: Any) -> Any:
             name = kwargs.get("endpoint", handler.__name__)
             methods = kwargs.get("methods", METHODS)
-            for rule in self.url_map.iter_rules():
+            is_new = url not in self._urls  # saves iter_rules() from sorting all rules again
+            self._urls.add(url)
+            for rule in () if is_new else self.url_map.iter_rules():
                 if rule.rule == url and not (rule.methods or METHODS).isdisjoint(methods):
                     raise ValueError(f"two handlers are registered for {url}: {rule.endpoint!r} and {name!r}")
             if self._handlers.setdefault(name, handler) != handler:

@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 import pytest_twisted
 
-from tests.support.browser import Browser
 from tests.support.every_option import OF_AGENTS
 from tests.support.harness import SERF, Sandbox
 from tests.support.namespaces import Network, why_not
@@ -39,15 +38,17 @@ def sandbox(request: pytest.FixtureRequest, tmp_path: Path) -> Generator[Sandbox
 
 
 @pytest.fixture(scope="session")
-def chromium(tmp_path_factory: pytest.TempPathFactory) -> Generator[Browser, None, None]:
+def chromium(tmp_path_factory: pytest.TempPathFactory) -> Generator[Any, None, None]:
     """One browser for all tests of a worker."""
+    from tests.support.browser import Browser  # noqa: PLC0415  # the smoke tests need no Selenium
+
     browser = Browser(tmp_path_factory.mktemp("chromium"))
     yield browser
     browser.close()
 
 
 @pytest.fixture
-def browser(chromium: Browser) -> Generator[Browser, None, None]:
+def browser(chromium: Any) -> Generator[Any, None, None]:
     """The shared browser. The page is closed after the test, or it would keep reconnecting to its node."""
     yield chromium
     chromium.driver.get("about:blank")

@@ -15,6 +15,7 @@ import onevalue
 from onevalue.cli.main import SUBCOMMANDS
 from onevalue.node.config import OPTIONS
 from onevalue.node.feature import EVERY_NODE
+from tests.support.syntax_trees import parse, walk
 
 ROOT = Path(onevalue.__file__).parent
 
@@ -92,14 +93,14 @@ def modules() -> dict[str, ast.Module]:
     for path in sorted(ROOT.rglob("*.py")):
         parts = path.relative_to(ROOT).with_suffix("").parts
         name = ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
-        found[name] = ast.parse(path.read_text(encoding="utf-8"), str(path))
+        found[name] = parse(path)
     return found
 
 
-def imports(tree: ast.AST) -> Iterator[str]:
-    """Yield the full name of each thing that is imported anywhere in a tree, `from a import b` as `a.b`."""
-    for node in ast.walk(tree):
-        yield from _imported_by(node)
+@cache
+def imports(tree: ast.AST) -> list[str]:
+    """Return the full name of each thing that is imported anywhere in a tree, `from a import b` as `a.b`."""
+    return [name for node in walk(tree) for name in _imported_by(node)]
 
 
 def own(names: Iterator[str] | list[str]) -> list[str]:
@@ -253,7 +254,7 @@ class FormTests(SynchronousTestCase):
     def test_log_calls_pass_the_fields_of_their_format(self) -> None:
         """Twisted formats an event only when it is written, and a missing field then hides the message."""
         for name, tree in modules().items():
-            for call in (node for node in ast.walk(tree) if isinstance(node, ast.Call)):
+            for call in (node for node in walk(tree) if isinstance(node, ast.Call)):
                 is_log = getattr(call.func, "attr", "") in {"debug", "info", "warn", "error", "critical", "failure"}
                 passed = {keyword.arg for keyword in call.keywords}
                 if is_log and call.args and isinstance(call.args[0], ast.Constant) and None not in passed:
@@ -262,7 +263,7 @@ class FormTests(SynchronousTestCase):
     def test_nothing_iterates_over_a_set(self) -> None:
         """The order of a set changes with the hash seed, so a run would not repeat."""
         for name, tree in modules().items():
-            for node in ast.walk(tree):
+            for node in walk(tree):
                 if isinstance(node, ast.For | ast.comprehension):
                     assert not _is_set(node.iter), f"{name}, line {node.iter.lineno}"
 

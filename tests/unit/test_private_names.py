@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.http import HTTPChannel
 
 import onevalue
+from tests.support.syntax_trees import parse, walk
 
 ROOT = Path(onevalue.__file__).parent
 FRAMEWORKS = ("twisted", "klein", "treq", "werkzeug")
@@ -41,7 +42,7 @@ def is_private(name: str) -> bool:
 
 def defined_names(tree: ast.AST) -> Iterator[str]:
     """Yield the functions, variables and attributes of `self` that a module defines."""
-    for node in ast.walk(tree):
+    for node in walk(tree):
         match node:
             case ast.FunctionDef(name) | ast.AsyncFunctionDef(name) | ast.Name(name, ast.Store()):
                 yield name
@@ -51,7 +52,7 @@ def defined_names(tree: ast.AST) -> Iterator[str]:
 
 def foreign_names(tree: ast.AST, own: set[str]) -> Iterator[str]:
     """Yield the private names that a module imports from a framework, or accesses although no module defines them."""
-    for node in ast.walk(tree):
+    for node in walk(tree):
         match node:
             case ast.ImportFrom(str(module), names) if module.startswith(FRAMEWORKS):
                 yield from filter(is_private, [*module.split("."), *(each.name for each in names)])
@@ -83,7 +84,7 @@ class PrivateNamesTests(SynchronousTestCase):
 
     def test_only_the_web_server_uses_those_of_twisted(self) -> None:
         """Outside web/server/, allow only the listed names, none of which may belong to a framework."""
-        trees = {path: ast.parse(path.read_bytes()) for path in ROOT.rglob("*.py") if not path.stem.startswith("__")}
+        trees = {path: parse(path) for path in ROOT.rglob("*.py") if not path.stem.startswith("__")}
         outside = {path: tree for path, tree in trees.items() if not path.is_relative_to(ROOT / "web/server")}
         own = NAMED_TUPLE_API.union(*map(defined_names, trees.values()))
         for path, tree in outside.items():

@@ -116,9 +116,8 @@ class RouteTests(SynchronousTestCase):
         """Answer 401 with a challenge without a token, and 403 if a token that only reads is used to write."""
         for (method, rule), need in NEEDS.items():
             for each in ANY_METHOD if method == "any" else ((method, "HEAD") if method == "GET" else (method,)):
-                statuses = []
+                statuses, node = [], with_tokens(BOTH)
                 for authorization in ((), (f"Bearer {WRONG}",), (f"Bearer {READ}",), (f"Bearer {WRITE}",)):
-                    node = with_tokens(BOTH)
                     status = ask(node, each, path_of(rule), *authorization).status
                     statuses.append(status if status in {401, 403} else 200)
                     if status in {401, 403}:
@@ -136,10 +135,9 @@ class RouteTests(SynchronousTestCase):
     def test_reads_are_open_where_no_token_is_to_read(self) -> None:
         """Let everybody read if no token is for reading, even with a wrong token. Refuse writes."""
         for (method, rule), need in NEEDS.items():
+            node = with_tokens(WRITE_ONLY)
             for authorization in ((), (f"Bearer {WRONG}",)):
-                response = ask(
-                    with_tokens(WRITE_ONLY), "GET" if method == "any" else method, path_of(rule), *authorization
-                )
+                response = ask(node, "GET" if method == "any" else method, path_of(rule), *authorization)
                 assert (response.status == 401) == (need is Need.WRITE), rule
 
     def test_without_tokens_all_is_open(self) -> None:

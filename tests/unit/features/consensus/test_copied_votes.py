@@ -18,16 +18,22 @@ ELSEWHERE = DirectoryIdentity("elsewhere").text
 class CopiedVoteTests(StrictCluster):
     """Staging has the same voter names as production, and more writes."""
 
+    staging: tuple[Contents, ...] = ()
+
     def setUp(self) -> None:
+        CopiedVoteTests.staging = self.staging or self.staging_disks()  # immutable, so all tests share them
+        super().setUp()
+        self.written(0, "production")
+        self.production = [host.disk.contents for host in self.cluster.hosts]
+
+    def staging_disks(self) -> tuple[Contents, ...]:
+        """Run the staging cluster, and return the contents of its disks."""
         super().setUp()
         self.cluster.seed += 1  # a restart with empty disks gives staging other disk ids than production
         self.restart(dict.fromkeys(range(self.nodes), EMPTY))
         for number in range(5):
             self.written(0, f"staging {number}")
-        self.staging = [host.disk.contents for host in self.cluster.hosts]
-        super().setUp()
-        self.written(0, "production")
-        self.production = [host.disk.contents for host in self.cluster.hosts]
+        return tuple(host.disk.contents for host in self.cluster.hosts)
 
     def written(self, index: int, value: Value) -> None:
         """Write at a node, and require success."""
