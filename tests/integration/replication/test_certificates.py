@@ -27,11 +27,12 @@ from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.certificates import Authority, Pair
 from tests.support.golden import check_wording
+from tools.loopback import reserve_address
 
 reactor: Any = _reactor
 OURS = SyncMessage("me", learning=False, state=State(Generation(3), 7))
 THEIRS = SyncMessage("it", learning=False, state=State(Generation(4), 8))
-HOST = "127.0.0.1"
+HOST = reserve_address()
 
 
 class Member(Resource):
@@ -133,7 +134,7 @@ class ExchangeTests(TestCase):
 
     async def test_a_certificate_for_another_address_is_refused(self) -> None:
         """Refuse a name that looks like the address, and a certificate without names."""
-        for number, names in enumerate([("127.0.0.2",), ("localhost",), ("127.0.0.1.example",), ()]):
+        for number, names in enumerate([("127.0.0.2",), ("localhost",), (f"{HOST}.example",), ()]):
             await self.assert_refused(self.ours.pair(f"p{number}", *names), "for this address", "alternative name")
 
     async def test_an_expired_certificate_is_refused(self) -> None:

@@ -47,13 +47,13 @@ class TurnTests(SynchronousTestCase):
         """Answer in order, cached or not, and read no more meanwhile."""
         put = b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nContent-Length: 2\r\n\r\n43"
         for requests, statuses in [([NONE], [404]), ([GET], [200]), ([NONE, GET, put], [404, 200, 200])]:
-            count = 600 // len(requests)
+            count = 3000 // len(requests)
             wire = self.send(b"".join(requests) * count)
             answered = [response.status for response in wire.take_responses()]
-            assert 0 < len(answered) < 200
+            assert 0 < len(answered) < 1000
             assert wire.producerState == "paused"
             turns = 0
-            while len(answered) < 600 and turns < 600:
+            while len(answered) < 3000 and turns < 3000:
                 self.clock.turn()
                 answered += [response.status for response in wire.take_responses()]
                 turns += 1
