@@ -17,16 +17,15 @@ from enum import Enum, auto
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
-from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, is_same
+from onevalue.document.values import VALUE_SIZE_MAX, Value, is_same
 from onevalue.replication.delta_bases import DeltaBase, KnownBases
+from onevalue.store.crdt.registers import differing_names
+from onevalue.store.splicing import spliced_json
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 
 PATCHES_KEPT_MAX = 8
 """The maximum number of patches kept until the state that they apply to arrives, since events can be reordered."""
-
-SPLICED_KEYS_MAX = 32
-"""The most keys or elements of a container that `patched_json` re-encodes. Above it, encoding everything is cheaper."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +62,7 @@ class Patched:
             value = apply_patch(base.whole, self.patch)
         except RemoteProtocolError:
             return None
-        state = self.header.with_value(value, patched_json(base.text, base.whole, value, self.patch))
+        state = self.header.with_value(value, spliced_json(base.text, base.whole, value))
         return state if state.tag == self.tag and len(state.text) <= VALUE_SIZE_MAX else None
 
 
@@ -122,11 +121,10 @@ def make_patch(old: Value, new: Value) -> Value:
     """Return a patch that turns `old` into `new`. The patch is nested at least as deeply as any value that it adds."""
     match old, new:
         case dict(), dict():
-            removed: dict[str, Value] = dict.fromkeys(old.keys() - new.keys())
-            return removed | {
-                key: make_patch(old.get(key), value)
-                for key, value in new.items()
-                if key not in old or not is_same(old[key], value)
+            return {
+                key: make_patch(old.get(key), new[key]) if key in new else None
+                for key in differing_names(old, new)
+                if key not in old or key not in new or not is_same(old[key], new[key])
             }
         case list(), list():
             start = _common_prefix(old, new)
@@ -154,28 +152,6 @@ def apply_patch(old: Value, patch: Value) -> Value:
             return patch
         case _:
             raise RemoteProtocolError("the patch does not match its base")
-
-
-def patched_json(text: bytes, old: Value, new: Value, patch: Value) -> bytes | None:
-    """Return the canonical JSON of `new` by editing the JSON of `old` in `text`; None if that is not possible.
-
-    Encoding a large document costs more than all other handling of a patch. If the patch has a single path, the old
-    `"key":value` of each step occurs in `text`. If that substring occurs only once, it must be the place to edit.
-    """
-    if not (isinstance(patch, dict) and len(patch) == 1 and isinstance(old, dict) and isinstance(new, dict)):
-        return None
-    [(key, inner)] = patch.items()
-    if key not in old or key not in new:
-        return None
-    before = old[key]
-    if (edited := patched_json(text, before, new[key], inner)) is not None:
-        return edited
-    if isinstance(before, dict | list) and len(before) > SPLICED_KEYS_MAX:
-        return None
-    prefix = canonical(key) + b":"
-    fragment = prefix + canonical(before)
-    is_unique = text.find(fragment) == text.rfind(fragment)
-    return text.replace(fragment, prefix + canonical(new[key])) if is_unique else None
 
 
 def _common_prefix(one: list[Value], other: list[Value]) -> int:

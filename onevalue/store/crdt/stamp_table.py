@@ -49,7 +49,7 @@ class StampTable(dict[Path, Stamp]):
             stamp, old = stamps[path], draft.pop(path, None)
             if is_gone := value_at(permanent, path) is ABSENT:
                 gone.add(path)
-            if stamp[:3] != (NO_STAMP if is_gone else draft.nearest(path))[:3]:
+            if stamp[:3] != (NO_STAMP if is_gone else draft.nearest(path[:-1]))[:3]:
                 draft[path] = stamp
             if draft.get(path) != old or (old is not None and is_gone != (path in self.removed)):
                 changes[path] = draft.get(path)

@@ -12,11 +12,12 @@ from onevalue.common.types import Generation
 from onevalue.document.paths import with_key
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical
 from onevalue.replication.fetching import REORDER_S, WAIT_MAX_S
-from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched, apply_patch, make_patch, patched_json
+from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched, apply_patch, make_patch
 from onevalue.replication.rumours import DIRECT_COPIES_BURST, Announced, decode_event, slices
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.crdt.causal import RULES
 from onevalue.store.crdt.local_writes import apply_write
+from onevalue.store.splicing import spliced_json
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import ERA_SIZE, MESSAGE_SIZE_MAX, State
 from onevalue.store.store import Source
@@ -112,7 +113,7 @@ class FormatTests(SynchronousTestCase):
             old, key = {name: random_value(rng, 2) for name in "abc"}, rng.choice("abc")
             path = (key, rng.choice("abc")) if isinstance(old[key], dict) else (key,)
             new = with_key(old, path, random_value(rng, 1))
-            text = patched_json(canonical(old), old, new, make_patch(old, new))
+            text = spliced_json(canonical(old), old, new)
             assert text in {None, canonical(new)}
             edited += text is not None
         assert 2000 < edited < 3000
