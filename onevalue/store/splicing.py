@@ -15,9 +15,9 @@ def spliced_json(text: bytes, old: Value, new: Value) -> bytes | None:
     """
     if not (isinstance(old, dict) and isinstance(new, dict) and len(old) == len(new)):
         return None
-    key, *others = [*differing_names(old, new)] or [None]
-    if key is None or others:
+    if len(names := differing_names(old, new)) != 1:
         return None
+    [key] = names
     before = old[key]
     if (edited := spliced_json(text, before, new[key])) is not None:
         return edited

@@ -22,12 +22,12 @@ _bounded, _context_after = CausalContext.bounded, local_writes._context_after
 
 @dataclass(frozen=True)
 class Bug:
-    """A mutation and its target. Some bugs take many seeds to detect."""
+    """A mutation, and the first seed that detects it. `--bugs --first 0` finds the seeds after schedules change."""
 
+    seed: int
     target: Any
     name: str
     instead: Any
-    is_quick: bool = True
 
 
 def _without_generation(one: State, other: State) -> State:
@@ -78,48 +78,45 @@ def _all_overrides(one: View, other: View, permanent: Any) -> Layers:
 
 
 BUGS: dict[str, Bug] = {
-    "the larger state wins whole": Bug(merging, "merge", max),
-    "a conflict is not listed": Bug(merging, "new_conflicts", lambda *_: ()),
-    "a conflict is forgotten at the next merge": Bug(merging, "remaining_conflicts", lambda *_: frozenset()),
-    "a conflict is never resolved": Bug(conflicts, "_still_holds", lambda *_: True),
-    "a merged state has no generation of its own": Bug(merging, "merge", _without_generation),
+    "the larger state wins whole": Bug(1, merging, "merge", max),
+    "a conflict is not listed": Bug(1, merging, "new_conflicts", lambda *_: ()),
+    "a conflict is forgotten at the next merge": Bug(1, merging, "remaining_conflicts", lambda *_: frozenset()),
+    "a conflict is never resolved": Bug(4, conflicts, "_still_holds", lambda *_: True),
+    "a merged state has no generation of its own": Bug(1, merging, "merge", _without_generation),
     "an event omits the intent of its write": Bug(
-        KnownBases, "basis_of", lambda self, _: DeltaBase(self._shared.digest, self._start)
+        7, KnownBases, "basis_of", lambda self, _: DeltaBase(self._shared.digest, self._start)
     ),
-    "the disk takes a received state too soon": Bug(Node, "save", _save_at_once, is_quick=False),
+    "the disk takes a received state too soon": Bug(527, Node, "save", _save_at_once),
     "a pruned writer was never seen": Bug(
-        CausalContext,
-        "_has",
-        lambda self, writer, generation: generation <= self.versions.get(writer, 0),
-        is_quick=False,
+        13, CausalContext, "_has", lambda self, writer, generation: generation <= self.versions.get(writer, 0)
     ),
-    "a write takes the time of its clock": Bug(local_writes, "_after", lambda clock, _: clock, is_quick=False),
-    "one fast clock affects every key": Bug(local_writes, "_context_after", _after_all_stamps),
-    "a host has the same name after it lost its disk": Bug(Node, "start", _same_name, is_quick=False),
-    "the side with more writes wins": Bug(merging, "_winner", _winner_by_generation),
-    "an ended rollout goes on": Bug(merging, "_has_ended_stage", lambda *_: False, is_quick=False),
-    "an ended rollout with an id returns": Bug(rebasing, "has_ended", lambda *_: False),
-    "a rollout survives a concurrent write of its keys": Bug(rebasing, "_is_hit", lambda *_: False),
-    "every merge ends a rollout": Bug(merging, "with_surviving_rollout", lambda _small, _big, merged: merged),
-    "canaries miss other writes": Bug(rebasing, "rebased", lambda stage, *_: stage),
-    "an event names the tag of its base, not its digest": Bug(CausalContext, "digest", lambda _, tag: tag),
-    "the rules of a flag are mixed": Bug(registers, "_ATOMIC", ""),
-    "repeating a value is no write": Bug(local_writes, "asserted", lambda *_: []),
-    "repeating an override does not extend it": Bug(overrides, "asserted", lambda *_: []),
-    "an expiry is a write of its keys": Bug(local_writes, "_context_after", _stamping_expiry),
-    "an ended override returns in a merge": Bug(merging, "merge_overrides", _all_overrides),
-    "an override hides a later permanent write": Bug(overrides, "_is_overwritten", lambda *_: False, is_quick=False),
-    "every concurrent override loses": Bug(overrides, "_is_overwritten", lambda *_: True),
-    "old stamps are pruned": Bug(CausalContext, "bounded", _oldest_stamps_pruned),
+    "a write takes the time of its clock": Bug(92, local_writes, "_after", lambda clock, _: clock),
+    "one fast clock affects every key": Bug(3, local_writes, "_context_after", _after_all_stamps),
+    "a host has the same name after it lost its disk": Bug(267, Node, "start", _same_name),
+    "the side with more writes wins": Bug(14, merging, "_winner", _winner_by_generation),
+    "an ended rollout goes on": Bug(527, merging, "_has_ended_stage", lambda *_: False),
+    "an ended rollout with an id returns": Bug(16, rebasing, "has_ended", lambda *_: False),
+    "a rollout survives a concurrent write of its keys": Bug(230, rebasing, "_is_hit", lambda *_: False),
+    "every merge ends a rollout": Bug(20, merging, "with_surviving_rollout", lambda _small, _big, merged: merged),
+    "canaries miss other writes": Bug(10, rebasing, "rebased", lambda stage, *_: stage),
+    "an event names the tag of its base, not its digest": Bug(8, CausalContext, "digest", lambda _, tag: tag),
+    "the rules of a flag are mixed": Bug(24, registers, "_ATOMIC", ""),
+    "repeating a value is no write": Bug(8, local_writes, "asserted", lambda *_: []),
+    "repeating an override does not extend it": Bug(4, overrides, "asserted", lambda *_: []),
+    "an expiry is a write of its keys": Bug(4, local_writes, "_context_after", _stamping_expiry),
+    "an ended override returns in a merge": Bug(21, merging, "merge_overrides", _all_overrides),
+    "an override hides a later permanent write": Bug(21, overrides, "_is_overwritten", lambda *_: False),
+    "every concurrent override loses": Bug(4, overrides, "_is_overwritten", lambda *_: True),
+    "old stamps are pruned": Bug(1, CausalContext, "bounded", _oldest_stamps_pruned),
     "the pruning floor decides between values": Bug(
-        CausalContext, "knows", lambda self, stamp, _: self.has_seen(stamp), is_quick=False
+        24, CausalContext, "knows", lambda self, stamp, _: self.has_seen(stamp)
     ),
-    "a key without a tombstone was never removed": Bug(merging, "_has_removed", lambda *_: False),
-    "a key without a tombstone was always removed": Bug(merging, "_has_removed", lambda *_: True),
-    "pruning causes no warning": Bug(merging, "is_doubtful", lambda *_: False),
-    "a lost write with the same value is forgotten": Bug(merging, "with_conflicts", _without_twins),
-    "any write resolves every conflict": Bug(local_writes, "unresolved", lambda *_: ()),
-    "the end of a rollout is an ordinary write": Bug(local_writes, "_backdated", lambda *_: {}),
+    "a key without a tombstone was never removed": Bug(527, merging, "_has_removed", lambda *_: False),
+    "a key without a tombstone was always removed": Bug(1, merging, "_has_removed", lambda *_: True),
+    "pruning causes no warning": Bug(24, merging, "is_doubtful", lambda *_: False),
+    "a lost write with the same value is forgotten": Bug(154, merging, "with_conflicts", _without_twins),
+    "any write resolves every conflict": Bug(8, local_writes, "unresolved", lambda *_: ()),
+    "the end of a rollout is an ordinary write": Bug(43, local_writes, "_backdated", lambda *_: {}),
 }
 
 

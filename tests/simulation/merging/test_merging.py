@@ -235,10 +235,10 @@ def test_random_schedules_break_no_promise(first):
     assert [error for error in map(play, range(first, first + 50)) if error] == []
 
 
-@pytest.mark.parametrize("bug", [name for name, bug in BUGS.items() if bug.is_quick])
+@pytest.mark.parametrize("bug", BUGS)
 def test_an_injected_bug_is_found(bug):
     """Otherwise the schedules would prove nothing."""
-    assert find(bug, range(SEEDS)) is not None
+    assert find(bug, range(BUGS[bug].seed, BUGS[bug].seed + SEEDS)) is not None
 
 
 @pytest.mark.parametrize("seed", [173, 350, 669, 1542, 2562, 3309, 3654, 3707, 3782])
