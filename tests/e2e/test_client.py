@@ -57,10 +57,9 @@ async def test_whatever_a_node_holds_can_be_written_back(sandbox: Sandbox) -> No
     for value in ({"notice": "Обслуживание " * 2200}, flags):
         for text in (json.dumps(value, indent=4), json.dumps(value, ensure_ascii=False)):
             assert (await run(node, sandbox, "set", "-", "--yes", stdin=text.encode()))[::2] == (0, "")
-            assert (await run(node, sandbox, "set", ".percent=5"))[::2] == (
-                0,
-                "onevalue: written, and .percent is new\n",
-            )
+            similar = ". The similar key .host00000.percent is still 0" if value is flags else ""
+            warning = f"onevalue: written, and .percent is new{similar}\n"
+            assert (await run(node, sandbox, "set", ".percent=5"))[::2] == (0, warning)
             assert (await run(node, sandbox, "set", "5", "--yes"))[::2] == (0, "")
             assert (await run(node, sandbox, "undo", "--yes"))[0] == 0
             assert (await node.value())["value"] == {**value, "percent": 5}

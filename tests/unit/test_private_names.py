@@ -29,7 +29,7 @@ USED: dict[str, tuple[type, str]] = {
     ),
     "web/server/caching_connection.py": (HTTPChannel, "_buffer _dataBuffer"),
     "features/metrics/exposition.py": (ProcessCollector, "_boot_time"),
-    "cli/main.py": (ArgumentParser, "_negative_number_matcher"),
+    "cli/main.py": (ArgumentParser, "_negative_number_matcher _get_positional_actions _option_string_actions"),
     "cli/completion.py": (ArgumentParser, "_actions"),
 }
 """For each module of onevalue the class of the other package, and its private names."""

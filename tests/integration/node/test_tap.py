@@ -295,6 +295,6 @@ class WiringTests(SynchronousTestCase):
         """Where they have told how; an address that somebody has spoilt is left out."""
         peers = [Peer("n2", "127.0.0.2", 1, "http:80"), Peer("n3", "::1", 2), Peer("n4", "nowhere", 3, "http:80")]
         assert remembered(peers) == [
-            make_member("n2", "127.0.0.2", http="http:80", port=1),
-            make_member("n3", "::1", http="-", port=2),
+            make_member("n2", "127.0.0.2", http="http:80", port=1, is_old=True),
+            make_member("n3", "::1", http="-", port=2, is_old=True),
         ]

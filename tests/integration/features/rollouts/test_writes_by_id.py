@@ -54,9 +54,12 @@ class ByIdTests(DisturbedCase):
     def before(self, route: str, action: Callable[[], Outcome | None]) -> None:
         """Run `action` once before a request. An outcome replaces the request."""
         actions = [action]
-        self.refuse = lambda _, request: (
-            actions.pop()() if actions and f"{request.method} {request.path}".startswith(route) else None
-        )
+
+        def refuse(_: str, request: Request) -> Outcome | None:
+            matches = f"{request.method} {request.path}".startswith(route) and "/dry-run" not in request.path
+            return actions.pop()() if actions and matches else None
+
+        self.refuse = refuse
 
     def lose_response(self) -> Outcome:
         self.end_commits()
