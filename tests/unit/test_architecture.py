@@ -50,7 +50,7 @@ PURE = (
     "document",
     "store.crdt",
     *(f"store.{name}" for name in ("state", "drafts", "store", "stage", "reports", "heartbeats", "validation")),
-    *(f"store.{name}" for name in ("countdown", "timer_changes", "schema", "schema_files")),
+    *(f"store.{name}" for name in ("countdown", "timer_changes", "schema", "schema_files", "splicing")),
     *(f"replication.{name}" for name in ("core", "pending_exchanges", "admission", "bootstrap", "peers", "rumours")),
     *(f"replication.{name}" for name in ("delta_bases", "fetching", "acknowledgements", "original_program")),
     *(f"replication.{name}" for name in ("sync_messages", "signing", "digest_comparison", "patches", "cluster_name")),
