@@ -80,6 +80,8 @@ class Applied:
             return
         if stage.key != self._stage_key:
             self._stage_key, self._served, self.rollout_id, self.verdict = stage.key, {}, stage.id, None
+            if self.report is not None and not self.report.binds_later_rollouts:
+                self.report = None
         self._served[self._read] = None
         if len(self._served) > SERVED_TAGS_MAX:
             del self._served[next(iter(self._served))]

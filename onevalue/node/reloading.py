@@ -88,7 +88,7 @@ def _reload_schema(file: SchemaFile, parts: Parts) -> None:
     parts.writer.schema = schema = file.read()
     _LOG.info("reloaded the schema: {path}, hash {hash}", **schema.facts)
     warn(schema.warnings)
-    if (refusal := schema.refusal(parts.store.current.whole)) is not None:  # even writes of other keys will then fail
+    if (refusal := schema.refusal(parts.store.current.whole)) is not None:
         warn([f"the current value does not match the schema: {refusal}"])
 
 

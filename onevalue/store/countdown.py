@@ -20,9 +20,6 @@ from onevalue.store.store import Store
 Remainders = Mapping[str, float]
 """The remaining seconds of timers, by `timer_id`."""
 
-REMAINDERS_SENT_MAX = 128
-"""Maximum number of remaining times in one sync message; the shortest are sent. They take at most 4 KiB."""
-
 ENDED_MAX = 256
 """Maximum number of ended timers that keep counting down, in case an undo recreates them. The oldest are dropped."""
 
@@ -31,9 +28,7 @@ class Countdown:
     """Tracks the deadline of each TTL timer in the store's current state.
 
     Args:
-        store: holds the state whose timers are tracked.
         seconds: a monotonic clock.
-        wall_clock: seconds since 1970.
         saved: the remaining times that were saved before the restart (see `encoded`); "" if the journal is new or from
             an earlier release.
 
@@ -72,9 +67,8 @@ class Countdown:
         return self._wall_clock() + self.remaining_s(timer)
 
     def remainders(self) -> Remainders:
-        """Return the remaining seconds of the timers that expire soonest, to send to a peer."""
-        soonest = sorted(self._due, key=lambda timer: (self._due[timer], timer))[:REMAINDERS_SENT_MAX]
-        return {timer_id(timer): self._rounded_up_s(self._due[timer]) for timer in soonest}
+        """Return the remaining seconds of the pending timers, to send to a peer."""
+        return {timer_id(timer): self._rounded_up_s(due) for timer, due in self._due.items()}
 
     def encoded(self) -> str:
         """Return the remaining seconds of all timers as JSON, for the journal."""

@@ -22,14 +22,15 @@ class Report:
         etag: the value's tag, as in the ETag of /v1/value.json.
         ok: whether the program has applied the value.
         reason: why applying the value failed; "" on success.
-        is_anonymous: whether the caller presented no valid token although the node uses tokens. This field is not sent
-            to other nodes.
+        is_anonymous: whether the caller presented no valid token although the node uses tokens. Not sent to peers.
+        binds_later_rollouts: whether the report also counts for a rollout that reaches this host later. Not sent.
     """
 
     etag: str
     ok: bool
     reason: str = ""
     is_anonymous: bool = False
+    binds_later_rollouts: bool = True
 
     def to_json(self) -> dict[str, Value]:
         """Return the report as a JSON object."""

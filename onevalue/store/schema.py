@@ -13,6 +13,7 @@ from onevalue.common.errors import ConfigError
 from onevalue.common.escaping import ellipsized
 from onevalue.common.packages import INSTALL_ALL
 from onevalue.document.paths import Path, path_text
+from onevalue.document.switches import switched_off
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, tag_of
 from onevalue.store.schema_files import BASE_URI, ReferencedFiles, parse_schema
 from onevalue.store.stage import plain, stage_of
@@ -48,6 +49,8 @@ _MUST = {
     "pattern": "match {}",
 }
 """For each schema keyword, a template for the message that states its requirement, such as a maximum."""
+
+_OF_KEYS = {"required": "missing", "additionalProperties": "unknown", "unevaluatedProperties": "unknown"}
 
 _DRAFT = "Omit it, or use https://json-schema.org/draft/2020-12/schema"
 
@@ -113,26 +116,47 @@ class Schema:
         title = document.get("title") if isinstance(document, dict) else None
         self.facts = {"path": path, "title": title if isinstance(title, str) else None, "hash": tag_of(text)}
 
-    def refusal(self, value: Value) -> str | None:
-        """Return why a value is rejected, or None. During a rollout, both the old and the new value are checked."""
+    def refusal(self, value: Value, *earlier: Value) -> str | None:
+        """Return why a value is rejected, or None. During a rollout, both the old and the new value are checked.
+
+        Violations that one of the `earlier` values has too are ignored.
+        """
         stage = stage_of(value)
-        if stage is not None and not self._validator.is_valid(dict(stage.next)):
-            return self._refusal_of(dict(stage.next))
-        if self._validator.is_valid(plain(value)):
-            return None
-        return ("" if stage is None else "the value before the rollout: ") + self._refusal_of(plain(value))
+        sides = [("", plain(value))]
+        if stage is not None:
+            sides = [("", dict(stage.next)), ("the value before the rollout: ", plain(value))]
+        for prefix, side in sides:
+            if found := self._violations(side):
+                known = {key for each in earlier for key in self._violations(each)}
+                for key in (key for key in found if key not in known):
+                    return f"{prefix}{ellipsized(self._why(found[key]), FAULT_LENGTH_MAX)} (schema){FORCE_ADVICE}"
+        return None
 
-    def _refusal_of(self, value: Value) -> str:
-        return f"{ellipsized(self._why(value), FAULT_LENGTH_MAX)} (schema){FORCE_ADVICE}"
+    def _violations(self, value: Value) -> "dict[object, _Fault | None]":
+        """Return a value's violations, each under a key that changes if the offending part of the value does."""
+        if self._validator.is_valid(value):
+            return {}
+        found: dict[object, _Fault | None] = {}
+        for error in root.iter_errors(value) if (root := self._subschemas.get("#")) else ():
+            detail: object = None
+            instance: Any = error.instance
+            match error.kind.name:
+                case "minProperties" | "maxProperties":
+                    detail = len(instance)
+                case "propertyNames":
+                    detail = error.kind.value.instance
+                case name if name not in _OF_KEYS:
+                    detail = switched_off(canonical(instance))
+            found |= {(each[0], *error.schema_path, detail): each for each in _faults(error, ())}
+        return found or {switched_off(canonical(value)): None}
 
-    def _why(self, value: Value) -> str:
-        """Describe the violation in an invalid value.
+    def _why(self, fault: "_Fault | None") -> str:
+        """Describe a violation.
 
         If the schema allows alternatives, report the alternatives that the value matches most deeply. For example, if
         null or an object is allowed, an object with a bad field is reported for that field. Only one union per level is
         followed, which bounds the work.
         """
-        fault = self._first_fault("#", value, ())
         if fault is None:
             return "the value is invalid"
         faults = [fault]
@@ -145,8 +169,8 @@ class Schema:
             faults = [each for each in found if each is not None]
             if len(faults) < len(found):
                 break
-            depth = max(len(path) for path, _ in faults)
-            faults = [each for each in faults if len(each[0]) == depth]
+            depths = [len(path) - (error.kind.name in _OF_KEYS) for path, error in faults]
+            faults = [each for each, depth in zip(faults, depths, strict=True) if depth == max(depths)]
         return f"{_where(path)} matches none of the schema's alternatives, or too many"
 
     def _first_fault(self, pointer: str, value: Any, path: Path) -> "_Fault | None":
@@ -159,7 +183,7 @@ class Schema:
             if subschema is not None:
                 subschema.validate(value)
         except self._error as error:
-            return (*path, *map(str, error.instance_path)), error
+            return _faults(error, path)[0]
         return None
 
 
@@ -183,6 +207,14 @@ def _with_opaque_unions(schema: Any) -> Any:
     return found
 
 
+def _faults(error: "ValidationError", root: Path) -> "list[_Fault]":
+    """Return an error's location: each missing or unknown key, or else the offending value."""
+    path, names = (*root, *map(str, error.instance_path)), error.kind.value
+    if error.kind.name not in _OF_KEYS:
+        return [(path, error)]
+    return [((*path, name), error) for name in ([names] if isinstance(names, str) else names)]
+
+
 def _alternatives(error: "ValidationError") -> list[str]:
     """Return pointers to the alternatives of a failed union; [] for any other error."""
     match error.kind.value if error.kind.name == "not" else None:
@@ -197,12 +229,10 @@ def _sentence(path: Path, error: "ValidationError") -> str:
     """Describe one violation, e.g. `.percent must be at most 100, not 250`."""
     name, limit = error.kind.name, error.kind.value
     match name:
-        case "required":
-            return f"{path_text((*path, limit))} is missing"
+        case _ if name in _OF_KEYS:
+            return f"{path_text(path)} is {_OF_KEYS[name]}"
         case "falseSchema":
             return f"{_where(path)} is not allowed"
-        case "additionalProperties" | "unevaluatedProperties":
-            return f"{path_text((*path, limit[0]))} is unknown"
         case _ if name in _MUST:
             return f"{_where(path)} must {_MUST[name].format(_limit(name, limit))}, not {_shown(error.instance)}"
         case _:
@@ -229,7 +259,7 @@ def _fault_of_schema(error: "ValidationError", file_problem: str) -> str:
         pattern = f"{path_text(path)}: {_shown(error.instance)}"
         return f"has an unsupported pattern in {pattern}. Lookaround and backreferences could stall a node"
     hint = _HINTS.get((path[-1] if path else "", error.kind.name), "")
-    return f"is not a valid JSON Schema: {ellipsized(_sentence(path, error), FAULT_LENGTH_MAX)}{hint}"
+    return f"is not a valid JSON Schema: {ellipsized(_sentence(*_faults(error, ())[0]), FAULT_LENGTH_MAX)}{hint}"
 
 
 def _limit(name: str, limit: object) -> str:

@@ -59,8 +59,6 @@ class WaitingWrite:
     Attributes:
         make: given the preceding state, returns a draft of the next state. Only the draft's value is used.
         condition: a precondition on the preceding state.
-        author: who writes.
-        message: the reason for the write.
         force: whether to write even if the schema refuses the value.
         size: bytes that count towards WAITING_SIZE_MAX.
         intent: the keys that the write names, and its TTL.
@@ -68,7 +66,6 @@ class WaitingWrite:
         dismisses: the path at or below which conflicts are dismissed; None for an ordinary write.
         authorizer: restricts the write; None if it is unrestricted.
         made: the state that an earlier attempt produced, if any.
-        done: fires with the result.
     """
 
     make: Callable[[State], State]
@@ -89,9 +86,6 @@ class WriteQueue:
     """Commits writes in arrival order, makes them visible, and then acknowledges them.
 
     Args:
-        store: holds the value.
-        journal: makes states durable.
-        clock: returns the reactor's seconds.
         soon: calls a function in the next reactor turn, so that all writes of one turn share a commit.
         validate: applies a write to the preceding state and returns the result, or raises if the write is refused.
 
@@ -122,11 +116,13 @@ class WriteQueue:
         journal.observe_problem(self._refuse_during_stall)
 
     def submit(self, write: WaitingWrite) -> None:
-        """Queue a write. Raise NotDurableError if the queue is full."""
-        if len(self._writes) >= WAITING_WRITES_MAX:
-            raise NotDurableError(f"{WAITING_WRITES_MAX} writes are already waiting for the disk")
-        if self._size + write.size > WAITING_SIZE_MAX:
-            raise NotDurableError(f"{self._size} bytes of writes are already waiting for the disk")
+        """Queue a write. Raise NotDurableError if the queue is full.
+
+        An author who has no write waiting may use twice the limits, so that one flood does not lock the others out.
+        """
+        load = max((len(self._writes) + 1) / WAITING_WRITES_MAX, (self._size + write.size) / WAITING_SIZE_MAX)
+        if load > 1 and load > 1 + all(each.author != write.author for each in self._writes):
+            raise NotDurableError(f"{len(self._writes)} writes ({self._size} bytes) are already waiting for the disk")
         self._push(write)
         if not self._busy:
             self._busy = True

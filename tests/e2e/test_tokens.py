@@ -4,6 +4,9 @@ import json
 
 import pytest
 
+from onevalue.document.paths import patched
+from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical
+from onevalue.store.crdt.overrides import TIMERS_MAX
 from tests.support.command_process import Command, printed, run
 from tests.support.releases import TWO_LEVEL, code_of
 from tests.support.waiting import ensure_deferred, eventually
@@ -97,3 +100,28 @@ async def test_a_pipeline_releases_in_stages_of_a_minute(sandbox):
     command = Command(n3.url, sandbox.folder, *rollout)
     assert await command.ended(150) == 0, command.errors
     assert json.loads(await n3.get())["shop"]["release"] == "v2"
+
+
+@ensure_deferred
+async def test_one_team_cannot_block_the_kill_switch_of_another(sandbox):
+    schema = sandbox.folder / "schema.json"
+    schema.write_text('{"properties": {"ads": {"properties": {"percent": {"maximum": 100}}}}}')
+    (n1, n2, _), admin = await secured(sandbox, "--schema", str(schema))
+    await printed(n1, sandbox, "set", ".shop.checkout=true", ".ads.percent=250", "--force", *admin)
+    ads = await printed(n1, sandbox, "token", "create", "ads", "--write", ".ads", *admin)
+    oncall = await printed(n1, sandbox, "token", "create", "oncall", "--write", ".shop", *admin)
+
+    async def send(method, path, body):
+        assert (await n1.call(method, path, data=canonical(body), headers=bearer(ads))).status == 200
+
+    for number in range(TIMERS_MAX):
+        await send("PATCH", "/v1/value?for=3600", {"ads": {f"k{number}": 1}})
+    value = patched((await n1.value())["value"], {"ads": {"large": ""}})
+    await send("PATCH", "/v1/value", {"ads": {"large": "x" * (VALUE_SIZE_DEFAULT - len(canonical(value)))}})
+    await send("PUT", "/v1/rollout?ack=all", {"on": ["n2"], "next": value})
+    for arguments in (["--for", "10m"], []):
+        switch = ("set", ".shop.checkout=false", *arguments, "--ack", "all")
+        await printed(n2, sandbox, *switch, *token_file(sandbox, "oncall", oncall))
+        assert json.loads(await n1.get())["shop"]["checkout"] is False
+    status, output, errors = await run(n2, sandbox, "status", "--check", *admin)
+    assert (status, ".ads.percent" in output + errors, "100% of its limit" in output + errors) == (6, True, True)

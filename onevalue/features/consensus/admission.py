@@ -37,11 +37,7 @@ class VoterAdmission(Service):
     A vote from another cluster is discarded, as if the disk had been lost.
 
     Args:
-        reactor: clock and delayed calls.
-        name: this node's name.
         voters: the names of all voters.
-        journal: keeps the vote.
-        calls: transport to other nodes.
         new_id: returns a new disk id.
         copied: whether the data directory was last used elsewhere.
         admitted: called once, when the voter can take part. The argument says whether the stored vote was kept.

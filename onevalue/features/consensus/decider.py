@@ -78,12 +78,8 @@ class Decider(Service):
     """Runs this node's operations through consensus, and serves calls from other nodes.
 
     Args:
-        reactor: clock and delayed calls.
-        name: this node's name.
         names: the names in `--voters`.
         store: receives each chosen state.
-        journal: persists the vote.
-        calls: transport to other nodes.
         rng: for backoff jitter.
         new_id: returns 16 random hex digits.
         words: terms used in messages about these voters.

@@ -57,7 +57,6 @@ class Operations:
     """Tracks pending operations, enforces their deadlines, and delivers their results.
 
     Args:
-        reactor: clock and delayed calls.
         problem: returns the voters' current problems, for error messages.
 
     Attributes:
@@ -144,6 +143,5 @@ class Operations:
         cancel(waiting.timeout)
 
     def _set_timeout(self, waiting: Waiting, seconds: float) -> None:
-        """Reset an operation's timeout."""
         cancel(waiting.timeout)
         waiting.timeout = self._reactor.callLater(seconds, self.give_up, waiting)

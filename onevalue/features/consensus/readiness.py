@@ -36,9 +36,7 @@ class Readiness:
     """A node's view of the voters' health.
 
     Args:
-        name: this node's name.
         voting: this node's Paxos acceptor, which also makes the calls to the voters.
-        store: holds the local state.
         is_present: returns whether a node is alive according to gossip.
         words: terms used in messages.
 

@@ -97,7 +97,6 @@ class Proposer:
     """Runs one voter's rounds within one epoch, one at a time.
 
     Args:
-        me: this voter.
         names: the names in `--voters`.
         era: the epoch.
         new_id: returns a new random id.

@@ -49,19 +49,14 @@ class Voting:
     """Serves calls as an acceptor, and broadcasts calls to all voters.
 
     Args:
-        reactor: clock and delayed calls.
-        name: this node's name.
         names: the names in `--voters`.
         store: receives the base state of each epoch.
-        journal: persists the vote.
-        calls: transport to other nodes.
         new_id: returns 16 random hex digits.
         entered: called with each new epoch.
         accepted: called when this voter has accepted a proposal that is ahead of its store.
 
     Attributes:
         vote: what this voter has promised and accepted.
-        me: this voter.
         responding: for each voter called so far, whether the last call to it succeeded.
         mismatches: a message for each voter that cannot vote, because of a new disk or a different voter list.
     """

@@ -151,13 +151,13 @@ class RolloutRoutes:
             raise ProblemError(400, "ok is missing: true if the program has applied the value, otherwise false")
         reason = "".join(char if char.isprintable() else " " for char in body.optional("reason", (str,), ""))
         context, tag = self._context, etag.removeprefix("W/").strip('"')
-        report = Report(tag, ok, shortened(reason, REASON_SIZE_MAX), is_anonymous=context.access.is_anonymous(request))
         current, scope = context.store.current, context.access.scope_of(request)
-        stage = current.stage
+        stage, is_anonymous = current.stage, context.access.is_anonymous(request)
+        report = Report(tag, ok, shortened(reason, REASON_SIZE_MAX), is_anonymous, binds_later_rollouts=scope is None)
         if scope is not None and not ok:
             if stage is not None and context.name in stage.on:
                 scope.check(current, current.without_stage, SETS_STAGE)  # the report would end the rollout
-            elif tag != context.store.here.value_tag:  # if kept, it would end a later rollout of that value
+            elif tag != context.store.here.value_tag:
                 return respond_json(request, report.to_json())
         # Outside the stage no program has read the new value. If kept, such a report would count in a later stage.
         if stage is None or tag != stage.next_tag or context.name in stage.on:

@@ -28,12 +28,6 @@ class AutoRollback(Service):
 
     The check runs after every report and every change of the value. If a concurrently written stage revives the
     rollout, the rollback is therefore repeated.
-
-    Args:
-        reactor: the reactor.
-        store: holds the value.
-        writer: writes the rollback.
-        applied: the reports of local programs.
     """
 
     _log = Logger()

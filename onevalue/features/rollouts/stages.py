@@ -1,9 +1,12 @@
 """A node's rollout writes: start a rollout, add hosts, promote it, and roll it back.
 
-Each write is derived from the newest state at commit time, so it never reverts a change to another key.
+Each write is derived from the newest state at commit time, so it never reverts a change to another key. It can
+fail as `Writer.change` does, and with NoRolloutError if its rollout is not in progress.
 """
 
+from collections.abc import Callable
 from dataclasses import replace
+from typing import Any
 
 from onevalue.common.errors import ConflictError, OneValueError
 from onevalue.common.types import Generation
@@ -39,7 +42,6 @@ async def begin_stage(
     value. Keys that were changed after the client read `old` keep their newer values.
 
     Raises:
-        WriteRefusedError: the write was refused; see `Writer.change`.
         UnfitRolloutError: `staged` rejects the value; or the stage has an id while another rollout is in progress; or
             one of the rollout's keys has changed since `old`; or an expiring override would invalidate a flag in the
             new value.
@@ -66,73 +68,41 @@ async def begin_stage(
 
 
 async def add_hosts(
-    writer: Writer,
-    rollout_id: str,
-    hosts: tuple[str, ...],
-    condition: Condition | None = None,
-    *,
-    author: str = "",
-    message: str = "",
-    authorizer: Authorizer | None = None,
+    writer: Writer, rollout_id: str, hosts: tuple[str, ...], condition: Condition | None = None, **client: Any
 ) -> State:
-    """Begin the next stage of a rollout. The schema is not checked again, since the old and new values are unchanged.
-
-    Raises:
-        WriteRefusedError: the write was refused; see `Writer.change`.
-        NoRolloutError: that rollout is not in progress.
-        TooLargeError: the document would be too large with this stage.
-    """
+    """Begin the next stage of a rollout. The schema is not checked again, since neither value changes."""
 
     def make(base: State) -> State:
         stage = _running(base, rollout_id)
         return State(Generation(0), staged(base.value, replace(stage, on=tuple(sorted({*stage.on, *hosts})))))
 
-    return await writer.derive(make, condition, author, message, force=True, intent=SETS_STAGE, authorizer=authorizer)
+    return await _write(writer, make, condition, **client)
 
 
-async def promote(
-    writer: Writer,
-    rollout_id: str,
-    condition: Condition | None = None,
-    *,
-    author: str = "",
-    message: str = "",
-    authorizer: Authorizer | None = None,
-) -> State:
-    """Finish a rollout by giving its new value to all hosts. The schema is not checked again.
-
-    Raises:
-        WriteRefusedError: the write was refused; see `Writer.change`.
-        NoRolloutError: that rollout is not in progress.
-    """
+async def promote(writer: Writer, rollout_id: str, condition: Condition | None = None, **client: Any) -> State:
+    """Finish a rollout by giving its new value to all hosts. The schema is not checked again."""
 
     def make(base: State) -> State:
         return State(Generation(0), dict(_running(base, rollout_id).next))
 
-    return await writer.derive(make, condition, author, message, force=True, intent=SETS_STAGE, authorizer=authorizer)
+    return await _write(writer, make, condition, **client)
 
 
 async def end_rollout(
-    writer: Writer,
-    key: str | None = None,
-    condition: Condition | None = None,
-    *,
-    author: str = "",
-    message: str = "",
-    authorizer: Authorizer | None = None,
+    writer: Writer, key: str | None = None, condition: Condition | None = None, **client: Any
 ) -> State:
-    """Roll back the rollout with this `Stage.key` or, without a key, any rollout. The schema never blocks a rollback.
-
-    Raises:
-        WriteRefusedError: the write was refused; see `Writer.change`.
-        NoRolloutError: that rollout is not in progress.
-    """
+    """Roll back the rollout with this `Stage.key` or, without a key, any. The schema never blocks a rollback."""
 
     def make(base: State) -> State:
         _running(base, key)
         return base.without_stage
 
-    return await writer.derive(make, condition, author, message, force=True, intent=SETS_STAGE, authorizer=authorizer)
+    return await _write(writer, make, condition, **client)
+
+
+async def _write(writer: Writer, make: Callable[[State], State], condition: Condition | None, **client: Any) -> State:
+    credit: dict[str, Any] = {"author": "", "message": ""} | client
+    return await writer.derive(make, condition, force=True, intent=SETS_STAGE, **credit)
 
 
 def _check_promotion(base: State, stage: Stage) -> None:

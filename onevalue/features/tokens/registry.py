@@ -14,7 +14,7 @@ from onevalue.common.logs import LimitedLog
 from onevalue.common.scheduler import cancel
 from onevalue.common.secret_files import Right
 from onevalue.features.tokens.grants import Grant, parse_grant
-from onevalue.features.tokens.history import parse_record
+from onevalue.features.tokens.history import parse_record, subject_of
 from onevalue.features.tokens.ledger import REVOKED, Entries, Ledger
 from onevalue.features.tokens.scopes import Pace, Scope
 from onevalue.store.journal.journal import Journal
@@ -102,6 +102,11 @@ class Registry(Service):
         super().stopService()
         cancel(self._timer)
 
+    def _has_lapsed(self, name: str) -> bool:
+        grants = self.named(name).values()
+        was_issued = bool(grants) or any(action.subject == subject_of(name) for _, action in self.history)
+        return was_issued and all(grant.has_expired(self._wall_clock()) for grant in grants)
+
     def _stored(self) -> Entries:
         return {row.key: row.text for row in self._journal.contents.rows if row.feature == FEATURE}
 
@@ -114,7 +119,9 @@ class Registry(Service):
                 right = Right.WRITE if grant.write or grant.rollout else Right.READ
                 # Each token has its own limit, so that one cannot suppress the lines about another.
                 log = partial(_log_refusal, LimitedLog(self._log, self._reactor.seconds), grant.name)
-                self._tokens[digest] = IssuedToken(right, grant.name, Scope(grant, self._pace, log), log)
+                self._tokens[digest] = IssuedToken(
+                    right, grant.name, Scope(grant, self._pace, log, self._has_lapsed), log
+                )
             elif (record := parse_record(text)) is not None:
                 self.history.append(record)
         if changed:

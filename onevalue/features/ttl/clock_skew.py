@@ -20,9 +20,7 @@ class ClockSkew:
     """The health check for one host's wall clock.
 
     Args:
-        name: name of this host.
         seconds: a monotonic clock.
-        wall_clock: seconds since 1970.
         hosts: returns the names of the hosts that are up.
     """
 

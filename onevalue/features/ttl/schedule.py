@@ -17,9 +17,6 @@ class Schedule:
     """Tracks when it is this node's turn to expire each timer.
 
     The methods take the deadlines (`Countdown.due`) and the hosts that are up, sorted by name.
-
-    Args:
-        name: this node's name.
     """
 
     def __init__(self, name: str) -> None:

@@ -23,15 +23,7 @@ SAVE_INTERVAL_S = 60.0
 
 
 class Expirer(Service):
-    """Expires the timers that `Schedule` assigns to this node. Idle while there are no timers.
-
-    Args:
-        reactor: for delayed calls.
-        countdown: tracks the deadlines.
-        store: holds the value.
-        writer: performs the writes.
-        membership: lists the hosts.
-    """
+    """Expires the timers that `Schedule` assigns to this node. Idle while there are no timers."""
 
     _log = Logger()
 
@@ -45,7 +37,6 @@ class Expirer(Service):
         self._membership = membership
         self._schedule = Schedule(store.host)
         self._next_tick: IDelayedCall | None = None
-        store.observe(lambda _: self._tick_soon())  # a rollout may have ended
         membership.observe_members(self._tick_soon)  # this node's turn may have come
         countdown.on_change = self._tick_soon
 
@@ -66,8 +57,6 @@ class Expirer(Service):
 
     def _tick(self) -> None:
         state, due, now = self._store.current, self._countdown.due, self._reactor.seconds()
-        if state.stage is not None and not state.stage.id:  # its `next` is never rebased, so wait for its end
-            return
         members = self._membership.members()
         hosts = [member.name for member in members if member.is_present and HTTP_TAG in member.tags]
         expired = self._schedule.take_due(due, hosts, now)

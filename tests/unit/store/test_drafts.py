@@ -24,7 +24,7 @@ ABOVE = "x" * (VALUE_SIZE_DEFAULT - 1)  # and two quotes
 class DraftTests(SynchronousTestCase):
     """Drafts where a value has at most 10 bytes."""
 
-    drafts = Drafts(10)
+    drafts = Drafts(10, lambda: state(0, 0))
 
     def test_the_canonical_json_counts(self) -> None:
         assert self.drafts.read(b" " * 50 + b'"\\u00e9234567"').whole == "é234567"

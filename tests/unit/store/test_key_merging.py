@@ -232,7 +232,7 @@ class OverrideTests(SynchronousTestCase):
         for number in range(TIMERS_MAX):
             sides = {host: write(side, {f"{host}{number}": 1}, host, for_s=HOUR) for host, side in sides.items()}
         with pytest.raises(TooLargeError, match="are pending already"):
-            write(sides["l"], {"x": 1}, for_s=HOUR)
+            write(sides["l"], {"x": 1}, "l", for_s=HOUR)
         assert len(context_of(merge(*sides.values())).timers) == 2 * TIMERS_MAX
 
     def test_a_merge_that_is_too_large_reports_the_override_that_it_drops(self):

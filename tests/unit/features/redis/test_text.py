@@ -8,11 +8,12 @@ from onevalue.document.values import VALUE_DEPTH_MAX, Value
 from onevalue.features.redis.database import RefusalError
 from onevalue.features.redis.text import parse_text
 from onevalue.store.drafts import Drafts
+from tests.support.replication_node import state
 
 
 def value_of(text: bytes, size_max: int = 1000, stored: Value = 42) -> Value:
     """Return what a text means where values have at most so many bytes."""
-    return parse_text(text, Drafts(size_max), stored).whole
+    return parse_text(text, Drafts(size_max, lambda: state(0, 0)), stored).whole
 
 
 class TextTests(SynchronousTestCase):

@@ -12,6 +12,7 @@ from onevalue.common.secret_files import digest_of
 from onevalue.common.types import Generation
 from onevalue.document.paths import patched
 from onevalue.document.values import canonical, tag_of
+from onevalue.features.tokens.scopes import ABANDONED_AFTER_S
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.schema import Schema
 from onevalue.store.state import State
@@ -97,8 +98,14 @@ WRITES = [
     ([start(RPS)], ADD_HOSTS, "all"),
     ([start(RPS)], PROMOTE, "all"),
     ([start(RPS)], patch_of({"$rollout": None}), "all"),
-    ([start({**BANNER, **RPS})], patch_of({"shop": {"banner": "c"}}), "all"),  # ends it as a side effect
-    ([start(RPS, rollout_id="")], patch_of(BANNER), "all"),  # the same: any write ends a rollout without an id
+    (
+        [start({**BANNER, **RPS})],
+        patch_of({"shop": {"banner": "c"}}),
+        "all shop support ci",
+    ),  # ends it as a side effect
+    ([start(RPS, rollout_id="")], patch_of(BANNER), "all shop support ci"),  # any write ends it
+    ([start(RPS, rollout_id="")], put_of({}), "all"),
+    ([start(RPS, rollout_id="")], ROLL_BACK, "all"),
 ]
 
 ADMIN_ONLY = (
@@ -200,6 +207,29 @@ class TableTests(ScopeTestCase):
         assert self.status("dashboard", ("POST /v1/applied", {"etag": etag, "ok": False})) == 200
         assert self.node.applied.report is None
 
+    def test_a_failure_report_about_the_current_value_does_not_end_its_later_rollout(self):
+        self.prepare([])
+        report = {"etag": self.node.store.here.value_tag, "ok": False}
+        assert self.status("dashboard", ("POST /v1/applied", report)) == 200
+        assert [self.status("admin", each) for each in (patch_of(RELEASE), start({}))] == [200, 200]
+        assert (self.node.applied.failure, self.node.applied.report) == (None, None)
+
+    def test_any_writer_may_roll_back_the_rollout_of_a_revoked_or_expired_token(self):
+        for name, fields in (("gone", {}), ("old", {"expires_s": 5})):
+            self.tokens[name] = self.node.create(name, write=[".pay"], **fields)
+            assert [self.status(name, start(RPS)), self.status("support", ROLL_BACK)] == [200, 403]
+            self.node.call(ADMIN, "DELETE /v1/tokens/gone")
+            self.node.clock.advance(5)
+            assert [self.status("support", each) for each in (PROMOTE, ROLL_BACK)] == [403, 200]
+
+    def test_any_writer_may_roll_back_an_abandoned_rollout(self):
+        self.prepare([start(RPS)])
+        self.node.clock.advance(ABANDONED_AFTER_S - 1)
+        assert self.status("support", ROLL_BACK) == 403
+        self.node.clock.advance(1)
+        report = "POST /v1/applied", {"etag": self.node.store.current.stage.next_tag, "ok": False}
+        assert [self.status("dashboard", report), self.status("support", ROLL_BACK)] == [403, 200]
+
     def test_a_strict_write_that_loses_every_race_can_be_retried(self):
         async def conflict(*_):
             raise ConflictError("every attempt conflicted")
@@ -294,6 +324,12 @@ class StageTests(ScopeTestCase):
         *others, last = self.node.membership.members()
         self.node.set_members(*others, replace(last, status=Status.FAILED))
         assert self.statuses_after(0, start(RELEASE, last.name), start(RELEASE, last.name, "n2")) == [403, 200]
+
+    def test_later_steps_need_a_canary_that_is_up(self):
+        *others, last = self.node.membership.members()
+        assert self.statuses_after(0, start(RELEASE, last.name)) == [200]
+        self.node.set_members(*others, replace(last, status=Status.FAILED))
+        assert self.statuses_after(60, ADD_HOSTS, PROMOTE, put_of(RELEASE), ROLL_BACK) == [403, 403, 403, 200]
 
     def test_a_rollout_without_an_id(self):
         first, second = start(RELEASE, rollout_id=""), start(RELEASE, "n1", "n2", "n3", rollout_id="")
