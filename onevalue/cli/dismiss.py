@@ -5,6 +5,7 @@ import time
 from typing import TextIO
 from urllib.parse import urlencode
 
+from onevalue.cli.fleet import OTHER_HOSTS, shortfall
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.status import conflict_lines
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, add_path, cell, printable
@@ -30,14 +31,11 @@ conflicts. The value does not change, and the history records who dismissed them
     add_node_options(parser)
 
 
-def dismiss(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
+def dismiss(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """Dismiss conflicts, and print each one, including any that appeared since the user last looked."""
     query = urlencode({"author": author(), "message": options.message or ""})
-    response = nodes_of(options, writes=True).post(
-        f"/v1/dismiss?{query}", {"names": [*options.path]}, "the conflicts were dismissed"
-    )
-    if response.status == 404:
-        raise CommandError("this node's release cannot dismiss conflicts; upgrade it, or use another node with --url")
+    nodes = nodes_of(options, writes=True)
+    response = nodes.post(f"/v1/dismiss?{query}", {"names": [*options.path]}, "the conflicts were dismissed")
     document = document_of(response)
     lines = conflict_lines(document.get("lost") or [], time.time())
     lines += [f"the warning about the merge with {cell(tag)}" for tag in document.get("possibly_lost") or ()]
@@ -47,6 +45,8 @@ def dismiss(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
         write_json(document, out)
     else:
         out.write("dismissed:\n" + "".join(f"    {line}\n" for line in lines) if lines else "no conflicts\n")
+    if lines and (count := shortfall(nodes)):
+        err.write(f"onevalue: dismissed on {count}. {OTHER_HOSTS}\n")
     return Exit.DONE
 
 

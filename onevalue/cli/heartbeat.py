@@ -18,7 +18,7 @@ SIGN_OFF_TIME_MAX_S = 1.0
 
 
 class Heartbeat:
-    """Reports a watcher's state. Older nodes reject the request, which is harmless."""
+    """Reports a watcher's state."""
 
     def __init__(self, nodes: Nodes, program: str, progress: Progress) -> None:
         self._nodes = nodes

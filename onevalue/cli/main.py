@@ -7,7 +7,7 @@ import re
 import sys
 import textwrap
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import redirect_stderr, suppress
 from difflib import get_close_matches
 from importlib import import_module
 from typing import NoReturn
@@ -143,9 +143,11 @@ class Parser(argparse.ArgumentParser):
 
     def parse(self, words: Sequence[str]) -> argparse.Namespace:
         """Parse the arguments, also with options between them. Suggest a replacement for an unknown option."""
+        self._err = sys.stderr
         options, rest = self.parse_known_args(words)
         if rest and not any(each.nargs == argparse.REMAINDER for each in self._get_positional_actions()):
-            options, rest = self.parse_known_intermixed_args(words)
+            with redirect_stderr(io.StringIO()):  # the first pass has printed each option's warnings
+                options, rest = self.parse_known_intermixed_args(words)
         if rest:
             known, typed = self._option_string_actions, rest[0].partition("=")[0]
             close = [SYNONYMS[typed]] if SYNONYMS.get(typed) in known else get_close_matches(typed, known, 1, 0.7)
@@ -155,7 +157,8 @@ class Parser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Print the error and a pointer to `--help`, and exit."""
-        self.exit(Exit.USAGE, f"{self.prog}: {message}\nSee `{self.prog} --help`.\n")
+        self._err.write(f"{self.prog}: {message}\nSee `{self.prog} --help`.\n")
+        self.exit(Exit.USAGE)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

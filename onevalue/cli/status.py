@@ -201,8 +201,6 @@ def _hosts(document: Document, fleet: FleetReport) -> str:
         return cell(f"{headline.get('text')} {headline.get('more') or ''}".strip())
     know = "know of the rollout" if document.get("rollout") else "have the value"
     summary = f"{fleet.have} of {fleet.expected} {know}"
-    if fleet.have is None:
-        summary = f"{fleet.asked} up, {fleet.expected - fleet.asked} down; sync status unknown"
     members = sorted(fleet.document.get("members", ()), key=lambda each: -(_departure_time(each) or 0))
     down = [
         f"{cell(each.get('name'))} is down{_since(each.get('since'))}"

@@ -18,7 +18,7 @@ from onevalue.cli.flag_warnings import warn_about_flags
 from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, FleetReport, fleet_of, print_problems
 from onevalue.cli.prompts import ask
 from onevalue.cli.subcommand import CommandError, printable
-from onevalue.cli.terminal import span, write_json
+from onevalue.cli.terminal import write_json
 from onevalue.cli.ttl import timer_lines
 from onevalue.client.failover import Request, proposed_state
 from onevalue.client.nodes import Nodes
@@ -238,13 +238,13 @@ def _effect(write: Write, base: Reading) -> object:
 
 
 def _ttl_notices(write: Write, written: Reading, before: Reading | None) -> list[str]:
-    """Return notices about how the write affected TTLs. Nodes before 0.3.0 do not report such effects."""
+    """Return notices about how the write affected TTLs."""
     timers = written.document.get("timers")
     if timers or write.for_s is None:
         return timer_lines(timers or [])
     if timers is not None or (before is not None and is_same(before.value, written.value)):
         return ["nothing changed, so no TTL was set or extended. See `onevalue status` for pending ones"]
-    return [f"the change expires in {span(write.for_s)}"]
+    return ["the node did not confirm the TTL, so the change may be permanent. See `onevalue status`"]
 
 
 def _wait_for_fleet(

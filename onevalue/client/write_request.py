@@ -45,7 +45,7 @@ def write_request(  # noqa: PLR0913  # one per write option
     query |= {} if for_s is None else {"for": f"{for_s:.15g}"}
     method, _, path = route.partition(" ")
     path = f"{path or '/v1/value'}?{urlencode(query)}".removesuffix("?")
-    return Request(method, path, body, {"Content-Type": "application/json", **headers}, has_ttl=for_s is not None)
+    return Request(method, path, body, {"Content-Type": "application/json", **headers})
 
 
 def plan_write(

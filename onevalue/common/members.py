@@ -116,11 +116,6 @@ def reported_version(tags: Mapping[str, str]) -> str | None:
     return tags.get(VERSION_TAG, "before 0.2.0" if HTTP_TAG in tags else None)
 
 
-def older_members(members: Iterable[Member]) -> list[str]:
-    """Return the names of the alive or leaving members that run a release before 0.2.0."""
-    return [m.name for m in members if m.is_present and HTTP_TAG in m.tags and VERSION_TAG not in m.tags]
-
-
 def all_merge_by_key(members: Iterable[Member], lost: Iterable[Member]) -> bool:
     """Return whether all known nodes, whatever their status, run release 0.3 or later.
 

@@ -101,8 +101,8 @@ def _look_once(self: Any, pause_s: float = 0.0) -> None:
         _schedule(self, pause_s)
 
 
-def _only_a_no_counts(answer: HostStatus | None, reports: bool, goal: Any) -> str:
-    return "" if answer is None or goal.works(answer) is None else _problem(answer, reports, goal)
+def _only_a_no_counts(answer: HostStatus | None, reports: bool, rollout_id: str) -> str:
+    return "" if answer is None or answer.works is None else _problem(answer, reports, rollout_id)
 
 
 def _only_new_hosts(*arguments: Any) -> list[tuple[str, ...]]:

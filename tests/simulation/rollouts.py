@@ -1,6 +1,7 @@
 """Staged rollouts in a campaign: operators who roll out values, interfering writers, and the programs on the hosts."""
 
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Generator, Iterator, Mapping, Sequence
+from dataclasses import replace
 from random import Random
 from typing import Any
 
@@ -16,7 +17,6 @@ from onevalue.features.rollouts.hosts import QUERY_TIME_S
 from onevalue.features.rollouts.plan import (
     ASK_PAUSE_S,
     TAKEN_BACK,
-    Abort,
     Begin,
     EmptyStageError,
     Finish,
@@ -29,13 +29,13 @@ from onevalue.features.rollouts.plan import (
     stages_of,
 )
 from onevalue.features.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end_rollout, promote
-from onevalue.health.node_status import decode_host_status
+from onevalue.health.node_status import HostStatus, decode_host_status
 from onevalue.simulation.cluster import Cluster, Host, SimNode
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.journal.journal import RETRY_MAX_S
 from onevalue.store.reports import Report
 from onevalue.store.stage import ROLLOUT, Stage
-from onevalue.store.state import State
+from onevalue.store.state import ERA_SIZE, State, generation_of
 from onevalue.store.store import Condition
 from tests.simulation.checker import Checker, Violation
 from tests.simulation.rollout_checker import FAILS_ON, RELEASE, RolloutChecker, fails_on
@@ -165,7 +165,7 @@ class Commander:
         stages = stages_of(wanted, {name: {} for name in answers}, canonical(self._new))
         if not any(name in self._reporting for name in stages[0]):
             raise EmptyStageError("nobody would notice if the new value fails")
-        return plan(stages, self._hosts, self._new, self._reporting, self.id)
+        return plan(stages, self._hosts, self._reporting, self._key)
 
     async def _follow(self, steps: Generator[Step, Any, None], every_s: float) -> str:
         """Take one step after the other. Return how the rollout has ended."""
@@ -183,12 +183,12 @@ class Commander:
                     outcome = await self._ask()
                     if self.id:
                         self._look()
+                    else:
+                        outcome = replace(outcome, answers={n: self._by_tag(s) for n, s in outcome.answers.items()})
                 case RollBack(why):
                     return await self._take_back(why)
                 case Finish():
                     return await self._finish()
-                case Abort():
-                    return self._overtaken()
         return KILLED if self.end == KILLED else await self._take_back("stopped by hand")
 
     def _look(self) -> None:
@@ -196,6 +196,14 @@ class Commander:
         current = self._node.current
         if (current.stage is None or current.stage.id != self.id) if self.id else current.tag != self._tag:
             raise ConflictError("somebody else has written")
+
+    def _by_tag(self, status: HostStatus) -> HostStatus:
+        """Interpret a host's status as a command of release 0.2 does, which follows tags instead of an id."""
+        theirs, ours = ((generation_of(tag) % ERA_SIZE, tag.partition("-")[2]) for tag in (status.tag, self._tag))
+        if theirs != ours and generation_of(status.tag) > generation_of(self._tag):
+            raise ConflictError("somebody else has written")
+        works = status.report.ok if status.report is not None and status.report.etag == self._key else None
+        return replace(status, rollout=self._key if theirs == ours else "", works=works)
 
     def _overtaken(self) -> str:
         return f"overtaken: {self._node.current.message or 'another write'}"

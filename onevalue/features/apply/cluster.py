@@ -60,7 +60,7 @@ def read_live(nodes: Nodes) -> Live:
     """Read the state. If the overrides belong to a later state, a write that is conditional on this one fails."""
     state = nodes.whole()
     status = document_of(nodes.read("/v1/status"))
-    overrides = status.get("temporary") or ()  # absent before 0.2.0
+    overrides = status.get("temporary") or ()
     stage = state.state.stage
     return Live(
         state,

@@ -235,7 +235,7 @@ class _Apply:
         if before.state.stage is not None and not before.state.stage.id:
             raise CommandError(f"a rollout is in progress, and any write would end it. Wait for it, or run: {BACK}")
         new = result_of(live.value_for(self.file), report.steps)
-        # Only a PATCH also writes the keys whose values stay the same. Nodes of the first release have only PUT.
+        # Only a PATCH also writes the keys whose values stay the same.
         patch = merge_patch_of(before.value, report.steps) if _held(report.steps, live) else None
         if patch is None:
             _require_visible(report.steps, "together with a null")

@@ -7,7 +7,7 @@ also count the hosts whose later state contains the write.
 from contextlib import suppress
 from dataclasses import replace
 
-from onevalue.cli.fleet import NAMED_MAX, QUICK_SETTLE_TIME_S, SETTLE_TIME_S, fleet_of
+from onevalue.cli.fleet import NAMED_MAX, OTHER_HOSTS, QUICK_SETTLE_TIME_S, SETTLE_TIME_S, fleet_of
 from onevalue.cli.writing import Write
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, reading_of
@@ -34,5 +34,5 @@ def deliver(write: Write, nodes: Nodes, host_count: int) -> tuple[Reading, str]:
         fleet = fleet_of(nodes, QUICK_SETTLE_TIME_S if wants_acks else SETTLE_TIME_S).counting(written)
         if fleet.count:
             is_short = fleet.have != (fleet.expected if wants_acks else fleet.asked)
-            return written, f", on {fleet.count}" + (". For the others, see `onevalue status`" if is_short else "")
+            return written, f", on {fleet.count}" + (f". {OTHER_HOSTS}" if is_short else "")
     return written, ""

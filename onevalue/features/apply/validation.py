@@ -25,7 +25,7 @@ def schema_refusal(nodes: Nodes, steps: Sequence[Step], new: Value) -> str | Non
     for key in keys[:PREVIEWS_MAX]:
         item = value_at(new, key)
         change = {"action": "remove"} if item is ABSENT else {"action": "set", "text": canonical(item).decode()}
-        with suppress(ClientError, RemoteProtocolError):  # an even older node, or a new null
+        with suppress(ClientError, RemoteProtocolError):  # the preview cannot add a null
             refusal = document_of(nodes.ask("/v1/page/preview", {"path": path_text(key), **change})).get("refusal")
             # The rest of the plan may correct a violation in another key.
             if refusal and (len(keys) == 1 or take_path(str(refusal))[0][:1] == key):

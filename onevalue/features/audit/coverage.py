@@ -28,7 +28,7 @@ class Reason(StrEnum):
     UNREACHABLE = "unreachable"
     LEFT = "left"
     GONE = "gone"
-    OLDER = "older"
+    OLDER = "older"  # only from a node of release 0.3
     NO_KEY = "no_key"
     NO_JOURNAL = "no_journal"
     MISSING = "missing"

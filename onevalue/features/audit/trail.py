@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 from twisted.internet.defer import Deferred, DeferredList, DeferredSemaphore, TimeoutError  # noqa: A004  # Twisted's own
 
-from onevalue.common.errors import JournalError, NotReadyError
+from onevalue.common.errors import JournalError
 from onevalue.common.logs import reason
-from onevalue.common.members import HAS_LEFT, HTTP_TAG, KEYS_TAG, Member, Status
+from onevalue.common.members import HAS_LEFT, HTTP_TAG, Member, Status
 from onevalue.common.secret_files import Right
 from onevalue.features.audit.changes import change_of
 from onevalue.features.audit.coverage import Gap, KnownWrite, Reason, gaps_of, known_writes, unlogged
@@ -131,8 +131,7 @@ class Trail:
         except TimeoutError:
             return Gap(name, Reason.UNREACHABLE, error="timed out")
         except Exception as error:  # noqa: BLE001  # whatever one host does, the others' entries are still wanted
-            is_older = isinstance(error, NotReadyError) and KEYS_TAG not in member.tags
-            return Gap(name, Reason.OLDER) if is_older else Gap(name, Reason.UNREACHABLE, error=reason(error))
+            return Gap(name, Reason.UNREACHABLE, error=reason(error))
 
 
 class _Merge:

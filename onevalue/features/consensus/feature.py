@@ -1,8 +1,5 @@
 """The `--voters` feature: writes to the value go through consensus (docs/strict.md)."""
 
-from collections.abc import Iterable, Sequence
-
-from onevalue.common.members import Member, older_members
 from onevalue.document.paths import changed_paths, command_for, path_text, text_at
 from onevalue.features.consensus.admission import LINEAGE_CALL, VoterAdmission
 from onevalue.features.consensus.decider import Decider
@@ -19,7 +16,7 @@ from onevalue.store.journal.journal import Journal
 from onevalue.store.state import State
 
 OLD_SHOWN_MAX = 3
-"""Maximum number of outdated members, or of keys, that a warning lists."""
+"""Maximum number of keys that a warning lists."""
 
 COMMAND_SHOWN_MAX = 300
 """Maximum length of a command in a warning."""
@@ -63,10 +60,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         newest=decider.read,
         status=lambda: {"strict": decider.readiness.status()},
         gauges=lambda: {"onevalue_voters_silent": (SILENT_HELP, len(decider.readiness.silent))},
-        exposure=lambda: [
-            *exposure(parts.membership.members(), config.voters),
-            *override_warnings(first, parts.store.current),
-        ],
+        exposure=lambda: override_warnings(first, parts.store.current),
     )
 
 
@@ -95,16 +89,6 @@ def _admission(
     )
     decider.readiness.unverified = lambda: admission.pending
     return admission
-
-
-def exposure(members: Iterable[Member], voters: Sequence[str]) -> list[str]:
-    """Return a warning if some members run a release old enough to bypass the voters."""
-    old = [name for name in older_members(members) if name not in voters]
-    if not old:
-        return []
-    more = f" and {len(old) - OLD_SHOWN_MAX} more" if len(old) > OLD_SHOWN_MAX else ""
-    where = f"{', '.join(old[:OLD_SHOWN_MAX])}{more}"
-    return [f"writes on {where} may bypass the voters: releases before 0.2.0 may not support consensus. Upgrade them"]
 
 
 def override_warnings(first: State, current: State) -> list[str]:

@@ -9,6 +9,7 @@ from typing import TextIO
 from onevalue.cli.assignments import assignments_in, new_values, patch_of
 from onevalue.cli.changes import credit
 from onevalue.cli.flag_warnings import warn_about_flags, warn_about_missed_flags
+from onevalue.cli.fleet import OTHER_HOSTS, shortfall
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.shell_syntax import split_command
 from onevalue.cli.sources import STANDARD_INPUT
@@ -19,7 +20,7 @@ from onevalue.cli.write_warnings import add_yes_option, confirm_write, key_warni
 from onevalue.cli.writing import add_message_option, author
 from onevalue.client.failover import proposed_state
 from onevalue.client.nodes import Nodes
-from onevalue.client.responses import document_of
+from onevalue.client.responses import Reading, reading
 from onevalue.client.write_request import write_request
 from onevalue.common.errors import (
     ClientError,
@@ -30,11 +31,9 @@ from onevalue.common.errors import (
 from onevalue.common.types import Generation
 from onevalue.document.paths import Path, patched
 from onevalue.document.values import Value, is_same
-from onevalue.features.rollouts.plan import (
-    ASK_PAUSE_S,
-)
+from onevalue.features.rollouts.plan import ASK_PAUSE_S
 from onevalue.features.rollouts.runner import BACK, STAGES_DEFAULT, RunningRollout, add_stage_options
-from onevalue.features.rollouts.writes_by_id import rollback_request
+from onevalue.features.rollouts.writes import rollback_request
 from onevalue.store.crdt.rebasing import is_promoted
 from onevalue.store.state import State
 
@@ -77,8 +76,8 @@ def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     assignments = assignments_in(options.value)
     nodes = nodes_of(options, writes=True)
     if options.back:
-        roll_back(nodes, options.message)
-        out.write("All hosts have the old value again\n")
+        count = shortfall(nodes, roll_back(nodes, options.message))
+        out.write(f"Rolled back on {count}. {OTHER_HOSTS}\n" if count else "All hosts have the old value again\n")
         return Exit.DONE
     before = nodes.whole()
     if before.state.stage is not None:
@@ -101,8 +100,8 @@ def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     return status
 
 
-def roll_back(nodes: Nodes, message: str | None) -> None:
-    """Roll back the current rollout, so that all hosts read the old value again.
+def roll_back(nodes: Nodes, message: str | None) -> Reading:
+    """Roll back the current rollout, and return the state after that.
 
     Raises:
         CommandError: there is no rollout, or every attempt lost to another write.
@@ -118,13 +117,12 @@ def roll_back(nodes: Nodes, message: str | None) -> None:
         proposed = proposed_state(whole.tag, whole.value)
         with suppress(ConditionFailedError):  # a stage or rollback is being written; retry
             try:
-                document_of(nodes.write(request, proposed))
+                return reading(nodes.write(request, proposed))
             except OutcomeOpenError:
                 with suppress(ClientError, RemoteProtocolError):
-                    if _is_rolled_back(whole.state, nodes.whole().state):  # no matter by whom
-                        return
+                    if _is_rolled_back(whole.state, (after := nodes.whole()).state):  # no matter by whom
+                        return after
                 raise
-            return
         time.sleep(ASK_PAUSE_S)
     raise CommandError(f"other writes kept interfering. Try again: {BACK}")
 

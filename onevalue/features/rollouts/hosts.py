@@ -8,7 +8,6 @@ from collections.abc import Collection
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
-from onevalue.common.members import EVENT_NAME
 from onevalue.features.rollouts.plan import QUERY_TIME_S
 from onevalue.health.node_status import HostStatus, decode_host_status
 
@@ -33,8 +32,6 @@ def query_hosts(nodes: Nodes) -> dict[str, HostStatus]:
 def query_statuses(nodes: Nodes) -> dict[str, HostStatus]:
     """Query all members, and return the status of each node that responds. This needs a write token."""
     response = nodes.ask("/v1/rollout/hosts", {}, QUERY_TIME_S)
-    if response.status == 404:  # a release before 0.3.0
-        response = nodes.ask("/v1/query", {"name": EVENT_NAME, "timeout_s": QUERY_TIME_S}, QUERY_TIME_S)
     statuses = document_of(response).get("answers") or ()
     found = {str(each.get("from")): decode_host_status(each.get("payload") or "") for each in statuses}
     return {name: each for name, each in found.items() if each is not None}

@@ -12,9 +12,8 @@ from math import ceil
 from typing import Any, TypeAlias
 
 from onevalue.common.errors import OneValueError
-from onevalue.document.values import Value, canonical, tag_of
+from onevalue.document.values import tag_of
 from onevalue.health.node_status import HostStatus
-from onevalue.store.state import ERA_SIZE, generation_of
 
 TAKEN_BACK = "rollout taken back: "
 """Prefix of a rollback's message in the history. Other nodes and releases match on it."""
@@ -43,7 +42,7 @@ class EmptyStageError(OneValueError):
 
 @dataclass(frozen=True, slots=True)
 class Begin:
-    """Step: give the new value to these hosts. The outcome is the new state's tag."""
+    """Step: give the new value to these hosts."""
 
     on: tuple[str, ...]
 
@@ -72,12 +71,7 @@ class RollBack:
     why: str
 
 
-@dataclass(frozen=True, slots=True)
-class Abort:
-    """Step: stop, because another write has ended the rollout."""
-
-
-Step: TypeAlias = Begin | Observe | QueryMembers | Finish | RollBack | Abort
+Step: TypeAlias = Begin | Observe | QueryMembers | Finish | RollBack
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,65 +140,28 @@ def _matching(text: str, hosts: Mapping[str, Mapping[str, str]]) -> set[str]:
     return {name for name, tags in hosts.items() if (tags.get(key) == tag if is_tag else name == text)}
 
 
-def without_epoch(tag: str) -> tuple[int, str]:
-    """Return a tag's write count and value hash, without its epoch.
-
-    A strict cluster starts a new epoch after a voter loses its disk, but keeps the count and the hash. States that
-    differ only in the epoch therefore come from the same write.
-    """
-    return generation_of(tag) % ERA_SIZE, tag.partition("-")[2]
-
-
-@dataclass(frozen=True, slots=True)
-class _Goal:
-    """What a stage's hosts must report: the rollout's id. Without an id, the tags of the state and the new value."""
-
-    rollout_id: str
-    tag: str
-    next_tag: str
-
-    def is_ended_by(self, status: HostStatus) -> bool:
-        return not self.rollout_id and generation_of(status.tag) > generation_of(self.tag) and not self.is_held(status)
-
-    def is_held(self, status: HostStatus) -> bool:
-        if self.rollout_id:
-            return status.rollout == self.rollout_id
-        return without_epoch(status.tag) == without_epoch(self.tag)
-
-    def works(self, status: HostStatus) -> bool | None:
-        if self.rollout_id:
-            return status.works
-        return status.report.ok if status.report is not None and status.report.etag == self.next_tag else None
-
-
 def plan(
-    stages: Sequence[Sequence[str]],
-    hosts: Collection[str],
-    next_value: Value,
-    reporting: Collection[str],
-    rollout_id: str = "",
+    stages: Sequence[Sequence[str]], hosts: Collection[str], reporting: Collection[str], rollout_id: str
 ) -> Generator[Step, Any, None]:
     """Run the stages in order, and then give the new value to all hosts.
+
+    The caller must check at each step that no other write has ended the rollout.
 
     Args:
         stages: the result of `stages_of`.
         hosts: all hosts that supported rollouts at the start.
-        next_value: the new value.
         reporting: the hosts on which a program reports success or failure for each value.
-        rollout_id: the rollout's id, or "" for a rollout that ends at any write. A rollout with an id survives other
-            writes, so the plan never yields Abort. The caller must then check at each step that the rollout is still in
-            progress.
+        rollout_id: the id that the hosts of a stage must report.
     """
-    next_tag = tag_of(canonical(next_value))
     before: Collection[str] = ()
     for stage in stages:
         on = tuple(stage)
-        tag = yield Begin(on)
+        yield Begin(on)
         checked = yield Observe()
         added = [name for name in on if name not in before]
-        why = yield from _verify_stage(on, added, hosts, reporting, _Goal(rollout_id, tag, next_tag), checked)
+        why = yield from _verify_stage(on, added, hosts, reporting, rollout_id, checked)
         if why is not None:
-            yield RollBack(why) if why else Abort()
+            yield RollBack(why)
             return
         before = on
     yield Finish()
@@ -215,7 +172,7 @@ def _verify_stage(
     added: Collection[str],
     hosts: Collection[str],
     reporting: Collection[str],
-    goal: _Goal,
+    rollout_id: str,
     checked: str | None,
 ) -> Generator[Step, Any, str | None]:
     """Query the members until all hosts of a stage work with the new value, or the deadline passes.
@@ -225,7 +182,7 @@ def _verify_stage(
     indefinitely until such hosts respond or leave, even if the user's checks (`checked`) have failed.
 
     Returns:
-        The reason to roll back; None on success; "" if another write has ended the rollout.
+        The reason to roll back; None on success.
     """
     silent: tuple[str, ...] = ()
     until: float | None = None
@@ -234,8 +191,6 @@ def _verify_stage(
         cluster: MemberResponses = yield QueryMembers(silent)
         received.update({name: (cluster.now, status) for name, status in cluster.answers.items()})
         answers = {name: status for name, (at, status) in received.items() if cluster.now - at <= ANSWER_AGE_MAX_S}
-        if any(map(goal.is_ended_by, answers.values())):
-            return ""
         absent = [name for name in hosts if name not in answers and name not in cluster.left]
         silent = tuple(sorted(name for name in absent if name not in added))
         if silent:
@@ -243,19 +198,19 @@ def _verify_stage(
             continue
         until = cluster.now + ANSWER_TIME_MAX_S if until is None else until
         expected = [name for name in on if name in added or name not in cluster.left]
-        problems = {name: _problem(answers.get(name), name in reporting, goal) for name in expected}
+        problems = {name: _problem(answers.get(name), name in reporting, rollout_id) for name in expected}
         found = next((f"{name} {problem}" for name, problem in problems.items() if problem), None)
         if checked is not None or found is None or cluster.now >= until:
             return checked or found
 
 
-def _problem(status: HostStatus | None, reports: bool, goal: _Goal) -> str:
+def _problem(status: HostStatus | None, reports: bool, rollout_id: str) -> str:
     """Return why a host is not yet confirmed to work with the new value, or "" once it is confirmed."""
     if status is None:
         return "does not respond"
-    if not goal.is_held(status):
+    if status.rollout != rollout_id:
         return "does not have the new value"
-    if (works := goal.works(status)) is None:
+    if status.works is None:
         return "has not reported that it works with the new value" if reports or status.report is not None else ""
     # Omit the report's reason: it may come from a client without a token, and this text goes into the history.
-    return "" if works else FAILS
+    return "" if status.works else FAILS

@@ -4,7 +4,6 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from hashlib import sha256
 
-from onevalue.common.members import KEYS_TAG
 from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.common.secret_files import Tokens
 from onevalue.features.tokens.registry import Registry
@@ -32,14 +31,10 @@ class TokenHealth:
         return {TOKEN_FILE: _digest_of(self._access.tokens)} if self._registry.ledger.entries else {}
 
     def problems(self) -> Iterator[Problem]:
-        """Yield a problem for older nodes, and one for hosts whose token file differs from that of most hosts."""
+        """Yield a problem for hosts without a token file, and one for those whose file differs from most."""
         if not self._registry.ledger.entries:
             return
         others = [each for each in self._fleet.up() if each.name != self._name]
-        if self._registry.grants and (older := [each.name for each in others if KEYS_TAG not in each.tags]):
-            yield Problem(
-                f"tokens from `onevalue token` do not work on {listed_hosts(older)}", "upgrade these older nodes"
-            )
         files = {self._name: _digest_of(self._access.tokens)}
         for member in others:
             response = self._fleet.last_response(member.name)

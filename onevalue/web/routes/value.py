@@ -43,7 +43,7 @@ from onevalue.web.server.request import LimitedRequest
 from onevalue.web.server.response_cache import ContactSample, mark_cacheable
 from onevalue.web.views.merges import serialize_changes
 from onevalue.web.watch import Watchers
-from onevalue.web.write_request import condition_of, forced, lasting_s, refuse_mistaken_parameters
+from onevalue.web.write_request import condition_of, forced, refuse_mistaken_parameters, ttl_of
 from onevalue.web.writes import Write, Writes
 
 
@@ -211,7 +211,7 @@ class ValueRoutes:
     def _lasting_s(self, request: IRequest) -> float:
         context = self._context
         strict = context.writer.voters is not None or context.store.current.is_strict
-        return lasting_s(request, context.membership.members, strict=strict)
+        return ttl_of(request, strict=strict)
 
     def _require_object(self, found: Value, what: str) -> None:
         if not isinstance(found, dict):

@@ -88,14 +88,6 @@ class ConcurrentWriteTests(CommandTestCase):
             status, value, err = self.outcome("set", ".percent=25")
             assert (status, value, "bob" in err) == (3, {**BEFORE, "percent": percent}, True)
 
-    def test_a_write_that_an_older_node_overwrote_is_status_3(self) -> None:
-        """This holds even if further writes have followed the one that won."""
-        for writes in (1, 3):
-            self.setUp()
-            self.n2_runs()
-            self.bob_writes({**BEFORE, "percent": 50, "z": 1}, concurrently=True, writes=writes)
-            assert self.outcome("set", ".percent=25", ".a=1")[:2] == (3, {**BEFORE, "percent": 50, "z": 1})
-
     def test_a_whole_value_that_an_older_node_overwrote_is_status_3(self) -> None:
         self.n2_runs()
         self.bob_writes({"won": 0}, concurrently=True)

@@ -97,7 +97,7 @@ class DismissTests(CommandTestCase):
         assert self.run_("dismiss")[0] == 0
         assert (self.node.get("/v1/status").json["lost"], self.node.store.here.value["release"]) == ([], 2)
 
-    def test_an_older_node_is_named_as_the_cause(self):
-        self.script = {"POST /v1/dismiss": [answer(404, {"detail": "no such route"})]}
+    def test_hosts_that_lack_the_dismissal_are_counted(self):
+        self.script["GET /v1/fleet"] = [answer(200, {"expected": 3, "asked": 1, "have": 1, "health": {"troubles": []}})]
         status, _, err = self.run_("dismiss")
-        assert (status, "upgrade" in err) == (1, True)
+        assert (status, "on 1 of 3 hosts" in err) == (0, True)

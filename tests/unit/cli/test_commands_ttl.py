@@ -9,7 +9,8 @@ from onevalue.document.paths import patched
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Source
-from tests.support.command_in_memory import CommandTestCase
+from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.scripted_node import state_json
 from tests.support.web_node import WALL_TIME_S, WebNode
 
 JSON = {"Content-Type": "application/json"}
@@ -244,3 +245,14 @@ class UndoTests(TtlTestCase):
         assert "override of .log.level.db ended" in self.undo()
         assert (self.after(0, ".log.level.app"), self.after(0, ".log.level.db")) == ("2", "1")
         self.expect_the_original_deadline()
+
+
+class TtlNoticeTests(CommandTestCase):
+    def test_a_capital_m_warns_once_also_between_arguments(self):
+        self.node.put(b"{}")
+        status, _, err = self.run_("set", ".a=1", "--for", "10M", ".b=2")
+        assert (status, err.count("means minutes")) == (0, 1)
+
+    def test_a_node_that_ignores_the_ttl_is_reported(self):
+        self.script["PUT /v1/value"] = [answer(200, state_json(1, 25))]
+        assert "may be permanent" in self.run_("set", "25", "--for", "1h")[2]

@@ -7,11 +7,17 @@ from collections.abc import Callable
 from unittest.mock import patch
 from urllib.parse import parse_qs
 
+from twisted.internet.defer import Deferred
+
 from onevalue.client.failover import Lost, NotSent, Outcome, Request
 from onevalue.client.responses import Response
+from onevalue.common.members import KEYS_TAG
 from onevalue.common.types import Generation
-from onevalue.document.values import Value, canonical
+from onevalue.document.values import Value
 from onevalue.features.rollouts import writes
+from onevalue.features.rollouts.stages import end_rollout
+from onevalue.health.node_status import encode_host_status
+from onevalue.store.reports import Report
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.command_in_memory import URL, CommandTestCase, answer
@@ -21,11 +27,11 @@ from tests.support.web_node import WebNode
 OLD: dict[str, Value] = {"release": "v1"}
 NEW: dict[str, Value] = {"release": "v2"}
 OTHER_URL = "http://127.0.0.1:8081"
-STAGE, VALUE = "PUT /v1/rollout", "PUT /v1/value"
+STAGE, PROMOTE, WAIT = "PUT /v1/rollout", "POST /v1/rollout/promote", "GET /v1/value?wait="
 BACK = "Rolling back\nRolled back on all hosts: stopped manually\n"
 
 
-class DisturbedCase(CommandTestCase):
+class WritesTests(CommandTestCase):
     """A rollout that is disturbed.
 
     Attributes:
@@ -38,6 +44,8 @@ class DisturbedCase(CommandTestCase):
         super().setUp()
         self.journal = SlowJournal()
         self.node = WebNode(self.journal, State(Generation(5), dict(OLD), "n2", 12.5))
+        self.history: list[State] = []
+        self.node.store.observe(lambda change: self.history.append(change.new))
         self.held = 0
         self.refuse: Callable[[str, Request], Outcome | None] = lambda _url, _request: None
         self.disturb: dict[str, Callable[[], Outcome | None]] = {}
@@ -49,13 +57,17 @@ class DisturbedCase(CommandTestCase):
         if (refused := self.refuse(url, request)) is not None:
             return refused
         path, _, query = request.path.partition("?")
-        if path == "/v1/members":
-            return answer(200, {"members": [{"name": "n1", "status": "alive", "tags": {"http": "8080"}}]})
-        if path == "/v1/rollout/hosts":  # as in a cluster with nodes before 0.3.0
-            return answer(404, {})
-        if path == "/v1/query":
-            payload = json.dumps({"tag": self.node.store.current.tag, "applied": None})
-            return answer(200, {"answers": [{"from": "n1", "payload": payload}]})
+        if request.path == "/v1/members":
+            return answer(200, {"members": [{"name": "n1", "status": "alive", "tags": {"http": "1", KEYS_TAG: "1"}}]})
+        if request.path == "/v1/rollout/hosts":
+            applied = self.node.applied
+            works = None if applied.verdict is None else applied.verdict.ok
+            holding = encode_host_status(
+                self.node.store.current, learning=False, held_s=0.0, rollout=applied.rollout_id, works=works
+            )
+            return answer(200, {"answers": [{"from": "n1", "payload": holding.decode()}]})
+        if request.path.startswith("/v1/history"):  # Wire cannot parse its chunked response
+            return answer(200, {"history": [{**each.to_json(), "tag": each.tag} for each in reversed(self.history)]})
         if self.held == 0:
             self.end_commits()
         self.held = max(0, self.held - 1)
@@ -88,38 +100,148 @@ class DisturbedCase(CommandTestCase):
         """Let somebody else write on another host."""
         self.node.store.merge(State(Generation(9), {"release": "v0"}, "n2", 12.5, "ann@n2"), Source.EVENT)
 
+    def write(self, document: dict[str, Value], author: str = "bob") -> None:
+        """Patch the value, as another team does."""
+        body, headers = json.dumps(document).encode(), {"Content-Type": "application/json"}
+        self.node.start_request("PATCH", f"/v1/value?author={author}", body, headers)
+        self.end_commits()
 
-class ByTagTests(DisturbedCase):
-    """A cluster with a node of an earlier release."""
+    def before(self, route: str, action: Callable[[], Outcome | None]) -> None:
+        """Run `action` once before a request. An outcome replaces the request."""
+        actions = [action]
+
+        def refuse(_url: str, request: Request) -> Outcome | None:
+            is_due = f"{request.method} {request.path}".startswith(route) and "dry-run" not in request.path
+            return actions.pop()() if actions and is_due else None
+
+        self.refuse = refuse
+
+    def lose_response(self) -> Outcome:
+        self.end_commits()
+        return Lost("the connection was closed")
+
+    def test_a_write_before_every_request_neither_ends_the_rollout_nor_is_reverted(self) -> None:
+        for check, status, release in (("false", 1, OLD), ("true", 0, NEW)):
+            self.refuse = lambda *_: self.write({"n": len(self.asked)})
+            assert self.run_("rollout", '.release="v2"', "--every", "0.01s", "--check", check)[0] == status
+            assert self.node.store.current.whole == {**release, "n": len(self.asked)}
+
+    def test_the_write_that_ended_the_rollout_is_named_although_others_followed(self) -> None:
+        def interfere() -> None:
+            self.write({"n": 1})
+            self.write({"release": "v0"}, "ann")
+            self.write({"n": 2})
+
+        self.before(WAIT, interfere)
+        status, err = self.roll_out()
+        assert (status, err.endswith('ended the rollout: ann\n    .release: "v1" -> "v0"\n')) == (3, True), err
+
+    def test_a_change_of_its_key_just_before_the_start_is_not_overwritten(self) -> None:
+        self.before(STAGE, lambda: self.write({"release": "v0"}, "ann"))
+        status, err = self.roll_out()
+        assert (status, "ann" in err, self.node.store.current.whole) == (3, True, {"release": "v0"})
+
+    def test_a_failed_host_is_named_although_the_message_of_its_rollback_is_lost(self) -> None:
+        def fail() -> None:
+            self.node.applied.take(Report(self.node.store.here.value_tag, ok=False))
+            Deferred.fromCoroutine(end_rollout(self.node.context.writer))
+            self.end_commits()
+
+        self.before(WAIT, fail)
+        status, err = self.roll_out()
+        assert (status, err.endswith("back on all hosts: n1 does not work with the new value\n")) == (1, True), err
+
+    def test_lost_responses_change_nothing(self) -> None:
+        self.disturb = {STAGE: self.lose_response, PROMOTE: self.lose_response}
+        status, err = self.roll_out()
+        assert (status, self.node.store.current.whole, self.node.store.current.generation) == (0, NEW, 7), err
+
+    def test_a_lost_start_is_not_repeated(self) -> None:
+        self.before(STAGE, lambda: Lost("no response"))
+        with patch.object(writes, "OUTCOME_TIME_MAX_S", 0.2):
+            assert (self.roll_out()[0], self.node.store.current.generation) == (1, 5)
+
+    def test_a_node_that_is_not_ready_is_asked_again(self) -> None:
+        for route in (PROMOTE, STAGE):
+            self.setUp()
+            self.before(route, lambda: answer(503, {"detail": "still learning"}))
+            assert (self.roll_out()[0], self.node.store.current.whole) == (0, NEW)
+
+    def test_a_refused_start_leaves_nothing_to_roll_back(self) -> None:
+        self.before(STAGE, lambda: answer(403, {"detail": "this token may only read"}))
+        assert self.roll_out() == (1, "onevalue: 403 this token may only read\n")
+
+    def test_ctrl_c_during_the_start_rolls_back(self) -> None:
+        self.disturb[STAGE] = self.interrupt
+        assert (*self.roll_out(), self.node.store.current.whole) == (130, BACK, OLD)
+
+    def test_ctrl_c_before_the_promotion_arrives_rolls_back(self) -> None:
+        self.before(PROMOTE, lambda: signal.raise_signal(signal.SIGINT))
+        assert (self.roll_out()[0], self.node.store.current.whole) == (130, OLD)
+
+    def test_ctrl_c_after_the_promotion_says_how_to_revert_it(self) -> None:
+        self.disturb[PROMOTE] = self.interrupt
+        status, err = self.roll_out()
+        assert (status, err.endswith(f"onevalue undo {self.node.store.current.tag}\n")) == (130, True), err
+        assert self.node.store.current.whole == NEW
+
+    def test_if_the_disk_never_responds_the_command_says_what_to_do(self) -> None:
+        self.held = 1000
+        with patch.object(writes, "OUTCOME_TIME_MAX_S", 0.0):
+            status, err = self.roll_out()
+        assert (status, "Some hosts may still have the new value" in err) == (1, True)
+
+    def test_a_node_that_has_newer_writes_but_not_yet_the_stage_does_not_end_the_rollout(self) -> None:
+        first, second = self.node, WebNode(state=self.node.store.current)
+        second.context.__dict__["name"], second.store.writer = "n2", "n2"
+        self.environ["ONEVALUE_URL"] = f"{URL},{OTHER_URL}"
+        asked: list[str] = []
+
+        def fail_over(url: str, request: Request) -> Outcome | None:
+            if url == URL:
+                return NotSent("connection refused") if asked or "wait=" in request.path else None
+            self.node = second
+            asked.append(request.path)
+            if len(asked) == 1:
+                self.write({"n": 1})
+                self.write({"n": 2})
+            if len(asked) == 2:
+                second.store.merge(first.store.current, Source.EVENT)
+            return None
+
+        self.refuse = fail_over
+        status, err = self.roll_out("0.8s")
+        assert (status, second.store.current.whole) == (0, {**NEW, "n": 2}), err
+
+    def start_elsewhere(self) -> None:
+        body = json.dumps({"id": "r1", "on": ["n1"], "next": NEW}).encode()
+        self.node.start_request("PUT", "/v1/rollout?author=ann", body, {"Content-Type": "application/json"})
+        self.end_commits()
+
+    def test_back_is_not_starved_by_other_writes_or_confused_by_a_lost_response(self) -> None:
+        self.start_elsewhere()
+        self.refuse = lambda *_: self.write({"n": len(self.asked)})
+        self.disturb["DELETE /v1/rollout"] = self.lose_response
+        assert self.run_("rollout", "--back")[0] == 0
+        assert self.node.store.current.whole == {**OLD, "n": len(self.asked)}
+
+    def test_set_asks_only_if_it_ends_the_rollout(self) -> None:
+        self.start_elsewhere()
+        status, _, err = self.at_terminal("set", ".checkout=false")
+        assert (status, "rollout" in err) == (0, False)
+        status, _, err = self.at_terminal("set", '.release="v1"', types="n\n")
+        assert (status, "on 1 host, started by ann\nThis write ends it" in err) == (1, True)
+        assert "by ann on n1. To roll it back" in self.run_("status")[1]
+
+    def test_undo_says_when_it_rolls_back(self) -> None:
+        self.start_elsewhere()
+        status, _, err = self.run_("undo", "--yes")
+        assert (status, '-  "release": "v2"' in err, self.node.store.current.whole) == (0, True, OLD), err
 
     def test_every_check_must_pass(self) -> None:
         for first, second, expected in (("false", "true", 1), ("true", "false", 1), ("true", "true", 0)):
             status = self.run_("rollout", '.release="v2"', "--every", "0.01s", "--check", first, "--check", second)[0]
             assert (status, self.node.store.current.value == OLD) == (expected, expected == 1)
-
-    def test_ctrl_c_during_a_stage_write_rolls_back(self) -> None:
-        self.disturb[STAGE] = self.interrupt
-        status, err = self.roll_out()
-        self.end_commits()
-        assert (status, err, self.node.store.current.value) == (130, BACK, OLD)
-
-    def test_ctrl_c_during_the_last_write_rolls_back(self) -> None:
-        self.disturb[VALUE] = self.interrupt
-        status, err = self.roll_out()
-        self.end_commits()
-        assert (status, err.endswith(BACK), self.node.store.current.value) == (130, True, OLD)
-
-    def test_a_delayed_last_write_does_not_win(self) -> None:
-        """Another node may have got it, and the order of states would prefer it to the old value."""
-
-        def interrupt(_url: str, request: Request) -> None:
-            if request.body == canonical(NEW):
-                signal.raise_signal(signal.SIGINT)
-
-        self.refuse = interrupt
-        assert self.roll_out()[0] == 130
-        assert self.node.store.current > State(Generation(7), NEW) > State(Generation(7), OLD)
-        assert self.node.store.current.value == OLD
 
     def test_ctrl_c_does_not_revert_another_write(self) -> None:
         def interrupt() -> None:
@@ -127,19 +249,7 @@ class ByTagTests(DisturbedCase):
             self.interrupt()
 
         self.disturb[STAGE] = interrupt
-        status, err = self.roll_out()
-        assert (status, "has ended the rollout: ann@n2" in err) == (130, True)
-        assert self.node.store.current.value == {"release": "v0"}
-
-    def test_a_lost_response_to_the_last_write_changes_nothing(self) -> None:
-        def lose() -> Outcome:
-            self.end_commits()
-            return Lost("the connection was closed before an answer")
-
-        self.disturb[VALUE] = lose
-        status, err = self.roll_out()
-        assert (status, self.node.store.current.value) == (0, NEW)
-        assert err.endswith("All hosts have the new value\n")
+        assert (self.roll_out()[0], self.node.store.current.value) == (130, {"release": "v0"})
 
     def test_a_closed_pipe_does_not_roll_back_a_finished_rollout(self) -> None:
         class Closed(io.StringIO):
@@ -150,22 +260,8 @@ class ByTagTests(DisturbedCase):
         assert self.run_("rollout", '.release="v2"', *words, out=Closed())[0] == 1
         assert self.node.store.current.value == NEW
 
-    def test_if_the_disk_never_responds_the_command_says_what_to_do(self) -> None:
-        self.held = 1000
-        with patch.object(writes, "OUTCOME_TIME_MAX_S", 0.0):
-            status, err = self.roll_out()
-        assert status == 1
-        assert "Some hosts may still have the new value" in err
-        assert "onevalue rollout --back" in err
-
-    def test_a_refused_stage_leaves_nothing_to_roll_back(self) -> None:
-        self.disturb[STAGE] = lambda: answer(403, {"detail": "this token may only read"})
-        self.held = 1000
-        status, err = self.roll_out()
-        assert (status, err) == (1, "onevalue: 403 this token may only read\n")
-
     def test_a_superseded_write_is_not_reported_as_success(self) -> None:
-        self.disturb[VALUE] = self.overtake
+        self.disturb[PROMOTE] = self.overtake
         status, err = self.roll_out()
         assert (status, "All hosts" in err) == (3, False)
         assert "has ended the rollout: ann@n2" in err
@@ -177,7 +273,7 @@ class ByTagTests(DisturbedCase):
 
     def test_a_new_epoch_does_not_end_a_rollout(self) -> None:
         """Nobody has written, whether it begins before a stage is written, while the command waits, or at the end."""
-        for when in (STAGE, "GET /v1/value?wait=", VALUE):
+        for when in (STAGE, WAIT, PROMOTE):
             self.node = WebNode(self.journal, State(Generation(5), dict(OLD), "n2", 12.5))
 
             def begin_once(_url: str, request: Request, when: str = when) -> None:
@@ -199,21 +295,19 @@ class ByTagTests(DisturbedCase):
         self.end_commits()
         assert (status, err, self.node.store.current.value) == (130, BACK, OLD)
 
-    def test_a_node_that_is_behind_does_not_end_the_rollout(self) -> None:
-        """The first node dies after the first stage. The next one hears of the stage a little later."""
-        first, second = self.node, WebNode(state=self.node.store.current)
-        self.environ["ONEVALUE_URL"] = f"{URL},{OTHER_URL}"
-        asked: list[str] = []
+    def fleet_has(self, have: int) -> None:
+        report = {"expected": 3, "asked": have, "have": have, "health": {"troubles": []}}
+        self.refuse = lambda _, request: answer(200, report) if request.path == "/v1/fleet?within=1" else None
 
-        def refuse(url: str, request: Request) -> Outcome | None:
-            if url == URL:
-                return NotSent("connection refused") if asked or "wait=" in request.path else None
-            self.node = second
-            asked.append(request.path)
-            if len(asked) == 2:
-                second.store.merge(first.store.current, Source.EVENT)
-            return None
+    def test_no_outcome_is_claimed_for_hosts_that_have_not_confirmed_it(self) -> None:
+        self.fleet_has(2)
+        self.start_elsewhere()
+        assert self.run_("rollout", "--back")[1].startswith("Rolled back on 2 of 3 hosts.")
+        for check, outcome in (("false", "Rolled back on 2 of 3 hosts: false"), ("true", "Promoted on 2 of 3 hosts.")):
+            err = self.run_("rollout", '.release="v2"', "--every", "0.01s", "--check", check)[2]
+            assert (outcome in err, "all hosts" in err.lower()) == (True, False), err
 
-        self.refuse = refuse
-        status, err = self.roll_out("0.8s")
-        assert (status, second.store.current.value) == (0, NEW), err
+    def test_a_rollback_is_not_claimed_for_all_hosts_without_a_health_report(self) -> None:
+        self.start_elsewhere()
+        self.before("GET /v1/fleet", lambda: Lost("timeout"))
+        assert self.run_("rollout", "--back")[1].startswith("Rolled back on at least 1 host.")

@@ -1,6 +1,5 @@
 """The audit trail of a simulated cluster: complete on every host, or honest about its gaps."""
 
-from dataclasses import replace
 from pathlib import Path
 from random import Random
 from typing import Any, cast
@@ -10,7 +9,6 @@ from twisted.internet.defer import Deferred, fail, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import NotReadyError, RemoteProtocolError
-from onevalue.common.members import KEYS_TAG
 from onevalue.document.paths import patched
 from onevalue.document.values import Value
 from onevalue.features.audit import log
@@ -202,16 +200,11 @@ class GapTests(ClusterTestCase):
         self.write(B, {"b": 3})
         assert self.gaps() == [(B, "missing")]
 
-    def test_an_older_release_and_a_refusal(self) -> None:
-        """Only a member without the tag of this release counts as older."""
+    def test_a_failed_call_and_a_refusal_are_gaps(self) -> None:
         replies = {B: lambda: fail(NotReadyError("404", 1.0)), C: lambda: succeed(encode_page(C, None))}
         self.patch(simulated, "_call_member", lambda _, contact, *__, **___: replies[contact.name]())
         self.restart(A)
         assert self.gaps() == [(B, "unreachable"), (C, "no_key")]
-        membership = self.node(A).parts.membership
-        old = [replace(m, tags={k: v for k, v in m.tags.items() if k != KEYS_TAG}) for m in membership.members()]
-        self.patch(membership, "members", lambda: old)
-        assert self.gaps()[0] == (B, "older")
 
     def test_an_unreadable_local_log(self) -> None:
         """The other hosts' entries are still listed."""

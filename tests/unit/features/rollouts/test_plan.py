@@ -1,6 +1,7 @@
 """Test which hosts each stage of a rollout has, and when the change is taken back."""
 
 from collections.abc import Generator, Mapping
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -10,7 +11,6 @@ from onevalue.document.values import canonical, tag_of
 from onevalue.features.rollouts.plan import (
     ANSWER_AGE_MAX_S,
     ANSWER_TIME_MAX_S,
-    Abort,
     Begin,
     EmptyStageError,
     Finish,
@@ -24,7 +24,6 @@ from onevalue.features.rollouts.plan import (
 )
 from onevalue.health.node_status import HostStatus
 from onevalue.store.reports import Report
-from onevalue.store.state import ERA_SIZE
 
 HOSTS: Mapping[str, Mapping[str, str]] = {f"web-{n}": {"canary": "yes"} if n in {3, 7} else {} for n in range(1, 13)}
 NEXT = {"release": "v1.3"}
@@ -57,17 +56,21 @@ class StagesTests(SynchronousTestCase):
                 stages_of([text, "100%"], HOSTS, b"{}")
 
 
+def status(rollout="r1", works=None):
+    return HostStatus(f"6-{HASH}", None, rollout=rollout, works=works)
+
+
 class PlanTests(SynchronousTestCase):
     """`plan`, for three hosts in two stages. `a` has a program that reports."""
 
     def setUp(self) -> None:
         self.now = 100.0
-        self.steps: Generator[Step, Any, None] = plan([["a"], ["a", "b", "c"]], ["a", "b", "c"], dict(NEXT), ["a"])
+        self.steps: Generator[Step, Any, None] = plan([["a"], ["a", "b", "c"]], ["a", "b", "c"], ["a"], "r1")
         assert next(self.steps) == Begin(("a",))
 
-    def observe(self, tag: str = f"6-{HASH}", problem: str | None = None) -> None:
-        """Begin a stage, whose state has this tag, and observe it."""
-        assert self.steps.send(tag) == Observe()
+    def observe(self, problem: str | None = None) -> None:
+        """Begin a stage, and observe it."""
+        assert self.steps.send(None) == Observe()
         assert self.steps.send(problem) == QueryMembers()
 
     def answer(self, answers: Mapping[str, HostStatus], left: tuple[str, ...] = ()) -> Step:
@@ -75,23 +78,19 @@ class PlanTests(SynchronousTestCase):
         return self.steps.send(MemberResponses(self.now, answers, left))
 
     def test_a_rollout_that_works_ends_on_all_hosts(self) -> None:
-        works = Report(NEXT_TAG, ok=True)
-        self.observe()
-        held = HostStatus(f"6-{HASH}", None)
-        assert self.answer({"a": HostStatus(held.tag, works), "b": held, "c": held}) == Begin(("a", "b", "c"))
-        self.observe(f"7-{HASH}")
-        held = HostStatus(f"7-{HASH}", None)
-        assert self.answer({"a": HostStatus(held.tag, works), "b": held, "c": held}) == Finish()
+        for expected in (Begin(("a", "b", "c")), Finish()):
+            self.observe()
+            assert self.answer({"a": status(works=True), "b": status(), "c": status()}) == expected
 
     def test_a_missing_response_is_not_success(self) -> None:
         """Take the change back if a new host of the stage does not say in time that it works with the value."""
-        held, old = HostStatus(f"6-{HASH}", None), HostStatus(f"5-{HASH}", None)
+        held, old = status(), status("r0", works=True)
         for first, why in (
             (None, "a does not respond"),
             (old, "a does not have the new value"),
             (held, "a has not reported that it works with the new value"),
-            (HostStatus(held.tag, Report(HASH, ok=True)), "a has not reported that it works with the new value"),
-            (HostStatus(held.tag, Report(NEXT_TAG, False, "no")), "a does not work with the new value"),
+            (replace(held, report=Report(HASH, ok=True)), "a has not reported that it works with the new value"),
+            (status(works=False), "a does not work with the new value"),
         ):
             self.setUp()
             self.observe()
@@ -102,7 +101,7 @@ class PlanTests(SynchronousTestCase):
 
     def test_while_other_hosts_are_silent_nothing_is_written(self) -> None:
         """A network is down. On its other side somebody may use a kill switch. Go on when the hosts are back."""
-        held = HostStatus(f"6-{HASH}", Report(NEXT_TAG, ok=True))
+        held = status(works=True)
         self.observe(problem="./healthy.sh failed with status 1")
         for _ in range(5):
             self.now += ANSWER_TIME_MAX_S
@@ -111,7 +110,7 @@ class PlanTests(SynchronousTestCase):
 
     def test_hosts_may_respond_to_different_queries(self) -> None:
         """Any packet may get lost."""
-        held = HostStatus(f"6-{HASH}", Report(NEXT_TAG, ok=True))
+        held = status(works=True)
         self.observe()
         assert self.answer({"a": held, "c": held}) == QueryMembers(("b",))
         self.now += ANSWER_AGE_MAX_S
@@ -119,25 +118,13 @@ class PlanTests(SynchronousTestCase):
 
     def test_an_old_response_does_not_count(self) -> None:
         """Since then the host may have been cut off, with a kill switch."""
-        held = HostStatus(f"6-{HASH}", Report(NEXT_TAG, ok=True))
+        held = status(works=True)
         self.observe()
         assert self.answer({"a": held, "c": held}) == QueryMembers(("b",))
         self.now += ANSWER_AGE_MAX_S + 0.1
         assert self.answer({"a": held, "b": held}) == QueryMembers(("c",))
 
     def test_hosts_that_have_left_are_not_waited_for(self) -> None:
-        held = HostStatus(f"6-{HASH}", Report(NEXT_TAG, ok=True))
+        held = status(works=True)
         self.observe()
         assert self.answer({"a": held}, ("b", "c")) == Begin(("a", "b", "c"))
-
-    def test_a_new_epoch_is_not_a_write(self) -> None:
-        """Hosts hear of it one after the other, and all have the new value."""
-        before, after = (HostStatus(f"{era * ERA_SIZE + 6}-{HASH}", Report(NEXT_TAG, ok=True)) for era in (1, 3))
-        self.observe(before.tag)
-        assert self.answer({"a": after, "b": before, "c": after}) == Begin(("a", "b", "c"))
-        self.observe(f"{3 * ERA_SIZE + 7}-{HASH}")
-        assert self.answer({"a": HostStatus(f"{5 * ERA_SIZE + 8}-{HASH}", None)}) == Abort()
-
-    def test_after_another_write_nothing_more_is_written(self) -> None:
-        self.observe()
-        assert self.answer({"b": HostStatus(f"7-{HASH}", None)}) == Abort()

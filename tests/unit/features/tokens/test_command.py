@@ -249,7 +249,7 @@ class HealthTests(TokenTestCase):
         members = self.node.membership.members()
         self.node.set_members(*(replace(m, tags={"http": m.tags["http"]}) if m.name == "old" else m for m in members))
         problems = self.node.call(ADMIN, "GET /v1/fleet").json["health"]["troubles"]
-        assert len(problems) == 4
+        assert len(problems) == 3
         check_wording("\n".join(f"{each['text']}: {each['mend']}" for each in problems))
 
 
