@@ -12,6 +12,7 @@ from onevalue.cli.history import find_in_history
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.sources import STANDARD_INPUT
 from onevalue.cli.subcommand import (
+    CommandError,
     Exit,
     Subcommand,
     UsageError,
@@ -28,11 +29,11 @@ from onevalue.cli.value_arguments import FILE_MARK, depends_on_stored_type, requ
 from onevalue.cli.write_warnings import add_yes_option, confirm_write, key_warnings, warn_of_types
 from onevalue.cli.writing import Write, add_message_option, confirm_rollout_end, replacement, send_and_report
 from onevalue.client.nodes import Nodes
-from onevalue.client.responses import Reading
+from onevalue.client.responses import Reading, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.limits import ACK_TIMEOUT_MAX_S, ACK_TIMEOUT_MIN_S, ACK_TIMEOUT_S
-from onevalue.document.paths import Path, patched, path_text, take_path
-from onevalue.document.values import Value
+from onevalue.document.paths import Path, patched, path_text, take_path, with_json
+from onevalue.document.values import Value, canonical, is_same
 
 
 def add_set_options(parser: argparse.ArgumentParser) -> None:
@@ -68,6 +69,7 @@ terminal, show what changed and how many hosts are in sync.
     what.add_argument(
         "--from-history", type=tag_or_generation, metavar="TAG", help="restore the value of an earlier state"
     )
+    what.add_argument("--from-conflict", metavar="ID", help="restore a lost change; `onevalue status` shows the ID")
     add_message_option(parser)
     add_for_option(parser)
     parser.add_argument(
@@ -103,9 +105,9 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """Write the value or some keys, and print the tag of the new state."""
     if options.ack_timeout is not None and options.ack is None:
         raise UsageError("--ack-timeout requires --ack")
-    has_option = options.stdin or options.string is not None or options.from_history is not None
+    has_option = options.stdin or {options.string, options.from_history, options.from_conflict} != {None}
     if options.value and has_option:
-        raise UsageError("pass only one of VALUE, --string, --stdin and --from-history")
+        raise UsageError("pass only one of VALUE, --string, --stdin, --from-history and --from-conflict")
     if not (options.value or has_option):
         raise UsageError("the value is missing. Pass JSON, @FILE for a file, or - for standard input")
     assignments = assignments_in(options.value)
@@ -117,6 +119,9 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         before = nodes.whole()
         keys = new_values(assignments, before.value, err)
         write = _patch_write(keys, before)
+    elif options.from_conflict is not None:
+        before = nodes.whole()
+        keys, write = _conflict_write(nodes, options.from_conflict, before)
     elif options.from_history is not None:
         write, before = _restoring_write(nodes, options.from_history, force=options.force)
     else:
@@ -131,7 +136,7 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         if_match=options.if_match or write.if_match,
         if_none_match=options.if_none_match,
         message=options.message,
-        for_s=options.for_s,
+        for_s=options.for_s or write.for_s,
         ack=options.ack,
         ack_s=options.ack_timeout or ACK_TIMEOUT_S,
         force=options.force or options.from_history is not None,  # like `undo`, bypass the schema
@@ -154,6 +159,21 @@ def _patch_write(keys: dict[Path, Value], before: Reading) -> Write:
     condition = before.tag if sets_list_element(keys, before.value) else None
     method = "PATCH" if isinstance(patch, dict) else "PUT"  # the whole value is a list
     return Write(patch, patched(before.value, patch), method=method, if_match=condition)
+
+
+def _conflict_write(nodes: Nodes, conflict_id: str, before: Reading) -> tuple[dict[Path, Value], Write]:
+    """Return the keys that restore a conflict's lost change, and their write."""
+    conflicts = document_of(nodes.read("/v1/status")).get("lost") or ()
+    found = next((each for each in conflicts if each.get("id") == conflict_id and each["restore"]), None)
+    if found is None:
+        raise CommandError(f"there is no conflict {conflict_id!r} to restore; `onevalue status` lists them")
+    keys = {tuple(each["names"]): each.get("value") for each in found["restore"]}
+    write, value = _patch_write(keys, before), before.value
+    for each in found["restore"]:
+        value = with_json(value, tuple(each["names"]), canonical(each["value"]) if "value" in each else b"")
+    if not is_same(value, write.makes):  # a merge patch cannot set null
+        write = replacement(value, before)
+    return keys, replace(write, for_s=found.get("for_s"))
 
 
 def _restoring_write(nodes: Nodes, wanted: str, *, force: bool) -> tuple[Write, Reading]:

@@ -5,6 +5,7 @@ Piped output has both the summary and the details, because scripts search for li
 """
 
 import argparse
+import shlex
 import time
 from collections.abc import Sequence
 from shutil import get_terminal_size
@@ -17,6 +18,7 @@ from onevalue.cli.terminal import Style, ago, span, styled, write_json
 from onevalue.cli.ttl import override_lines
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.document.excerpts import clipped
 from onevalue.document.paths import command_for, path_text
 from onevalue.store.stage import plain
 
@@ -30,9 +32,6 @@ DEPARTED_SHOWN_MAX = 5
 """The maximum number of down hosts to list, and of departed hosts. The rest are only counted."""
 
 LABEL_WIDTH = 9
-
-WINNER_SHOWN_MAX = 256
-"""Characters shown of the value that won a conflict, which may be the whole document."""
 
 
 def add_status_options(parser: argparse.ArgumentParser) -> None:
@@ -147,22 +146,27 @@ def _rollout(document: Document, fleet: FleetReport) -> dict[str, str]:
 
 
 def conflict_lines(lost: Sequence[Document], now: float) -> list[str]:
-    """Describe each overwritten change, with the command that restores it."""
+    """Describe each overwritten or hidden change, with the command that restores it."""
     lines = []
     for each in lost:
         when = each.get("time")
         if not isinstance(when, int | float):
             continue
-        path = tuple(map(str, each.get("names") or ()))
-        change, winner = _json_of(each, "value"), _json_of(each, "stands")
-        what = change or ("its removal" if each.get("removed") else "a long value")
-        by = each.get("by") or {}
-        summary = f"{cell(path_text(path))}: {cell(what)} by {_who(each)} ({ago(now - when)})"
-        keys = each.get("restore", [each] if change or each.get("removed") else [])  # absent before 0.3.0
-        values = {tuple(map(str, key.get("names") or ())): _json_of(key, "value") for key in keys}
-        command = command_for(values, each.get("for_s", 0.0)) if values else f"onevalue history {path_text(path)}"
-        winner = f"{winner[:WINNER_SHOWN_MAX]}..." if len(winner) > WINNER_SHOWN_MAX else winner or "nothing"
-        lines += [f"{summary}; {_who(by)} concurrently set it to {cell(winner)}.", f"To restore it: {cell(command)}"]
+        key, differences = cell(each.get("path")), each.get("diff") or ()
+        lost = clipped(_json_of(each, "value")) or ("its removal" if each.get("removed") else "a long value")
+        winner = clipped(_json_of(each, "stands")) or "nothing"
+        if differences:
+            lost, winner = "a change", "another value"
+        outcome, restore = f"{_who(each.get('by') or {})} concurrently set it to {cell(winner)}", "To restore it"
+        if until := each.get("hidden_until"):
+            outcome += f" in an override. The change takes effect when that ends, at {utc(until)}"
+            restore = "To restore it now, which ends the override"
+        keys = {tuple(item["names"]): _json_of(item, "value") for item in each.get("restore") or ()}
+        command = each.get("command") or (keys and command_for(keys, each.get("for_s", 0.0)))  # 0.3 sends no command
+        history = f"To find it, on {cell(each.get('origin'))}: onevalue history {shlex.quote(key)}"
+        lines.append(f"{key}: {cell(lost)} by {_who(each)} ({ago(now - when)}); {outcome}.")
+        lines += [f"    {cell(line)}" for line in differences]
+        lines.append(f"{restore}: {cell(command)}" if command else history)
     return lines
 
 

@@ -158,16 +158,20 @@ def lost(value: Part) -> Part:
                 "by": record(_change(), description="the write that won"),
             },
             {
-                "value": {**value, "description": "the lost value; missing if it was removed, or is long"},
+                "value": {**value, "description": "the lost value; missing if it was removed, or not kept"},
                 "stands": {**value, "description": "the current value; missing if the key does not exist"},
                 "for_s": {**SECONDS, "description": "the TTL that the change had"},
+                "hidden_until": {"type": "number", "description": "when the override that hides the change ends"},
+                "id": {**TEXT, "description": "for `onevalue set --from-conflict`"},
+                "diff": listed(TEXT, description="for people: from the lost to the current value, if one is long"),
+                "command": {**TEXT, "description": "restores the change; empty if `restore` is"},
                 "restore": listed(
                     record({"names": listed(TEXT)}, {"value": {**value, "description": "missing: remove the key"}}),
                     description="the keys to set to restore the change; empty if that is not possible or not safe",
                 ),
             },
         ),
-        description="conflicts: changes that a concurrent write to the same key overwrote",
+        description="conflicts: changes that a concurrent write to the same key overwrote or hides",
     )
 
 

@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping
 
 from onevalue.document.paths import Path, path_text
-from onevalue.store.crdt.attribution import overruled
+from onevalue.store.crdt.conflict_reports import conflict_reports
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State
 
@@ -15,9 +15,9 @@ def serialize_changes(changes: Mapping[Path, Stamp]) -> list[dict[str, object]]:
 
 
 def serialize_conflicts(state: State, *, as_strings: bool = False) -> list[dict[str, object]]:
-    """Return the changes that concurrent writes overwrote, newest first.
+    """Return the changes that concurrent writes overwrote or hide, newest first.
 
-    `value` is omitted if the change was a deletion or the value is too long, and `stands` (the current value) is
+    `value` is omitted if the change was a deletion or the value was not kept, and `stands` (the current value) is
     omitted if the key no longer exists. With `as_strings` both are JSON-encoded strings, because a browser would round
     large integers.
     """
@@ -32,15 +32,19 @@ def serialize_conflicts(state: State, *, as_strings: bool = False) -> list[dict[
             "removed": each.lost.text == b"",
             **({"value": decoded(each.lost.text)} if each.lost.text else {}),
             **serialize_stamp(each.lost.stamp),
-            **({"stands": decoded(each.stands)} if each.stands else {}),
+            **({"stands": decoded(each.current)} if each.current else {}),
             "by": serialize_stamp(each.by),
             **({"for_s": each.lost.for_s} if each.lost.for_s else {}),
+            **({"hidden_until": each.hidden_until} if each.hidden_until else {}),
+            "id": each.id,
+            "diff": each.diff,
+            "command": each.command,
             "restore": [
                 {"names": list(path), **({"value": decoded(text)} if text else {})}
                 for path, text in each.repair.items()
             ],
         }
-        for each in overruled(state)
+        for each in conflict_reports(state)
     ]
 
 

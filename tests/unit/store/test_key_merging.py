@@ -13,7 +13,8 @@ from onevalue.common.types import Generation
 from onevalue.document.paths import path_text
 from onevalue.document.values import canonical
 from onevalue.health.merging import flag_problems
-from onevalue.store.crdt.attribution import credits_between, overruled
+from onevalue.store.crdt.attribution import credits_between
+from onevalue.store.crdt.conflict_reports import conflict_reports
 from onevalue.store.crdt.conflicts import KEYS_LISTED_MAX
 from onevalue.store.crdt.local_writes import Intent, after_expiry, apply_write
 from onevalue.store.crdt.merging import merge
@@ -55,7 +56,7 @@ def partition(first: Any, left: Any, right: Any, left_s: float = 0.0, right_s: f
 def conflicts(state: State) -> dict[str, bytes | None]:
     """Return the overwritten values by path."""
     assert not context_of(state).possibly_lost
-    return {path_text(each.lost.path): each.lost.text for each in overruled(state)}
+    return {path_text(each.lost.path): each.lost.text for each in conflict_reports(state)}
 
 
 class RegisterTests(SynchronousTestCase):
@@ -124,8 +125,8 @@ class RegisterTests(SynchronousTestCase):
         base = write(EMPTY, {"big": dict.fromkeys(keys, 0)})
         left = write(base, {"big": dict.fromkeys(keys, 1)}, "l", 2.0)
         state = merge(left, write(base, {"big": 0}, "r", 3.0))
-        assert conflicts(state) == {".big": None}
-        assert conflicts(merge(state, write(left, {"other": 1}, "l", 4.0))) == {".big": None}
+        assert conflicts(state) == {".big": canonical(left.value["big"])}
+        assert conflicts(merge(state, write(left, {"other": 1}, "l", 4.0))) == {".big": canonical(left.value["big"])}
         assert conflicts(merge(state, write(state, {"big": 1}, "r", 4.0))) == {}
 
     def test_a_fast_clock_affects_only_the_keys_that_it_writes(self):
@@ -143,7 +144,9 @@ class RegisterTests(SynchronousTestCase):
             for value in written:
                 stray = write(stray, value, "new", HOUR)
             assert merge(fleet, stray).value == {**fleet.value, **expected}
-            assert not any(each.repair for each in overruled(merge(fleet, stray))), "it would replace the document"
+            assert not any(each.repair for each in conflict_reports(merge(fleet, stray))), (
+                "it would replace the document"
+            )
 
     @LAW
     @given(values, values)

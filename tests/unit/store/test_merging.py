@@ -8,7 +8,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
 from onevalue.document.values import Value, canonical
-from onevalue.store.crdt.attribution import changes_of_others, credits_between, overruled
+from onevalue.store.crdt.attribution import changes_of_others, credits_between
+from onevalue.store.crdt.conflict_reports import conflict_reports
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.crdt.merging import merge, stands
 from onevalue.store.state import ERA_SIZE, State, with_context
@@ -39,7 +40,7 @@ class MergeTests(SynchronousTestCase):
         assert (both.value, both.generation) == ({"a": 1, "b": {"x": 2}}, 3)
         assert both.is_merged
         assert (both.origin, both.author, both.time) == ("n2", "n2's", 2.0), "the newest change"
-        assert overruled(both) == []
+        assert conflict_reports(both) == []
 
     def test_values_that_python_considers_equal_still_differ(self) -> None:
         """From 0 to false, say, however deep in a part."""
@@ -61,8 +62,8 @@ class MergeTests(SynchronousTestCase):
         ann, bob = write(FIRST, "n1", {"b": {"x": 0}}), write(FIRST, "n2", {"a": 5, "b": {"x": 0}}, 2.0)
         both = merge(ann, bob)
         assert both.value == {"a": 5, "b": {"x": 0}}
-        [each] = overruled(both)
-        assert (each.lost.path, each.lost.text, each.lost.stamp.author, each.stands) == (("a",), b"", "n1's", b"5")
+        [each] = conflict_reports(both)
+        assert (each.lost.path, each.lost.text, each.lost.stamp.author, each.current) == (("a",), b"", "n1's", b"5")
         assert each.by.host == "n2"
         assert not stands(ann, "n1", both)
         assert stands(bob, "n2", both)

@@ -1,11 +1,11 @@
-// Conflicts: changes that a concurrent write to the same key overwrote. Each can be restored or dismissed.
+// Conflicts: changes that a concurrent write to the same key overwrote or hides. Each can be restored or dismissed.
 
 import { button, byId, element, enable, enabled, keyLink, say } from "./dom.js";
 import { ask } from "./requests.js";
 import { inView } from "./route.js";
 import { whyLocked } from "./session.js";
 import { AUTHOR, forDevice } from "./storage.js";
-import { ago, brief, sentence } from "./words.js";
+import { ago, brief, clock, sentence } from "./words.js";
 
 const whoOf = ({ author, origin }) => author || `a client of ${origin || "an unknown host"}`;
 
@@ -44,11 +44,13 @@ export class ConflictsView {
   }
 
   row(conflict, now) {
-    const { path, value, removed, stands, by, time } = conflict;
-    const what = value === undefined ? (removed ? "removed" : "set to a long value") : `set to ${brief(value)}`;
-    const then = stands === undefined ? "removed it" : `changed it to ${brief(stands)}`;
+    const { path, value, removed, stands, by, time, diff = [], hidden_until: until } = conflict;
+    const lost = value === undefined ? (removed ? "removed" : "set to a long value") : `set to ${brief(value)}`;
+    const won = stands === undefined ? "removed it" : `changed it to ${brief(stands)}`;
+    const [what, then] = diff.length > 0 ? ["changed", "set another value"] : [lost, won];
+    const hides = until ? ` in an override, until ${clock(until, now)}. Restoring it sooner ends the override` : "";
     const who = whoOf(conflict);
-    const text = ` was ${what} by ${who}, ${ago(Math.max(0, now - time))}. Concurrently, ${whoOf(by)} ${then}.`;
+    const text = ` was ${what} by ${who}, ${ago(Math.max(0, now - time))}. Concurrently, ${whoOf(by)} ${then}${hides}.`;
     const action = (label, press) => button(label, ({ target }) => enabled(target) && press());
     const restore = conflict.restore.length > 0 ? [action("Restore", () => this.restore(conflict, who))] : [];
     const actions = element(
@@ -58,7 +60,8 @@ export class ConflictsView {
       action("Dismiss", () => this.confirmDismissal(conflict)),
     );
     const badge = element("span", { class: "badge conflict", text: "conflict" });
-    return element("li", {}, badge, element("p", {}, keyLink(path), text), actions);
+    const lines = diff.map((line) => element("code", { text: line }));
+    return element("li", {}, badge, element("p", {}, keyLink(path), text, ...lines), actions);
   }
 }
 

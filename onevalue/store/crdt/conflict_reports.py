@@ -1,0 +1,100 @@
+"""Describe each conflict for people: what was lost, what won, and the write that restores the lost change."""
+
+import json
+import re
+from typing import NamedTuple
+
+from onevalue.document.excerpts import VALUE_SHOWN_MAX, diff_lines
+from onevalue.document.paths import ABSENT, command_for
+from onevalue.document.values import canonical, tag_of
+from onevalue.store.crdt.attribution import last_write
+from onevalue.store.crdt.conflicts import held_value
+from onevalue.store.crdt.registers import Patch, diff, is_within, json_at, overlay, value_at
+from onevalue.store.crdt.stamps import Conflict, Override, Stamp
+from onevalue.store.crdt.view import View
+from onevalue.store.state import State, context_of
+
+COMMAND_LENGTH_MAX = 200
+"""The longest command that spells out the values to restore. A log line would truncate a longer one."""
+
+
+class ConflictReport(NamedTuple):
+    """A conflict, together with the write that won.
+
+    Attributes:
+        current: the canonical JSON that programs read instead; b"" if the key does not exist.
+        hidden_until: when the overrides that hide the change end, by their writers' clocks; 0 if it was overwritten.
+        repair: the keys to set to restore the change. Empty if the lost value was not kept, or if they would replace
+            the whole document.
+    """
+
+    lost: Conflict
+    current: bytes
+    by: Stamp
+    hidden_until: float
+    repair: Patch
+
+    @property
+    def id(self) -> str:
+        """The argument of `onevalue set --from-conflict`, which is the same on all hosts."""
+        return tag_of(canonical([*self.lost.path, *self.lost.stamp.key]))[:8]
+
+    @property
+    def command(self) -> str:
+        """The command that restores the change; "" if there is none."""
+        command = command_for({path: text.decode() for path, text in self.repair.items()}, self.lost.for_s)
+        has_null = any(re.search(rb"^null|:null", text) for text in self.repair.values())  # `set` would remove the key
+        if has_null or len(command) > COMMAND_LENGTH_MAX or not command.isprintable():
+            return f"onevalue set --from-conflict {self.id}"
+        return command if self.repair else ""
+
+    @property
+    def diff(self) -> list[str]:
+        """How the current value differs from the lost one, if both exist and one is too long to show."""
+        if not (self.lost.text and self.current) or max(len(self.lost.text), len(self.current)) <= VALUE_SHOWN_MAX:
+            return []
+        return diff_lines(json.loads(self.lost.text), json.loads(self.current), self.lost.path)
+
+
+def conflict_reports(state: State) -> list[ConflictReport]:
+    """Return the conflicts of a state, the newest first."""
+    reports = []
+    for lost in sorted(context_of(state).conflicts, key=lambda each: (each.stamp.key, each.path), reverse=True):
+        hiding = hiding_overrides(state.view, lost)
+        by = max((each.stamp for each in hiding), default=None) or last_write(state, lost.path)
+        until = max((each.until for each in hiding), default=0.0)
+        repair = _repair(state.view, lost, is_hidden=bool(hiding))
+        reports.append(ConflictReport(lost, json_at(state.value, lost.path), by, until, repair))
+    return reports
+
+
+def hiding_overrides(view: View, lost: Conflict) -> list[Override]:
+    """Return the overrides after whose end a change takes effect; none if it was overwritten, or expires first."""
+    if held_value(view, lost) is None:
+        return []
+    near = [each for each in view.context.overrides if each.path[: len(lost.path)] == lost.path[: len(each.path)]]
+    if not lost.for_s:
+        return near
+    until = next(each.until for each in near if each.stamp.key == lost.stamp.key)
+    later = [each for each in near if each.stamp.key > lost.stamp.key]
+    return later if all(each.until < until for each in later) else []
+
+
+def _repair(view: View, lost: Conflict, *, is_hidden: bool) -> Patch:
+    path, text, overridden = lost.path, lost.text, {each.path for each in view.context.overrides}
+    if text is None or (not path and isinstance(view.visible, dict)):
+        return {}
+    for parent in (path[:end] for end in range(len(path))):
+        found = value_at(view.visible, parent)
+        if not isinstance(found, dict) and (found is not ABSENT or parent in overridden):
+            # A key cannot be set without its object, which must then have all lost keys and those that it hides.
+            keys = {
+                each.path: each.text
+                for each in sorted(view.context.conflicts, key=lambda each: (each == lost, each.stamp.key, each.path))
+                if each.text and each.for_s == lost.for_s and each.path != parent and is_within(each.path, {parent})
+            }
+            return {parent: json_at(overlay(view.permanent, keys), parent)}
+    if text and not is_hidden and any(each != path and is_within(each, {path}) for each in overridden):
+        # Assigning the whole object would name, and so end, the overrides inside it.
+        return diff(value_at(view.permanent, path), json.loads(text), path)
+    return {path: text}
