@@ -103,13 +103,7 @@ terminal, show what changed and how many hosts are in sync.
 
 def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """Write the value or some keys, and print the tag of the new state."""
-    if options.ack_timeout is not None and options.ack is None:
-        raise UsageError("--ack-timeout requires --ack")
-    has_option = options.stdin or {options.string, options.from_history, options.from_conflict} != {None}
-    if options.value and has_option:
-        raise UsageError("pass only one of VALUE, --string, --stdin, --from-history and --from-conflict")
-    if not (options.value or has_option):
-        raise UsageError("the value is missing. Pass JSON, @FILE for a file, or - for standard input")
+    _check_usage(options)
     assignments = assignments_in(options.value)
     nodes = nodes_of(options, writes=True)
     is_shown = out.isatty() and not options.json  # only a terminal shows the previous value and a diff
@@ -151,6 +145,16 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         warnings = key_warnings(others, before.value, new_keys=not is_shown)
         err.writelines(f"onevalue: written, and {each}\n" for each in warnings)
     return Exit.DONE
+
+
+def _check_usage(options: argparse.Namespace) -> None:
+    if options.ack_timeout is not None and options.ack is None:
+        raise UsageError("--ack-timeout requires --ack")
+    has_option = options.stdin or {options.string, options.from_history, options.from_conflict} != {None}
+    if options.value and has_option:
+        raise UsageError("pass only one of VALUE, --string, --stdin, --from-history and --from-conflict")
+    if not (options.value or has_option):
+        raise UsageError("the value is missing. Pass JSON, @FILE for a file, or - for standard input")
 
 
 def _patch_write(keys: dict[Path, Value], before: Reading) -> Write:

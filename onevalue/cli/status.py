@@ -145,10 +145,10 @@ def _rollout(document: Document, fleet: FleetReport) -> dict[str, str]:
     return {"rollout": f"on {len(on)} of {fleet.expected} hosts since {since}. {command}"}
 
 
-def conflict_lines(lost: Sequence[Document], now: float) -> list[str]:
+def conflict_lines(conflicts: Sequence[Document], now: float) -> list[str]:
     """Describe each overwritten or hidden change, with the command that restores it."""
     lines = []
-    for each in lost:
+    for each in conflicts:
         when = each.get("time")
         if not isinstance(when, int | float):
             continue

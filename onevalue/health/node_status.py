@@ -33,7 +33,6 @@ class HostStatus:
         problem: why the node cannot write to disk; "" if it reports no disk problem.
         warning: any other problem, worded to name the host; "" if there is none.
         held_s: how long the node has had its state; None if not reported.
-        knows_stages: whether the node supports staged rollouts; False for early releases.
         rollout: the id of the rollout whose new value this host serves, or that has failed here; "" if there is none.
         works: whether a program on the host applied the rollout's value successfully; None if no program has reported.
         digests: digests of configuration that should be the same on all hosts, by name.
@@ -44,7 +43,6 @@ class HostStatus:
     problem: str = ""
     warning: str = ""
     held_s: float | None = None
-    knows_stages: bool = True
     rollout: str = ""
     works: bool | None = None
     digests: Mapping[str, str] = field(default_factory=dict)
@@ -65,7 +63,7 @@ def encode_host_status(
     """Return this node's status as JSON of at most ANSWER_SIZE_MAX bytes.
 
     A value or origin that does not fit is omitted. The tag is always present, so that responses can be compared.
-    `applied` is the last report of a local program, or null. Releases without rollouts omit `applied`.
+    `applied` is the last report of a local program, or null.
     """
     response: dict[str, Value] = {
         "applied": None if report is None else report.to_json(),
@@ -107,7 +105,6 @@ def decode_host_status(payload: bytes | str) -> HostStatus | None:
         _short_string(obj.get("trouble")),
         _short_string(obj.get("worry")),
         held_s,
-        "applied" in obj,
         _short_string(obj.get("rollout")),
         works if isinstance(works := obj.get("works"), bool) else None,
         {name: _short_string(each) for name, each in digests.items()} if isinstance(digests, dict) else {},

@@ -1,9 +1,11 @@
 """Changes on two sides of a cut, or at the same moment: all of them stand, and what is lost is named on every host."""
 
 import json
+import subprocess
 import time
 
 import pytest
+from twisted.internet.threads import deferToThread
 
 from tests.support.command_process import printed
 from tests.support.harness import Sandbox
@@ -46,6 +48,21 @@ class Fleet:
     async def command(self, at: int, *words: str) -> str:
         """Return what `onevalue` prints on a host, by its number."""
         return await printed(self.nodes[at - 1], self.sandbox, *words)
+
+    async def send(self, at: int, method: str, path: str, body: object) -> None:
+        """Make a request on a host, by its number."""
+        curl = [
+            "curl",
+            "-sf",
+            "--noproxy",
+            "*",
+            "-X",
+            method,
+            "--json",
+            json.dumps(body),
+            self.nodes[at - 1].url + path,
+        ]
+        await deferToThread(subprocess.check_output, [*self.hosts[at - 1].enter, *curl], timeout=30)
 
     async def cut(self, at: int) -> None:
         """Cut one host off."""
@@ -157,6 +174,39 @@ async def test_only_a_write_of_its_key_undoes_a_kill_switch(sandbox: Sandbox, ne
         await eventually(lists_both, 10, f"web-{at} lists the hidden switch and the promotion")
     with pytest.raises(AssertionError, match="exit status 6"):
         await fleet.command(2, "status", "--check")
+
+
+@ensure_deferred
+async def test_a_partitioned_rollback_says_what_it_knows_and_beats_the_promotion(
+    sandbox: Sandbox, network: Network
+) -> None:
+    """The promoted list is long, so the conflict shows a diff and is restored by its id."""
+    fleet = Fleet(sandbox, network)
+    await fleet.start(3)
+    old = {"hosts": [f"db-{number}" for number in range(300)]}
+    new = {"hosts": [*old["hosts"], "db-new"]}
+    await fleet.command(1, "set", json.dumps(old))
+    await fleet.hold(old)
+    stage = {"id": "r1", "on": ["web-3"], "next": new}
+    await fleet.send(1, "PUT", "/v1/rollout?author=ann", stage)
+    await eventually(lambda: fleet.command(3, "get", ".hosts[300]"), 10, "web-3 has the stage")
+    await fleet.cut(3)
+    assert (await fleet.command(3, "rollout", "--back")).startswith("Rolled back on 1 of 3 hosts.")
+    await fleet.send(1, "POST", "/v1/rollout/promote?author=ann", {"id": "r1"})
+    await fleet.remedy(3)
+    await fleet.hold(old)
+    for at in (1, 2, 3):
+
+        async def reports(at: int = at) -> bool:
+            status = await fleet.command(at, "status")
+            assert '.hosts.300: "db-new" -> nothing' in status, status
+            assert "a change by ann on web-1" in status, status
+            return True
+
+        await eventually(reports, 10, f"web-{at} reports the promotion")
+    command = json.loads(await fleet.command(3, "status", "--json"))["lost"][0]["command"]
+    await fleet.command(2, *command.split()[1:])
+    await fleet.hold(new)
 
 
 @ensure_deferred

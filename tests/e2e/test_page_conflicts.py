@@ -1,8 +1,15 @@
 """The page lists a change that a concurrent write overwrote, and restores it."""
 
+import json
+import time
+
 import pytest
 from selenium.webdriver.common.keys import Keys
 
+from onevalue.common.types import Generation
+from onevalue.store.crdt.local_writes import Intent, apply_write
+from onevalue.store.crdt.merging import merge
+from onevalue.store.state import State, with_context
 from tests.e2e.test_page import pytestmark, violations, write
 from tests.support.browser import JSON_VIEW, Browser
 from tests.support.harness import Sandbox
@@ -51,3 +58,27 @@ async def test_an_overwritten_change_can_be_restored(sandbox: Sandbox, browser: 
     assert not browser.shown("conflicts")
     assert (await node.value())["message"] == "restore the change by ann (for 1 h)"
     assert browser.console_errors() == []
+
+
+@pytest.mark.without("key-file")  # the test speaks as another node does
+@ensure_deferred
+async def test_a_hidden_long_change_is_shown_as_a_diff_and_restored(sandbox: Sandbox, browser: Browser) -> None:
+    node, now = await sandbox.node("n1").start(), time.time()
+    hosts = [f"db-{number}" for number in range(100)]
+    base = apply_write(with_context(State(Generation(0), 0)), State(Generation(1), {"hosts": []}, "n2", now - 9), "n2")
+    ann = apply_write(base, State(Generation(2), {"hosts": [*hosts, "<b>new"]}, "n2", now - 5, "ann"), "n2")
+    bob = apply_write(base, State(Generation(2), {"hosts": hosts}, "n3", now, "bob"), "n3", Intent(for_s=3600.0))
+    state = merge(ann, bob)
+    fields = state.to_json() | {"context": json.loads(state.context_text)}
+    pushed = await node.call("POST", "/notify", json={"name": "n2", "learning": False, "state": fields})
+    assert pushed.status == 200, pushed.text
+    browser.open(node.url + JSON_VIEW)
+    await browser.says("conflicts", '.hosts.100: "<b>new" -> nothing')
+    assert "bob set another value in an override, until" in browser.text("conflicts")
+    assert violations(browser) == []
+    browser.driver.find_element("css selector", "#conflicts button").send_keys(Keys.ENTER)
+    await browser.says("diff", "<b>new")
+    await write(browser)
+    await browser.says("value", "101")
+    assert not browser.shown("conflicts")
+    assert (await node.call("GET", "/v1/status")).json()["temporary"] == []

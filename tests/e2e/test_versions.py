@@ -64,8 +64,6 @@ async def test_an_old_node_shows_the_old_value_and_its_writes_end_a_rollout(sand
     new = await sandbox.node("new", host=hosts[1], join=hosts).start()
     await new.sees({"old": "alive"})
     assert (await new.call("PUT", "/v1/value", data=b'{"release":"v1"}')).status == 200
-    in_vain = await new.call("PUT", "/v1/rollout", data=b'{"on":["old"],"next":{"release":"v2"}}')
-    assert (in_vain.status, "none of these hosts" in in_vain.text) == (409, True)
     assert (await new.call("PUT", "/v1/rollout", data=b'{"on":["new"],"next":{"release":"v2"}}')).status == 200
     await shows(new, '{"release":"v2"}')
 

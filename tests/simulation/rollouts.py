@@ -236,7 +236,7 @@ class Commander:
         present = [member.name for member in engine.members() if member.status is not Status.LEFT]
         return MemberResponses(
             self._node.clock.seconds(),
-            {name: answer for name, answer in found.items() if answer is not None and answer.knows_stages},
+            {name: answer for name, answer in found.items() if answer is not None},
             [name for name in self._hosts if name not in present],
         )
 

@@ -14,7 +14,7 @@ from onevalue.client.responses import Reading, document_of, reading
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.document.paths import Path, path_of
 from onevalue.document.values import Value
-from onevalue.features.rollouts.hosts import QUERIES_MAX, members_of, query_statuses
+from onevalue.features.rollouts.hosts import QUERIES_MAX, members_of, query_hosts
 from onevalue.store.crdt.rebasing import overlaps, owned_registers
 from onevalue.store.crdt.registers import json_at
 
@@ -86,7 +86,7 @@ def require_contact(nodes: Nodes, *, queries: bool = False) -> int:
     up = {each["name"] for each in members if "http" in each["tags"] and each["status"] in {"alive", "leaving"}}
     reached = set() if queries else up
     for _ in range(QUERIES_MAX if queries and expected > 1 else 0):
-        reached |= query_statuses(nodes).keys()
+        reached |= query_hosts(nodes).keys()
         if 2 * len(reached) > expected:
             break
     if expected > 1 and 2 * len(reached) <= expected:

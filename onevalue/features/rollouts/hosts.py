@@ -25,11 +25,6 @@ def members_of(nodes: Nodes) -> list[Document]:
 
 
 def query_hosts(nodes: Nodes) -> dict[str, HostStatus]:
-    """Query all members, and return the status of those that support rollouts. Raises the errors of `Nodes.ask`."""
-    return {name: each for name, each in query_statuses(nodes).items() if each.knows_stages}
-
-
-def query_statuses(nodes: Nodes) -> dict[str, HostStatus]:
     """Query all members, and return the status of each node that responds. This needs a write token."""
     response = nodes.ask("/v1/rollout/hosts", {}, QUERY_TIME_S)
     statuses = document_of(response).get("answers") or ()

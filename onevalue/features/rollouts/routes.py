@@ -8,11 +8,10 @@ from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import LocalProtocolError
-from onevalue.common.members import EVENT_NAME, HTTP_TAG, VERSION_TAG, QueryRequest
+from onevalue.common.members import EVENT_NAME, HTTP_TAG, QueryRequest
 from onevalue.document.values import Value
 from onevalue.features.rollouts.plan import QUERY_TIME_S
 from onevalue.features.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end_rollout, promote
-from onevalue.health.node_status import decode_host_status
 from onevalue.store.crdt.local_writes import SETS_STAGE
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.reports import REASON_SIZE_MAX, Report
@@ -30,9 +29,6 @@ ETAG = r'^(W/)?"?[0-9a-f]{16}"?$'
 
 ID = r"^[A-Za-z0-9_-]{1,32}$"
 """The format of a rollout id, which must fit in a query response."""
-
-QUERY_TIME_MAX_S = 1.0
-"""How long to wait for a stage's hosts to report whether they support rollouts."""
 
 
 class RolloutRoutes:
@@ -55,14 +51,14 @@ class RolloutRoutes:
 
     async def begin_stage(self, request: IRequest) -> bytes:
         """Begin a rollout stage: give the request's new value (`next`) to programs on the listed hosts (`on`)."""
-        return await self._respond(request, await self._stage_write(request, self._context.writer))
+        return await self._respond(request, self._stage_write(request, self._context.writer))
 
     async def dry_run_stage(self, request: IRequest) -> bytes:
         """Validate a PUT of /v1/rollout, and write nothing."""
-        write = await self._stage_write(request, self._context.writer.dry_run())
+        write = self._stage_write(request, self._context.writer.dry_run())
         return await self._respond(request, write, is_dry_run=True)
 
-    async def _stage_write(self, request: IRequest, writer: Writer) -> Write:
+    def _stage_write(self, request: IRequest, writer: Writer) -> Write:
         body, context = Body(request, ("on", "next", "id", "old")), self._context
         if not body.strings("on") or not body.has("next"):
             raise ProblemError(400, "a stage needs host names in `on`, and the new value (an object) in `next`")
@@ -70,13 +66,9 @@ class RolloutRoutes:
         old: Value = body.optional("old", (dict,), None)
         start = Stamp(self._wall_clock(), 0, context.store.writer)
         stage = Stage(self._hosts(body), body.optional("next", (dict,), {}), rollout_id, start)
-        context.writer.drafts.of(dict(stage.next))  # reject an oversized value before querying hosts
-        if not await self._can_read(stage.on):
-            raise ProblemError(
-                409,
-                "none of these hosts would read the new value: each is a non-member, a Serf agent, or a node too old"
-                " for rollouts",
-            )
+        context.writer.drafts.of(dict(stage.next))  # reject an oversized value first
+        if not self._can_read(stage.on):
+            raise ProblemError(409, "none of these hosts would read the new value: no node runs on them")
         return partial(begin_stage, writer, stage, condition_of(request), old=old, force=forced(request))
 
     async def add_hosts(self, request: IRequest) -> bytes:
@@ -123,23 +115,12 @@ class RolloutRoutes:
             )
         return hosts
 
-    async def _can_read(self, names: Collection[str]) -> bool:
-        """Return whether any of these hosts supports staged rollouts. Unresponsive hosts count as supporting them."""
+    def _can_read(self, names: Collection[str]) -> bool:
+        """Return whether any of these hosts runs a node."""
         context, membership = self._context, self._context.membership
         if context.name in names or context.writer.not_ready or membership.problem():
             return True  # it may not know the members yet; the writer reports why
-        nodes = [each for each in membership.members() if each.name in names and HTTP_TAG in each.tags]
-        if any(VERSION_TAG in each.tags for each in nodes):
-            return True
-        if not nodes:
-            return False
-        try:
-            asked = await membership.query(QueryRequest(EVENT_NAME, timeout_s=QUERY_TIME_MAX_S))
-        except LocalProtocolError:  # too many queries in flight
-            return True
-        statuses = {name: decode_host_status(answer) for name, answer in asked.answers}
-        old = [name for name, each in statuses.items() if each is None or not each.knows_stages]
-        return any(each.name not in old for each in nodes)
+        return any(each.name in names and HTTP_TAG in each.tags for each in membership.members())
 
     def applied(self, request: IRequest) -> bytes:
         """Record a local program's report on whether it works with the value."""

@@ -60,7 +60,7 @@ class StatusTests(CommandTestCase):
             {"path": ".long", "names": ["long"], "removed": False},
             {"path": ".old", "names": ["old"], "removed": True, "time": 1.0},
         ]
-        told = [{**change, **each, "by": by} for each in lost]
+        told = [{**change, **each, "by": by, "restore": [each] * (each["path"] != ".long")} for each in lost]
         self.script = {
             "GET /v1/status": [answer(200, STATUS | {"lost": told})],
             "GET /v1/fleet": [answer(200, FLEET)],

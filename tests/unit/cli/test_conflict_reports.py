@@ -80,7 +80,6 @@ class ConflictReportTests(CommandTestCase):
             ({"a": []}, {"a": HOSTS}, {"a": [1]}),
             ({"a": {"x": 0, "y": 0}}, {"a": {"x": 1, "y": 0}}, {"a": None}),
             ({"a": {"x": 0, "y": 0}}, {"a": {"x": 1, "y": 0}}, {"a": False}),
-            ({"a": {"x": 0}}, {"a": 5}, {"a": {"x": 1}}),
             (
                 {"f": {"a": {"targeting": {"x": 0}}}},
                 {"f": {"a": {"targeting": {"x": 1}}}},
@@ -89,7 +88,7 @@ class ConflictReportTests(CommandTestCase):
         ):
             self.conflict(base, ann, bob, bob_for_s=3600.0)
             [conflict] = self.node.get("/v1/status").json["lost"]
-            assert (conflict["hidden_until"], conflict["by"]["author"]) == (3603.0, "bob")
+            assert (conflict.get("hidden_until"), conflict["by"]["author"]) == (3603.0, "bob"), conflict
             assert (self.restore(), context_of(self.node.store.current).overrides) == (ann, frozenset())
 
     def test_a_hidden_change_is_not_called_overwritten(self):

@@ -55,7 +55,3 @@ class HostStatusTests(SynchronousTestCase):
         for held in (b"true", b'"x"', b"-1", b"NaN", b"Infinity", b"null"):
             found = decode_host_status(b'{"tag": "x", "held_s": %b, "trouble": 7}' % held)
             assert (found.held_s, found.problem) == (None, "")
-
-    def test_early_versions_do_not_know_rollouts(self) -> None:
-        assert not decode_host_status(b'{"tag": "1-x"}').knows_stages
-        assert decode_host_status(b'{"tag": "1-x", "applied": null}').knows_stages

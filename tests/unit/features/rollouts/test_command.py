@@ -235,8 +235,7 @@ class RolloutTests(CommandTestCase):
         assert self.rolled_out(*advice.split())[0] == {"flags": {"sale": False}}
 
     def test_nothing_is_written_without_a_host_in_the_first_stage(self) -> None:
-        """Hosts of older versions are in no stage, and the user hears of them."""
-        self.members_respond({"n1": '{"tag": "5-0"}'})
+        self.members_respond({})
         status, _, err = self.run_("rollout", '.release="v1.3"', "--check", "true")
         assert (status, self.node.store.current.value) == (2, OLD)
         check_wording(err)

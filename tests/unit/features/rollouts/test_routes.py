@@ -4,12 +4,10 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from twisted.internet.defer import fail, succeed
 from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.errors import BusyError, JournalError
-from onevalue.common.members import QueryResult
+from onevalue.common.errors import JournalError
 from onevalue.common.secret_files import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical, tag_of
@@ -36,10 +34,6 @@ class RolloutTestCase(SynchronousTestCase):
         nodes = [make_member(name, http="http:8080") for name in NODES]
         self.node.membership.set_members(make_member("agent"), make_member("new", http="http:8080", ov="0.2.0"), *nodes)
         self.answer()
-
-    def answer(self, **answers: bytes) -> None:
-        """Have these members answer each question. Silence does not keep a host from a stage."""
-        self.node.membership.query_result = succeed(QueryResult((), tuple(answers.items())))
 
     def send(self, method: str, path: str, document: Mapping[str, Any] | None = None, **headers: str) -> Response:
         """Send a request with a JSON body."""
@@ -85,16 +79,12 @@ class StageTests(RolloutTestCase):
         assert self.node.get("/get").body == canonical(dict(OLD))
 
     def test_a_host_must_be_able_to_read_the_new_value(self) -> None:
-        """Refuse a stage of strangers, Serf agents and nodes that do not know rollouts. One good host is enough."""
-        self.answer(n2=b'{"tag": "5-0"}', new=b"", n3=b'{"tag": "5-0", "applied": null}')
+        """Non-members and Serf agents cannot. One node is enough."""
         for hosts, status in (
             (["n7"], 409),
             (["agent"], 409),
-            (["n2", "n7", "agent"], 409),
-            (["n2", "n3"], 200),
-            (["n2", "n4"], 200),
-            (["n2", "n1"], 200),
-            (["n2", "new"], 200),
+            (["n2", "n7", "agent"], 200),
+            (["n1"], 200),
         ):
             before = self.value
             assert self.begin(*hosts).status == status, hosts
@@ -104,11 +94,6 @@ class StageTests(RolloutTestCase):
         """It may not know the members yet, and a client tries again only after 503."""
         self.node.context.writer.close()
         assert self.begin("n7").status == 503
-
-    def test_a_node_that_cannot_ask_the_hosts_begins_the_stage(self) -> None:
-        """Too many questions may be under way."""
-        self.node.membership.query_result = fail(BusyError("64 queries are under way already"))
-        assert self.begin("n2").status == 200
 
     def test_the_next_stage_keeps_the_old_value(self) -> None:
         self.begin("n1")
