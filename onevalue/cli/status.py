@@ -18,7 +18,7 @@ from onevalue.cli.terminal import Style, ago, span, styled, write_json
 from onevalue.cli.ttl import override_lines
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.document.excerpts import clipped
+from onevalue.document.diffs import clipped
 from onevalue.document.paths import command_for, path_text
 from onevalue.store.stage import plain
 

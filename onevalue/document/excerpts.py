@@ -1,22 +1,13 @@
-"""Show the part of a long text or value that matters: the position of an error, or a difference."""
+"""Show where in a string an error is: its line, with a caret under the position."""
 
-from os.path import commonprefix
 from unicodedata import category, east_asian_width
 
 from onevalue.common.errors import NoJsonError
 from onevalue.common.escaping import blanked
-from onevalue.document.paths import Path, differences, path_text
-from onevalue.document.values import Value, canonical
 
 SHOWN_MAX = 76
 """Maximum number of characters of a line to show around the error."""
 
-VALUE_SHOWN_MAX = 80
-"""Maximum number of characters of a value, or of a path, in the report of a conflict."""
-
-DIFFERENCES_SHOWN_MAX = 5
-
-_CONTEXT_LENGTH = 20
 _NO_WIDTH = ("Mn", "Me", "Cf")  # combining accents and joiners
 
 
@@ -36,20 +27,3 @@ def excerpt(text: str, at: int) -> str:
     before = (char for char in shown[: column - first] if category(char) not in _NO_WIDTH)
     margin = sum(1 + (east_asian_width(char) in "WF") for char in before)
     return f"    {shown}\n    {' ' * margin}^"
-
-
-def clipped(text: str, start: int = 0) -> str:
-    """Return a short text whole, and of a long one the VALUE_SHOWN_MAX characters from `start`."""
-    if len(text) <= VALUE_SHOWN_MAX:
-        return text
-    return "..." * (start > 0) + text[start : start + VALUE_SHOWN_MAX] + "..." * (len(text) > start + VALUE_SHOWN_MAX)
-
-
-def diff_lines(old: Value, new: Value, path: Path) -> list[str]:
-    """Return a bounded diff of the values at `path`, with lines such as `.hosts.7: "a" -> "b"`."""
-    found, lines = list(differences(old, new, path)), []
-    for key, sides in found[:DIFFERENCES_SHOWN_MAX]:
-        texts = [canonical(sides[side]).decode() if side in sides else "nothing" for side in ("old", "new")]
-        start = max(0, len(commonprefix(texts)) - _CONTEXT_LENGTH)  # noqa: RUF071  # compares strings, not paths
-        lines.append(f"{clipped(path_text(key))}: {' -> '.join(clipped(text, start) for text in texts)}")
-    return lines + [f"and {len(found) - len(lines)} more"] * (len(found) > len(lines))

@@ -4,7 +4,7 @@ import json
 import re
 from typing import NamedTuple
 
-from onevalue.document.excerpts import VALUE_SHOWN_MAX, diff_lines
+from onevalue.document.diffs import VALUE_SHOWN_MAX, diff_lines
 from onevalue.document.paths import ABSENT, command_for
 from onevalue.document.values import canonical, tag_of
 from onevalue.store.crdt.attribution import last_write
