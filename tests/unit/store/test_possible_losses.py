@@ -9,7 +9,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.store.crdt.causal import CONFLICTS_MAX, POSSIBLE_LOSSES_MAX, TOMBSTONES_MAX, WRITERS_MAX, CausalContext
 from onevalue.store.crdt.causal_parser import context_from_json
-from onevalue.store.crdt.local_writes import apply_write
+from onevalue.store.crdt.local_writes import Intent, after_expiry, apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.state import State, context_of, with_context
 from tests.support import writes
@@ -82,6 +82,15 @@ class QuietTests(SynchronousTestCase):
 
     def test_a_fleet_with_many_past_writers(self):
         self.assert_quiet(after_many_writers(FIRST))  # the writer of .a and .b is pruned on both sides
+
+    def test_an_override_that_outlasts_many_writers_expires_once(self):
+        base = after_many_writers(writes.write(FIRST, {"a": 1}, "oncall", for_s=60.0))
+        merged = merge(write(base, "n1", {"b": 1}), write(base, "n2", {"c": 1}))
+        [timer] = context_of(merged).timers
+        draft = State(Generation(merged.generation + 1), after_expiry(merged, timer), "n3", 61.0)
+        expired = writes.received(apply_write(merged, draft, "n3", Intent(expires=timer)))
+        result = merge(merged, expired)
+        assert (result.tag, result.value["a"], context_of(result).possible_losses) == (expired.tag, 0, {})
 
     def test_many_concurrent_writes_and_removals(self):
         base = write(FIRST, "n0", numbered(1000, 0, "x") | numbered(1000, 0, "y"))
