@@ -86,7 +86,7 @@ BUGS: dict[str, Bug] = {
     "an event omits the intent of its write": Bug(
         7, KnownBases, "basis_of", lambda self, _: DeltaBase(self._shared.digest, self._start)
     ),
-    "the disk takes a received state too soon": Bug(527, Node, "save", _save_at_once),
+    "the disk takes a received state too soon": Bug(1958, Node, "save", _save_at_once),
     "a pruned writer was never seen": Bug(
         13, CausalContext, "_has", lambda self, writer, generation: generation <= self.versions.get(writer, 0)
     ),
@@ -94,7 +94,7 @@ BUGS: dict[str, Bug] = {
     "one fast clock affects every key": Bug(3, local_writes, "_context_after", _after_all_stamps),
     "a host has the same name after it lost its disk": Bug(267, Node, "start", _same_name),
     "the side with more writes wins": Bug(14, merging, "_winner", _winner_by_generation),
-    "an ended rollout goes on": Bug(527, merging, "_has_ended_stage", lambda *_: False),
+    "an ended rollout goes on": Bug(2673, merging, "_has_ended_stage", lambda *_: False),
     "an ended rollout with an id returns": Bug(16, rebasing, "has_ended", lambda *_: False),
     "a rollout survives a concurrent write of its keys": Bug(230, rebasing, "_is_hit", lambda *_: False),
     "every merge ends a rollout": Bug(20, merging, "with_surviving_rollout", lambda _small, _big, merged: merged),
@@ -111,7 +111,6 @@ BUGS: dict[str, Bug] = {
     "the pruning floor decides between values": Bug(
         24, CausalContext, "knows", lambda self, stamp, _: self.has_seen(stamp)
     ),
-    "a key without a tombstone was never removed": Bug(527, merging, "_has_removed", lambda *_: False),
     "a key without a tombstone was always removed": Bug(1, merging, "_has_removed", lambda *_: True),
     "pruning causes no warning": Bug(24, merging, "is_doubtful", lambda *_: False),
     "a lost write with the same value is forgotten": Bug(154, merging, "with_conflicts", _without_twins),

@@ -298,7 +298,7 @@ class MembersAndStatusTests(SynchronousTestCase):
         """Return the URL of each member's HTTP service; null if it has none."""
         node = WebNode()
         node.membership.set_members(
-            make_member("n1", http="http:8080", role="web"),
+            make_member("n1", http="http:8080", role="web", is_old=True),
             make_member("n2", "fd00::2", suspect=True, http="https:8443"),
             make_member("n3", "10.0.0.3", status=Status.FAILED),
             make_member("n4", "10.0.0.4", status=Status.LEFT, http="-"),
