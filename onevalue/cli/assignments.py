@@ -28,11 +28,7 @@ def is_assignment(text: str) -> bool:
 
 
 def assignments_in(arguments: Sequence[str]) -> list[Assignment]:
-    """Parse the arguments of `set` or `rollout`. Return no assignments if the only argument is a whole value.
-
-    Raises:
-        UsageError: an argument is malformed, or two assignments overlap.
-    """
+    """Parse the arguments of `set` or `rollout`; none for a whole value. Raise UsageError if invalid or overlapping."""
     if len(arguments) == 1 and not is_assignment(arguments[0]):
         require_text(arguments[0])
         return []
@@ -102,5 +98,4 @@ def patch_of(keys: Mapping[Path, Value], old: Value, at: Path = ()) -> Value:
 
 
 def sets_list_element(keys: Mapping[Path, Value], value: Value) -> bool:
-    """Return whether one of the keys is inside a list."""
     return any(isinstance(find(value, path[:end]), list) for path in keys for end in range(len(path)))

@@ -13,7 +13,6 @@ from onevalue.store.reports import step_between
 from onevalue.store.state import State
 
 VALUE_SHOWN_MAX = 40
-"""Maximum length of a value in a change line, in characters."""
 
 CHANGES_SHOWN_MAX = 5
 """Changes listed per write. The rest are counted."""
@@ -47,7 +46,6 @@ def _brief_at(path: Path, value: Value) -> str | None:
 
 
 def brief(value: Value) -> str:
-    """Format a value as truncated JSON."""
     return shortened(json_text(value), VALUE_SHOWN_MAX)
 
 
@@ -90,13 +88,11 @@ def credit(state: State) -> str:
 
 
 def entry(reading: Reading, lines: Sequence[str]) -> str:
-    """Format a write for a terminal: tag, time, author and message, followed by `lines`."""
     head = f"{reading.tag}  {utc(reading.state.time)}  {credit(reading.state)}"
     return "".join(f"{line}\n" for line in (head, *(f"    {each}" for each in lines)))
 
 
 def diff(old: Value, new: Value, out: TextIO) -> str:
-    """Return a unified diff of two values as indented JSON."""
     styles: Mapping[str, Style] = {"-": Style.BAD, "+": Style.GOOD}
     lines = list(difflib.unified_diff(_lines(old), _lines(new), lineterm=""))[2:]  # skip the file names
     shown = ("  ..." if line.startswith("@@") else line for line in lines[1:])

@@ -15,7 +15,6 @@ from onevalue.store.schema_files import SCHEMA_SIZE_MAX
 
 
 def add_check_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `check`."""
     parser.usage = "%(prog)s FILE [options]"
     parser.description = """\
 Check that a node would accept the value in a file, for example in CI. No node is contacted.
@@ -46,7 +45,6 @@ def check(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 
 
 def _value(source: str, err: TextIO) -> Value:
-    """Read the value from a file, or parse `source` itself if it looks like JSON."""
     try:
         return value_from(source.removeprefix(FILE_MARK), VALUE_SIZE_DEFAULT, err=err, assumes_numbers=True)
     except FileNotFoundError:

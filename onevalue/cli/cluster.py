@@ -12,17 +12,7 @@ from urllib.parse import urlencode
 
 from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, fleet_of, print_problems
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.subcommand import (
-    Exit,
-    Subcommand,
-    UsageError,
-    cell,
-    path_in,
-    seconds,
-    standard_input,
-    table,
-    within,
-)
+from onevalue.cli.subcommand import Exit, Subcommand, UsageError, cell, path_in, seconds, standard_input, table, within
 from onevalue.cli.terminal import Style, json_for, styled, write_json
 from onevalue.client.responses import Document, Response, document_of
 from onevalue.common.errors import ClientError, RefusedError, RemoteProtocolError
@@ -42,7 +32,6 @@ KEY_INPUT_SIZE_MAX = 16384
 
 
 def add_members_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `members`."""
     parser.description = """\
 List the members of the cluster, including those that have failed or left, with the round-trip time to each.
 Then report any problems.
@@ -54,7 +43,6 @@ Then report any problems.
 
 
 def members(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    """List the members."""
     query = "" if options.rtt_from is None else "?" + urlencode({"rtt_from": options.rtt_from})
     nodes = nodes_of(options)
     document = document_of(nodes.read(f"/v1/members{query}"))
@@ -116,7 +104,6 @@ def _tags(tags: object, *, without: Sequence[str]) -> str:
 
 
 def add_query_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `query`."""
     parser.usage = "%(prog)s NAME [PAYLOAD] [options]"
     parser.description = """\
 Send a query to all members, as `serf query` does, and print their responses.
@@ -145,7 +132,6 @@ Send a query to all members, as `serf query` does, and print their responses.
 
 
 def query(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    """Send a query to all members, and print their responses."""
     body = {
         "name": options.name,
         **_payload(options.payload),
@@ -176,7 +162,6 @@ def _responses_table(document: Document, *, acks: bool) -> str:
 
 
 def add_event_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `event`."""
     parser.usage = "%(prog)s NAME [PAYLOAD] [options]"
     parser.description = """\
 Send a user event to all members, as `serf event` does.
@@ -193,7 +178,6 @@ Send a user event to all members, as `serf event` does.
 
 
 def event(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    """Send a user event to all members."""
     body = {"name": options.name, **_payload(options.payload), "coalesce": options.coalesce or None}
     document = document_of(nodes_of(options, writes=True).post("/v1/event", body, "the event was sent"))
     out.write(json_for(document, out) if options.json else f"sent {cell(document.get('sent'))}\n")
@@ -201,14 +185,12 @@ def event(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
 
 
 def _payload(text: str) -> dict[str, str]:
-    """Return the payload as a field of a request body, or no field if it is empty."""
     if text != "-":
         return {"payload": text} if text else {}
     return {"payload_base64": base64.b64encode(standard_input(PAYLOAD_SIZE_MAX)).decode()}
 
 
 def add_force_leave_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `force-leave`."""
     parser.usage = "%(prog)s NAME [options]"
     parser.description = """\
 Mark a failed member as having left, when it is not coming back.
@@ -221,7 +203,6 @@ Mark a failed member as having left, when it is not coming back.
 
 
 def force_leave(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    """Mark a failed member as having left."""
     body = {"name": options.name, "prune": options.prune or None}
     document = document_of(nodes_of(options, writes=True).post("/v1/force-leave", body, "the member was removed"))
     done = f"{cell(document.get('name'))} {'is forgotten' if options.prune else 'counts as left'}\n"
@@ -230,7 +211,6 @@ def force_leave(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
 
 
 def add_keys_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `keys`."""
     parser.usage = "%(prog)s {list,install,use,remove} [options]"
     parser.description = """\
 List or change the encryption keys of the cluster. Run this on the host of a node. To replace old.key by new.key:
@@ -250,7 +230,6 @@ List or change the encryption keys of the cluster. Run this on the host of a nod
 
 
 def keys(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """List or change the encryption keys of the cluster."""
     try:
         document = document_of(_send_key_request(options))
     except RefusedError as error:

@@ -11,7 +11,6 @@ SHELLS = ("bash", "zsh", "fish")
 
 
 def add_completion_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `completion`."""
     parser.usage = "%(prog)s {bash,zsh,fish}"
     parser.description = """\
 Print a script that adds Tab completion of commands and options to your shell.
@@ -23,7 +22,6 @@ Print a script that adds Tab completion of commands and options to your shell.
 
 
 def completion(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    """Print the completion script for the given shell."""
     import shtab  # noqa: PLC0415  # only needed here
 
     command = argparse.ArgumentParser("onevalue", add_help=False)

@@ -16,7 +16,6 @@ from onevalue.document.paths import path_text
 
 
 def add_dismiss_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `dismiss`."""
     parser.usage = "%(prog)s [PATH] [options]"
     parser.description = """\
 Accept the current value of keys where a concurrent write has overwritten a change. All hosts stop reporting these

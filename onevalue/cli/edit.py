@@ -20,24 +20,10 @@ from onevalue.cli.sources import value_from
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, add_path
 from onevalue.cli.terminal import indented
 from onevalue.cli.write_warnings import warn_of_types
-from onevalue.cli.writing import (
-    Write,
-    add_message_option,
-    replacement,
-    send_confirmed,
-    warn_of_rollout,
-)
+from onevalue.cli.writing import Write, add_message_option, replacement, send_confirmed, warn_of_rollout
 from onevalue.client.responses import Reading, reading_of
 from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
-from onevalue.document.paths import (
-    MergeConflictError,
-    Path,
-    find,
-    merged,
-    path_text,
-    value_at_path,
-    with_key,
-)
+from onevalue.document.paths import MergeConflictError, Path, find, merged, path_text, value_at_path, with_key
 from onevalue.document.values import Value, is_same
 from onevalue.store.crdt.registers import diff as diff_of
 from onevalue.store.crdt.registers import overlay
@@ -54,7 +40,6 @@ SCHEMA_VIOLATION = 422
 
 
 def add_edit_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `edit`."""
     parser.usage = "%(prog)s [PATH] [options]"
     parser.description = """\
 Open the value in your editor, show a diff, and write it after you confirm.
@@ -72,7 +57,6 @@ block until you close the file; `code`, `subl`, `gedit` and others get the right
 
 
 def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Change the value in an editor."""
     path: Path = options.path
     if not sys.stdin.isatty():
         raise UsageError("edit is interactive and needs a terminal. In scripts, use: onevalue set .percent=25")

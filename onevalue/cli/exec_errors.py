@@ -22,7 +22,6 @@ def why_missing(program: str) -> str | None:
 
 
 def why_not_started(program: str, error: OSError) -> str:
-    """Explain an OSError from starting a program."""
     return f"cannot run {program}: {_shebang_problem(program) or error.strerror}"
 
 

@@ -13,7 +13,6 @@ from onevalue.document.paths import Path, command_for, path_text
 from onevalue.document.values import Value
 
 WARNING_LENGTH_MAX = 500
-"""Maximum length of a warning from a node, in characters."""
 
 REPLACED_FLAGS_MAX = 10
 """Maximum number of warnings about flags that plain values have replaced."""
@@ -25,9 +24,7 @@ def warn_about_flags(
     """Print warnings about the flags in a value.
 
     Args:
-        value: the value.
         done: the word for what succeeded despite the warnings, such as "written".
-        err: standard error.
         response: the node's response to the write. Its warnings take precedence, because the node knows which consumers
             are configured.
         before: the previous value, if known.
@@ -54,7 +51,6 @@ def plain_flags(value: Value) -> dict[str, Value]:
 
 
 def _replaced(before: Mapping[str, Value], plain: Mapping[str, Value]) -> Iterator[str]:
-    """Yield a warning for each flagd-format flag that a plain value has replaced."""
     from onevalue.document.flag_documents import is_flag  # noqa: PLC0415  # as above
     from onevalue.document.flag_switch import switched  # noqa: PLC0415  # as above
 

@@ -5,15 +5,7 @@ from typing import TextIO
 from urllib.parse import urlencode
 
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.subcommand import (
-    CommandError,
-    Exit,
-    Subcommand,
-    add_path,
-    printable,
-    seconds,
-    within,
-)
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, add_path, printable, seconds, within
 from onevalue.cli.terminal import write_json
 from onevalue.client.responses import reading
 from onevalue.common.limits import STALE_MAX_S, WAIT_MAX_S
@@ -23,7 +15,6 @@ from onevalue.store.state import GENERATION_MAX
 
 
 def add_get_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `get`."""
     parser.usage = "%(prog)s [PATH] [options]"
     parser.description = """\
 Print the value, or one key.
@@ -60,7 +51,6 @@ Print the value, or one key.
 
 
 def get(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Print the value, or one key."""
     numbers = {"max_stale": options.max_stale, "min_generation": options.min_generation, "wait": options.wait}
     wanted = {
         name: f"{number:g}" if name != "min_generation" else number
@@ -86,7 +76,6 @@ def get(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 
 
 def key_in(value: Value, path: Path) -> Value:
-    """Return the value at `path`. Raise CommandError, naming a similar key, if there is none."""
     try:
         return value_at_path(value, path)
     except PathError as error:

@@ -12,14 +12,11 @@ from onevalue.common.errors import UnreachableError
 from onevalue.store.heartbeats import INTERVAL_S, Progress
 
 TICK_S = 1.0
-"""Interval between checks for a state change."""
 
 SIGN_OFF_TIME_MAX_S = 1.0
 
 
 class Heartbeat:
-    """Reports a watcher's state."""
-
     def __init__(self, nodes: Nodes, program: str, progress: Progress) -> None:
         self._nodes = nodes
         self._identity = {"id": secrets.token_hex(8), "program": PurePath(program).name}

@@ -32,7 +32,6 @@ LIMIT_MAX = 10_000
 
 
 def add_history_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `history`."""
     parser.usage = "%(prog)s [PATH] [options]"
     parser.description = """\
 List the writes in the node's history, newest first: who wrote, when and why, and what each write changed.
@@ -47,7 +46,6 @@ List the writes in the node's history, newest first: who wrote, when and why, an
 
 
 def history(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    """List the states that the node has held."""
     nodes, path, limit = nodes_of(options), options.path, options.limit
     if options.json and not path:
         write_json(_newest(nodes, limit), out)
@@ -157,7 +155,6 @@ def _written_elsewhere(entries: Sequence[Reading], found: Reading) -> set[str]:
 
 
 def entries_in(document: Document, name: str = "history") -> list[Reading]:
-    """Parse the list of states in a field of a response."""
     entries = document.get(name)
     if not isinstance(entries, list):
         raise RemoteProtocolError("invalid response: the history is missing")

@@ -37,7 +37,6 @@ _PLAIN_NAME = re.compile(r"\w[\w. -]{0,63}")  # needs no escaping in /etc/defaul
 
 
 def add_init_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `init`."""
     parser.description = """\
 Secure a cluster: create a key file, which hosts need in order to join, and a token file, which clients need in \
 order to write. Run this on one host, and follow the printed steps. Existing files are never changed.
@@ -62,7 +61,6 @@ order to write. Run this on one host, and follow the printed steps. Existing fil
 
 
 def init(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    """Create the files, and print the next steps."""
     from onevalue.common.secret_files import key_file, token_file  # noqa: PLC0415  # it loads Twisted
 
     name = options.cluster_name or os.environ.get("ONEVALUE_CLUSTER_NAME", "")
@@ -103,7 +101,6 @@ def _create(path: Path, text: str) -> bool:
 
 
 def _next_steps(key: Path, tokens: Path, name: str, hosts: Iterable[str], elsewhere: Iterable[str]) -> str:
-    """Return the commands that copy the files, start the nodes and write a value."""
     directory = f"{key.parent}/".replace("//", "/")
     copies = [join(["scp", "-p", str(key), str(tokens), f"{host}:{directory}"]) for host in elsewhere]
     joined = ["--join", ",".join(hosts)] if hosts else []

@@ -120,25 +120,18 @@ exit status:
 """
 
 EPILOG = "See `onevalue help` for the exit statuses.\n"
-"""The last line of each subcommand's `--help`."""
 
 HELP_WIDTH = 100
-"""Width to which a subcommand's description is wrapped."""
 
 _NEGATIVE_NUMBER = re.compile(r"-[0-9]+(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?$|-\.[0-9]+$")
 
 
 class Parser(argparse.ArgumentParser):
-    """An argparse parser that prints two-line errors, and starts its help with examples.
-
-    Attributes:
-        intro: the description and the examples.
-    """
+    """An argparse parser that prints two-line errors, and starts its help with examples."""
 
     intro = ""
 
     def format_help(self) -> str:
-        """Return the intro, followed by the usage and the options."""
         return f"{self.intro}\n\n{super().format_help()}"
 
     def parse(self, words: Sequence[str]) -> argparse.Namespace:
@@ -156,13 +149,11 @@ class Parser(argparse.ArgumentParser):
         return options
 
     def error(self, message: str) -> NoReturn:
-        """Print the error and a pointer to `--help`, and exit."""
         self._err.write(f"{self.prog}: {message}\nSee `{self.prog} --help`.\n")
         self.exit(Exit.USAGE)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the command line, and return the exit status."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(encoding="utf-8", errors="backslashreplace")  # JSON is UTF-8, whatever the locale
@@ -253,7 +244,6 @@ def _fail(problem: object, status: Exit) -> Exit:
 
 
 def _missing_module_advice(error: ModuleNotFoundError) -> str:
-    """Return advice for a missing third-party or platform module."""
     if error.name in UNIX_MODULES:
         return "needs Linux or macOS. To use a node on another host: onevalue get --url HOST"
     # The node's dependencies are missing after `pip install --no-deps`.
@@ -261,7 +251,6 @@ def _missing_module_advice(error: ModuleNotFoundError) -> str:
 
 
 def _hint_for(error: ClientError, options: argparse.Namespace) -> str:
-    """Return a hint to append to an error message, or ""."""
     if error.status == 401:
         return " (here: ONEVALUE_TOKEN or --token-file)"
     if isinstance(error, UnreachableError) and not re.search(r": 5\d\d ", str(error)):  # a 5xx means a node is there

@@ -29,7 +29,6 @@ WRAPPERS = (
 
 
 def add_once_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `once`."""
     forms = ("[options] NAME COMMAND...", "--list", "--forget NAME", "--forget PATTERN --older-than TIME")
     parser.usage = "\n       ".join(f"%(prog)s {form}" for form in forms)
     parser.description = f"""\
@@ -126,7 +125,6 @@ def _list(nodes: Nodes) -> Document:
 
 
 def _forget_old(nodes: Nodes, pattern: str, age_s: float, out: TextIO) -> int:
-    """Forget the matching tasks that ended at least `age_s` ago, and print their names."""
     now = time.time()
     for task in _list(nodes)["tasks"]:
         least_s = age_s if task["status"] is not None else max(age_s, 2 * SILENCE_MAX_S)  # it may still be running
@@ -137,7 +135,6 @@ def _forget_old(nodes: Nodes, pattern: str, age_s: float, out: TextIO) -> int:
 
 
 def _table(response: Document) -> str:
-    """Format the task list as a table."""
     rows = []
     for task in response["tasks"]:
         status = task["status"]

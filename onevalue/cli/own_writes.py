@@ -34,7 +34,6 @@ SEEN_MAX = 2 * LIMIT_MAX
 """Maximum number of writes that are remembered as seen: twice the length of the longest history."""
 
 LINE_SHOWN_MAX = 200
-"""Maximum length of a line in ONEVALUE_CHANGES."""
 
 CURSOR_SIZE_MAX = 512
 """Bytes of the cursor file to read. A cursor has under 100, so a longer file is something else."""
@@ -49,12 +48,7 @@ Key = tuple[str, float]
 
 @dataclass(frozen=True)
 class LocalWrite:
-    """A write that this node accepted.
-
-    Attributes:
-        reading: the resulting state.
-        before: the newest known earlier state, or None.
-    """
+    """A write that this node accepted. `before` is the newest known earlier state."""
 
     reading: Reading
     before: State | None
@@ -230,7 +224,6 @@ class WriteNotifier:
     """Runs the user's program for each new write in turn. A stop signal takes effect only between runs.
 
     Args:
-        program: the program to run.
         writes: finds the writes.
         log: receives failures. The failed step is retried at the next `catch_up`.
         all_writes: also run for writes that changed nothing.
@@ -319,10 +312,7 @@ def run_for_own_writes(
         StateFollower(),
     )
     lost = False
-    with (
-        suppress(EndedError),
-        handling({**dict.fromkeys(stop_signals(), notifier.end), signal.SIGALRM: notifier.kill}),
-    ):
+    with suppress(EndedError), handling({**dict.fromkeys(stop_signals(), notifier.end), signal.SIGALRM: notifier.kill}):
         for event in subscribe(nodes, follower, secrets.SystemRandom(), time.sleep):
             match event:
                 case Disconnected():

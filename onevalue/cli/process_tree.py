@@ -22,7 +22,6 @@ SHELL = "/bin/sh"
 PROC = Path("/proc")
 
 POLL_INTERVAL_S = 0.02
-"""Interval between checks for a signal or for the command's exit."""
 
 SCAN_INTERVAL_S = 0.2
 """The polling interval while only descendants remain. It is longer because each check lists all processes."""
@@ -34,7 +33,6 @@ PR_SET_CHILD_SUBREAPER = 36
 
 
 def signals(*names: str) -> list[signal.Signals]:
-    """Return the numbers of the named signals, skipping any that this platform lacks."""
     return [getattr(signal, name) for name in names if hasattr(signal, name)]
 
 

@@ -35,7 +35,6 @@ class EndedError(BaseException):
 
 @contextmanager
 def handling(handlers: Mapping[signal.Signals, Callable[..., Any] | signal.Handlers]) -> Iterator[None]:
-    """Install signal handlers for the duration of the context."""
     before = {number: signal.signal(number, handler) for number, handler in handlers.items()}
     try:
         yield
@@ -60,7 +59,6 @@ class Program:
     Stopping a run also stops all its child processes. If the program exits by itself, its children can keep running.
 
     Args:
-        command: the program and its arguments.
         environ: the base environment, to which each run adds variables.
         progress: records each run.
 

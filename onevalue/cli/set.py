@@ -37,7 +37,6 @@ from onevalue.document.values import Value, canonical, is_same
 
 
 def add_set_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `set`."""
     parser.usage = "%(prog)s VALUE | .PATH=VALUE... [options]"
     parser.description = """\
 Write the value, or some of its keys, and print the new state's tag once the node has stored it on disk. On a
@@ -102,7 +101,6 @@ terminal, show what changed and how many hosts are in sync.
 
 
 def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Write the value or some keys, and print the tag of the new state."""
     _check_usage(options)
     assignments = assignments_in(options.value)
     nodes = nodes_of(options, writes=True)
@@ -181,14 +179,12 @@ def _conflict_write(nodes: Nodes, conflict_id: str, before: Reading) -> tuple[di
 
 
 def _restoring_write(nodes: Nodes, wanted: str, *, force: bool) -> tuple[Write, Reading]:
-    """Return the write that restores an earlier value, and the current state."""
     before = nodes.whole()
     write = replacement(find_in_history(nodes, wanted).value, before)
     return replace(write, if_match=None) if force else write, before
 
 
 def _whole_write(options: argparse.Namespace, nodes: Nodes, err: TextIO) -> tuple[Write, Reading | None]:
-    """Return the write that replaces the whole value, and the current state if it can be read."""
     value: Value = options.string
     text = FILE_MARK + STANDARD_INPUT if options.stdin or options.value == [STANDARD_INPUT] else "".join(options.value)
     if options.string is not None:

@@ -30,10 +30,8 @@ def value_from(
     """Read and parse a value.
 
     Args:
-        source: a file path, or `-` for standard input.
         size_max: maximum size of the value as canonical JSON, in bytes.
         name: what to call the source in messages, if not its path.
-        err: receives warnings about ambiguous literals.
         stored: returns the document whose types decide such literals.
         assumes_numbers: whether `0.10` is a number even if none is stored.
 

@@ -35,7 +35,6 @@ LABEL_WIDTH = 9
 
 
 def add_status_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `status`."""
     parser.description = """\
 Show the cluster's health, the value and its author, which hosts are in sync, and what is exposed.
 
@@ -51,7 +50,6 @@ only other hosts have problems, or a conflict is unresolved (see `onevalue dismi
 
 
 def status(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    """Show the health of the fleet and the node."""
     nodes = nodes_of(options)
     document = document_of(nodes.read("/v1/status"))
     fleet = fleet_of(nodes, CHECK_TIME_S if options.check else SETTLE_TIME_S)
@@ -105,7 +103,6 @@ def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, s
 
 
 def _health(fleet: FleetReport, out: TextIO) -> str:
-    """Return the overall health, with the problems if there are any."""
     if not fleet.problems:
         return styled("healthy", Style.GOOD, out)
     why = "; ".join(problem.text for problem in fleet.problems)
@@ -124,7 +121,6 @@ def _value(state: Document, length_max: int = CELL_SHOWN_MAX) -> str:
 
 
 def _changed(state: Document) -> str:
-    """Describe the last change: when, by whom and why."""
     when, author, message = (state.get(name) for name in ("time", "author", "message"))
     if not state.get("generation") or not isinstance(when, int | float):
         return "never: this is the initial value"
@@ -135,7 +131,6 @@ def _changed(state: Document) -> str:
 
 
 def _rollout(document: Document, fleet: FleetReport) -> dict[str, str]:
-    """Return the line for a running rollout, if any."""
     on = (document.get("rollout") or {}).get("on")
     if not on:
         return {}
@@ -225,13 +220,11 @@ def _departure_time(member: Document) -> float | None:
 
 
 def _first_few(clauses: Sequence[str], condition: str) -> Sequence[str]:
-    """Return the first DEPARTED_SHOWN_MAX clauses, followed by a count of the rest."""
     more = len(clauses) - DEPARTED_SHOWN_MAX
     return [*clauses[:DEPARTED_SHOWN_MAX], f"{more} more {condition}"] if more > 0 else clauses
 
 
 def _since(when: object) -> str:
-    """Format the time at which a host went down, or return "" if it is unknown."""
     return f" since {utc(when)} ({ago(time.time() - when)})" if isinstance(when, int | float) else ""
 
 

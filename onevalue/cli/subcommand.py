@@ -27,7 +27,6 @@ _Number = TypeVar("_Number", int, float)
 _CAPITAL_M = re.compile(r"[0-9] ?M(?![A-Za-z])")
 
 CELL_SHOWN_MAX = 80
-"""Maximum length of a table cell, in characters."""
 
 
 class Exit(IntEnum):
@@ -105,7 +104,6 @@ def shortened(text: str, length_max: int = CELL_SHOWN_MAX) -> str:
 
 
 def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """Format a table with aligned columns. An empty `head` omits the header line."""
     lines = [head, *rows] if head else rows
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     return "".join(
@@ -200,17 +198,14 @@ def tag(text: str) -> str:
 
 
 def tag_or_generation(text: str) -> str:
-    """Parse a reference to a write in the history: its tag, or just its generation."""
     return text if text.isascii() and text.isdigit() else tag(text)
 
 
 def add_path(parser: ArgumentParser, what: str) -> None:
-    """Add the optional PATH argument, with the given help text."""
     parser.add_argument("path", nargs="?", type=key_path, default=".", metavar="PATH", help=what)
 
 
 def key_path(text: str) -> Path:
-    """Parse the path of a key, such as `.flags.checkout`."""
     if not text:
         raise ArgumentTypeError("the path is empty. Is a variable unset? The whole value is a single dot")
     text = text if text.startswith(".") else f".{text}"

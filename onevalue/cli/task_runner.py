@@ -70,7 +70,6 @@ class TaskRunner:
         return status
 
     def play(self, steps: Generator[Step, Any, int]) -> int:
-        """Perform all steps, and return the exit status."""
         result: Any = None
         while True:
             try:
@@ -159,7 +158,6 @@ def die_of_sigint() -> None:
 
 
 def why_refused(error: Exception) -> str:
-    """Explain a failed task request, with advice where possible."""
     if isinstance(error, ClientError) and error.status == 404:
         return "the node has no task voters: start all nodes with --task-voters (a single node may name itself)"
     if isinstance(error, ClientError) and "unknown field 'keep'" in str(error):

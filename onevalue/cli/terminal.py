@@ -25,7 +25,6 @@ def styled(text: str, style: Style, out: TextIO) -> str:
 
 
 def json_for(value: object, out: TextIO) -> str:
-    """Format a JSON value for `out`: indented on a terminal, otherwise on one line."""
     text = json_text(value)
     if out.isatty() and isinstance(value, dict | list):
         text = indented(value)

@@ -9,7 +9,6 @@ from onevalue.client.responses import Document
 from onevalue.common.limits import FOR_MAX_S, FOR_MIN_S
 
 KEYS_NAMED_MAX = 3
-"""Keys listed per message."""
 
 _CHANGES = {
     "started": "TTL set for {}",
@@ -21,7 +20,6 @@ _CHANGES = {
 
 
 def add_for_option(parser: argparse.ArgumentParser) -> None:
-    """Add the option `--for`."""
     parser.add_argument(
         "--for",
         dest="for_s",
@@ -32,7 +30,6 @@ def add_for_option(parser: argparse.ArgumentParser) -> None:
 
 
 def override_lines(temporary: Sequence[Document], now: float) -> list[str]:
-    """Return a line per temporary override."""
     lines = []
     for each in temporary:
         until, author, origin = (each.get(name) for name in ("until", "author", "origin"))

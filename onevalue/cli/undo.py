@@ -25,13 +25,7 @@ from onevalue.cli.subcommand import (
 )
 from onevalue.cli.ttl import timer_lines
 from onevalue.cli.value_arguments import key_name
-from onevalue.cli.writing import (
-    Write,
-    add_message_option,
-    replacement,
-    send_confirmed,
-    warn_of_rollout,
-)
+from onevalue.cli.writing import Write, add_message_option, replacement, send_confirmed, warn_of_rollout
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of, reading_of
 from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
@@ -44,7 +38,6 @@ UNDO_OF = "undo of "
 
 
 def add_undo_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `undo`."""
     parser.usage = "%(prog)s [TAG | .PATH] [options]"
     parser.description = """\
 Revert the last write that changed the value, or the write TAG. Shows a diff and asks for confirmation.
@@ -73,7 +66,6 @@ def _target(text: str) -> str | Path:
 
 
 def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Revert a write."""
     nodes = nodes_of(options, writes=True)
     path, wanted = (options.tag, None) if isinstance(options.tag, tuple) else ((), options.tag)
     if wanted is not None and wanted.isdigit():
@@ -142,7 +134,6 @@ def _timers(proposal: Document) -> list[object]:
 
 
 def _proposal(nodes: Nodes, wanted: str | None) -> Document:
-    """Fetch the node's proposal for undoing a write."""
     try:
         document = document_of(nodes.read("/v1/undo" + ("" if wanted is None else f"?tag={wanted}")))
     except RefusedError as error:

@@ -28,12 +28,10 @@ def type_name(value: object) -> str:
 
 
 def key_name(path: Path) -> str:
-    """Return what messages call the key at `path`."""
     return printable(path_text(path)) if path else "the value"
 
 
 def require_text(text: str, path: Path = ()) -> None:
-    """Raise UsageError if an argument can never be a value, whatever is stored."""
     if not text.strip():
         raise UsageError(f"""nothing was given for {key_name(path)}. Is a variable unset? An empty string is '""'""")
     require_utf8(text)
@@ -46,13 +44,7 @@ def require_utf8(text: str) -> None:
 
 
 def typed_value(text: str, stored: object = ABSENT, path: Path = (), err: TextIO | None = None) -> Value:
-    """Return the value that an argument denotes.
-
-    Args:
-        text: the argument.
-        stored: the value that it replaces, if any.
-        path: the key that it is for.
-        err: receives warnings.
+    """Return the value that an argument denotes for the key at `path`, where it replaces `stored`.
 
     Raises:
         UsageError: the argument is invalid, or is not JSON although another type than a string is stored.
@@ -79,7 +71,6 @@ def typed_value(text: str, stored: object = ABSENT, path: Path = (), err: TextIO
 
 
 def depends_on_stored_type(text: str) -> bool:
-    """Return whether `typed_value` needs the stored value to interpret an argument."""
     try:
         return _loses_spelling(text, parse_value(text.encode(), VALUE_SIZE_MAX))
     except RemoteProtocolError:

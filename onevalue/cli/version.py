@@ -9,7 +9,6 @@ from onevalue.cli.terminal import write_json
 
 
 def add_version_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `version`."""
     parser.description = """\
 Print the installed version of OneValue. A running node may still use an older one.
 
@@ -19,7 +18,6 @@ Print the installed version of OneValue. A running node may still use an older o
 
 
 def version(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    """Print the version."""
     if options.json:
         write_json({"version": __version__}, out)
     else:

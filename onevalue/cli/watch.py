@@ -42,11 +42,9 @@ from onevalue.store.heartbeats import STUCK_AFTER_S, Progress
 from onevalue.store.state import State
 
 REPORT_PAUSE_S = 1.0
-"""Delay before retrying a report that did not reach the node."""
 
 
 def add_watch_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `watch`."""
     parser.usage = "%(prog)s [options] [--exec PROGRAM [ARGUMENT...]]"
     parser.description = f"""\
 Print the value now, and a line for each change, until you stop the command with Ctrl-C or SIGTERM.
@@ -78,9 +76,7 @@ one."""
         "program. For shell syntax, use --exec sh -c '...'",
     )
     parser.add_argument(
-        "--all-writes",
-        action="store_true",
-        help="with --exec: also run for writes that leave the value unchanged",
+        "--all-writes", action="store_true", help="with --exec: also run for writes that leave the value unchanged"
     )
     parser.add_argument(
         "--own-writes",
@@ -140,7 +136,6 @@ def watch(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 
 
 def _print(nodes: Nodes, out: TextIO, log: Callable[[str], None], *, as_json: bool) -> None:
-    """Print each state until a signal arrives."""
 
     def end(*_: object) -> None:
         raise EndedError
@@ -207,7 +202,6 @@ def states(
     """Yield the current state and each newer one, failing over to the next node on a disconnect.
 
     Args:
-        nodes: the nodes to subscribe to.
         rng: jitters the delay between attempts.
         sleep: sleeps for a number of seconds.
         log: receives a message when the connection is lost or restored, and when the cluster appears to have been
@@ -338,7 +332,6 @@ class Runner:
     """Runs a program for each state in turn.
 
     Args:
-        command: the program and its arguments.
         log: receives a message for each failed run.
         environ: the base environment, to which the state's variables are added.
         report: called with each run's state, and its failure reason or None. Not called for runs ended by `stop`.

@@ -32,17 +32,14 @@ class Warnings(io.StringIO):
 
     @staticmethod
     def add_option(parser: argparse.ArgumentParser) -> None:
-        """Add the option `--warnings-as-errors`."""
         parser.add_argument("--warnings-as-errors", action="store_true", help="fail if there is a warning; for CI")
 
     def write(self, text: str) -> int:
-        """Print and record a warning."""
         self._err.write(text)
         return super().write(text)
 
 
 def add_yes_option(parser: argparse.ArgumentParser, what: str = "creating a key that resembles another") -> None:
-    """Add the option `--yes`."""
     parser.add_argument("-y", "--yes", action="store_true", help=f"do not ask before removing most keys, or {what}")
 
 
@@ -116,7 +113,6 @@ def _type_changes(before: Value, after: Value) -> Iterator[str]:
 
 
 def _leaves(value: Value, path: Path) -> Iterator[tuple[Path, Value]]:
-    """Yield the path and value of everything in nested objects that is not an object itself."""
     if isinstance(value, dict):
         for name, each in value.items():
             yield from _leaves(each, (*path, name))

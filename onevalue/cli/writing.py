@@ -40,7 +40,6 @@ ATTEMPTS_MAX = 10
 
 
 def add_message_option(parser: argparse.ArgumentParser) -> None:
-    """Add the option `--message`."""
     parser.add_argument(
         "-m",
         "--message",
@@ -72,19 +71,12 @@ def author() -> str:
 
 @dataclass(frozen=True)
 class Write:
-    """A write of the value.
+    """A write of the value. The other attributes are the arguments of `write_request`.
 
     Attributes:
         sent: the value, or a merge patch.
         makes: the value that results from applying the write to the state that `if_match` names.
         method: the HTTP method: PUT, or PATCH for a merge patch. A path follows, unless the route is /v1/value.
-        if_match: tag that the current state must have; * or None for any.
-        if_none_match: tag that the current state must not have.
-        message: the reason for the write, if any.
-        ack: how many members must store the value: a number, "majority" or "all"; None for one.
-        ack_s: seconds to wait for those members.
-        force: whether to bypass the node's schema.
-        for_s: TTL after which the change reverts; None for a permanent change.
     """
 
     sent: Value
@@ -104,7 +96,6 @@ class Write:
         return [path for path, _ in leaves(self.sent)] if self.method == "PATCH" else []
 
     def request(self) -> Request:
-        """Return the HTTP request."""
         return write_request(
             self.method,
             canonical(self.sent),
@@ -119,11 +110,7 @@ class Write:
         )
 
     def dry_run(self, nodes: Nodes) -> Document | None:
-        """Have the node validate the write. Return its response, or None if the node is older than 0.4.0.
-
-        Raises:
-            ClientError: the node would refuse the write.
-        """
+        """Have the node validate the write, and raise as `send` does. Return None if the node is older than 0.4.0."""
         method, _, path = self.method.partition(" ")
         route = f"{path or '/v1/value'}/dry-run"
         response = nodes.write(replace(self, method=f"{method} {route}").request(), deed="the write is valid")
@@ -163,7 +150,6 @@ def confirm_rollout_end(write: Write, before: Reading, err: TextIO) -> None:
 
 
 def replacement(value: Value, current: Reading, message: str | None = None, *, force: bool = False) -> Write:
-    """Return a compare-and-swap write that replaces exactly the state `current` with `value`."""
     return Write(value, value, if_match=current.tag, message=message, force=force)
 
 
@@ -238,7 +224,6 @@ def _effect(write: Write, base: Reading) -> object:
 
 
 def _ttl_notices(write: Write, written: Reading, before: Reading | None) -> list[str]:
-    """Return notices about how the write affected TTLs."""
     timers = written.document.get("timers")
     if timers or write.for_s is None:
         return timer_lines(timers or [])
@@ -259,7 +244,6 @@ def _wait_for_fleet(
 
 
 def _may_be_partitioned(written: Reading) -> bool:
-    """Return whether the node may be partitioned, going by its response to the write."""
     silence_s = written.document.get("last_contact_s", 0.0)
     return silence_s is None or (isinstance(silence_s, int | float) and silence_s > SILENCE_MAX_S)
 

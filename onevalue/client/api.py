@@ -38,10 +38,7 @@ from onevalue.client.tls import Endpoints
 from onevalue.client.watched_value import Watched
 from onevalue.client.write_request import plan_write
 from onevalue.common.deferreds import InFlight
-from onevalue.common.errors import (
-    RemoteProtocolError,
-    UnreachableError,
-)
+from onevalue.common.errors import RemoteProtocolError, UnreachableError
 from onevalue.common.http_client import QuietPool, Url, read_body
 from onevalue.common.types import Rng
 from onevalue.document.values import Value

@@ -107,11 +107,7 @@ class ServerSentEvent:
 
 
 class EventParser:
-    """An incremental parser for one event stream.
-
-    Attributes:
-        retry_ms: the stream's latest `retry` field, or None.
-    """
+    """An incremental parser for one event stream. `retry_ms` is the stream's latest `retry` field."""
 
     def __init__(self, size_max: int = EVENT_SIZE_MAX) -> None:
         self._size_max = size_max

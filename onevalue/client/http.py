@@ -52,7 +52,6 @@ class Deadline:
 
 
 def exchange(url: str, request: Request, timeout_s: float, ca_file: str | None = None) -> Outcome:
-    """Send a request to the node at `url`. Return the response, or why there is none."""
     deadline = Deadline(timeout_s)
     try:
         sock = connect(url, deadline, ca_file)
@@ -186,7 +185,6 @@ def send_request(sock: socket.socket, deadline: Deadline, url: str, request: Req
 
 
 def reason_of(error: Exception) -> str:
-    """Describe why no response arrived."""
     match error:
         case TimeoutError():
             return "timed out"

@@ -25,7 +25,6 @@ RESPONSE_SIZE_MAX = 32 * 1024 * 1024
 TAG_LENGTH_MAX = 64
 
 DETAIL_SHOWN_MAX = 500
-"""Characters of a node's error detail to include in a message."""
 
 Document: TypeAlias = Mapping[str, Any]
 
@@ -103,11 +102,7 @@ class HostIdentity:
 
 
 def decode(body: bytes | str) -> Any:
-    """Parse a JSON response body, rejecting NaN and Infinity (RFC 8259).
-
-    Raises:
-        RemoteProtocolError: it is not valid JSON.
-    """
+    """Parse a response body. Raise RemoteProtocolError unless it is JSON, which has no NaN or Infinity (RFC 8259)."""
     try:
         return json.loads(body, parse_constant=_refuse_constant)
     except (ValueError, RecursionError):
@@ -115,11 +110,7 @@ def decode(body: bytes | str) -> Any:
 
 
 def reading_of(obj: object, etag: str | None = None) -> Reading:
-    """Parse a state from a JSON object. If the object has no tag, `etag` supplies it.
-
-    Raises:
-        RemoteProtocolError: the object is not a valid state.
-    """
+    """Parse a state, or raise RemoteProtocolError. If the object has no tag, `etag` supplies it."""
     if not isinstance(obj, dict) or "value" not in obj:
         raise RemoteProtocolError("invalid response: expected a JSON object with value and generation")
     generation, origin, time = obj.get("generation"), obj.get("origin", ""), obj.get("time", 0.0)
@@ -142,12 +133,7 @@ def reading_of(obj: object, etag: str | None = None) -> Reading:
 
 
 def document_of(response: Response) -> Document:
-    """Return the JSON object in a 200 response.
-
-    Raises:
-        ClientError: the status is not 200. See `refusal`.
-        RemoteProtocolError: the body is not a JSON object.
-    """
+    """Return the JSON object in a 200 response. Raise RemoteProtocolError without one, or the error of `refusal`."""
     if response.status != 200:
         raise refusal(response)
     document = decode(response.body)
@@ -162,7 +148,6 @@ def reading(response: Response) -> Reading:
 
 
 def refusal(response: Response) -> ClientError:
-    """Return the exception for a response whose status is not 200."""
     document = problem_of(response)
     detail = explanation(response)
     match response.status:
@@ -186,7 +171,6 @@ def problem_of(response: Response) -> Document:
 
 
 def explanation(response: Response) -> str:
-    """Format the status and the node's error detail on one line."""
     detail = problem_of(response).get("detail")
     if detail is None and response.body.lstrip()[:1] == b"<":
         return f"{response.status} with an HTML page, from a proxy or from a server that is not a OneValue node"

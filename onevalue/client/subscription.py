@@ -52,15 +52,7 @@ class Disconnected:
 def subscribe(
     nodes: Streams, follower: StateFollower, rng: Rng, sleep: Callable[[float], object], path: str = EVENTS
 ) -> Iterator[Received | Disconnected]:
-    """Yield events from the nodes indefinitely.
-
-    Args:
-        nodes: the nodes to subscribe to.
-        follower: tracks the newest state.
-        rng: jitters the delay between attempts.
-        sleep: sleeps for a number of seconds.
-        path: EVENTS or AFTER_FILES.
-    """
+    """Yield events from the nodes indefinitely. `rng` jitters the retries, and `path` is EVENTS or AFTER_FILES."""
     backoff = JitteredBackoff(rng)
     for url in itertools.cycle(nodes.urls):
         refused = None

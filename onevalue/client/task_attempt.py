@@ -20,7 +20,6 @@ from typing import Any, TypeAlias
 from onevalue.common.types import Rng
 
 LIVE_INTERVAL_S = 5.0
-"""Interval between a run's heartbeats."""
 
 LIVE_RETRY_S = 1.0
 """The interval before the next heartbeat, after one has failed."""
@@ -49,15 +48,11 @@ BUSY = 75
 
 @dataclass(frozen=True)
 class SendRequest:
-    """Step: send a request to a node."""
-
     request: Mapping[str, Any]
 
 
 @dataclass(frozen=True)
 class Pause:
-    """Step: sleep."""
-
     seconds: float
 
 
@@ -68,15 +63,11 @@ class Start:
 
 @dataclass(frozen=True)
 class Wait:
-    """Step: wait up to `seconds` for the command to exit."""
-
     seconds: float
 
 
 @dataclass(frozen=True)
 class Print:
-    """Step: print a message for the user."""
-
     sentence: str
 
 
@@ -103,7 +94,6 @@ class TaskAttempt:
 
     Args:
         name: the task's name.
-        run: this run's id, 12 random hex digits.
         seconds: a monotonic clock.
         rng: jitters the polling of many hosts.
         again: whether to rerun the task if its last run failed or its host died.

@@ -34,7 +34,6 @@ class Endpoints:
         self._connect_timeout_s = connect_timeout_s
 
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
-        """See IAgentEndpointFactory."""
         host = uri.host.decode("ascii")
         plain = HostnameEndpoint(self._reactor, host, uri.port, self._connect_timeout_s)
         if uri.scheme != b"https":

@@ -23,7 +23,6 @@ from onevalue.common.types import Rng
 from onevalue.document.values import Value
 
 CLOSE_TIME_MAX_S = 2.0
-"""How long to wait for a connection to finish closing."""
 
 
 class Watched:

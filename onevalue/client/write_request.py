@@ -27,14 +27,9 @@ def write_request(  # noqa: PLR0913  # one per write option
 
     Args:
         route: the HTTP method: PUT, or PATCH for a merge patch. A path follows, unless it is /v1/value.
-        body: the value or the merge patch, as JSON.
         if_match: tag that the current state must have, or * for any.
         if_none_match: tag that the current state must not have, or *.
         ack: how many members must store the value: a number, "majority" or "all".
-        ack_s: seconds to wait for those members.
-        author: who is writing.
-        message: the reason for the write.
-        force: whether to bypass the node's schema.
         for_s: TTL after which the change reverts; None for a permanent change.
     """
     conditions = {"If-Match": if_match, "If-None-Match": if_none_match}

@@ -57,7 +57,6 @@ class Member:
         address: a numeric IPv4 or IPv6 host, without brackets.
         port: the gossip port, UDP and TCP.
         suspect: the member is alive, but suspected to have failed.
-        tags: its Serf tags, such as HTTP_TAG.
     """
 
     name: str

@@ -6,13 +6,11 @@ from onevalue.common.errors import NoJsonError
 from onevalue.common.escaping import blanked
 
 SHOWN_MAX = 76
-"""Maximum number of characters of a line to show around the error."""
 
 _NO_WIDTH = ("Mn", "Me", "Cf")  # combining accents and joiners
 
 
 def located(text: str, at: int, what: str) -> NoJsonError:
-    """Return the error for a mistake at offset `at`, with its line number and an excerpt."""
     return NoJsonError(what, text.count("\n", 0, at) + 1, excerpt(text, at))
 
 

@@ -127,7 +127,6 @@ def is_flag(item: Value) -> TypeGuard[dict[str, Value]]:
 
 
 def _misplaced(value: dict[str, Value]) -> Iterator[str]:
-    """Yield a warning for each flag that is defined outside the document's `flags` key."""
     form = '{"flags": {"sale": ...}}'
     if is_whole_flag(value):
         yield f"programs cannot use the flag because it has no name: use {form}"
@@ -148,7 +147,6 @@ def is_whole_flag(item: Value) -> bool:
 
 
 def faults_of(flag: Mapping[str, Value], rules: Rules) -> Iterator[str]:
-    """Yield the errors in a flagd flag."""
     misspelt = _misspelt(flag)
     yield from (f"{name} is missing; is {shown(wrong)} a misspelling?" for name, wrong in misspelt.items())
     if flag.get("state") not in _STATES and "state" not in misspelt:
@@ -173,7 +171,6 @@ def faults_of(flag: Mapping[str, Value], rules: Rules) -> Iterator[str]:
 
 
 def faults_of_variants(variants: Mapping[str, Value]) -> Iterator[str]:
-    """Yield the errors in the values of a flag's variants."""
     kinds = {_KINDS.get(type(each), "null"): name for name, each in variants.items()}
     if "null" in kinds:
         yield f"variant {shown(kinds['null'])} must not be null"
@@ -191,7 +188,6 @@ def _faults_of_metadata(metadata: Value) -> Iterator[str]:
 
 
 def _misspelt(flag: Mapping[str, Value]) -> dict[str, str]:
-    """Map each missing field of a flag to the field that is probably its misspelling."""
     others = [name for name in flag if name not in FLAG_FIELDS]
     lacking = [name for name in FLAG_FIELDS if name not in flag] if others else []
     found: dict[str, str] = {}

@@ -13,7 +13,6 @@ from onevalue.common.escaping import ellipsized
 from onevalue.document.values import Value, canonical
 
 SHOWN_LENGTH_MAX = 40
-"""Maximum number of characters of a name or value to show in a message."""
 
 WEIGHTS_MAX = 2**31 - 1
 """Maximum sum of the weights in `fractional`."""
@@ -42,7 +41,6 @@ OPERATORS: Mapping[str, tuple[int, int]] = {
 """All operators, with their minimum and maximum number of arguments."""
 
 _FALSY = {"false", "0", "0.0", "[]", ""}
-"""Results that are falsy in JsonLogic."""
 
 _COMPARISONS = ("=", "!=", "<", "<=", ">", ">=", "~", "^")
 _VERSION = re.compile(r"[vV]?[0-9]+(\.[0-9]+){0,2}([-+][0-9A-Za-z.+-]+)?")
@@ -123,7 +121,6 @@ class Rules:
 
 
 def shown(name: Value) -> str:
-    """Format a name without quotes, or any other value as JSON, truncated to SHOWN_LENGTH_MAX."""
     return ellipsized(name, SHOWN_LENGTH_MAX) if isinstance(name, str) and name.isprintable() and name else _json(name)
 
 

@@ -6,14 +6,12 @@ NO_JSON_PATCH = 'JSON Patch is not supported. To change keys, send PATCH a merge
 
 
 def is_json_patch(value: Value) -> bool:
-    """Return whether a value is a non-empty list of JSON Patch operations."""
     if not isinstance(value, list) or not value:
         return False
     return all(isinstance(each, dict) and each.keys() >= {"op", "path"} for each in value)
 
 
 def json_patch_warnings(value: Value) -> list[str]:
-    """Return a warning if the value that was written is a JSON Patch."""
     if not is_json_patch(value):
         return []
     return [f"this list has replaced the whole value; `onevalue undo` reverts that. {NO_JSON_PATCH}"]

@@ -21,7 +21,6 @@ ABSENT: Final[Any] = object()
 """Sentinel for a missing key, since null is a valid value."""
 
 SIMILARITY_MIN = 0.8
-"""Similarity, from 0 to 1, above which a name resembles another."""
 
 _Object: TypeAlias = dict[str, Value]
 
@@ -86,11 +85,7 @@ def _target(path: Path) -> str:
 
 
 def path_of_pointer(text: str) -> Path:
-    """Parse a JSON pointer (RFC 6901): `/a~1b` is the field `a/b`, and the empty string is the whole value.
-
-    Raises:
-        PathError: the pointer is malformed.
-    """
+    """Parse a JSON pointer (RFC 6901), or raise PathError. `/a~1b` is the field `a/b`, and "" the whole value."""
     if (text and not text.startswith("/")) or re.search("~(?![01])", text):
         raise PathError(f"invalid JSON pointer {text!r}. Use a form such as /flags/checkout")
     return tuple(name.replace("~1", "/").replace("~0", "~") for name in text.split("/")[1:])
@@ -160,11 +155,7 @@ def _closest(name: str, names: Collection[str]) -> str | None:
 
 
 def with_key(value: Value, path: Path, item: Value) -> Value:
-    """Return a copy of a document with the key at `path` set to `item`. The key may be new if its parent exists.
-
-    Raises:
-        PathError: the parent or the list index does not exist.
-    """
+    """Return a copy of a document with a key set to `item`. Raise PathError if its parent or list index is missing."""
     if not path:
         return item
     name, rest = path[0], path[1:]
@@ -294,7 +285,6 @@ def differences(
 
 
 def _without_equal_ends(one: list[Value], other: list[Value]) -> tuple[_Object, _Object]:
-    """Return both lists as objects keyed by index, without their common prefix and suffix."""
     reprs = [*map(repr, one)], [*map(repr, other)]  # fast, and distinguishes 1 from True
     length = min(len(one), len(other))
     start = next((at for at in range(length) if reprs[0][at] != reprs[1][at]), length)

@@ -61,7 +61,6 @@ _TYPES_ELSEWHERE: Final = {
 
 
 def unknown_keywords(schema: object) -> list[str]:
-    """Return a warning for each unknown keyword in a schema, up to WARNINGS_MAX."""
     if not isinstance(schema, dict):
         return []
     if schema and not any(name in _KEYWORDS or name.startswith(_EXTENSION) for name in schema):

@@ -12,7 +12,6 @@ from onevalue.common.escaping import ellipsized, escape_controls
 from onevalue.document.excerpts import excerpt
 
 WORD_SHOWN_MAX = 40
-"""Maximum number of characters of a word to quote in an error."""
 
 _TOKENS = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*(?:"|\\?\Z)|[\[\]{}]|[^\s"\[\]{}:,]+', re.DOTALL)
 _COLON = re.compile(r"\s*:")
@@ -33,7 +32,6 @@ _MESSAGES = {
 
 
 def syntax_error(text: str, error: json.JSONDecodeError) -> NoJsonError:
-    """Convert an error of Python's JSON parser."""
     at = error.pos + error.msg.startswith("Illegal trailing comma")  # Python 3.13 points at the comma, not after it
     before, after = text[:at].rstrip(), text[at:].lstrip()
     what = next((ours for theirs, ours in _MESSAGES.items() if error.msg.startswith(theirs)), "expected a JSON value")
@@ -67,13 +65,11 @@ def lost_digits(text: str) -> tuple[int, str, str] | None:
 
 
 def _located(text: str, at: int, what: str) -> NoJsonError:
-    """Return the error for a mistake at offset `at`, with its line."""
     line = text.count("\n", 0, at) + 1 if "\n" in text.strip() else None
     return NoJsonError(what, line, excerpt(text, at))
 
 
 def _repeated_names(text: str) -> Iterator[tuple[int, str]]:
-    """Yield the position and name of each duplicate key."""
     seen: list[set[str]] = []
     for found in _TOKENS.finditer(text):
         if found[0] in {"{", "["}:

@@ -33,10 +33,8 @@ TEXT_SIZE_MAX = 4 * VALUE_SIZE_MAX
 """Maximum size of a client's JSON input, in bytes. It leaves room for indentation and six-byte escapes."""
 
 VALUE_DEPTH_MAX = 64
-"""Maximum nesting depth of arrays and objects."""
 
 NAME_SHOWN_MAX = 40
-"""Maximum number of characters of a key to quote in an error."""
 
 USE_STRING = "write it as a string"
 """Advice for a number that many programs would misread."""
@@ -140,12 +138,7 @@ def _encoding_error(error: UnicodeDecodeError) -> NoJsonError:
 
 
 def parse_value(text: bytes, size_max: int) -> Value:
-    """Parse a value that a client wants to write.
-
-    Raises:
-        TooLargeError: its canonical JSON exceeds `size_max` bytes.
-        RemoteProtocolError: as for `parse_json`.
-    """
+    """Parse a value to write, as `parse_json` does. Raise TooLargeError above `size_max` bytes of canonical JSON."""
     refuse_far_too_large(text, size_max)
     value = parse_json(text)
     require_size(value, size_max)
@@ -166,7 +159,6 @@ def refuse_far_too_large(text: bytes, size_max: int) -> None:
 
 
 def require_size(value: Value, size_max: int) -> None:
-    """Raise TooLargeError if a value's canonical JSON exceeds `size_max` bytes."""
     require_length(canonical(value), size_max)
 
 
@@ -212,13 +204,7 @@ def _constant(text: str) -> NoReturn:
 
 
 class _AmbiguousError(Exception):
-    """JSON that Python accepts, but other parsers might read differently.
-
-    Attributes:
-        what: the error.
-        token: the offending number or literal; "" for a duplicate key.
-        name: the duplicate key.
-    """
+    """JSON that other parsers might read differently: a number or literal (`token`), or a duplicate key (`name`)."""
 
     def __init__(self, what: str, *, token: str = "", name: str = "") -> None:
         super().__init__(what)

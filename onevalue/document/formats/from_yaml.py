@@ -106,7 +106,6 @@ class _Builder:
         self._nodes = 0
 
     def document(self) -> Value:
-        """Return the value of the file's only document."""
         next(self._events)  # the start of the stream
         if isinstance(next(self._events), events.StreamEndEvent):
             raise NoJsonError(EMPTY)
@@ -122,7 +121,6 @@ class _Builder:
         return value
 
     def _value(self, event: Any, depth: int) -> Value:
-        """Return the value that starts with `event`, inside `depth` lists and objects."""
         self._nodes += 1
         if self._nodes > NODES_MAX:
             raise self._error(event, f"the file has more than {NODES_MAX} keys and values")

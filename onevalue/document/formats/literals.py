@@ -51,14 +51,12 @@ class Ambiguous(str):
 
     @classmethod
     def of(cls, word: str, at: int, advice: str, number: float | None = None) -> "Ambiguous":
-        """Create a placeholder."""
         found = cls(word)
         found.at, found.advice, found.number = at, advice, number
         return found
 
 
 def needs_quotes(word: str, why: str, number: float | None = None) -> InexactError:
-    """Return the error for a literal that would lose its spelling unless it is stored as a string."""
     return InexactError(f'{shown(word)} {why}. For a string, write "{shown(word)}"', number)
 
 
@@ -84,5 +82,4 @@ def float_of(word: str) -> float:
 
 
 def shown(word: str) -> str:
-    """Shorten and escape a word of the file for a message."""
     return escape_controls(ellipsized(word, NAME_SHOWN_MAX))

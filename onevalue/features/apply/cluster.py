@@ -23,8 +23,6 @@ STALE_MAX_S = 10
 
 
 class SetBy(NamedTuple):
-    """The write that last changed a key."""
-
     author: str
     time: float
     message: str = ""
@@ -38,7 +36,6 @@ class Live:
         reading: the state, including a running rollout.
         overrides: the deadline of each key that has a TTL, in seconds since 1970.
         rolling_out: the keys that a running rollout changes.
-        has_schema: whether the node validates writes.
     """
 
     reading: Reading
@@ -113,7 +110,6 @@ def untouched(nodes: Nodes, live: Live, paths: Collection[Path]) -> tuple[list[P
 
 
 def last_writes(nodes: Nodes, paths: Collection[Path]) -> dict[Path, SetBy]:
-    """Return who last changed each of these keys, as far as the node's history says."""
     found: dict[Path, SetBy] = {}
     for query in ("", f"?limit={LIMIT_MAX}"):  # the recent entries are usually enough
         if len(found) < len(paths):

@@ -36,7 +36,6 @@ from onevalue.store.crdt.registers import is_within, value_at
 
 
 def add_apply_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `apply`."""
     parser.usage = "%(prog)s FILE [--base FILE] [options]"
     parser.description = """\
 Write the keys that differ between the last applied file (--base) and FILE, in one write. Keys that were changed by
@@ -72,7 +71,6 @@ conflict."""
 
 
 def apply(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Plan the changes, and write them unless there is a conflict."""
     if (options.check or options.every) and not options.stages:
         raise UsageError("--check and --every require --stages")
     warnings = Warnings(err)
@@ -91,8 +89,6 @@ def _types(live: Value, base: Any) -> Value:
 
 @dataclass(frozen=True)
 class _Apply:
-    """One run of the command."""
-
     nodes: Nodes
     host_count: int
     file: Value

@@ -16,7 +16,6 @@ from onevalue.store.crdt.registers import value_at
 
 
 def add_diff_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `diff`."""
     parser.usage = "%(prog)s FILE | --against HOST [options]"
     parser.description = f"""\
 Show how a file or another cluster differs from this cluster. Exit with 0 if they are equal, and with

@@ -42,7 +42,6 @@ class Report:
             out.writelines(f"        {each}\n" for each in _details(step))
 
     def to_json(self) -> dict[str, object]:
-        """Serialize the plan for `--json`."""
         return {"tag": self.live.reading.tag, "changes": [self._step_to_json(step) for step in self.steps]}
 
     def _step_to_json(self, step: Step) -> dict[str, object]:

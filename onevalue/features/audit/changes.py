@@ -74,7 +74,6 @@ def changes_of(write: OwnWrite) -> list[Change]:
 
 
 def change_of(action: Action) -> Change:
-    """Return the change that describes an action."""
     old, new = (ABSENT if each is None else each for each in (action.old, action.new))
     return _change((), _Effect(Event.ACTION, old, new), encloses=False)._replace(key=action.subject)
 
@@ -123,7 +122,6 @@ def _hosts(stage: Stage) -> tuple[tuple[str, Value], ...]:
 
 
 def _grouped(effects: Mapping[Path, _Effect]) -> list[tuple[_Effect, list[Path]]]:
-    """Return each distinct effect with its keys. All effects must have the same documents."""
     groups: dict[object, tuple[_Effect, list[Path]]] = {}
     for path, effect in effects.items():
         groups.setdefault((effect.event, effect.details), (effect, []))[1].append(path)
@@ -169,7 +167,6 @@ def _change(path: Path, effect: _Effect, *, encloses: bool) -> Change:
 
 
 def _excerpt_start(old: bytes, new: bytes) -> int:
-    """Return the offset at which excerpts start: shortly before the first byte that differs."""
     same = next((at for at, (one, other) in enumerate(zip(old, new, strict=False)) if one != other), 0)
     return max(0, same - _CONTEXT_SIZE)
 

@@ -55,7 +55,6 @@ _NOTES: Mapping[str, str] = {
 
 
 def add_audit_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `audit`."""
     parser.usage = "%(prog)s [PATH] [options]"
     parser.description = """\
 List the changes made on all hosts, one line per key, newest first. Hosts and periods that could not be covered are \
@@ -93,7 +92,6 @@ def moment(text: str) -> float:
 
 
 def audit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """List the entries of the audit trail, and report its gaps."""
     if options.since is not None and options.since == options.until and options.since % SECONDS["d"] == 0:
         options.until += SECONDS["d"]  # the same date twice means that whole day
     if options.since is not None and options.until is not None and options.since >= options.until:
@@ -124,7 +122,6 @@ def audit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 
 
 def _gap_lines(gaps: Iterable[Document]) -> Iterator[str]:
-    """Describe each gap, or in one line all those of a reason that many hosts share."""
     by_reason: dict[str, list[Document]] = {}
     for gap in gaps:
         by_reason.setdefault(gap["reason"], []).append(gap)
@@ -147,11 +144,7 @@ def _hint(path: Path, nodes: Nodes) -> str:
 
 
 class _Reader:
-    """Reads the pages of `GET /v1/audit`.
-
-    Attributes:
-        gaps: the gaps that any page has reported.
-    """
+    """Reads the pages of `GET /v1/audit`, and collects their gaps."""
 
     def __init__(self, nodes: Nodes, filters: Mapping[str, object], limit: int) -> None:
         self.gaps: dict[tuple[str, str], Document] = {}
@@ -160,7 +153,6 @@ class _Reader:
         self._limit = limit
 
     def entries(self, **parameters: str) -> Iterator[Document]:
-        """Yield the entries of all pages."""
         cursor = ""
         while cursor is not None:
             page = self._page(limit=self._limit, cursor=cursor, **parameters)
@@ -217,7 +209,6 @@ def _row(entry: Document) -> list[str]:
 
 
 def _key_cells(entry: Document) -> tuple[str, str, str]:
-    """Return the columns BEFORE and AFTER of a write, and the note about its event."""
     old, new = _abbreviated(entry.get("old_text", "-"), entry.get("new_text", "-"))
     hosts = entry.get("hosts", [])[:HOSTS_SHOWN_MAX]
     others = entry.get("hosts_count", 0) - len(hosts)

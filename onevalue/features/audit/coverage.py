@@ -62,7 +62,6 @@ class Gap(NamedTuple):
     error: str = ""
 
     def to_json(self) -> dict[str, Value]:
-        """Serialize the gap for clients."""
         text = f"{self.host} {_TEXTS[self.reason]}" + (f" ({self.error})" if self.error else "")
         return {"host": self.host, "reason": self.reason.value, "until": self.until, "text": text}
 
@@ -118,7 +117,6 @@ def gaps_of(query: Query, pages: Mapping[str, Page], silent: Sequence[Gap], know
     """Return the gaps that may affect a query, sorted by host.
 
     Args:
-        query: the query.
         pages: the responses, by host.
         silent: the hosts that are expected to have a log, but did not respond.
         known: the writes that were known before the hosts were queried.

@@ -17,7 +17,6 @@ FILE_SIZE_MAX = 16 * 1024 * 1024
 
 
 def split_id(entry_id: str) -> tuple[str, int]:
-    """Return the host and the position in an entry's id."""
     position, _, host = entry_id.partition("@")
     return host, int(position)
 

@@ -36,7 +36,6 @@ _PARAMETERS = {
 
 
 def description() -> Description:
-    """Return the routes and their schemas."""
     page = record(
         {
             "entries": listed(ref("AuditEntry")),

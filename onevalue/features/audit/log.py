@@ -89,13 +89,7 @@ class Search(NamedTuple):
 
 
 class AuditLog:
-    """Appends this node's writes and actions to its log, and reads pages from it.
-
-    Args:
-        host: this node's name.
-        writer: the id of this run in version vectors.
-        durable: whether the journal is on disk.
-    """
+    """Appends this node's writes and actions to its log, and reads it. `durable` says whether it is on disk."""
 
     def __init__(self, host: str, writer: str, *, durable: bool) -> None:
         self._host = host

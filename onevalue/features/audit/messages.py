@@ -27,7 +27,6 @@ def encode_query(query: Query, salt: str) -> bytes:
 
 
 def decode_query(body: bytes) -> Query:
-    """Decode a query."""
     obj: Any = load_json(body, "an audit query")
     match obj:
         case {"path": list(path), "author": str(author), "limit": int(limit), "actions": bool(actions)}:
@@ -52,7 +51,6 @@ def encode_page(host: str, page: Page | None) -> bytes:
 
 
 def decode_page(host: str, body: bytes) -> Page | None:
-    """Decode the response of a host."""
     obj: Any = load_json(body, "an audit response", ANSWER_SIZE_MAX)
     if not isinstance(obj, dict) or obj.get("host") != host:
         raise RemoteProtocolError("the audit response is not from the node that was called")

@@ -9,10 +9,8 @@ from onevalue.document.paths import Path
 from onevalue.document.values import Value
 
 LIMIT_DEFAULT = 100
-"""The number of entries in a response, unless the client sets `limit`."""
 
 LIMIT_MAX = 1000
-"""The most entries in a response."""
 
 TIME_MAX_S = 2**37
 """The latest time in a query, in seconds since 1970."""
@@ -98,11 +96,7 @@ class Entry(NamedTuple):
 
 
 class Run(NamedTuple):
-    """The writes that one process has logged. They show which periods a log covers.
-
-    Attributes:
-        writer: the process's id in version vectors.
-    """
+    """The writes that one process (`writer`, as in version vectors) has logged. They show what a log covers."""
 
     host: str
     writer: str
@@ -141,7 +135,6 @@ class Page(NamedTuple):
     """One log's response to a query.
 
     Attributes:
-        more: whether further entries match.
         runs: the processes whose writes the log has, including pruned writes, oldest first.
         pruned_until: no pruned entry is newer than this time; 0 if none were pruned.
         newest: the last position of each host in the log. A copied data directory has entries of another host.

@@ -24,11 +24,9 @@ class AuditRoutes:
         self._running = 0
 
     def add_to(self, app: Klein) -> None:
-        """Register the route on `app`."""
         app.route("/v1/audit", methods=["GET"])(self.audit)
 
     async def audit(self, request: IRequest) -> bytes:
-        """Respond with the matching entries, and with the hosts and periods that they do not cover."""
         is_administrator = self._access.may_write(request) and self._access.authorizer_of(request) is None
         query = _query_of(request.args)._replace(actions=is_administrator)
         if query.event == Event.ACTION and not is_administrator:

@@ -25,7 +25,6 @@ CALLS_MAX = 64
 """The most hosts that one audit calls at a time."""
 
 CALL_TIME_MAX_S = 2.0
-"""How long a host may take to respond."""
 
 AUDIT_TIME_MAX_S = 6.0
 """After this time an audit calls no further hosts, so that it ends before its client gives up."""
@@ -35,7 +34,6 @@ class Audit(NamedTuple):
     """A page of the cluster's audit trail.
 
     Attributes:
-        more: whether further entries match.
         newest: the last position of each host that has entries.
         logs: an id of the log of each such host that responded. Positions are comparable only within one log.
     """
@@ -66,7 +64,6 @@ class Trail:
         return encode_page(name, await self._read(query))
 
     async def _read(self, query: Query) -> Page:
-        """Read a page of this node's log."""
         result: Page | Search = Search(query)
         while isinstance(result, Search):
             result = await self._parts.journal.read(partial(self._log.read, result.query, result.found))
@@ -107,7 +104,6 @@ class Trail:
         return [each for each in wanted or present if each.name != self._parts.store.host]
 
     def _missing_hosts(self) -> list[Gap]:
-        """Return a gap for each host that is expected, but not present."""
         membership = self._parts.membership
         reasons = {name: Reason.LEFT if why == HAS_LEFT else Reason.DOWN for name, why in membership.absent().items()}
         reasons |= {member.name: Reason.DOWN for member in membership.lost()}
@@ -135,11 +131,7 @@ class Trail:
 
 
 class _Merge:
-    """Merges pages as they arrive, and keeps no more entries than fit in the result.
-
-    Attributes:
-        pages: the pages by host, without their entries.
-    """
+    """Merges pages as they arrive, and keeps only the entries that fit in the result. `pages` omits the entries."""
 
     def __init__(self, query: Query) -> None:
         self.entries: list[Entry] = []
@@ -149,7 +141,6 @@ class _Merge:
         self._query = query
 
     def add(self, host: str, page: Page) -> None:
-        """Add a host's page."""
         self.add_entries(page.entries, more=page.more)
         self.pages[host] = page._replace(entries=[])
         self.newest |= {name: max(last, self.newest.get(name, 0)) for name, last in page.newest.items()}

@@ -38,7 +38,6 @@ class Annotations:
                 pending += [(file, each) for each in _keyword(schema, "allOf", list)]
 
     def of(self, name: str) -> "Annotations":
-        """Return the annotations of a field of this object."""
         if not self._subschemas:
             return self
         return Annotations(self._files, [(file, s) for file, schema in self._subschemas for s in _of(schema, name)])
@@ -56,7 +55,6 @@ class Annotations:
 
 
 def _of(schema: Mapping[str, Any], name: str) -> list[Any]:
-    """Return the subschemas of an object's schema that apply to a field."""
     found = [each for pattern, each in _keyword(schema, "patternProperties", dict).items() if _matches(pattern, name)]
     if name in _keyword(schema, "properties", dict):
         found.insert(0, schema["properties"][name])

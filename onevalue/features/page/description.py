@@ -31,7 +31,6 @@ from onevalue.web.openapi.schemas import (
 
 
 def description() -> Description:
-    """Return the OpenAPI description of the page's routes and of the events of /v1/live."""
     change = fields(
         {"path": {**TEXT, "pattern": r"^\.[a-z]+$"}, "action": words(ACTIONS)}, {"text": TEXT, "base": TEXT}
     )
@@ -67,11 +66,7 @@ def _operations() -> list[Operation]:
             body="KeyChange",
         ),
         operation(
-            "GET /",
-            "showPage",
-            "Show the live page",
-            text_answer("HTML", "text/html"),
-            parameters=("If-None-Match",),
+            "GET /", "showPage", "Show the live page", text_answer("HTML", "text/html"), parameters=("If-None-Match",)
         ),
         operation(
             "GET /page/{name}",

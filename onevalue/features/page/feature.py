@@ -11,7 +11,6 @@ from onevalue.node.world import World
 
 
 def feature(_config: NodeConfig, _world: World, _parts: Parts) -> Feature:
-    """Return the routes of the live page."""
     return Feature(
         routes=lambda context, http: [
             PageRoutes(),

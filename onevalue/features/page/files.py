@@ -39,8 +39,6 @@ HEADERS = {
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """One static file of the web page."""
-
     media_type: bytes
     body: bytes
     tag: str
@@ -53,12 +51,10 @@ class PageRoutes:
         self._files: dict[str, File] | None = None
 
     def add_to(self, app: Klein) -> None:
-        """Register the routes on `app`."""
         app.route("/", methods=["GET"])(self.index)
         app.route("/page/<name>", methods=["GET"])(self.file)
 
     def index(self, request: IRequest) -> bytes:
-        """Respond with the page."""
         return self.file(request, INDEX)
 
     def file(self, request: IRequest, name: str) -> bytes:

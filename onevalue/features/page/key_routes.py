@@ -37,8 +37,6 @@ RETRY_AFTER_S = 5.0
 
 @dataclass(frozen=True, slots=True)
 class _Rows:
-    """A cached response."""
-
     state: State
     schema: Schema | None
     body: bytes
@@ -58,12 +56,10 @@ class KeyRoutes:
         self._cached: _Rows | None = None
 
     def add_to(self, app: Klein) -> None:
-        """Register the routes on `app`."""
         app.route("/v1/page/keys", methods=["GET"])(self.list_rows)
         app.route("/v1/page/preview", methods=["POST"])(self.preview)
 
     async def list_rows(self, request: IRequest) -> bytes:
-        """Respond with a row for each key. All pages share the result for one state."""
         async with self._lock:
             writer, state = self._context.writer, self._context.store.current
             cached, clock = self._cached, self._context.clock

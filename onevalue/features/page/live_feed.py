@@ -55,7 +55,6 @@ class LiveTopic:
     version: int = 0
 
     def renew(self, event: bytes) -> None:
-        """Replace the topic's current event with a new one."""
         self.event, self.version = event, self.version + 1
 
 
@@ -63,11 +62,6 @@ class LiveFeed:
     """GET /v1/live. Observes the node for all pages, and polls the hosts while a page is open.
 
     While no page is open, there are no polls, events or timers.
-
-    Args:
-        context: the node's components.
-        watchers: holds the pages' streams.
-        left_off: finds stale switches, which are keys set to false days ago.
     """
 
     _log = Logger(namespace="onevalue.web")
@@ -103,7 +97,6 @@ class LiveFeed:
         context.journal.observe_problem(self._disk_changed)
 
     def add_to(self, app: Klein) -> None:
-        """Register the route on `app`."""
         app.route("/v1/live", methods=["GET"])(self.live)
 
     def live(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
@@ -247,7 +240,6 @@ class LiveFeed:
             self._touch(self._history)
 
     def _arm(self) -> None:
-        """Schedule the next poll of the hosts' states."""
         cancel(self._next_poll)
         at = self._schedule.next_poll(len(self._context.fleet.up()))
         self._next_poll = (
@@ -261,7 +253,6 @@ class LiveFeed:
         self._polling.addErrback(lambda failure: failure.trap(CancelledError)).addCallback(self._poll_ended)
 
     def _poll_ended(self, _: object) -> None:
-        """Record the end of a poll, and schedule the next."""
         self._polling = None
         self._settle()
         self._schedule.ended(self._context.now, all_in_sync=not self._recent.pending)

@@ -33,7 +33,6 @@ class PollSchedule:
         return None if at == inf else at
 
     def asked(self, now: float) -> None:
-        """Record that a poll has started."""
         self._asked_at, self._wanted_at, self._in_progress = now, inf, True
 
     def ended(self, now: float, *, all_in_sync: bool) -> None:

@@ -24,7 +24,6 @@ from onevalue.web.views.overrides import serialize_overrides
 from onevalue.web.views.stale_switches import StaleSwitches
 
 HISTORY_SENT_MAX = 20
-"""The number of states that the page lists."""
 
 ANSWER_TIME_MAX_S = 10.0
 """How long to wait for a member to report when it received a change: about five polls."""
@@ -35,7 +34,6 @@ class RecentState:
     """A state in this node's history.
 
     Attributes:
-        state: the state.
         measured: whether the replication time is known or being measured; False if a member did not report.
         spread_s: the replication time: seconds between the first and the last member receiving the state; None if
             unknown.
@@ -54,9 +52,6 @@ class RecentStates:
     """Keeps the most recent states while a page is open, and measures how long each took to reach all hosts.
 
     A host with a higher generation counts as having the state.
-
-    Args:
-        fleet: knows when each host received its state.
     """
 
     def __init__(self, fleet: Fleet) -> None:
@@ -118,7 +113,6 @@ class RecentStates:
         return bool(self._seen) and self._seen[-1].measured and self._seen[-1].spread_s is None
 
     def _give_up(self) -> None:
-        """Abandon the measurement of the newest state's replication time, if it is still pending."""
         if self.pending:
             self._seen[-1].measured = False
 
@@ -144,7 +138,6 @@ EVENTS_MAX = 20
 """The number of events kept; the oldest is dropped."""
 
 TEXT_SHOWN_MAX = 300
-"""Maximum number of characters kept of each event's text."""
 
 
 class RecentEvents:
@@ -170,14 +163,7 @@ VALUE_SENT_SIZE_MAX = 16 * 1024
 
 
 class LiveTopics:
-    """Builds the JSON object of each topic.
-
-    Args:
-        context: the node's components.
-        recent: the newest states.
-        member_events: the recent events.
-        left_off: finds stale switches, which are keys set to false days ago.
-    """
+    """Builds the JSON object of each topic."""
 
     def __init__(
         self, context: Context, recent: RecentStates, member_events: RecentEvents, left_off: StaleSwitches

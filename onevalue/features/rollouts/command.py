@@ -22,12 +22,7 @@ from onevalue.client.failover import proposed_state
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, reading
 from onevalue.client.write_request import write_request
-from onevalue.common.errors import (
-    ClientError,
-    ConditionFailedError,
-    OutcomeOpenError,
-    RemoteProtocolError,
-)
+from onevalue.common.errors import ClientError, ConditionFailedError, OutcomeOpenError, RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.document.paths import Path, patched
 from onevalue.document.values import Value, is_same
@@ -42,7 +37,6 @@ BACK_ATTEMPTS_MAX = 5
 
 
 def add_rollout_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `rollout`."""
     parser.usage = "%(prog)s VALUE | .PATH=VALUE... [options]"
     parser.description = """\
 Give a new value to some hosts first. After each stage, check that they work with it, then continue with more hosts or
@@ -69,7 +63,6 @@ to other keys reach all hosts at once and leave the rollout running. A write to 
 
 
 def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Roll out a value in stages, or roll back the current rollout."""
     if options.back == bool(options.value):
         raise UsageError("pass either a new value or --back")
     options.check = [split_command("--check", each, err) for each in options.check or ()]

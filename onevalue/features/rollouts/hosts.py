@@ -16,7 +16,6 @@ QUERIES_MAX = 3
 
 
 def members_of(nodes: Nodes) -> list[Document]:
-    """Return the cluster's members. Raise RemoteProtocolError if the response is invalid."""
     found = document_of(nodes.read("/v1/members")).get("members")
     try:
         return [each for each in found or () if each["name"] and each["status"] and each["tags"] is not None]
@@ -33,7 +32,6 @@ def query_hosts(nodes: Nodes) -> dict[str, HostStatus]:
 
 
 def query_hosts_repeatedly(nodes: Nodes, names: Collection[str]) -> dict[str, HostStatus]:
-    """Repeat the query until all of these members have responded, at most QUERIES_MAX times."""
     statuses: dict[str, HostStatus] = {}
     for _ in range(QUERIES_MAX):
         statuses |= query_hosts(nodes)
@@ -43,7 +41,6 @@ def query_hosts_repeatedly(nodes: Nodes, names: Collection[str]) -> dict[str, Ho
 
 
 def failed_hosts(nodes: Nodes, rollout_id: str) -> list[str]:
-    """Return the responding hosts on which this rollout has failed."""
     try:
         statuses = query_hosts(nodes)
     except (ClientError, RemoteProtocolError):

@@ -76,13 +76,7 @@ Step: TypeAlias = Begin | Observe | QueryMembers | Finish | RollBack
 
 @dataclass(frozen=True, slots=True)
 class MemberResponses:
-    """The result of querying the members.
-
-    Attributes:
-        now: the time, in seconds.
-        answers: each responding member's status, by name.
-        left: the members that have left the cluster.
-    """
+    """The responses to a query by member name, at `now` seconds, and the members that have left the cluster."""
 
     now: float
     answers: Mapping[str, HostStatus]
@@ -131,7 +125,6 @@ def check_stages(wanted: Sequence[str], hosts: Mapping[str, Mapping[str, str]]) 
 
 
 def unmatched_stages(wanted: Sequence[str], hosts: Mapping[str, Mapping[str, str]]) -> list[str]:
-    """Return the tags and names in `wanted` that match no host. `stages_of` skips them."""
     return [text for text in dict.fromkeys(wanted) if not (_PERCENT.fullmatch(text) or _matching(text, hosts))]
 
 
@@ -148,10 +141,8 @@ def plan(
     The caller must check at each step that no other write has ended the rollout.
 
     Args:
-        stages: the result of `stages_of`.
         hosts: all hosts that supported rollouts at the start.
         reporting: the hosts on which a program reports success or failure for each value.
-        rollout_id: the id that the hosts of a stage must report.
     """
     before: Collection[str] = ()
     for stage in stages:

@@ -67,7 +67,6 @@ async def serialize_hosts(context: Context) -> dict[str, object]:
 
 
 def serialize_health(health: Health) -> dict[str, object]:
-    """Return the overall health level, and each problem with its remedy."""
     problems = [
         {"text": each.text, "mend": each.remedy, "here": each.here, "waits": each.waits} for each in health.problems
     ]
@@ -75,7 +74,6 @@ def serialize_health(health: Health) -> dict[str, object]:
 
 
 def _problem(context: Context, hosts: Hosts, name: str) -> str | None:
-    """Return a member's problem, or None if none is known."""
     if name == context.name:
         return context.journal.problem or context.health.warning() or None
     absence = hosts.absent.get(name, HAS_LEFT)
@@ -110,5 +108,4 @@ def _absent(name: str, why: str) -> dict[str, object]:
 
 
 def _known(**facts: object) -> dict[str, object]:
-    """Return the fields that are not None, which keeps most members' entries short."""
     return {name: fact for name, fact in facts.items() if fact is not None}

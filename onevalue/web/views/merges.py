@@ -10,7 +10,6 @@ from onevalue.store.state import State
 
 
 def serialize_changes(changes: Mapping[Path, Stamp]) -> list[dict[str, object]]:
-    """Return who changed each key, for `/v1/history`."""
     return [{"path": path_text(path), **serialize_stamp(stamp)} for path, stamp in sorted(changes.items())]
 
 
@@ -49,5 +48,4 @@ def serialize_conflicts(state: State, *, as_strings: bool = False) -> list[dict[
 
 
 def serialize_stamp(stamp: Stamp) -> dict[str, object]:
-    """Return who made a change, and when."""
     return {"author": stamp.author, "origin": stamp.host, "time": stamp.wall_time, "generation": stamp.generation}

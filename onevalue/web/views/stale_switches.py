@@ -21,18 +21,10 @@ READ_TIME_MAX_S = 1.0
 """The timeout for reading the history, so that the rest of the status is available while the disk hangs."""
 
 REPORTED_MAX = 100
-"""The number of switches reported."""
 
 
 class StaleSwitches:
-    """Finds the keys that past writes turned from true to false, and caches the result for each write.
-
-    Args:
-        clock: the reactor.
-        wall_clock: returns seconds since the epoch.
-        store: holds the current state.
-        journal: holds the history.
-    """
+    """Finds the keys that past writes turned from true to false, and caches the result for each write."""
 
     def __init__(self, clock: IReactorTime, wall_clock: Callable[[], float], store: Store, journal: Journal) -> None:
         self._clock = clock
