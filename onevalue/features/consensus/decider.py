@@ -67,8 +67,11 @@ SKIPPED_S = 5.0
 Detecting a failure can take a second, which leaves a write time to try several others.
 """
 
-CHANGE_ATTEMPTS_MAX = 5
+CHANGE_ATTEMPTS_MAX = 100
 """Maximum attempts at a read-modify-write that conflicts with writes on other nodes."""
+
+PAUSE_EVERY = 32
+"""A node with queued changes pauses for three rounds after this many, or those of other nodes could lose every race."""
 
 NONCES_MAX = 4096
 """Maximum number of members whose nonce a voter remembers. An evicted member simply forwards again."""
@@ -204,6 +207,7 @@ class Decider(Service):
         await self.read()  # this node may lag by a few milliseconds
         timed_out = self._operations.timed_out
         await self._lock.acquire()
+        pause_s = 0.0
         try:
             if self._operations.timed_out != timed_out:  # fail fast, or each queued change would time out in turn
                 raise NotReadyError(f"{self._operations.why_undecided}; nothing was written", RETRY_AFTER_S)
@@ -211,13 +215,16 @@ class Decider(Service):
                 base = self._store.current
                 if condition is not None and (refusal := condition.refusal(base)) is not None:
                     raise ConflictError(refusal)
-                draft = make(base)
+                draft, began_s = make(base), self._reactor.seconds()
                 with suppress(ConflictError):
-                    return await self.write(draft, Condition.of(base.tag))
+                    state = await self.write(draft, Condition.of(base.tag))
+                    if self._lock.waiting and state.generation % PAUSE_EVERY == 0:
+                        pause_s = min(3 * (self._reactor.seconds() - began_s), FINISH_S)
+                    return state
             raise ConflictError("every attempt conflicted with a write on another node")
         finally:
             # Release in a later reactor iteration, or a long queue of failing changes would recurse.
-            self._reactor.callLater(0, self._lock.release)
+            self._reactor.callLater(pause_s, self._lock.release)
 
     def submit_read(self) -> Deferred[State]:
         """Return a Deferred for the cluster's latest state, read through consensus. It can fail as `submit` does."""

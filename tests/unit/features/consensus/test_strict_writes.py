@@ -24,6 +24,27 @@ def with_member(name: str) -> Callable[[Value], Value]:
     return change
 
 
+class ContentionTests(StrictCluster):
+    def change(self, index, name):
+        node, done = self.cluster.hosts[index].node, Deferred()
+        change = node.parts.writer.change
+        node.clock.callLater(0, lambda: Deferred.fromCoroutine(change(with_member(name))).chainDeferred(done))
+        return done
+
+    def test_a_busy_node_does_not_starve_the_changes_of_another(self):
+        def flood(_=None):
+            self.change(1, "ads").addCallback(flood)
+
+        self.write(0, {})
+        self.run_for(1)
+        for _ in range(4):
+            flood()
+        for _ in range(5):
+            switch = self.change(2, "checkout")
+            self.run_for(1.5)
+            self.successResultOf(switch)
+
+
 class StrictWriteTests(StrictCluster):
     """Writes at a node that is no voter."""
 

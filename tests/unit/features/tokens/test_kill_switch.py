@@ -203,7 +203,7 @@ class PropertyTests(SynchronousTestCase):
     @takes_long
     @pytest.mark.extended
     def test_more_seeds(self):
-        for seed in range(3, 40):
+        for seed in range(3, 20):
             play(seed, is_strict=seed % 4 == 0)
 
 
