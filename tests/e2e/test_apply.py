@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 
 from onevalue.document.paths import patched
 from tests.support.command_process import printed, run
-from tests.support.releases import RELEASES, code_of
+from tests.support.releases import PREVIOUS, TWO_LEVEL, code_of
 from tests.support.waiting import ensure_deferred, eventually
 
 
@@ -38,10 +38,9 @@ async def keeps_a_kill_switch(sandbox, node, other):
     assert (status, [each["path"] for each in json.loads(output)["changes"]]) == (7, [".payments.on"])
 
 
-@pytest.mark.parametrize("release", [RELEASES[0], *(pytest.param(r, marks=pytest.mark.extended) for r in RELEASES[1:])])
+@pytest.mark.parametrize("release", [PREVIOUS, pytest.param(TWO_LEVEL, marks=pytest.mark.extended)])
 @ensure_deferred
 async def test_nodes_of_an_earlier_release(sandbox, release):
-    """The first release has no PATCH, no health report and no overrides."""
     nodes = await sandbox.cluster(2, environ={"PYTHONPATH": code_of(release)})
     await keeps_a_kill_switch(sandbox, *nodes)
 

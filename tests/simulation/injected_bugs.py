@@ -130,7 +130,10 @@ OF_ROLLOUTS: dict[str, Sequence[_Patch]] = {
     "a stage without the hosts of the one before": [(rollouts, "stages_of", _only_new_hosts)],
     "a return ends any rollout": [(module, "end_rollout", _end_any_rollout) for module in (service, rollouts)],
     "canaries miss other writes": [(rebasing, "rebased", lambda stage, _old, _new: stage)],
-    "an ended rollout returns": [(module, "has_ended", lambda _state, _stage: False) for module in (rebasing, merging)],
+    "an ended rollout returns": [
+        *((module, "has_ended", lambda _state, _stage: False) for module in (rebasing, merging)),
+        (rebasing, "_is_hit", lambda *_: False),  # the stamps of a promotion or rollback would end it too
+    ],
     "programs never hear of the end": [(Store, "_set_current", _keep_here)],
 }
 """Bugs that are looked for in scenarios with rollouts."""
