@@ -28,7 +28,8 @@ class ChangeLinesTests(SynchronousTestCase):
     def observe(self, event: LogEvent) -> None:
         """Keep the lines of nodes."""
         if event.get("log_namespace") == "onevalue":
-            self.lines.append(formatEvent(event))
+            is_legal = not isinstance(event.get("time"), str)  # twistd's log observer reads this field as a number
+            self.lines.append(formatEvent(event) if is_legal else "a field has a reserved name")
 
     def learn(
         self, value: Value, author: str = "", message: str = "", origin: str = "n1", source: Source = Source.EVENT
