@@ -17,6 +17,7 @@ def before(request: pytest.FixtureRequest) -> str:
     return code_of(str(request.param))
 
 
+@pytest.mark.parametrize("before", LATEST_IN_CI, indirect=True)
 @ensure_deferred
 async def test_nodes_of_both_versions_share_a_cluster(sandbox: Sandbox, before: str) -> None:
     """Writes cross in both directions, with and without author and message, and can be taken back."""
