@@ -26,7 +26,7 @@ demo: $(VENV)/installed-schema ## start three nodes with example settings on 127
 drills: $(VENV)/installed ## failure drills (docs/drills.md); ARGS="kill stop" or ARGS=all, without ARGS a list
 	$(BIN)/python -m tests.drills $(ARGS)
 
-test: $(VENV)/installed-test ## unit, integration and smoke tests, in about two minutes; ARGS=--cov adds coverage
+test: $(VENV)/installed-test ## unit, integration and smoke tests, in two to three minutes; ARGS=--cov adds coverage
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow and not extended" $(ARGS)
 
 # These tests mostly wait, so they get more workers. Tests that need a missing program, such as a browser, are skipped.
