@@ -241,6 +241,10 @@ def test_an_injected_bug_is_found(bug):
     assert find(bug, range(BUGS[bug].seed, BUGS[bug].seed + SEEDS)) is not None
 
 
+def test_the_conflict_of_many_removed_keys_survives_another_merge_with_their_side():
+    assert play(526783493) is None
+
+
 @pytest.mark.parametrize("seed", [173, 350, 527, 669, 1542, 2562, 3309, 3654, 3707, 3782, 162675781])
 def test_pruning_hides_no_loss_and_revives_no_conflict(seed):
     """A pruned tombstone of an initial value, and states that absorbed a lost write without a new generation."""
