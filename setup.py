@@ -57,11 +57,14 @@ setup(
         "google-re2>=1.1",  # tag filters of queries: with Python's re, one pattern could stall the node indefinitely
         "ruamel-yaml>=0.19.1",  # YAML 1.2 files; earlier versions depend on a C extension
         "shtab>=1.14",  # `onevalue completion`; a single file without dependencies, imported only by that command
+        # The next three are imported only with their options.
+        "openfeature-flagd-core>=2,<3",  # --ofrep; another major version may assign users to different variants
+        "h2>=4.3",  # --flagd
+        "jsonschema-rs>=0.60",  # --schema
     ],
     extras_require={
-        # Feature flag rules, for --ofrep. Another major version may assign users to different variants.
-        "flags": ["openfeature-flagd-core>=2,<3"],
-        "schema": ["jsonschema-rs>=0.60"],  # for --schema
+        "flags": [],  # this and the next: names that released install commands use
+        "schema": [],
         "test": [
             "pytest>=8",
             "pytest-twisted>=1.14",
@@ -71,13 +74,11 @@ setup(
             "hypothesis>=6.100",
             "matplotlib>=3.8",
             "schemathesis>=4.32",
-            "jsonschema-rs>=0.60",  # required by the above, and by the schema extra
             "pyyaml>=6",
             "selenium>=4.20",  # the live page in a real browser
             "axe-core-python>=0.1",  # accessibility checks; bundles the axe-core script
-            "openfeature-provider-flagd>=0.6",  # feature flags from the file of --value-file
+            "openfeature-provider-flagd>=0.6",  # feature flags through --flagd and --flags-file
             "openfeature-provider-ofrep>=0.3",  # feature flags through --ofrep
-            "openfeature-flagd-core>=2,<3",  # same as the flags extra
             "django>=5",  # this and the next: examples in docs/python-client.md
             "fastapi>=0.110",
             "flask>=3",
