@@ -249,3 +249,15 @@ def test_the_conflict_of_many_removed_keys_survives_another_merge_with_their_sid
 def test_pruning_hides_no_loss_and_revives_no_conflict(seed):
     """A pruned tombstone of an initial value, and states that absorbed a lost write without a new generation."""
     assert play(seed) is None
+
+
+def test_a_write_beside_a_rollout_does_not_end_it_after_pruning():
+    assert play(526790484) is None
+
+
+def test_a_write_in_a_returned_object_is_a_conflict_if_the_object_is_removed_again():
+    assert play(526784603) is None
+
+
+def test_conflicts_above_their_limit_become_a_warning():
+    assert play(526787629) is None
