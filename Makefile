@@ -20,7 +20,7 @@ run: export XDG_STATE_HOME = $(CURDIR)/demo
 run: $(VENV)/installed ## start one node in the foreground: http://127.0.0.1:8080
 	$(BIN)/onevalue run $(ARGS)
 
-demo: $(VENV)/installed-schema ## start three nodes with example settings on 127.0.0.1: http://127.0.0.1:8080 to 8082
+demo: $(VENV)/installed ## start three nodes with example settings on 127.0.0.1: http://127.0.0.1:8080 to 8082
 	$(BIN)/python tools/demo.py
 
 drills: $(VENV)/installed ## failure drills (docs/drills.md); ARGS="kill stop" or ARGS=all, without ARGS a list
@@ -60,7 +60,7 @@ promises: $(VENV)/installed-test ## record the current public interface as promi
 figures: $(VENV)/installed-plot ## figures of docs/simulation.md; ARGS="spread detect" for some of them; takes an hour
 	$(BIN)/python -m tools.simulation_figures $(ARGS)
 
-bench: $(VENV)/installed-flags ## the tables of docs/benchmarks.md; needs wrk
+bench: $(VENV)/installed ## the tables of docs/benchmarks.md; needs wrk
 	$(BIN)/python -m tools.bench $(ARGS)
 
 simulate: $(VENV)/installed-test ## a campaign of SEEDS fresh seeds, then injected bugs that must be detected

@@ -14,7 +14,7 @@ WORKDIR /src
 COPY . .
 # The last command creates Twisted's plugin cache, which the node's user cannot write.
 RUN python -m venv --without-pip /opt/onevalue \
-    && pip --python /opt/onevalue/bin/python install --quiet --no-cache-dir '.[flags,schema]' \
+    && pip --python /opt/onevalue/bin/python install --quiet --no-cache-dir . \
     && /opt/onevalue/bin/twistd --help > /dev/null
 
 FROM python:${PYTHON}-slim

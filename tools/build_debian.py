@@ -47,7 +47,7 @@ def make_environment(root: Path, wheel: Path) -> None:
     python = environment / "bin" / "python"
     output(PYTHON, "-m", "venv", "--without-pip", environment)
     pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", python]
-    output(*pip, "install", "--quiet", "--no-compile", f"{wheel}[flags,schema]")
+    output(*pip, "install", "--quiet", "--no-compile", wheel)
     for file in [environment / "pyvenv.cfg", *(environment / "bin").iterdir()]:
         if not file.is_symlink():
             file.write_text(file.read_text().replace(f"{root}/", "/"))

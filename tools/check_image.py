@@ -62,7 +62,7 @@ def download(source: Path, wheels: Path) -> None:
     run(*PIP, "wheel", "--no-deps", "--wheel-dir", wheels, source)
     (own,) = wheels.glob("*.whl")
     binary = ("--only-binary=:all:", "--python-version", PYTHON)
-    run(*PIP, "download", *binary, "--dest", wheels, f"{own}[flags,schema]", "setuptools", "wheel")
+    run(*PIP, "download", *binary, "--dest", wheels, own, "setuptools", "wheel")
     own.unlink()  # the image builds its own
 
 

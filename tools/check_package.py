@@ -1,13 +1,11 @@
 """`make package`: check that every installation method provides the node, its page, the Twisted plugin and the command.
 
 It builds the sdist, builds the wheel from that, and installs the wheel. With `--all` it also installs from the sdist,
-from git and with pipx, as the docs describe. Options that need extra packages must work after following the node's
-installation hint.
+from git and with pipx, as the docs describe.
 """
 
 import json
 import os
-import re
 import subprocess
 import sys
 import tarfile
@@ -102,23 +100,11 @@ def check(python: Path, directory: Path, version: str) -> None:
         sys.exit(f"onevalue simulate did not replicate its write:\n{figures}")
 
 
-def follow_hint(python: Path, directory: Path, *options: str) -> None:
-    """Start a node that lacks packages, and run the install command that it suggests."""
-    command = [python.with_name("onevalue"), "run", *options]
-    stderr = subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False).stderr
-    hint = re.search(rf"{re.escape(str(python.parent))}/\S+ -m pip install .*'", stderr)
-    if hint is None:
-        sys.exit(f"onevalue run {' '.join(options)} does not say how to install what it needs:\n{stderr}")
-    subprocess.run(hint[0], shell=True, cwd=directory, capture_output=True, check=True)
-
-
 def install_by_pipx(python: Path, directory: Path) -> Path:
-    """Install OneValue with pipx, add the flags extra as documented, and return the interpreter."""
+    """Install OneValue with pipx, and return the interpreter."""
     run(python, "pip", "install", "--quiet", "pipx")
     environ = {"PIPX_HOME": str(directory / "pipx"), "PIPX_BIN_DIR": str(directory / "pipx-bin")}
-    page = (CLONE / "docs" / "feature-flags.md").read_text(encoding="utf-8")
-    for command in ("pipx install .", *re.findall(r"`(pipx install [^`]*)`", page)):
-        run(python, *command.replace("'", "").split(), environ=environ)
+    run(python, "pipx", "install", ".", environ=environ)
     return directory / "pipx" / "venvs" / "onevalue" / "bin" / "python"
 
 
@@ -137,9 +123,8 @@ def main() -> None:
 
         venv.create(directory / "clean", with_pip=True)
         python = directory / "clean" / "bin" / "python"
-        run(python, "pip", "install", "--quiet", str(wheel))
+        run(python, "pip", "install", "--quiet", f"{wheel}[flags,schema]")  # released commands name these extras
         check(python, directory, version)
-        follow_hint(python, directory, *all_options)
         venv.create(directory / "program")
         client = directory / "program" / "bin" / "python"
         # Without dependencies, as docs/python-client.md says.

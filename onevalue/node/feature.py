@@ -11,8 +11,6 @@ from types import ModuleType
 
 from twisted.application.service import Service
 
-from onevalue.common.errors import ConfigError
-from onevalue.common.packages import INSTALL_ALL
 from onevalue.node.config import OPTIONS, NodeConfig
 from onevalue.web.extension import Extension
 
@@ -43,11 +41,7 @@ class Feature(Extension):
 
 
 def feature_modules(config: NodeConfig) -> Iterator[ModuleType]:
-    """Import and yield the `feature` module of each enabled feature. Raise ConfigError if it lacks a package."""
-    enabled = {each.feature: each.name for field, each in OPTIONS.items() if each.feature and getattr(config, field)}
-    for directory, option in {**enabled, **dict.fromkeys(EVERY_NODE, "")}.items():
-        try:
-            module = import_module(f"onevalue.features.{directory}.feature")
-        except ModuleNotFoundError as error:
-            raise ConfigError(f"--{option}: {error}. {INSTALL_ALL}") from None
-        yield module
+    """Import and yield the `feature` module of each enabled feature."""
+    enabled = [each.feature for field, each in OPTIONS.items() if each.feature and getattr(config, field)]
+    for directory in dict.fromkeys([*enabled, *EVERY_NODE]):
+        yield import_module(f"onevalue.features.{directory}.feature")

@@ -9,9 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from onevalue.common.errors import ConfigError
 from onevalue.common.escaping import ellipsized
-from onevalue.common.packages import INSTALL_ALL
 from onevalue.document.paths import Path, path_text
 from onevalue.document.switches import switched_off
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, tag_of
@@ -80,10 +78,8 @@ class Schema:
     """
 
     def __init__(self, text: bytes, path: str = "", read: Callable[[str], bytes] | None = None) -> None:
-        try:
-            import jsonschema_rs  # noqa: PLC0415  # an optional dependency
-        except ModuleNotFoundError as error:
-            raise ConfigError(f"--schema: {error}. {INSTALL_ALL}") from None
+        import jsonschema_rs  # noqa: PLC0415  # large, and only needed with --schema
+
         document = parse_schema(text, path)
         settings: Any = {
             "base_uri": BASE_URI,

@@ -45,7 +45,7 @@ PURE = (
         f"common.{name}"
         for name in ("errors", "types", "voters", "backoff", "caching", "deadlines", "signals", "limits")
     ),
-    *(f"common.{name}" for name in ("metrics", "members", "key_text", "packages", "text_files", "escaping")),
+    *(f"common.{name}" for name in ("metrics", "members", "key_text", "text_files", "escaping")),
     "common.option_text",
     "document",
     "store.crdt",
@@ -81,7 +81,6 @@ LIBRARIES = {
     "document.formats": ("decimal", "ruamel", "tomllib"),
     "store.schema_files": ("urllib",),  # only to parse URIs
     "store.schema": ("jsonschema_rs",),
-    "common.packages": ("sys",),  # the name of the Python that runs
 }
 """Other libraries that pure code may import."""
 

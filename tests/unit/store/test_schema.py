@@ -3,10 +3,8 @@
 import hashlib
 import json
 import re
-import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from unittest.mock import patch
 
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
@@ -213,12 +211,6 @@ class SchemaTests(SynchronousTestCase):
         text = b'{"title": "Flags"}'
         facts = {"path": "/etc/schema.json", "title": "Flags", "hash": hashlib.sha256(text).hexdigest()[:16]}
         assert Schema(text, "/etc/schema.json").facts == facts
-
-    def test_without_the_library_the_error_says_how_to_install_it(self) -> None:
-        """In the environment of this process."""
-        line = re.escape(f"{sys.executable} -m pip install ")
-        with patch.dict(sys.modules, {"jsonschema_rs": None}), pytest.raises(ConfigError, match=line):
-            Schema(b"{}")
 
 
 class ReferenceTests(SynchronousTestCase):

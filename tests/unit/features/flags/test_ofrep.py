@@ -1,19 +1,16 @@
 """Feature flags by OFREP: what programs and pages get for a value, a user and a token."""
 
 import json
-import re
 import subprocess
 import sys
 from collections.abc import Mapping
 from typing import Any
-from unittest.mock import patch
 
 import pytest
 from twisted.logger import capturedLogs
 from twisted.python.usage import UsageError
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.errors import ConfigError
 from onevalue.common.secret_files import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.document.flag_documents import PATH_DEPTH_MAX, PATH_LENGTH_MAX, flag_warnings
@@ -444,12 +441,6 @@ class OptionTests(SynchronousTestCase):
         """Look in a fresh process: it takes time and memory."""
         program = "import sys, onevalue.tap; sys.exit('openfeature' in sys.modules)"
         assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
-
-    def test_a_missing_library_is_named(self) -> None:
-        """Say how to install it."""
-        line = re.escape(f"{sys.executable} -m pip install 'openfeature-flagd-core>=2,<3'")
-        with patch.dict(sys.modules, {"onevalue.features.flags.feature": None}), pytest.raises(ConfigError, match=line):
-            WebNode(options=["--ofrep"])
 
     def test_sites_are_named_as_browsers_do(self) -> None:
         """Refuse what no browser sends, which would never match."""
