@@ -195,7 +195,10 @@ class ValueRoutes:
         named, for_s = [path for path, _ in leaves(patch)], self._lasting_s(request)
 
         def compute(value: Value) -> Value:
-            self._require_object(value, "the value")
+            current = self._context.store.current
+            is_initial_scalar = not current.generation and value is current.value and not isinstance(value, list)
+            if not is_initial_scalar:  # nobody wrote that, so the first key replaces it
+                self._require_object(value, "the value")
             return patched(value, patch)
 
         async def write(**client: Any) -> State:

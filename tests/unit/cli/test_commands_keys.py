@@ -76,7 +76,13 @@ class SetTests(KeysTestCase):
             status, out, err = self.run_("set", wrong)
             assert (status, out, parent in err) == (1, "", True)
         self.node = WebNode()
+        self.run_("set", "42")
         check_wording(self.run_("set", ".a=1")[2])
+
+    def test_the_first_key_replaces_the_initial_scalar(self):
+        self.node = WebNode()
+        assert self.run_("set", ".shop.checkout=true")[0] == 0
+        assert self.value == {"shop": {"checkout": True}}
 
     def test_an_invalid_assignment_is_a_usage_error(self) -> None:
         """Say how to write it, and ask no node."""
