@@ -66,22 +66,26 @@ class Waiter:
 
 
 class NewestState:
-    """The source of events for /v1/watch: this node's newest state."""
+    """The source of events for /v1/watch. If `is_local`, it sends this host's value instead of the whole document."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, *, is_local: bool) -> None:
         self._store = store
+        self._is_local = is_local
         self._made = b"", b""
 
     @property
+    def state(self) -> State:
+        return self._store.here if self._is_local else self._store.current
+
+    @property
     def version(self) -> bytes:
-        """The tag of the state."""
-        return self._store.current.tag.encode()
+        return self.state.tag.encode()
 
     @property
     def event(self) -> bytes:
         """The state and this node's name as JSON, encoded once for all streams."""
         if self._made[0] != (version := self.version):
-            self._made = version, event(version.decode(), state_text(self._store.current, {"node": self._store.host}))
+            self._made = version, event(version.decode(), state_text(self.state, {"node": self._store.host}))
         return self._made[1]
 
 
@@ -90,7 +94,7 @@ class FileStream(EventStream):
 
     Args:
         request: the request to respond to.
-        store: holds the current state.
+        newest: the source of events.
         written: returns a Deferred that fires when the files are up to date.
 
     Attributes:
@@ -100,10 +104,10 @@ class FileStream(EventStream):
 
     _log = Logger()
 
-    def __init__(self, request: LimitedRequest, store: Store, written: Callable[[], Deferred[Any]]) -> None:
+    def __init__(self, request: LimitedRequest, newest: NewestState, written: Callable[[], Deferred[Any]]) -> None:
         self.version: bytes | None = request.getHeader(b"Last-Event-ID")
         self.event = b""
-        self._store = store
+        self._newest = newest
         self._written = written
         self._waits = False
         super().__init__(request, PREAMBLE, [self], [self.version])
@@ -115,13 +119,12 @@ class FileStream(EventStream):
             Deferred.fromCoroutine(self._notify_when_written()).addErrback(self._log_bug)
 
     async def _notify_when_written(self) -> None:
-        state = None
+        version = None
         try:
-            while state is not self._store.current and not self.ended.called:
-                state = self._store.current
+            while version != self._newest.version and not self.ended.called:
+                version, data = self._newest.version, self._newest.event
                 await self._written()
-                self.version = state.tag.encode()
-                self.event = event(state.tag, state_text(state, {"node": self._store.host}))
+                self.version, self.event = version, data
                 super().notify()
         finally:
             self._waits = False
@@ -147,7 +150,7 @@ class Watchers:
         self._store = store
         self._traffic = traffic
         self._written = written
-        self._topics = (NewestState(store),)
+        self._whole, self._local = NewestState(store, is_local=False), NewestState(store, is_local=True)
         self._watchers: dict[EventStream | Waiter, LimitedRequest] = {}
         self._notifications: FanOut[EventStream | Waiter] = FanOut(
             reactor, lambda: self._watchers, lambda each: each.notify()
@@ -164,13 +167,11 @@ class Watchers:
         app.route("/v1/watch", methods=["GET"])(self.watch)
 
     def watch(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
-        """Stream the current state and then each change.
-
-        Skip the current state if Last-Event-ID shows the client has it.
-        """
+        """Stream the current state, unless Last-Event-ID shows that the client has it, and then each change."""
+        newest = self._local if is_true(request.args, "local") else self._whole
         if is_true(request.args, "files"):
-            return self._stream(request, lambda: FileStream(request, self._store, self._written))
-        return self.stream(request, PREAMBLE, self._topics, [request.getHeader(b"Last-Event-ID")])
+            return self._stream(request, lambda: FileStream(request, newest, self._written))
+        return self.stream(request, PREAMBLE, [newest], [request.getHeader(b"Last-Event-ID")])
 
     def stream(
         self, request: LimitedRequest, preamble: bytes, topics: Sequence[Topic], known: Sequence[object]

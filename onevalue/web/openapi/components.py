@@ -72,6 +72,7 @@ PARAMETERS: Mapping[str, tuple[str, Part, str]] = {
         {**FLAG, "default": False},
         "announce a state only once the node's value file and value directory contain it",
     ),
+    "local": ("query", {**FLAG, "default": False}, "send the value that programs on this host read during a rollout"),
     "pointer": (
         "query",
         {**TEXT, "pattern": "^(/(~[01]|[^~])*)?$"},

@@ -253,7 +253,7 @@ def _operations() -> list[Operation]:
                 "text/event-stream",
             ),
             (503,),
-            parameters=("Last-Event-ID", "files"),
+            parameters=("Last-Event-ID", "files", "local"),
         ),
         operation(
             "GET /v1/history",

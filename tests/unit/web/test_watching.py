@@ -8,6 +8,7 @@ from twisted.internet.defer import Deferred, FirstError
 from onevalue.common.scheduler import DONE_PER_TURN, PAUSE_PER_WATCHER_S
 from onevalue.common.types import Generation
 from onevalue.node.feature import Feature
+from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.web.event_stream import HEARTBEAT, RETRY_MS
@@ -70,6 +71,15 @@ class StreamTests(WatchTestCase):
             self.change(value)
             self.settle()
             assert self.heard(wire) == [value]
+
+    def test_a_local_stream_has_the_value_of_this_host_during_a_rollout(self):
+        paths = (b"/v1/watch?local=true", b"/v1/watch?local=true&files=true")
+        wires = [self.watch(WATCH.replace(b"/v1/watch", path)) for path in paths]
+        old, new = {"release": 1}, {"release": 2}
+        for hosts, expected in ((("n2",), old), (("n1", "n2"), new), (("n2",), old)):
+            self.change(staged(old, Stage(hosts, new)))
+            self.settle()
+            assert [self.heard(wire) for wire in wires] == [[expected], [expected]]
 
     def test_local_writes_are_streamed(self) -> None:
         """Send writes of this node as other changes."""
