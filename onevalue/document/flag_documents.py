@@ -114,7 +114,7 @@ def _warnings(value: Value, names: Container[str] | None, *, expected: bool) -> 
 def _faults_by_name(flags: Mapping[str, Value], names: Container[str] | None, rules: Rules) -> Iterator[str]:
     for name, flag in flags.items():
         if isinstance(flag, dict) and (names is None or name in names) and not is_group(flag):
-            yield from (f"programs cannot use flag {shown(name)}: {fault}" for fault in faults_of(flag, rules))
+            yield from (f"programs cannot use flag {shown(name)}: {fault}" for fault in mistakes_of(flag, rules))
 
 
 def is_flag(item: Value) -> TypeGuard[dict[str, Value]]:
@@ -146,7 +146,42 @@ def is_whole_flag(item: Value) -> bool:
     return isinstance(item, dict) and isinstance(item.get("variants"), dict) and is_flag(item)
 
 
+def labels(metadata: Value) -> dict[str, Value]:
+    """Return the scalar fields of metadata. Python's provider rejects a document that has others."""
+    found = metadata.items() if isinstance(metadata, dict) else ()
+    return {name: each for name, each in found if name and isinstance(each, str | int | float)}
+
+
+def definition_of(flag: Mapping[str, Value], rules: Rules) -> dict[str, Value]:
+    """Return a valid flag in the form that all providers accept. They reject unknown fields."""
+    found = {"state": flag["state"], "variants": flag["variants"], "defaultVariant": _name(_default_of(flag)) or None}
+    optional = {"targeting": rules.portable(flag.get("targeting")), "metadata": labels(flag.get("metadata"))}
+    return found | {name: each for name, each in optional.items() if each}
+
+
+def _default_of(flag: Mapping[str, Value]) -> Value:
+    return flag.get("defaultVariant", flag.get("default_variant"))  # Python's provider has this alias
+
+
 def faults_of(flag: Mapping[str, Value], rules: Rules) -> Iterator[str]:
+    """Yield the errors for which a flag is left out."""
+    if flag.get("state") not in _STATES:
+        yield "state must be ENABLED or DISABLED"
+    variants = flag.get("variants")
+    if not isinstance(variants, dict) or not variants:
+        yield 'variants must be an object such as {"on": true, "off": false}'
+        return
+    yield from faults_of_variants(variants)
+    default, targeting = _default_of(flag), flag.get("targeting")
+    if default not in (None, "") and _name(default) not in variants:
+        yield f"defaultVariant is {shown(default)}, but {_names(variants)}"
+    if targeting and not isinstance(targeting, dict):
+        yield "targeting must be an object"
+    elif fault := rules.fault(targeting):
+        yield f"targeting: {fault}"
+
+
+def mistakes_of(flag: Mapping[str, Value], rules: Rules) -> Iterator[str]:
     misspelt = _misspelt(flag)
     yield from (f"{name} is missing; is {shown(wrong)} a misspelling?" for name, wrong in misspelt.items())
     if flag.get("state") not in _STATES and "state" not in misspelt:

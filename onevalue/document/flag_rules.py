@@ -4,6 +4,7 @@ A rule such as `{"if": [{"==": [{"var": "plan"}, "pro"]}, "on", "off"]}` evaluat
 https://flagd.dev/reference/flag-definitions/#targeting-rules
 """
 
+import json
 import re
 from collections.abc import Mapping, Sequence
 from difflib import get_close_matches
@@ -19,6 +20,9 @@ WEIGHTS_MAX = 2**31 - 1
 
 PERCENT = 100
 """The sum of weights that users assume when they write a weight such as 10 to mean 10 %."""
+
+WHOLE_MAX = 2.0**53
+"""Above this, floats cannot represent every integer."""
 
 _MANY = 1 << 20
 _TESTS = {
@@ -53,8 +57,9 @@ class Rules:
         shared: the rules in `$evaluators`, which other rules reference as `{"$ref": NAME}`.
     """
 
-    def __init__(self, shared: Mapping[str, Value]) -> None:
-        self._shared = shared
+    def __init__(self, shared: dict[str, Value]) -> None:
+        self.shared = shared
+        self._portable: dict[str, tuple[Value, int]] = {}  # each shared rule for providers, and its size
         self._cache: dict[str, tuple[str, frozenset[str]]] = {}  # error and outcomes of each shared rule
 
     def fault(self, rule: Value) -> str:
@@ -107,14 +112,46 @@ class Rules:
                 outcomes = frozenset(("true", "false") if name in _TESTS else ())
         return outcomes
 
+    def portable(self, rule: Value) -> Value:
+        """Rewrite a valid rule so that all providers evaluate it alike.
+
+        `$ref` is inlined, because Python's provider rejects the document if a shared rule needs an escape. A weight
+        such as 10.0 becomes 10. A missing attribute is neither before nor after a string: Python would compare "null".
+        """
+        match rule:
+            case {"$ref": str(name)}:
+                return self._portable_shared(name)[0]
+            case dict():
+                found: Value = {name: self.portable(each) for name, each in rule.items()}
+                present: list[Value] = [{"!==": [each, None]} for each in _compared_with_string(rule)]
+                return {"and": [*present, found]} if present else found
+            case list():
+                return [self.portable(each) for each in rule]
+            case float() if rule.is_integer() and abs(rule) < WHOLE_MAX:
+                return int(rule)
+        return rule
+
+    def repeated_size(self, rule: Value) -> int:
+        """Return the number of bytes that `portable` inlines in a valid rule."""
+        if isinstance(rule, dict) and isinstance(name := rule.get("$ref"), str):
+            return self._portable_shared(name)[1]
+        inner = rule.values() if isinstance(rule, dict) else rule if isinstance(rule, list) else ()
+        return sum(map(self.repeated_size, inner)) if self.shared else 0
+
+    def _portable_shared(self, name: str) -> tuple[Value, int]:
+        if name not in self._portable:
+            rule = self.portable(self.shared[name])
+            self._portable[name] = rule, len(json.dumps(rule))
+        return self._portable[name]
+
     def _all(self, rules: Sequence[Value]) -> frozenset[str]:
         return frozenset[str]().union(*map(self.outcomes, rules))
 
     def _shared_rule(self, name: Value) -> tuple[str, frozenset[str]]:
-        if not isinstance(name, str) or name not in self._shared:
+        if not isinstance(name, str) or name not in self.shared:
             return f"rule {shown(name)} is not defined in $evaluators", frozenset()
         if name not in self._cache:
-            alone, rule = Rules({}), self._shared[name]  # shared rules cannot reference each other
+            alone, rule = Rules({}), self.shared[name]  # shared rules cannot reference each other
             fault = alone.fault(rule)
             self._cache[name] = fault, frozenset() if fault else alone.outcomes(rule)
         return self._cache[name]
@@ -130,6 +167,20 @@ def _json(value: Value) -> str:
 
 def _arguments(given: Value) -> list[Value]:
     return given if isinstance(given, list) else [given]
+
+
+def _compared_with_string(rule: Mapping[str, Value]) -> list[Value]:
+    """Return the attributes that a rule such as `{">": [{"var": "signed_up"}, "2026-01-01"]}` orders as strings."""
+    operands = [each for name in ("<", "<=", ">", ">=") if name in rule for each in _arguments(rule[name])]
+    has_string = any(isinstance(each, str) for each in operands)
+    return [each for each in operands if has_string and _is_attribute(each)]
+
+
+def _is_attribute(rule: Value) -> bool:
+    match rule:
+        case {"var": str() | [str()]}:
+            return True
+    return False
 
 
 def _hint(name: str) -> str:

@@ -78,6 +78,7 @@ STANDARD = (
 LIBRARIES = {
     "gossip.wire": ("cryptography", "msgpack"),
     "gossip.serf": ("re2",),
+    "document.audiences": ("mmh3",),  # optional
     "document.formats": ("decimal", "ruamel", "tomllib"),
     "store.schema_files": ("urllib",),  # only to parse URIs
     "store.schema": ("jsonschema_rs",),

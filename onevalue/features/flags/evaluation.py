@@ -20,11 +20,11 @@ from openfeature.flag_evaluation import FlagResolutionDetails
 
 from onevalue.document.flag_documents import (
     FLAG_FIELDS,
-    faults_of,
     flags_by_name,
     flags_by_path,
     is_group,
     is_whole_flag,
+    mistakes_of,
 )
 from onevalue.document.flag_rules import Rules
 from onevalue.document.values import Value
@@ -94,7 +94,7 @@ class Flag:
             if not self._rule or definition["state"] == "DISABLED":
                 self._static = self._response_for(None)
         except Exception as error:  # noqa: BLE001  # the library raises all kinds of errors for an invalid document
-            why = next(faults_of(definition, Rules({})), None) or getattr(error, "error_message", None) or error
+            why = next(mistakes_of(definition, Rules({})), None) or getattr(error, "error_message", None) or error
             self._static = error_response(ParseError(f"{key} is not a valid flag in flagd's format: {why}"), key)
 
     def evaluate(self, user: EvaluationContext) -> Response:

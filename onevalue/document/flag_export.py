@@ -1,0 +1,286 @@
+"""Turn a document into feature flags. OFREP, the sync stream, the file, the client, the command and the page use this.
+
+Every key is a flag, named by its path. Entries of a top-level `flags` are also named without that prefix. If names
+collide, those entries win, and otherwise the key that has the dots in its own name. Nothing in the document can make
+`export` fail, or make a provider reject `flagd_json`.
+"""
+
+import json
+from collections.abc import Iterator, Mapping
+from enum import Enum
+from functools import cached_property
+from typing import Any
+
+from onevalue.document.audiences import Audience, is_audience_flag
+from onevalue.document.flag_documents import definition_of, faults_of, is_whole_flag, labels
+from onevalue.document.flag_rules import Rules
+from onevalue.document.paths import Path, find
+from onevalue.document.values import Value, is_same
+
+PATH_DEPTH_MAX = 8
+"""Maximum number of keys in a flag's name. Each level of groups repeats its content."""
+
+PATH_LENGTH_MAX = 200
+"""Maximum number of characters in the name of a nested flag."""
+
+EXPORT_SIZE_MAX = 3 * 1024 * 1024
+"""Maximum bytes of flags in `flagd_json`. gRPC clients reject a message of over 4 MiB."""
+
+_json = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode  # ASCII: providers read files in any encoding
+_OFF: dict[str, Value] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
+
+
+class Kind(Enum):
+    PLAIN = "plain"
+    GROUP = "group"
+    AUDIENCE = "audience"
+    FLAGD = "flagd"
+
+
+PLAIN, GROUP, AUDIENCE, FLAGD = Kind
+
+
+def kind_of(item: Value, path: Path) -> Kind:
+    """Return what a key is, unless it is inside a flag. The document and its `flags` are never flags themselves."""
+    if not isinstance(item, dict):
+        return PLAIN
+    if path in {(), ("flags",)}:
+        return GROUP
+    return AUDIENCE if is_audience_flag(item) else FLAGD if "variants" in item and is_whole_flag(item) else GROUP
+
+
+class ExportedFlag:
+    """One flag.
+
+    Attributes:
+        name: the name that programs use. An entry of `flags` is served both with and without that prefix.
+        source: the value at `path`.
+        value: what programs get for a PLAIN or GROUP flag. A group omits flags with an audience, and their segments.
+        enabled, audience: the switch and the audience of an AUDIENCE flag.
+        rules: the document's shared rules, for a FLAGD flag.
+        fault: why a FLAGD flag is invalid, or "".
+    """
+
+    enabled = False
+    audience: Audience | None = None
+    rules = Rules({})
+    fault = ""
+
+    def __init__(self, name: str, path: Path, kind: Kind, source: Value) -> None:
+        self.name, self.path, self.kind = name, path, kind
+        self.source: Any = source
+        self.value = source
+
+    @cached_property
+    def definition(self) -> dict[str, Value]:
+        """The flag in flagd's format."""
+        if self.kind is FLAGD:
+            return definition_of(self.source, self.rules)
+        if self.audience is None:  # null selects the program's default
+            state, value = ("DISABLED", False) if self.value is None else ("ENABLED", self.value)
+            return {"state": state, "variants": {"value": value}, "defaultVariant": "value"}
+        if self.enabled and self.audience.is_everyone:
+            return {**_OFF, "defaultVariant": "on"}
+        tests = self.audience.tests if self.enabled else []
+        return {**_OFF, "targeting": {"if": [{"or": tests}, "on", "off"]}} if tests else _OFF
+
+    @cached_property
+    def text(self) -> str:
+        return _json(self.definition)
+
+    @cached_property
+    def size(self) -> int:
+        """An upper bound on the length of `text`. Segments and shared rules are not expanded, as they can be large."""
+        repeated = self.rules.repeated_size(self.source.get("targeting")) if self.kind is FLAGD else 0
+        if self.enabled and self.audience and not self.audience.is_everyone:
+            repeated = sum(each.size for each in self.audience.segments.values())
+        return repeated + 4 * len(_json(self.source)) + 500 if repeated else len(self.text)
+
+
+class Export:
+    """The flags of one document.
+
+    Attributes:
+        flags: the valid flags, by name.
+        invalid: why each other flag is left out, by name.
+        named: both kinds.
+        shadowed: the flags whose name resolves to another key, each with that name.
+        metadata: the metadata of the flag set, which only a document with `flags` has.
+    """
+
+    def __init__(self, value: Value, before: "Export | None") -> None:
+        self._document = document = value if isinstance(value, dict) else {}
+        shared = document.get("$evaluators")
+        self._rules: Rules = Rules(shared if isinstance(shared, dict) else {})
+        if before is not None and is_same(before._rules.shared, self._rules.shared):  # noqa: SLF001  # the same class
+            self._rules = before._rules  # noqa: SLF001  # as above
+        self._by_path: dict[Path, ExportedFlag] = {}
+        self._segments: dict[Path, Audience] = {}
+        self._old: tuple[Mapping[Path, ExportedFlag], Mapping[Path, Audience]]
+        self._old = ({}, {}) if before is None else (before._by_path, before._segments)  # noqa: SLF001  # as above
+        self._private: set[Path] = set()  # flags with an audience, and their segments
+        self._off: set[str] = set()
+        self._groups: list[tuple[str, Path, Value]] = []
+        for key, item in document.items():
+            self._add(key, (key,), item, 1)
+        self._add_groups()
+        self._old = {}, {}
+        self.metadata = labels(document.get("metadata")) if "flags" in document else {}
+        self.named: dict[str, ExportedFlag] = {}
+        self.shadowed: list[tuple[str, ExportedFlag]] = []
+        self._assign_names()
+        self.invalid = {name: flag.fault for name, flag in self.named.items() if flag.fault}
+        self.flags = {name: flag for name, flag in self.named.items() if not flag.fault}
+
+    def _add(self, name: str, path: Path, item: Any, depth: int) -> None:
+        kind = kind_of(item, path)
+        is_named = depth == 1 or (depth <= PATH_DEPTH_MAX and len(name) <= PATH_LENGTH_MAX)
+        if path == ("flags",):
+            for step, key, each in entries_of_flags(item):
+                self._add(key, (*path, step), each, 1)
+        elif kind is GROUP:
+            for key, each in item.items():
+                self._add(f"{name}.{key}", (*path, key), each, depth + 1)
+        segments = self._segments_of(path, item["enabled_for"]) if kind is AUDIENCE else {}
+        if is_named and kind is GROUP:
+            self._groups.append((name, path, item))
+        elif is_named:
+            self._by_path[path] = self._leaf(name, path, kind, item, segments)
+
+    def _leaf(self, name: str, path: Path, kind: Kind, item: Any, segments: dict[str, Audience]) -> ExportedFlag:
+        old = self._old[0].get(path)
+        is_current = old is not None and is_same(old.source, item) and (kind is not FLAGD or old.rules is self._rules)
+        if old and is_current and (old.audience is None or old.audience.segments == segments):
+            return old
+        flag = ExportedFlag(name, path, kind, item)
+        if kind is AUDIENCE:
+            flag.enabled, flag.audience = item.get("enabled") is True, Audience(item["enabled_for"], name, segments)
+        elif kind is FLAGD:
+            flag.rules, flag.fault = self._rules, next(faults_of(item, self._rules), "")
+        return flag
+
+    def _segments_of(self, path: Path, entries: Value) -> dict[str, Audience]:
+        """Return the segments that a flag uses. Each is in the nearest enclosing `segments` that has its name."""
+        self._private.add(path)
+        names, found = find(entries, ("segments",)), {}
+        for name, listed in names.items() if isinstance(names, dict) else ():
+            places = ((*path[:end], "segments", name) for end in reversed(range(len(path))))
+            place = next((each for each in places if find(self._document, each, None) is not None), None)
+            if place is None:
+                continue
+            if place not in self._segments:
+                old, source = self._old[1].get(place), find(self._document, place)
+                is_current = old is not None and is_same(old.entries, source)
+                self._segments[place] = old if old and is_current else Audience(source, name_of(place))
+                self._private.update([place] if isinstance(source, dict | list) else ())
+            if listed is True:
+                found[name] = self._segments[place]
+        return found
+
+    def _add_groups(self) -> None:
+        parents = {path[:end] for path in self._private for end in range(len(path))}
+
+        def public(item: Value, path: Path) -> Value:
+            if path not in parents or not isinstance(item, dict):
+                return item
+            return {key: public(each, at) for key, each in item.items() if (at := (*path, key)) not in self._private}
+
+        for name, path, item in self._groups:
+            old, new = self._old[0].get(path), ExportedFlag(name, path, GROUP, item)
+            new.value = public(item, path)
+            is_current = old is not None and is_same(old.source, item) and is_same(old.value, new.value)
+            self._by_path[path] = old if old and is_current else new
+
+    def _assign_names(self) -> None:
+        flags = [self._by_path[path] for path in sorted(self._by_path)]
+        names = [(f"flags.{each.name}" if is_entry(each.path) else each.name, each) for each in flags]
+        for name, flag in [*names, *((each.name, each) for each in flags if is_entry(each.path))]:
+            if name in self.named:
+                self.shadowed.append((name, self.named[name]))
+            self.named[name] = flag
+
+    def at(self, path: Path) -> ExportedFlag | None:
+        """Return the valid flag at a path, even if its name resolves to another key."""
+        flag = self._by_path.get(path)
+        return None if flag is None or flag.fault else flag
+
+    @cached_property
+    def public(self) -> dict[str, ExportedFlag]:
+        """What browsers may request, valid or not: only `flags` if that key exists, and no segment that is in use."""
+        is_limited, segments = "flags" in self._document, self._private & self._segments.keys()
+        return {
+            name: flag
+            for name, flag in self.named.items()
+            if (not is_limited or (name == flag.name and is_entry(flag.path)))
+            and not (segments and any(flag.path[: end + 1] in segments for end in range(len(flag.path))))
+        }
+
+    @cached_property
+    def oversized(self) -> frozenset[str]:
+        """The names that exceed their share of EXPORT_SIZE_MAX.
+
+        `flagd_json` leaves them out, except that a flag with an audience is false if there is room for that.
+        """
+        return frozenset(self.flags.keys() - self._entries.keys() | self._off)
+
+    @cached_property
+    def _entries(self) -> dict[str, str]:
+        """The members of `flagd_json`, by name."""
+        quoted = {name: _json(name) for name in self.flags}
+        needs = [(flag.path, name, len(quoted[name]) + flag.size + 2) for name, flag in self.flags.items()]
+        texts: dict[str, str] = {}
+
+        def take(name: str, size: int, share: int) -> int:
+            if size <= share:
+                texts[name] = f"{quoted[name]}:{self.flags[name].text}"
+                return size
+            if self.flags[name].kind is AUDIENCE and len(off := f"{quoted[name]}:{_json(_OFF)}") < share:
+                texts[name] = off
+                self._off.add(name)
+                return len(off) + 1
+            return 0
+
+        def divide(needs: list[tuple[Path, str, int]], depth: int, budget: int) -> int:
+            # Max-min fairness at each level: a subtree can use only what its siblings leave of their equal shares.
+            if len(needs) == 1 or sum(size for _, _, size in needs) <= budget:
+                return sum(take(name, size, budget) for _, name, size in needs)
+            subtrees: dict[object, list[tuple[Path, str, int]]] = {}
+            for need in needs:
+                subtrees.setdefault(need[0][depth] if depth < len(need[0]) else need, []).append(need)
+            used = 0
+            for index, each in enumerate(sorted(subtrees.values(), key=lambda each: sum(need[2] for need in each))):
+                used += divide(each, depth + 1, (budget - used) // (len(subtrees) - index))
+            return used
+
+        divide(needs, 0, EXPORT_SIZE_MAX)
+        return texts
+
+    def flagd_json(self, selector: str = "") -> bytes:
+        """Return the document for flagd's providers. A selector such as `shop` limits it to the names of a subtree."""
+        prefix = selector.removeprefix(".") + "."
+        names = self._entries if prefix == "." else (each for each in self._entries if f"{each}.".startswith(prefix))
+        flags = ",".join([self._entries[name] for name in sorted(names) if name])
+        return f'{{"flags":{{{flags}}},"metadata":{_json(self.metadata)}}}'.encode()
+
+
+def export(value: Value, before: Export | None = None) -> Export:
+    """Return the flags of a document. Unchanged flags of `before` are reused, which is several times faster."""
+    return Export(value, before)
+
+
+def entries_of_flags(flags: Value) -> Iterator[tuple[str, str, Value]]:
+    """Yield the path step, name and value of each entry of `flags`. flagd also allows a list of flags with a `key`."""
+    if isinstance(flags, dict):
+        yield from ((name, name, each) for name, each in flags.items())
+    for index, each in enumerate(flags if isinstance(flags, list) else ()):
+        if isinstance(each, dict) and isinstance(name := each.get("key"), str):
+            yield str(index), name, each
+
+
+def is_entry(path: Path) -> bool:
+    """Return whether a path is inside the top-level `flags`."""
+    return len(path) > 1 and path[0] == "flags"
+
+
+def name_of(path: Path) -> str:
+    return ".".join(path[1:] if is_entry(path) else path)
