@@ -3,8 +3,9 @@
     import onevalue
 
     onevalue.get().value                     # from the node of this host, or of ONEVALUE_URL
-    onevalue.set({"checkout": False})
+    onevalue.patch({"shop": {"checkout": False}})
     flags = onevalue.watch()                 # flags.value is in memory from then on
+    flags.enabled("shop.new_nav", user="7")
 
 `onevalue.aio` is the asyncio client, and `onevalue.client` is the Twisted client. See docs/python-client.md.
 """
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from onevalue.client import UnfitValueError as UnfitValueError
     from onevalue.client import UnreachableError as UnreachableError
     from onevalue.client import aio as aio
+    from onevalue.client.flags import FixedFlags as FixedFlags
     from onevalue.client.in_memory import Watched as Watched
     from onevalue.client.nodes import Nodes as Nodes
     from onevalue.client.nodes import here
@@ -41,7 +43,7 @@ def __getattr__(name: str) -> object:
         return import_module("onevalue.common.version").own_version()
     if name == "aio":
         return import_module("onevalue.client.aio")
-    modules = {"Nodes": "onevalue.client.nodes", "Watched": "onevalue.client.in_memory", "Reading": "onevalue.client"}
+    modules = {"Nodes": ".nodes", "Watched": ".in_memory", "FixedFlags": ".flags", "Reading": ""}
     if name in modules or name.endswith("Error"):
-        return getattr(import_module(modules.get(name, "onevalue.client")), name)
+        return getattr(import_module("onevalue.client" + modules.get(name, "")), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

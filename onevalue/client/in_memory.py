@@ -10,6 +10,7 @@ import weakref
 from collections.abc import AsyncIterator, Callable, Generator, Iterator
 
 from onevalue.client.event_stream import StateFollower
+from onevalue.client.flags import FlagReader
 from onevalue.client.responses import Reading
 from onevalue.client.subscription import Disconnected, Received, Streams, subscribe
 from onevalue.common.errors import UnreachableError
@@ -19,7 +20,7 @@ from onevalue.document.values import Value
 _LOG = logging.getLogger("onevalue")
 
 
-class Watched:
+class Watched(FlagReader):
     """The newest state received from any node, updated until `stop` is called.
 
     The first use starts the thread and waits for the first state. After that, reads never block, and work even while no
@@ -38,6 +39,7 @@ class Watched:
     """
 
     def __init__(self, nodes: Streams, default: Value = None) -> None:
+        super().__init__()
         self.trouble: str | None = None
         self._nodes = nodes
         self._default = default
@@ -105,6 +107,10 @@ class Watched:
         self._stopping.set()
         self._known.set()
         self._wakers.send()
+
+    def _document(self) -> Value:
+        reading = self._reading if self._known.is_set() else self._newest()
+        return self._default if reading is None else reading.state.value
 
     def _changes(self, wake: Callable[[], object]) -> Generator[Reading | None, None, None]:
         """Yield each newer state, or None if there is none yet. `wake` is called when one arrives."""

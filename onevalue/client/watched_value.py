@@ -15,6 +15,7 @@ from twisted.web.http import PotentialDataLoss
 from twisted.web.iweb import IResponse
 
 from onevalue.client.event_stream import SILENCE_MAX_S, JitteredBackoff, StateFollower
+from onevalue.client.flags import FlagReader
 from onevalue.client.responses import HostIdentity, Reading
 from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import RemoteProtocolError
@@ -25,7 +26,7 @@ from onevalue.document.values import Value
 CLOSE_TIME_MAX_S = 2.0
 
 
-class Watched:
+class Watched(FlagReader):
     """The newest state received from any node, updated until `stop` is called.
 
     Reads are monotonic, even after failover to a lagging node. After a cluster is reset to a lower generation, a new
@@ -56,6 +57,7 @@ class Watched:
         rng: Rng,
         place: HostIdentity,
     ) -> None:
+        super().__init__()
         self.value: Value = None
         self.generation: int | None = None
         self.tag: str | None = None
@@ -110,6 +112,9 @@ class Watched:
                 self._loop.cancel()
             self._waiting.cancel()
         return done
+
+    def _document(self) -> Value:
+        return self.value
 
     def _finish(self, _: object) -> None:
         self._loop = None

@@ -12,11 +12,12 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
-from tools.bench import footprint, latency, peers, throughput
+from tools.bench import checks, footprint, latency, peers, throughput
 
 BENCHMARKS: dict[str, Callable[..., str]] = {
     "reads": throughput.reads,
     "flags": throughput.flags,
+    "checks": checks.checks,
     "writes": throughput.writes,
     "cost": throughput.cost,
     "key": latency.key,

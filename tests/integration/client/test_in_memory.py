@@ -67,6 +67,24 @@ class WatchTests(SynchronousTestCase):
         end()
         end()
 
+    def test_enabled_follows_the_stream(self):
+        sender = Sender(event(1, {"shop": {"checkout": True}}))
+        _, watched = self.watch(sender)
+        assert watched.enabled("shop.checkout")
+        changed = Queue()
+        watched.observe(changed.put)
+        sender.pieces.put(event(2, {"shop": {"checkout": False}}))
+        while changed.get(timeout=PATIENCE_S).generation < 2:
+            pass
+        assert not watched.enabled("shop.checkout", default=True)
+
+    def test_enabled_returns_the_default_while_no_node_responds(self):
+        watched = onevalue.Nodes([NOBODY]).watch()
+        self.addCleanup(watched.stop)
+        with mock.patch.object(logging.getLogger("onevalue"), "warning") as warning:
+            assert [watched.enabled("sale", default=each) for each in (True, False)] == [True, False]
+        assert warning.call_count == 1
+
     def test_a_stage_on_other_hosts_changes_nothing_here(self) -> None:
         """Observers hear of new values only."""
         sender = Sender(event(4, {"a": 1}))

@@ -1,0 +1,86 @@
+"""Evaluate boolean feature flags in the program, from a document in memory (docs/feature-flags.md)."""
+
+import logging
+from abc import ABC, abstractmethod
+from typing import Any
+
+from onevalue.document.audiences import Audience
+from onevalue.document.flag_export import Export, export
+from onevalue.document.values import Value
+
+NAMES_MAX = 10_000
+"""Maximum number of flag names that are cached, and for which a warning is logged."""
+
+_LOG = logging.getLogger("onevalue")
+
+_Check = bool | Audience | None  # None selects the caller's default
+
+
+class FlagReader(ABC):
+    """Adds `enabled` to a holder of a document. It is thread-safe: all that derives from a document is one tuple."""
+
+    def __init__(self) -> None:
+        self._prepared: tuple[Value, Export, dict[str, _Check]] = None, export(None), {}
+        self._warned: set[tuple[str, str]] = set()
+
+    @abstractmethod
+    def _document(self) -> Value:
+        """Return the current document; None if there is none yet."""
+
+    def enabled(self, name: str, /, user: object = None, *, default: bool = False, **attributes: object) -> bool:
+        """Return whether a flag such as "shop.checkout" is on for a user with the given attributes.
+
+        Return `default`, and log a warning once, if the flag is missing, is not a boolean, or has flagd's rules.
+        """
+        document, flags, checks = self._prepared
+        if (current := self._document()) is not document:
+            _, flags, checks = self._prepared = current, export(current, flags), {}
+        try:
+            check = checks[name]
+        except KeyError:
+            check = self._prepare(name, flags, has_document=current is not None)
+            if len(checks) < NAMES_MAX:
+                checks[name] = check
+        if check is None:
+            return default
+        return check if isinstance(check, bool) else check.matches(user, attributes)
+
+    def _prepare(self, name: str, flags: Export, *, has_document: bool) -> _Check:
+        check = _check_of(name, flags) if has_document else "is unknown, because no node has sent a value"
+        if not isinstance(check, str):
+            return check
+        if (name, check) not in self._warned and len(self._warned) < NAMES_MAX:
+            self._warned.add((name, check))
+            _LOG.warning("using the default of flag %r, which %s", name, check)
+        return None
+
+
+class FixedFlags(FlagReader):
+    """A stand-in for `onevalue.watch()` in tests. Assign `value` to change the flags."""
+
+    def __init__(self, value: Value) -> None:
+        super().__init__()
+        self.value = value
+
+    def _document(self) -> Value:
+        return self.value
+
+
+def _check_of(name: str, flags: Export) -> bool | Audience | str:
+    """Return a flag's value for all users, or its audience, or else why it has neither."""
+    if (flag := flags.flags.get(name) or flags.flags.get(name.removeprefix("."))) is None:
+        return f"is invalid: {flags.invalid[name]}" if name in flags.invalid else "does not exist"
+    if flag.audience is not None:
+        return flag.audience if flag.enabled else False
+    definition: Any = flag.definition
+    match definition.get("targeting"):
+        case _ if definition["state"] != "ENABLED":
+            return "is null or DISABLED"
+        case None:
+            variant = definition["defaultVariant"]
+        case {"if": [True, str(variant), *_]}:  # as `onevalue flag NAME off` writes it
+            pass
+        case _:
+            return "has rules in flagd's format; those need an OpenFeature provider"
+    value = definition["variants"].get(variant)
+    return value if isinstance(value, bool) else "is not a boolean"
