@@ -126,6 +126,7 @@ def make_site(
         context.store,
         traffic,
         lambda: gatherResults([each.written() for each in extensions], consumeErrors=True),
+        lambda: context.replicator.learning or (context.expects_others and not context.store.current.generation),
     )
     writes = Writes(context)
     last_change = LastChangingWrite(context.store, context.journal.contents.changed)

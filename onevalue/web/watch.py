@@ -141,15 +141,22 @@ class Watchers:
         store: holds the current state.
         traffic: counts and limits the watchers.
         written: returns a Deferred that fires when the exported files are up to date.
+        is_outdated: returns whether the node's value may be older than what programs already have.
     """
 
     def __init__(
-        self, reactor: IReactorTime, store: Store, traffic: Traffic, written: Callable[[], Deferred[Any]]
+        self,
+        reactor: IReactorTime,
+        store: Store,
+        traffic: Traffic,
+        written: Callable[[], Deferred[Any]],
+        is_outdated: Callable[[], bool],
     ) -> None:
         self._reactor = reactor
         self._store = store
         self._traffic = traffic
         self._written = written
+        self._is_outdated = is_outdated
         self._whole, self._local = NewestState(store, is_local=False), NewestState(store, is_local=True)
         self._watchers: dict[EventStream | Waiter, LimitedRequest] = {}
         self._notifications: FanOut[EventStream | Waiter] = FanOut(
@@ -169,6 +176,8 @@ class Watchers:
     def watch(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
         """Stream the current state, unless Last-Event-ID shows that the client has it, and then each change."""
         newest = self._local if is_true(request.args, "local") else self._whole
+        if newest is self._local and self._is_outdated():
+            return _refused(request, ProblemError(503, "this node does not have its cluster's value yet; retry"), 1)
         if is_true(request.args, "files"):
             return self._stream(request, lambda: FileStream(request, newest, self._written))
         return self.stream(request, PREAMBLE, [newest], [request.getHeader(b"Last-Event-ID")])
@@ -191,10 +200,7 @@ class Watchers:
         try:
             self._require_capacity(request)
         except ProblemError as problem:
-            if not _is_event_source(request):
-                raise
-            set_headers(request)
-            return b": %b\nretry: %d\n\n" % (problem.detail.encode(), 1000 * RETRY_AFTER_S)
+            return _refused(request, problem, RETRY_AFTER_S)
         stream = begin()
         if not self._heartbeat_loop.running:
             self._heartbeat_loop.start(HEARTBEAT_INTERVAL_S, now=False)
@@ -257,10 +263,15 @@ class Watchers:
         return ended.addBoth(leave)
 
 
-def _is_event_source(request: LimitedRequest) -> bool:
-    """Return whether the client reconnects only after status 200, as a browser's EventSource does.
+def _refused(request: LimitedRequest, problem: ProblemError, retry_s: int) -> bytes:
+    """Raise `problem`, or return an empty stream to a browser's EventSource, which reconnects only after status 200.
 
     OneValue's own clients send the same `Accept` header, but can read the reason in a 503.
     """
-    accepts, agent = request.getHeader(b"Accept") or b"", request.getHeader(b"User-Agent")
-    return b"text/event-stream" in accepts and agent != b"onevalue"
+    if (
+        b"text/event-stream" not in (request.getHeader(b"Accept") or b"")
+        or request.getHeader(b"User-Agent") == b"onevalue"
+    ):
+        raise problem
+    set_headers(request)
+    return b": %b\nretry: %d\n\n" % (problem.detail.encode(), 1000 * retry_s)

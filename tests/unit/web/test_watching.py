@@ -81,6 +81,13 @@ class StreamTests(WatchTestCase):
             self.settle()
             assert [self.heard(wire) for wire in wires] == [[expected], [expected]]
 
+    def test_a_local_stream_never_has_the_initial_value_of_a_node_that_joins_others(self):
+        self.node = WebNode(clock=self.clock, expects_others=True)
+        assert self.node.get("/v1/watch?local=true").status == 503
+        self.change(43)
+        wire = self.watch(WATCH.replace(b"/v1/watch", b"/v1/watch?local=true"), taken=False)
+        assert events(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2]))[0][1] == 43
+
     def test_local_writes_are_streamed(self) -> None:
         """Send writes of this node as other changes."""
         wire = self.watch()
