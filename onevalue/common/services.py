@@ -1,12 +1,16 @@
 """Base classes of services that listen on a port, keep clients connected, or run periodically."""
 
+import os
+import socket
 from collections.abc import Sequence
 from typing import Any
 
 from twisted.application.service import Service
+from twisted.internet.address import IPv4Address, IPv6Address, UNIXAddress
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.endpoints import TCP4ServerEndpoint, TCP6ServerEndpoint
 from twisted.internet.interfaces import (
+    IAddress,
     IDelayedCall,
     IListeningPort,
     IProtocolFactory,
@@ -18,12 +22,23 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.early_ports import EarlyPorts
+from onevalue.common.host_counts import HostCounts
 from onevalue.common.metrics import ClientFigures
 from onevalue.common.scheduler import cancel
 from onevalue.common.types import Address, Reactor, host_port
 
 STOP_GRACE_S = 1.0
 """How long connected clients have to read their responses when a service stops."""
+
+ACCEPT_QUEUE_MAX = 1024
+"""The listen backlog.
+
+Twisted's default is 50. When thousands of watchers reconnect at once, the kernel drops the excess, and those clients
+retry only after 1 s, 2 s, 4 s and so on.
+"""
+
+CONNECTIONS_PERCENT_MAX = 20
+"""The share of the node's connection limit for each server that programs use besides HTTP, which gets the rest."""
 
 
 class ListeningService(Service):
@@ -71,6 +86,7 @@ class ListeningService(Service):
     def _listens(self, port: IListeningPort) -> None:
         """Remember the open port."""
         self._port = port
+        _lengthen_queue(port)
 
     def _close_port(self) -> Deferred[None]:
         """Close the port. The result fires when it is closed; errors are logged."""
@@ -103,6 +119,7 @@ class ClientsService(ListeningService, ServerFactory):
 
     Attributes:
         connections: the open connections. Each has the methods `finish_up` (close gracefully) and `cut_off` (abort).
+        hosts: connections per remote host.
         requests: counters by command.
         events: other counters, by name.
     """
@@ -117,14 +134,17 @@ class ClientsService(ListeningService, ServerFactory):
     name: str
     requests: dict[str, int]
 
-    def __init__(self, reactor: Reactor, address: Address, connections_max: int, events: Sequence[str]) -> None:
-        host, port = address
-        kind = TCP6ServerEndpoint if ":" in host else TCP4ServerEndpoint
-        super().__init__(kind(EarlyPorts(reactor), port, interface=host))
+    def __init__(self, reactor: Reactor, address: Address | IStreamServerEndpoint, connections_max: int, events: Sequence[str]) -> None:
+        if isinstance(address, tuple):
+            host, port = address
+            kind = TCP6ServerEndpoint if ":" in host else TCP4ServerEndpoint
+            address = kind(EarlyPorts(reactor), port, interface=host)
+        super().__init__(address)
         self._factory = self
         self.reactor = reactor
         self.connections_max = connections_max
         self.connections: dict[Any, Any] = {}
+        self.hosts = HostCounts()
         self.events = dict.fromkeys(events, 0)
         self._at = ""
         self._emptied: Deferred[None] | None = None
@@ -145,6 +165,13 @@ class ClientsService(ListeningService, ServerFactory):
         """Return the counters since the start."""
         counts = len(self.connections), self.connections_max, self.requests, self.events
         return ClientFigures(self.name, f"the {self.meaning}", self._at, *counts)
+
+    def admits(self, peer: IAddress | None) -> bool:
+        """Return whether there is room for a connection from this peer, and count a refusal."""
+        limit = self.connections_max
+        has_room = len(self.connections) < limit and self.hosts.admit(peer, limit) and bool(self.running)
+        self.events["clients_refused"] += not has_room
+        return has_room
 
     def forget(self, client: object) -> None:
         """Unregister a lost connection."""
@@ -170,8 +197,7 @@ class ClientsService(ListeningService, ServerFactory):
 
     def _listens(self, port: IListeningPort) -> None:
         super()._listens(port)
-        address: Any = port.getHost()
-        self._at = host_port(address.host, address.port)
+        self._at = readable_address(port.getHost())
         self._log.info("{meaning} at {address}", meaning=self.meaning, address=self._at)
 
 
@@ -217,3 +243,17 @@ class RepeatingService(Service):
         if self._interval_s:
             self._due_s = self._reactor.seconds() + self._interval_s
             self._call = self._reactor.callLater(self._interval_s, self._turn)
+
+
+def _lengthen_queue(port: IListeningPort) -> None:
+    """Raise the listen backlog, unless systemd opened the socket, in which case `backlog` is None."""
+    handle, length = getattr(port, "socket", None), getattr(port, "backlog", None)
+    if isinstance(handle, socket.socket) and length is not None and length < ACCEPT_QUEUE_MAX:
+        handle.listen(ACCEPT_QUEUE_MAX)  # on a listening socket, listen() only changes the backlog
+
+
+def readable_address(address: IAddress) -> str:
+    """Format the address of a port or a client."""
+    if isinstance(address, IPv4Address | IPv6Address):
+        return host_port(address.host, address.port)
+    return os.fsdecode(address.name) if isinstance(address, UNIXAddress) and address.name else str(address)

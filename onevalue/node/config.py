@@ -21,7 +21,7 @@ from onevalue.document.values import VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, Value
 from onevalue.gossip.serf.join_addresses import TARGETS_MAX
 from onevalue.gossip.settings import LAN, LOCAL, WAN, SerfSettings, SpreadSettings, SwimSettings
 from onevalue.gossip.wire.schema import META_SIZE_MAX
-from onevalue.node.http_endpoint import everywhere, read_http
+from onevalue.node.http_endpoint import everywhere, read_http, read_local_http
 from onevalue.node.option import (
     Option,
     SchemaFile,
@@ -58,6 +58,8 @@ PROFILES = {"lan": LAN, "wan": WAN, "local": LOCAL}
 RPC_PORT_DEFAULT = 7373
 
 REDIS_PORT_DEFAULT = 6379
+
+FLAGD_PORT_DEFAULT = 8015
 
 AGENT_DEFAULT: Address = (LOOPBACK, RPC_PORT_DEFAULT)
 
@@ -219,6 +221,20 @@ class NodeConfig:
         False,
         feature="flags",
     )
+    flagd: HttpAddress | None = option(
+        "--flagd [HOST:]PORT: push feature flags to flagd's in-process providers"
+        " ([flag-delivery.md](flag-delivery.md)), on loopback unless HOST is given. Also takes a description, as"
+        " `--http` does",
+        partial(read_local_http, default_port=FLAGD_PORT_DEFAULT),
+        None,
+        feature="flags",
+    )
+    flagd_anonymous: bool = option(
+        "--flagd-anonymous: let `--flagd` clients read the whole value without a token, since most cannot send one",
+        yes_or_no,
+        False,
+        only_with="--flagd",
+    )
     redis: Address | None = option(
         "--redis [HOST:]PORT: serve the value over the Redis protocol ([redis.md](redis.md)), on loopback"
         " unless HOST is given. AUTH accepts the tokens in `--token-file`",
@@ -258,6 +274,13 @@ class NodeConfig:
         check_directory,
         None,
         feature="files",
+    )
+    flags_file: Path | None = option(
+        "--flags-file FILE: a file that holds the feature flags in flagd's format"
+        " ([flag-delivery.md](flag-delivery.md#the-flags-file))",
+        check_path,
+        None,
+        feature="flags",
     )
     data_dir: Path | None = option(
         "--data-dir DIR: the directory in which the node stores its state",

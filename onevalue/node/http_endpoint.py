@@ -28,7 +28,7 @@ _NAME = re.compile(r"(?<=:)name=([^:]*)")
 _FAMILIES = {socket.AF_INET: "INET", socket.AF_INET6: "INET6", socket.AF_UNIX: "UNIX"}
 
 
-def read_http(text: str) -> HttpAddress:
+def read_http(text: str, default_port: int = HTTP_PORT_DEFAULT) -> HttpAddress:
     """Parse a port, an address with a port, or a strports description.
 
     For a bare port, the host is "", which means the gossip host.
@@ -46,7 +46,7 @@ def read_http(text: str) -> HttpAddress:
         _, _, address = text.partition("://")
         raise ValueError(f"is a URL, not a listening address: use {address.partition('/')[0]}")
     with suppress(ValueError):
-        host, port = split_host_port(everywhere(text), HTTP_PORT_DEFAULT)
+        host, port = split_host_port(everywhere(text), default_port)
         return http_at(str(ip_address(LOOPBACK if host == "localhost" else host)), port)
     _check_name(text)
     try:
@@ -64,6 +64,14 @@ def read_http(text: str) -> HttpAddress:
             raise ValueError(_why_missing(text)) from None
         raise ValueError(f"is not a usable strports description: {error}") from None
     return inherited(text, endpoint) if isinstance(endpoint, AdoptedStreamServerEndpoint) else described(text)
+
+
+def read_local_http(text: str, default_port: int) -> HttpAddress:
+    """Parse like `read_http`, but listen on loopback unless a host or an interface is given."""
+    if text.startswith(("tcp:", "ssl:")) and "interface" not in _arguments(text):
+        text += f":interface={LOOPBACK}"
+    address = read_http(text, default_port)
+    return address if address.host else http_at(LOOPBACK, address.port)
 
 
 def everywhere(text: str) -> str:

@@ -167,7 +167,7 @@ def _completed(given: NodeConfig, environ: Mapping[str, str]) -> NodeConfig:
     bind, advertise, finds_address = choose_addresses(given.bind, given.advertise, given.join)
     name = given.name or OPTIONS["name"].value_of(default_name(advertise[1]))
     data_dir = None if given.no_journal else given.data_dir or _default_data_dir(name, environ)
-    check_copies(given.value_file, given.value_dir, data_dir)
+    check_copies({"value-file": given.value_file, "flags-file": given.flags_file}, given.value_dir, data_dir)
     tags = _with_own_tags(given.tags)
     if given.voters and given.forget_voters:
         raise ConfigError("--forget-voters: cannot be used with --voters: start the node once without --voters")

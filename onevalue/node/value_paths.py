@@ -4,6 +4,7 @@ import os
 import stat
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from itertools import product
 from pathlib import Path
 
 from onevalue.common.errors import ConfigError
@@ -66,28 +67,31 @@ def _explaining_os_errors() -> Iterator[None]:
         raise ValueError(f"cannot be accessed: {reason(error)}. Check the permissions of the node's user") from None
 
 
-def check_copies(file: Path | None, directory: Path | None, data_dir: Path | None) -> None:
-    """Raise ConfigError if the value file or directory would collide with the journal, or with each other."""
-    for option, path in (("value-file", file), ("value-dir", directory)):
-        if path and data_dir and data_dir.resolve() in {path.resolve(), path.resolve().parent, path.parent.resolve()}:
+def check_copies(files: Mapping[str, Path | None], directory: Path | None, data_dir: Path | None) -> None:
+    """Raise ConfigError if the files, by option, or the directory would collide with the journal or each other."""
+    taken: dict[Path, str] = {}
+    for option, path in {"value-dir": directory, **files}.items():
+        if path is None:
+            continue
+        target = path.resolve()
+        if data_dir and data_dir.resolve() in {target, target.parent, path.parent.resolve()}:
             raise ConfigError(
                 f"--{option}: {str(path)!r} is inside the data directory, which is reserved. Choose another path"
             )
-    if file and directory:
-        target, root = file.resolve(), directory.resolve()
-        # The file may sit next to the per-key files, but names that start with two dots are reserved.
-        if target == root or (root in target.parents and target.relative_to(root).parts[0].startswith("..")):
-            raise ConfigError(f"--value-file: {str(file)!r} collides with --value-dir. Choose another path")
+        for root, other in taken.items():
+            # A file may sit next to the per-key files, but names that start with two dots are reserved.
+            if target == root or (root in target.parents and target.relative_to(root).parts[0].startswith("..")):
+                raise ConfigError(f"--{option}: {str(path)!r} collides with --{other}. Choose another path")
+        taken[target] = option
 
 
 def refuse_overwriting(given: Mapping[str, str], options: Mapping[str, Option]) -> None:
-    """Reject a value file that another option also names, since it would overwrite tokens, keys or the schema."""
-    if "value_file" not in given:
-        return
-    target = Path(given["value_file"])
-    for field, text in given.items():
-        named = [text] if options[field].usage.endswith(" FILE") and field != "value_file" else []
-        if field == "http":  # a description can name files: ssl:8443:certKey=cert.pem:privateKey=key.pem
+    """Reject an output file that another option also names, since it would overwrite tokens, keys or the schema."""
+    for output, (field, text) in product(sorted(given.keys() & {"value_file", "flags_file"}), given.items()):
+        target = Path(given[output])
+        named = [text] if options[field].usage.endswith(" FILE") and field != output else []
+        if field in {"http", "flagd"}:  # a description can name files: ssl:8443:certKey=cert.pem:privateKey=key.pem
             named = [part.partition("=")[2] for part in text.split(":")]
         if target.exists() and any(path.exists() and path.samefile(target) for path in map(Path, named)):
-            raise ConfigError(f"--value-file: {str(target)!r} would overwrite the file of --{options[field].name}")
+            other = options[field].name
+            raise ConfigError(f"--{options[output].name}: {str(target)!r} would overwrite the file of --{other}")

@@ -140,6 +140,11 @@ class Access:
             issued.log_refusal(detail)
         return ProblemError(403, detail, {"WWW-Authenticate": f'{REALM}, error="insufficient_scope"'})
 
+    def may_read(self, authorization: Sequence[bytes]) -> bool:
+        """Return whether a client of another port may read, given its Authorization headers."""
+        bearer, tokens = _bearer_in(authorization), self.tokens
+        return tokens is None or tokens.permits(None if bearer is None else tokens.right_of(bearer), Right.READ)
+
     def may_write(self, request: IRequest) -> bool:
         """Return whether the client that sent a request could also write."""
         bearer = _bearer_of(request)
@@ -189,8 +194,11 @@ def routed_path(request: IRequest) -> bytes:
 
 
 def _bearer_of(request: IRequest) -> bytes | None:
-    """Return a request's bearer token; None if there are two headers, since a proxy might use the other one."""
-    sent = request.requestHeaders.getRawHeaders(b"Authorization", [])
+    return _bearer_in(request.requestHeaders.getRawHeaders(b"Authorization", []))
+
+
+def _bearer_in(sent: Sequence[bytes]) -> bytes | None:
+    """Return the token in Authorization headers; None if there are two, since a proxy might use the other one."""
     found = _BEARER.fullmatch(sent[0]) if len(sent) == 1 else None
     return None if found is None else found[1]
 

@@ -3,19 +3,17 @@
 Every request passes `security.Guard` before any route runs.
 """
 
-import os
-import socket
 from collections.abc import Callable, Sequence
 from typing import Any
 
 from klein import Klein
-from twisted.internet.address import IPv4Address, IPv6Address, UNIXAddress
+from twisted.internet.address import IPv4Address, IPv6Address
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IAddress, IListeningPort, IReactorTime, IStreamServerEndpoint
 from twisted.logger import Logger
 from twisted.protocols.tls import TLSMemoryBIOFactory
 
-from onevalue.common.services import ListeningService
+from onevalue.common.services import ListeningService, readable_address
 from onevalue.common.types import host_port
 from onevalue.web.access import Access
 from onevalue.web.context import Context
@@ -44,13 +42,6 @@ from onevalue.web.writes import Writes
 
 STOP_GRACE_S = 1.0
 """The time that requests in progress get to finish when the service stops."""
-
-ACCEPT_QUEUE_MAX = 1024
-"""The listen backlog.
-
-Twisted's default is 50. When thousands of watchers reconnect at once, the kernel drops the excess, and those clients
-retry only after 1 s, 2 s, 4 s and so on.
-"""
 
 METHODS = frozenset(("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"))
 """The methods of a route that does not list any."""
@@ -99,10 +90,9 @@ class WebService(ListeningService):
 
     def _listens(self, port: IListeningPort) -> None:
         super()._listens(port)
-        _lengthen_queue(port)
         encrypted = isinstance(getattr(port, "factory", None), TLSMemoryBIOFactory)
         self.url = _url(port.getHost(), encrypted=encrypted)
-        self._log.info("HTTP at {address}", address=_readable(port.getHost()))  # scripts wait for this line
+        self._log.info("HTTP at {address}", address=readable_address(port.getHost()))  # scripts wait for this line
 
 
 def make_site(
@@ -258,24 +248,10 @@ class Routes(Klein):
         return super().execute_endpoint(endpoint, request, *args, **kwargs)
 
 
-def _lengthen_queue(port: IListeningPort) -> None:
-    """Raise the listen backlog, unless systemd opened the socket, in which case `backlog` is None."""
-    handle, length = getattr(port, "socket", None), getattr(port, "backlog", None)
-    if isinstance(handle, socket.socket) and length is not None and length < ACCEPT_QUEUE_MAX:
-        handle.listen(ACCEPT_QUEUE_MAX)  # on a listening socket, listen() only changes the backlog
-
-
 def _url(address: IAddress, *, encrypted: bool) -> str:
     """Return a port's URL for a local browser, or the path of a Unix socket."""
     if isinstance(address, IPv4Address | IPv6Address):
         scheme = "https" if encrypted else "http"
         host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(address.host, address.host)  # noqa: S104  # nothing is bound
         return f"{scheme}://{host_port(host, address.port)}/"
-    return _readable(address)
-
-
-def _readable(address: IAddress) -> str:
-    """Format a port's address."""
-    if isinstance(address, IPv4Address | IPv6Address):
-        return host_port(address.host, address.port)
-    return os.fsdecode(address.name) if isinstance(address, UNIXAddress) and address.name else str(address)
+    return readable_address(address)

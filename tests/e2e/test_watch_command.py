@@ -121,7 +121,7 @@ async def test_watch_ends_a_run_with_all_that_it_has_started(sandbox: Sandbox, s
 
 SLOW_DISK = """
 import os, time
-import onevalue.features.files.value_file as value_file
+import onevalue.node.value_file as value_file
 
 value_file.NOTIFY_DELAY_MAX_S = 60.0
 fsync = os.fsync

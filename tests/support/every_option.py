@@ -7,7 +7,7 @@ reason: `@pytest.mark.without("key-file")`. Options on the test's own command li
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from onevalue.node.config import OPTIONS, REDIS_PORT_DEFAULT, RPC_PORT_DEFAULT
+from onevalue.node.config import FLAGD_PORT_DEFAULT, OPTIONS, REDIS_PORT_DEFAULT, RPC_PORT_DEFAULT
 
 KEY = "b25lIGtleSBmb3IgYWxsIG5vZGVzIG9mIGEgdGVzdCE="
 
@@ -31,6 +31,7 @@ APART: Mapping[str, str] = {
     "agent": "with `engine`",
     "agent-auth-file": "with `engine`",
     "rpc-auth-file": "Serf's tools need a key then",
+    "flagd-anonymous": "weaker than the default",
     "verify-incoming": "weaker than the default",
     "verify-outgoing": "weaker than the default",
     "initial": "another value",
@@ -74,6 +75,8 @@ def every_option(folder: Path, name: str, host: str, without: Sequence[str] = ()
         "label": "tests",
         "cors-origin": ORIGIN,
         "ofrep": "yes",
+        "flagd": f"{host}:{FLAGD_PORT_DEFAULT}",
+        "flags-file": str(folder / f"{name}.flags"),
         "redis": f"{host}:{REDIS_PORT_DEFAULT}",
         "rpc": f"{host}:{RPC_PORT_DEFAULT}",
         "key-file": str(key),
@@ -87,7 +90,8 @@ def every_option(folder: Path, name: str, host: str, without: Sequence[str] = ()
 def every_option_of_pages(folder: Path) -> dict[str, str]:
     """Return those for the commands of the documentation, whose clusters have no key at first."""
     found = every_option(folder, "n1", "127.0.0.1", without=("key-file", "label", "tag"))
-    return {**found, variables()["value-file"]: "every.value", variables()["value-dir"]: "every.values"}
+    files = {"value-file": "every.value", "value-dir": "every.values", "flags-file": "every.flags"}
+    return {**found, **{variables()[option]: name for option, name in files.items()}}
 
 
 def variables() -> dict[str, str]:

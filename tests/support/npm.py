@@ -13,6 +13,7 @@ from tests.support.skips import demand
 PACKAGES = (
     "@openfeature/server-sdk@1.23.0",
     "@openfeature/ofrep-provider@0.1.3",
+    "@openfeature/flagd-provider@0.16.1",
     "@openfeature/web-sdk@1.10.0",
     "@openfeature/ofrep-web-provider@0.4.3",
     "ioredis@6.2.0",

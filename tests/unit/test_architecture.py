@@ -62,6 +62,7 @@ PURE = (
     *(f"features.{name}" for name in ("ttl.schedule", "ttl.clock_skew", "tasks.register", "rollouts.plan")),
     "features.consensus.lineage",
     "features.apply.plan",
+    *(f"features.flags.{name}" for name in ("freshness", "grpc_messages", "sync_protocol")),
     *(f"features.tokens.{name}" for name in ("grants", "ledger", "scopes")),
     "store.authorization",
     "common.problems",
@@ -79,6 +80,7 @@ LIBRARIES = {
     "gossip.wire": ("cryptography", "msgpack"),
     "gossip.serf": ("re2",),
     "document.audiences": ("mmh3",),  # optional
+    "features.flags.sync_protocol": ("h2",),
     "document.formats": ("decimal", "ruamel", "tomllib"),
     "store.schema_files": ("urllib",),  # only to parse URIs
     "store.schema": ("jsonschema_rs",),

@@ -1,19 +1,14 @@
 """The `--value-file` and `--value-dir` feature."""
 
-from collections.abc import Iterator
-
 from twisted.internet.defer import gatherResults
 
-from onevalue.common.problems import Problem
 from onevalue.features.files.value_dir import ValueDir
-from onevalue.features.files.value_file import ValueFile
+from onevalue.node.value_file import HEALTHY_HELP, ValueFile
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
 from onevalue.node.world import World
 from onevalue.web.openapi.schemas import Description
-
-HEALTHY_HELP = "1 if the last attempt to write the value there succeeded."
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
@@ -24,14 +19,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         for name, (kind, path) in kinds.items()
         if path is not None
     }
-
-    def stale_copies() -> Iterator[Problem]:
-        for copy in copies.values():
-            if copy.problem is not None:
-                text = f"the {copy.name} of {config.name} is stale: {copy.problem.rstrip('. ')}"
-                yield Problem(text, "fix its directory: the node retries automatically", here=True)
-
-    parts.health.checks.append(stale_copies)
+    parts.health.checks += [copy.problems for copy in copies.values()]
     return Feature(
         copies=[*copies.values()],
         status=lambda: {name: copy.status() for name, copy in copies.items()},

@@ -19,7 +19,7 @@ from pathlib import Path
 
 from onevalue.common.data_directory import sync_directory
 from onevalue.document.values import bare_text
-from onevalue.features.files.value_file import (
+from onevalue.node.value_file import (
     Fingerprint,
     InTheWayError,
     UnfitStateError,

@@ -1,17 +1,45 @@
-"""The `--ofrep` feature."""
+"""The `--ofrep`, `--flagd` and `--flags-file` feature. Each part imports its libraries only if its option is set."""
+# ruff: noqa: PLC0415
 
+from dataclasses import replace
 from functools import partial
 
 from onevalue.document.flag_documents import flag_warnings
-from onevalue.features.flags.ofrep import Ofrep
-from onevalue.node.assembly import Parts
+from onevalue.features.flags.export_gate import ExportGate
+from onevalue.features.flags.flags_file import FlagsFile
+from onevalue.node.assembly import Parts, join_targets
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
+from onevalue.node.value_file import HEALTHY_HELP
 from onevalue.node.world import World
+from onevalue.web.openapi.schemas import Description
+
+WITHHELD_HELP = "1 while the node exports no flags, because its value may be older than what programs have."
+STATUS_SCHEMA = {"type": "object", "description": "the address, clients and requests of --flagd"}
 
 
-def feature(_config: NodeConfig, _world: World, _parts: Parts) -> Feature:
-    """Add the routes for OpenFeature clients."""
-    return Feature(
-        routes=lambda context, http: [Ofrep(context, http.watchers)], warnings=partial(flag_warnings, expected=True)
-    )
+def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
+    """Build the OFREP routes, the sync server and the flags file, as far as the options enable them."""
+    built = Feature(warnings=partial(flag_warnings, expected=True))
+    if config.ofrep:
+        from onevalue.features.flags.ofrep import Ofrep
+
+        built = replace(built, routes=lambda context, http: [Ofrep(context, http.watchers)])
+    if config.flagd is None and config.flags_file is None:
+        return built
+    gate = ExportGate(parts, has_peers=bool(join_targets(config, world)), join_timeout_s=config.join_timeout_s)
+    gauges = {"onevalue_flags_withheld": lambda: (WITHHELD_HELP, not gate.is_open)}
+    if config.flags_file is not None:
+        file = FlagsFile(reactor=world.reactor, store=parts.store, path=config.flags_file)
+        gate.opened.connect(lambda: file.setServiceParent(gate))
+        parts.health.checks.append(file.problems)
+        gauges["onevalue_flags_file_healthy"] = lambda: (HEALTHY_HELP, file.problem is None)
+        built = replace(built, written=file.written)
+    if config.flagd is not None:
+        from onevalue.features.flags.sync_server import SyncService
+
+        server = SyncService(world, config.flagd, parts.store, gate, anonymous=config.flagd_anonymous)
+        limit = server.connections_max
+        built = replace(built, services=[server], connections_max=limit, clients=server.figures, exposure=server.exposure)
+        built = replace(built, description=lambda: Description(status={"flagd": STATUS_SCHEMA}))
+    return replace(built, copies=[gate], gauges=lambda: {name: read() for name, read in gauges.items()})

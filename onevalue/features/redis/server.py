@@ -15,18 +15,14 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from onevalue.common.errors import ForbiddenError, NotReadyError, OneValueError, RemoteProtocolError
-from onevalue.common.host_counts import HostCounts
 from onevalue.common.logs import LimitedLog
 from onevalue.common.scheduler import FanOut, RequestTime, cancel
 from onevalue.common.secret_files import Right, agree
-from onevalue.common.services import ClientsService
+from onevalue.common.services import CONNECTIONS_PERCENT_MAX, ClientsService
 from onevalue.common.types import Address, Reactor
 from onevalue.features.redis.commands import RedisSession
 from onevalue.features.redis.database import Database, RefusalError
 from onevalue.features.redis.resp import Reply, Requests, encode, encode_error
-
-CONNECTIONS_PERCENT_MAX: Final = 20
-"""The share of the node's connection limit that goes to Redis clients. HTTP gets the rest."""
 
 INCOMPLETE_SIZE_MAX: Final = 64 * 1024 * 1024
 """Maximum bytes of buffered requests across all clients. A client whose data exceeds this total is disconnected."""
@@ -59,7 +55,6 @@ class RedisService(ClientsService):
 
     Attributes:
         turn: shares the reactor's time among clients.
-        hosts: connections per remote host.
         incomplete_size: bytes of buffered requests across all clients.
     """
 
@@ -73,7 +68,6 @@ class RedisService(ClientsService):
         self.requests = database.requests
         self.turn = RequestTime(reactor)
         self.lines = LimitedLog(self._log, reactor.seconds)
-        self.hosts = HostCounts()
         self.incomplete_size = 0
         self._tokens = database.tokens()
         self._fan_out: FanOut[RedisSession] = FanOut(reactor, lambda: database.listeners, self._notify)
@@ -95,11 +89,7 @@ class RedisService(ClientsService):
 
     def buildProtocol(self, addr: IAddress | None) -> "Connection | None":
         """Return the protocol for a new client, or None to reject it if there are too many."""
-        limit = self.connections_max
-        if len(self.connections) >= limit or not self.hosts.admit(addr, limit) or not self.running:
-            self.events["clients_refused"] += 1
-            return None
-        return Connection(self)
+        return Connection(self) if self.admits(addr) else None
 
     def _notify(self, session: RedisSession) -> None:
         connection = self.connections.get(session)

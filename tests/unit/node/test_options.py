@@ -335,6 +335,17 @@ class InvalidOptionTests(SynchronousTestCase):
             with pytest.raises(usage.UsageError, match="--redis: "):
                 parse("--redis", text)
 
+    def test_flagd_listens_on_loopback_unless_a_host_is_given(self) -> None:
+        for text, address in [
+            ("8016", "127.0.0.1:8016"),
+            ("tcp:8016", "127.0.0.1:8016"),
+            ("10.0.0.1", "10.0.0.1:8015"),
+            ("tcp:8016:interface=10.0.0.1", "10.0.0.1:8016"),
+        ]:
+            assert str(parse("--flagd", text).flagd) == address
+        with pytest.raises(usage.UsageError, match="requires --flagd"):
+            parse("--flagd-anonymous")
+
     def test_an_unknown_option_is_rejected(self) -> None:
         """An option that does not exist, a flag with a value, and words that belong to none."""
         for argument in ["--nonsense", "--no-journal=1", "word"]:

@@ -15,7 +15,7 @@ from twisted.python import usage
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.features.files.value_dir import ValueDir, files_of, replace_files
-from onevalue.features.files.value_file import CHECK_INTERVAL_S, RETRY_MIN_S, UnfitStateError
+from onevalue.node.value_file import CHECK_INTERVAL_S, RETRY_MIN_S, UnfitStateError
 from onevalue.node.value_paths import check_directory
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
@@ -304,6 +304,15 @@ class OptionTests(Folder):
             with pytest.raises(usage.UsageError, match=r"^--value-file: .*collides with --value-dir"):
                 parse(f"--value-dir={missing}", f"--value-file={file}")
         assert parse(folder, f"--value-file={self.path}/all").value_file == self.path / "all"
+
+    def test_the_flags_file_cannot_replace_another_file(self) -> None:
+        file = self.folder / "file"
+        for other, words in [(f"--value-file={file}", "collides"), (f"--data-dir={self.folder}", "data directory")]:
+            with pytest.raises(usage.UsageError, match=f"^--flags-file: .*{words}"):
+                parse(other, f"--flags-file={file}")
+        file.write_text("{}")
+        with pytest.raises(usage.UsageError, match=r"^--flags-file: .*would overwrite the file of --schema"):
+            parse(f"--schema={file}", f"--flags-file={file}")
 
     def test_the_directory_must_exist_or_be_creatable(self) -> None:
         """A file, a missing parent and the data folder are usage errors."""

@@ -25,7 +25,7 @@ from zope.interface.verify import verifyObject
 
 from onevalue.common.types import Generation
 from onevalue.document.values import Value, canonical
-from onevalue.features.files.value_file import (
+from onevalue.node.value_file import (
     CHECK_INTERVAL_S,
     NOTIFY_DELAY_MAX_S,
     RETRY_MAX_S,
@@ -348,7 +348,7 @@ class Logged(Followed):
 
     def look(self, event: LogEvent) -> None:
         """Keep the lines that the value file logs."""
-        if event["log_namespace"] == "onevalue.features.files.value_file.ValueFile" and "log_failure" not in event:
+        if event["log_namespace"] == "onevalue.node.value_file.ValueFile" and "log_failure" not in event:
             self.lines.append(formatEvent(event))
 
 

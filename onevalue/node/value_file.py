@@ -7,7 +7,7 @@ replaced atomically, so it is always complete, even after a crash.
 import errno
 import os
 import stat
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from enum import Enum, auto
 from pathlib import Path
@@ -23,6 +23,7 @@ from twisted.python.failure import Failure
 from onevalue.common.backoff import Backoff
 from onevalue.common.deferreds import Waiters
 from onevalue.common.logs import reason
+from onevalue.common.problems import Problem
 from onevalue.common.scheduler import cancel
 from onevalue.common.types import Reactor
 from onevalue.node.value_paths import resolve_link
@@ -47,6 +48,8 @@ SLOW_S = 10.0
 
 NOTIFY_DELAY_MAX_S = 0.5
 """Maximum time that a change notification is held back while the file is being written."""
+
+HEALTHY_HELP = "1 if the last attempt to write the value there succeeded."
 
 
 class UnfitStateError(Exception):
@@ -106,6 +109,10 @@ class ValueFile(Service):
         self._late = False  # the current pass is too slow to wait for
         self._threads = daemon_thread_pool(self.name)
 
+    def content(self, state: State) -> bytes:
+        """Return the file's content for this state, without the final newline. Runs in the worker thread."""
+        return state.text
+
     def write(self, state: State) -> None:
         """Write this state. Runs in the worker thread.
 
@@ -113,11 +120,11 @@ class ValueFile(Service):
             OSError: I/O failed. The write is retried after a backoff.
             UnfitStateError: this state cannot be represented. Writing resumes with the next state.
         """
-        replace_text(self._path, state.text)
+        replace_text(self._path, self.content(state))
 
     def is_current(self, state: State) -> bool:
         """Return whether the file contains this state."""
-        return _holds(self._path, state.text + b"\n")
+        return _holds(self._path, self.content(state) + b"\n")
 
     def fingerprint(self) -> Fingerprint | None:
         """Return a cheap fingerprint for detecting modifications, or None if the file is missing."""
@@ -164,6 +171,12 @@ class ValueFile(Service):
             "trouble": self.problem,
             "tag": None if self._written is None else self._written.tag,
         }
+
+    def problems(self) -> Iterator[Problem]:
+        """Report a stale file to the health checks."""
+        if self.problem is not None:
+            text = f"the {self.name} of {self._store.host} is stale: {self.problem.rstrip('. ')}"
+            yield Problem(text, "fix its directory: the node retries automatically", here=True)
 
     @property
     def _is_outdated(self) -> bool:

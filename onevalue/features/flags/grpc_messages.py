@@ -1,0 +1,47 @@
+"""The protobuf messages of flagd's sync protocol, each behind gRPC's prefix: a compression flag and the size."""
+
+from collections.abc import Iterator
+from itertools import islice
+
+from onevalue.common.errors import RemoteProtocolError
+
+_VARINT, _LENGTH_DELIMITED = 0, 2
+_FIXED_SIZES = {1: 8, 5: 4}
+"""By protobuf wire type."""
+
+
+def encode_response(flags: bytes) -> bytes:
+    """Return a response whose field 1, `flag_configuration`, is `flags`."""
+    head, size = bytearray([1 << 3 | _LENGTH_DELIMITED]), len(flags)
+    while size >> 7:
+        head.append(size & 0x7F | 0x80)
+        size >>= 7
+    head.append(size)
+    return (len(head) + len(flags)).to_bytes(5) + head + flags
+
+
+def parse_request(data: bytes) -> tuple[str, str]:
+    """Return fields 1 and 2 of a request, `provider_id` and `selector`. Raise RemoteProtocolError if it is invalid."""
+    if len(data) != 5 + int.from_bytes(data[:5]):
+        raise RemoteProtocolError("the request must be one uncompressed gRPC message")
+    rest, strings = iter(data[5:]), {}
+    for first in rest:
+        number, kind = divmod(_varint(rest, first), 8)
+        size = _varint(rest) if kind in {_VARINT, _LENGTH_DELIMITED} else _FIXED_SIZES.get(kind, len(data))
+        if kind != _VARINT:
+            content = bytes(islice(rest, min(size, len(data))))
+            if len(content) < size:
+                raise RemoteProtocolError("the request is not a valid protobuf message")
+            strings[number] = content.decode(errors="replace")
+    return strings.get(1, ""), strings.get(2, "")
+
+
+def _varint(rest: Iterator[int], byte: int | None = None) -> int:
+    byte = next(rest, None) if byte is None else byte
+    number = shift = 0
+    while byte is not None:
+        number |= (byte & 0x7F) << shift
+        if not byte >> 7:
+            return number
+        byte, shift = next(rest, None), shift + 7
+    raise RemoteProtocolError("the request is not a valid protobuf message")

@@ -1,0 +1,250 @@
+"""flagd's sync protocol (`flagd.sync.v1.FlagSyncService`): the server side of one gRPC connection, without I/O.
+
+A `SyncFlags` stream never ends with the status OK, after which the Node.js provider would not reconnect. A call that
+cannot be served yet waits without a response, because providers pause for seconds after any error.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from enum import IntEnum
+from math import inf
+from typing import Final, Protocol
+
+from h2 import events
+from h2.config import H2Configuration
+from h2.connection import H2Connection
+from h2.errors import ErrorCodes
+from h2.exceptions import ProtocolError
+from h2.settings import SettingCodes, Settings
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.features.flags.grpc_messages import parse_request
+
+METHODS: Final = ("SyncFlags", "FetchAllFlags")
+
+CALLS_MAX: Final = 32
+"""Concurrent calls per connection. The providers of one process may share a connection."""
+
+HEADERS_SIZE_MAX: Final = 8192
+REQUEST_SIZE_MAX: Final = 1024
+FRAME_SIZE_MAX: Final = 16384
+
+INPUT_BURST_SIZE: Final = 16384
+INPUT_SIZE_PER_S: Final = 4096
+INPUT_SIZE_PER_FRAME: Final = 128
+"""A token bucket for input, which bounds every kind of flood. Each DATA frame sent pays for its acknowledgements."""
+
+WAIT_TIME_MAX_S: Final = 5.0
+"""Time for a call to send its request and get flags, and for a connection without an authorized call to make one."""
+
+READ_TIME_MAX_S: Final = 30.0
+"""Time for a client to read one document."""
+
+_PATHS: Final = {f"/flagd.sync.v1.FlagSyncService/{method}".encode(): method for method in METHODS}
+_RESPONSE_HEADERS: Final = ((":status", "200"), ("content-type", "application/grpc"))
+_TOKEN_REQUIRED: Final = "a valid read token is required. For providers that cannot send one, use --flagd-anonymous"  # noqa: S105  # a message
+
+
+class Status(IntEnum):
+    """gRPC status codes."""
+
+    OK = 0
+    INVALID_ARGUMENT = 3
+    DEADLINE_EXCEEDED = 4
+    UNIMPLEMENTED = 12
+    UNAVAILABLE = 14
+    UNAUTHENTICATED = 16
+
+
+@dataclass(slots=True, eq=False)
+class Call:
+    """One gRPC call.
+
+    Attributes:
+        request: the request so far; None once it is complete and authorized.
+        document: the response message that was begun last, of which `unsent` is the rest.
+    """
+
+    stream_id: int
+    peer: str
+    method: str
+    selector: str
+    authorization: Sequence[bytes] = field(repr=False)
+    deadline_s: float
+    provider_id: str = ""
+    request: bytes | None = b""
+    document: bytes = b""
+    unsent: memoryview = memoryview(b"")
+
+
+class Server(Protocol):
+    """What a connection needs from its server."""
+
+    requests: dict[str, int]
+
+    def document(self, selector: str) -> bytes | None:
+        """Return the response message with the newest flags; None while the node must not export any."""
+
+    def may_read(self, authorization: Sequence[bytes]) -> bool:
+        """Return whether a call with these `authorization` headers may read the flags."""
+
+    def report(self, event: str, peer: str, why: str) -> None:
+        """Count and log a refusal."""
+
+
+class _H2Connection(H2Connection):
+    MAX_CLOSED_STREAMS = 4 * CALLS_MAX  # h2 would remember 65,536
+
+
+class SyncConnection:
+    """The caller passes in data and the time, and calls `data_to_send` only while the socket accepts more.
+
+    Attributes:
+        is_closed: whether to close the socket after the remaining data.
+    """
+
+    def __init__(self, server: Server, peer: str, now: float) -> None:
+        self.calls: dict[int, Call] = {}
+        self.is_closed = False
+        self._server, self._peer = server, peer
+        self._allowance_size, self._received_s, self._active_s = float(INPUT_BURST_SIZE), now, now
+        self._h2 = _H2Connection(H2Configuration(client_side=False))
+        limits = {SettingCodes.MAX_CONCURRENT_STREAMS: CALLS_MAX, SettingCodes.MAX_HEADER_LIST_SIZE: HEADERS_SIZE_MAX}
+        self._h2.local_settings = Settings(client=False, initial_values=limits)
+        self._h2.decoder.max_header_list_size = HEADERS_SIZE_MAX
+        self._h2.initiate_connection()
+
+    def receive_data(self, data: bytes, now: float) -> None:
+        """Handle input. Input that is excessive, or is not valid HTTP/2, closes the connection."""
+        if self.is_closed:
+            return
+        refill_size = max(0.0, now - self._received_s) * INPUT_SIZE_PER_S
+        self._allowance_size = min(self._allowance_size + refill_size, INPUT_BURST_SIZE) - len(data)
+        self._received_s = now
+        if self._allowance_size < 0:
+            self._server.report("malformed", self._peer, "it sent too much data")
+            self._go_away(ErrorCodes.ENHANCE_YOUR_CALM)
+            return
+        try:
+            self._handle_events(self._h2.receive_data(data), now)
+        except ProtocolError as error:
+            self._server.report("malformed", self._peer, f"invalid HTTP/2: {error}")
+            self._go_away(error.error_code)
+
+    def data_to_send(self, now: float) -> bytes:
+        """Return the pending output, with at most one more frame of each call's document."""
+        for call in [each for each in self.calls.values() if each.request is None]:
+            if not call.unsent:
+                self._begin_document(call, now)
+            if call.unsent:
+                self._continue_document(call, now)
+        return self._h2.data_to_send()
+
+    def handle_timer(self, now: float) -> None:
+        """End the calls that are overdue, and close the connection if it is idle."""
+        if any(call.request is None for call in self.calls.values()):
+            self._active_s = now
+        for call in [each for each in self.calls.values() if now >= each.deadline_s]:
+            if call.request is None and not call.document:
+                self._refuse(call, Status.UNAVAILABLE, "this node has no value from its cluster yet", "withheld")
+            else:
+                why = "the flags were not read" if call.document else "the request was not completed"
+                self._refuse(call, Status.DEADLINE_EXCEEDED, f"{why} in time", "clients_too_slow")
+        if now >= self._active_s + WAIT_TIME_MAX_S:
+            self.close()
+
+    def check_tokens(self) -> None:
+        """End the calls that may no longer read."""
+        for call in [each for each in self.calls.values() if not self._server.may_read(each.authorization)]:
+            self._refuse(call, Status.UNAUTHENTICATED, _TOKEN_REQUIRED)
+
+    def close(self) -> None:
+        """End all calls with a status that clients retry, and close the connection."""
+        for call in list(self.calls.values()):
+            self._end(call, Status.UNAVAILABLE, "the node is closing this connection")
+        self._go_away(ErrorCodes.NO_ERROR)
+
+    def _handle_events(self, received: Sequence[events.Event], now: float) -> None:
+        # h2 has already processed all of these events, so nothing may be sent on a stream that a later one closes.
+        reset = {event.stream_id for event in received if isinstance(event, events.StreamReset)}
+        if any(isinstance(event, events.ConnectionTerminated) for event in received):
+            self._go_away(ErrorCodes.NO_ERROR)
+            return
+        self.calls = {stream_id: call for stream_id, call in self.calls.items() if stream_id not in reset}
+        for event in received:
+            match event:
+                case events.RequestReceived() if event.stream_id not in reset:
+                    self._begin_call(event, now)
+                case events.DataReceived():
+                    self._h2.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
+                    if (call := self.calls.get(event.stream_id)) and call.request is not None:
+                        call.request = (call.request + event.data)[: REQUEST_SIZE_MAX + 1]
+                        if len(call.request) > REQUEST_SIZE_MAX:
+                            self._refuse(call, Status.INVALID_ARGUMENT, f"the request exceeds {REQUEST_SIZE_MAX} bytes")
+                case events.StreamEnded() if event.stream_id in self.calls:
+                    self._admit(self.calls[event.stream_id], now)
+
+    def _begin_call(self, event: events.RequestReceived, now: float) -> None:
+        headers = dict(event.headers)
+        method = _PATHS.get(headers.get(b":path", b""), "")
+        selector = headers.get(b"flagd-selector", b"").decode(errors="replace")
+        authorization = [value for name, value in event.headers if name == b"authorization"]
+        call = Call(event.stream_id, self._peer, method, selector, authorization, now + WAIT_TIME_MAX_S)
+        self.calls[call.stream_id] = call
+
+    def _admit(self, call: Call, now: float) -> None:
+        if not call.method:  # not a refusal: providers try the deprecated GetMetadata before each stream
+            self._end(call, Status.UNIMPLEMENTED, "this port serves only flagd's in-process resolver")
+        elif not self._server.may_read(call.authorization):
+            self._refuse(call, Status.UNAUTHENTICATED, _TOKEN_REQUIRED)
+        else:
+            try:
+                call.provider_id, selector = parse_request(call.request or b"")
+            except RemoteProtocolError as error:
+                self._refuse(call, Status.INVALID_ARGUMENT, str(error))
+                return
+            call.selector, call.request, self._active_s = call.selector or selector, None, now
+            self._server.requests[call.method] += 1
+
+    def _begin_document(self, call: Call, now: float) -> None:
+        document = self._server.document(call.selector)
+        if document is None:
+            return
+        if not call.document:
+            self._h2.send_headers(call.stream_id, _RESPONSE_HEADERS)
+        if document != call.document:
+            call.unsent, call.deadline_s = memoryview(document), now + READ_TIME_MAX_S
+        call.document = document  # even if equal, so that all streams share one copy
+
+    def _continue_document(self, call: Call, now: float) -> None:
+        size = min(self._h2.local_flow_control_window(call.stream_id), FRAME_SIZE_MAX)
+        if size > 0:
+            self._h2.send_data(call.stream_id, call.unsent[:size])
+            call.unsent = call.unsent[size:]
+            self._allowance_size += INPUT_SIZE_PER_FRAME
+            if not call.unsent:
+                self._document_sent(call, now)
+
+    def _document_sent(self, call: Call, now: float) -> None:
+        call.unsent, call.deadline_s, self._active_s = memoryview(b""), inf, now
+        if call.method == "FetchAllFlags":
+            self._end(call, Status.OK, "")
+
+    def _refuse(self, call: Call, status: Status, why: str, event: str = "refused") -> None:
+        self._server.report(event, self._peer, why)
+        self._end(call, status, why)
+
+    def _end(self, call: Call, status: Status, why: str) -> None:
+        del self.calls[call.stream_id]
+        if call.unsent:  # trailers must not follow half a message
+            self._h2.reset_stream(call.stream_id, ErrorCodes.CANCEL)
+        else:
+            trailers = [("grpc-status", str(status.value)), ("grpc-message", why)]
+            headers = trailers if call.document else [*_RESPONSE_HEADERS, *trailers]
+            self._h2.send_headers(call.stream_id, headers, end_stream=True)
+
+    def _go_away(self, code: int) -> None:
+        if not self.is_closed:
+            self.is_closed = True
+            self.calls.clear()
+            self._h2.close_connection(code)

@@ -1,0 +1,194 @@
+"""`--flagd`: the port, sockets and timers of flagd's sync protocol (sync_protocol.py)."""
+
+from collections.abc import Sequence
+from functools import lru_cache
+from math import inf
+from typing import Any, Final
+
+from twisted.internet.interfaces import IAddress, IDelayedCall, IProtocolNegotiationFactory, IPushProducer
+from twisted.internet.protocol import Protocol, connectionDone
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+from zope.interface import implementer
+
+from onevalue.common.addresses import HttpAddress
+from onevalue.common.early_ports import EarlyPorts
+from onevalue.common.logs import LimitedLog
+from onevalue.common.scheduler import FanOut, cancel
+from onevalue.common.services import CONNECTIONS_PERCENT_MAX, ClientsService, readable_address
+from onevalue.document.flag_export import Export, export
+from onevalue.features.flags.export_gate import ExportGate
+from onevalue.features.flags.grpc_messages import encode_response
+from onevalue.features.flags.sync_protocol import METHODS, READ_TIME_MAX_S, SyncConnection
+from onevalue.node.http_endpoint import endpoint_of
+from onevalue.node.world import World
+from onevalue.store.state import State
+from onevalue.store.store import Store
+
+SELECTORS_MAX: Final = 256
+"""Selectors whose documents are cached. Each holds a subtree of one export."""
+
+TICK_S: Final = 1.0
+"""The interval at which the deadlines of all connections are checked."""
+
+EVENTS: Final = ("refused", "withheld", "malformed", "clients_refused", "clients_too_slow")
+
+
+@implementer(IProtocolNegotiationFactory)
+class SyncService(ClientsService):
+    """Pushes this host's flags to flagd's in-process providers. With `anonymous`, they never need a token."""
+
+    name = "flagd"
+    meaning = "flagd sync protocol"
+    _log = Logger(namespace="onevalue.features.flags")
+
+    def __init__(self, world: World, address: HttpAddress, store: Store, gate: ExportGate, *, anonymous: bool) -> None:
+        endpoint = endpoint_of(EarlyPorts(world.reactor), address.description)
+        super().__init__(world.reactor, endpoint, max(1, world.connections_max * CONNECTIONS_PERCENT_MAX // 100), EVENTS)
+        self.requests = dict.fromkeys(METHODS, 0)
+        self._address, self._store, self._gate = address, store, gate
+        self._access, self._anonymous = world.access, anonymous
+        self._lines = LimitedLog(self._log, world.reactor.seconds)
+        self._state: State | None = None  # the one that `_documents` exports
+        self._export: Export | None = None
+        self._next_tick: IDelayedCall | None = None
+        self._fan_out: FanOut[Connection] = FanOut(world.reactor, self.connections.values, Connection.flush)
+        store.observe(lambda _: self._fan_out.notify() if self.connections else None)
+        gate.opened.connect(self._fan_out.notify)
+        world.access.changed.connect(self._tokens_changed)
+
+    def document(self, selector: str) -> bytes | None:
+        """See `sync_protocol.Server`."""
+        if not self._gate.is_open:
+            return None
+        if self._state is not self._store.here:
+            self._export = flags = export(self._store.here.value, self._export)
+            self._documents = lru_cache(SELECTORS_MAX)(lambda name: encode_response(flags.flagd_json(name)))
+            self._state = self._store.here
+        return self._documents(selector.removeprefix("flagSetId="))
+
+    def may_read(self, authorization: Sequence[bytes]) -> bool:
+        """See `sync_protocol.Server`."""
+        return self._anonymous or self._access.may_read(authorization)
+
+    def report(self, event: str, peer: str, why: str) -> None:
+        """See `sync_protocol.Server`."""
+        self.events[event] += 1
+        self._lines.info("refused the flagd client at {peer}: {why}", peer=peer, why=why)
+
+    def exposure(self) -> list[str]:
+        """Return a security warning if other hosts can read the flags, or overhear them."""
+        where = f"the {self.meaning} on {self._address}"
+        if not self._address.open_to_others:
+            return []
+        if self.may_read(()):
+            return [f"{where} is open: anyone who can reach it can read the value"]
+        is_encrypted = self._address.scheme == "https"
+        return [] if is_encrypted else [f"{where} is not encrypted: an eavesdropper can read the tokens and the value"]
+
+    def acceptableProtocols(self) -> list[bytes]:
+        """Offer HTTP/2 by ALPN, which gRPC clients require."""
+        return [b"h2"]
+
+    def buildProtocol(self, addr: IAddress | None) -> "Connection":  # noqa: ARG002  # Factory's signature
+        """Return the protocol for a new client. It enforces the limits itself, since TLS cannot wrap None."""
+        if self._next_tick is None:
+            self._next_tick = self.reactor.callLater(TICK_S, self._tick)
+        return Connection(self)
+
+    async def _stop(self) -> None:
+        await super()._stop()
+        self._fan_out.stop()
+        cancel(self._next_tick)
+
+    def _tick(self) -> None:
+        self._next_tick = self.reactor.callLater(TICK_S, self._tick) if self.connections else None
+        for connection in list(self.connections.values()):
+            connection.handle_timer(self.reactor.seconds())
+
+    def _tokens_changed(self) -> None:
+        for sync in self.connections:
+            sync.check_tokens()
+        self._fan_out.notify()
+
+
+@implementer(IPushProducer)
+class Connection(Protocol):
+    """Connects a `SyncConnection` to its socket, and takes output from it only while the client reads."""
+
+    transport: Any  # ITransport lacks methods that every transport has
+
+    def __init__(self, service: SyncService) -> None:
+        self._service = service
+        self._blocked_s = inf  # since when the client has not read, or the connection has been closing
+        self._host: str | None = None
+
+    def connectionMade(self) -> None:
+        """Register the client, or disconnect it if there are too many."""
+        service, peer = self._service, self.transport.getPeer()
+        self._sync = SyncConnection(service, readable_address(peer), service.reactor.seconds())
+        if not service.admits(peer):
+            self.cut_off()
+            return
+        service.connections[self._sync] = self
+        self._host = service.hosts.add(peer)
+        if hasattr(peer, "port"):
+            self.transport.setTcpNoDelay(True)
+            self.transport.setTcpKeepAlive(True)  # frees the slot of a client whose host has vanished
+        self.transport.registerProducer(self, True)
+        self.flush()
+
+    def dataReceived(self, data: bytes) -> None:
+        """Handle input, and respond."""
+        if self._sync.is_closed:
+            self.cut_off()
+        self._sync.receive_data(data, self._service.reactor.seconds())
+        self.flush()
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:  # noqa: ARG002  # Protocol's signature
+        """Release the client's resources."""
+        self._blocked_s = -inf
+        self._service.hosts.remove(self._host)
+        self._service.forget(self._sync)
+
+    def pauseProducing(self) -> None:
+        """Stop taking output, so that the client gets only the newest document once it reads again."""
+        self._blocked_s = min(self._blocked_s, self._service.reactor.seconds())
+
+    def resumeProducing(self) -> None:
+        """Take output again."""
+        self._blocked_s = inf
+        self.flush()
+
+    def stopProducing(self) -> None:
+        """Do nothing: `connectionLost` follows."""
+
+    def flush(self) -> None:
+        """Write as much as the socket accepts, and close it after the protocol's last output."""
+        while self._blocked_s == inf and (data := self._sync.data_to_send(self._service.reactor.seconds())):
+            self.transport.write(data)
+        if self._sync.is_closed and self._blocked_s == inf:
+            self.pauseProducing()
+            self.transport.unregisterProducer()
+            self.transport.loseConnection()
+
+    def handle_timer(self, now: float) -> None:
+        """Enforce the deadlines. A closing connection has had its time to flush."""
+        if self._sync.is_closed:
+            self.cut_off()
+        elif now >= self._blocked_s + READ_TIME_MAX_S:
+            self._service.events["clients_too_slow"] += 1
+            self.cut_off()
+        else:
+            self._sync.handle_timer(now)
+            self.flush()
+
+    def finish_up(self) -> None:
+        """End the calls, and close the connection."""
+        self._sync.close()
+        self.flush()
+
+    def cut_off(self) -> None:
+        """Abort the connection."""
+        self._blocked_s = -inf
+        self.transport.abortConnection()

@@ -1,0 +1,155 @@
+"""Programs with the unmodified flagd providers of Python and Node.js keep the last written value through failures."""
+
+import json
+import os
+import shutil
+import sys
+
+import pytest
+
+from onevalue.node.config import FLAGD_PORT_DEFAULT
+from tests.support.certificates import Authority
+from tests.support.harness import SEEN_WITHIN_S, free_address
+from tests.support.npm import node_modules
+from tests.support.processes import Process
+from tests.support.waiting import at_once, ensure_deferred, eventually
+
+pytestmark = pytest.mark.clients
+
+# Both check every 20 ms and after each document, and print each new answer. The defaults are never correct.
+PYTHON = """
+import threading
+from openfeature import api
+from openfeature.contrib.provider.flagd import FlagdProvider
+from openfeature.event import ProviderEvent
+
+changed, last = threading.Event(), None
+api.add_handler(ProviderEvent.PROVIDER_CONFIGURATION_CHANGED, lambda _: changed.set())
+api.set_provider_and_wait(FlagdProvider())
+client = api.get_client()
+while True:
+    answer = client.get_string_value("shop.step", "default")
+    answer += " on" if client.get_boolean_value("shop.checkout", True) else " off"
+    if answer != last:
+        print(last := answer)
+    changed.wait(0.02)
+    changed.clear()
+"""
+JAVASCRIPT = """
+import { OpenFeature, ProviderEvents } from '@openfeature/server-sdk';
+import { FlagdProvider } from '@openfeature/flagd-provider';
+
+await OpenFeature.setProviderAndWait(new FlagdProvider());
+const client = OpenFeature.getClient();
+let last;
+async function check() {
+  const [step, on] = await Promise.all([
+    client.getStringValue('shop.step', 'default'), client.getBooleanValue('shop.checkout', true)]);
+  const answer = `${step} ${on ? 'on' : 'off'}`;
+  if (answer !== last) console.log(last = answer);
+}
+client.addHandler(ProviderEvents.ConfigurationChanged, check);
+setInterval(check, 20);
+"""
+INVALID = {"state": "ENABLED", "variants": {"on": True}, "defaultVariant": "missing", "targeting": {"nonsense": []}}
+
+
+@pytest.mark.parametrize("tls", [False, pytest.param(True, marks=pytest.mark.extended)])
+@ensure_deferred
+async def test_running_programs_never_get_a_wrong_answer(sandbox, tls):
+    """The programs know one address, at which different members listen in turn, as behind a load balancer."""
+    (sandbox.folder / "node_modules").symlink_to(node_modules())
+    address = listen = free_address()
+    environ = {"PATH": os.environ["PATH"], "FLAGD_RESOLVER": "in-process", "FLAGD_HOST": address}
+    environ |= {"FLAGD_RETRY_BACKOFF_MS": "100", "FLAGD_RETRY_BACKOFF_MAX_MS": "200", "FLAGD_DEADLINE_MS": "30000"}
+    if tls:
+        authority = Authority.new(sandbox.folder)
+        listen = authority.pair("flagd", address, "localhost").endpoint(address, FLAGD_PORT_DEFAULT)
+        environ |= {"FLAGD_TLS": "true", "FLAGD_SERVER_CERT_PATH": str(authority.file)}
+        environ |= {"FLAGD_DEFAULT_AUTHORITY": "localhost"}
+    options = ["--join-timeout", "600", "--profile", "local"]
+    peer, first, second = nodes = await sandbox.cluster(3, options=options)
+    expected, programs = [], []
+
+    async def write(path, value, method="PATCH"):
+        response = await peer.call(method, path, data=json.dumps(value).encode())
+        assert response.status == 200, response.text
+
+    async def programs_print(*answers):
+        expected.extend(answers)
+
+        async def have_printed():
+            for program in programs:
+                program.demand_running()
+            return all(each.output.endswith(f"{expected[-1]}\n") for each in programs)
+
+        await eventually(have_printed, SEEN_WITHIN_S, f"the programs print {answers}")
+        assert [each.output.splitlines() for each in programs] == [expected, expected]
+
+    async def step(name, **other_keys):
+        await write("/v1/value?force=true", {"shop": {"step": name}, **other_keys})
+        await programs_print(f"{name} off")
+
+    async def start_while_the_peer_is_paused(node):
+        """Let the programs connect before the node can synchronize."""
+        file = sandbox.folder / f"{node.name}.flags"
+        file.write_text("kept")
+        peer.process.signal("STOP")
+        await node.start(ready=False)
+
+        async def both_have_called():
+            return (await node.call("GET", "/v1/status")).json()["flagd"]["requests"] >= len(programs)
+
+        async def has_the_switch():
+            flag = json.loads(file.read_text())["flags"]["shop.checkout"]
+            return flag["variants"][flag["defaultVariant"]] is False
+
+        await eventually(both_have_called, SEEN_WITHIN_S, "the programs have reconnected")
+        assert file.read_text() == "kept"
+        peer.process.signal("CONT")
+        await eventually(has_the_switch, SEEN_WITHIN_S, "the flags file is written")
+
+    await write("/v1/value?ack=all", {"shop": {"step": "start", "checkout": True}}, "PUT")
+    await at_once(first.kill(), second.kill())
+    first.options = second.options = [*options, "--flagd", listen]
+    await first.start()
+    try:
+        programs += [
+            Process("Python", [sys.executable, "-u", "-c", PYTHON], environ, sandbox.folder),
+            Process("Node.js", ["node", "--input-type=module", "-e", JAVASCRIPT], environ, sandbox.folder),
+        ]
+        await programs_print("start on")
+        await write("/v1/value", {"shop": {"checkout": False}})
+        await programs_print("start off")
+
+        await first.kill()
+        await start_while_the_peer_is_paused(second)
+        await step("reconnected to a member that missed the switch")
+
+        await second.kill()
+        shutil.rmtree(sandbox.folder / second.name)
+        await start_while_the_peer_is_paused(second)
+        await step("replaced by an empty node")
+
+        for node in (second, peer):
+            assert await node.stop() == 0
+            await node.start()
+            await step(f"restarted {node.name}")
+
+        await step("another team wrote an invalid flag", search={"beta": INVALID})
+
+        await step("before the rollout")
+        staged = {"shop": {"step": "canary", "checkout": False}, "search": {"beta": INVALID}}
+        await write("/v1/rollout?ack=all", {"id": "r1", "on": [peer.name], "next": staged}, "PUT")
+        await write("/v1/value", {"shop": {"checkout": True}})
+        await programs_print("before the rollout on")
+        await write("/v1/rollout", {"id": "r1", "on": [second.name]})
+        await programs_print("canary on")
+        await write("/v1/rollout/promote", {"id": "r1"}, "POST")
+
+        await write("/v1/value?for=2", {"shop": {"checkout": False}})
+        await programs_print("canary off")
+        await programs_print("canary on")
+        assert [each.name for each in nodes if "Traceback" in each.output] == []
+    finally:
+        await at_once(*(each.kill() for each in programs))

@@ -1,0 +1,419 @@
+"""flagd's sync protocol on an in-memory node: documents, freshness, tokens, slow clients and invalid input."""
+
+import json
+import random
+from dataclasses import replace
+
+from h2 import events
+from h2.connection import H2Connection
+from h2.errors import ErrorCodes
+from h2.settings import SettingCodes
+from openfeature.schemas.protobuf.flagd.sync.v1.sync_pb2 import SyncFlagsRequest, SyncFlagsResponse
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.secret_files import parse_tokens
+from onevalue.common.types import Generation
+from onevalue.features.flags.freshness import Freshness
+from onevalue.features.flags.sync_protocol import CALLS_MAX, READ_TIME_MAX_S, WAIT_TIME_MAX_S, Status, SyncConnection
+from onevalue.replication.sync_messages import SyncMessage
+from onevalue.store.stage import Stage, staged
+from onevalue.store.state import State
+from onevalue.store.store import Source
+from onevalue.web.access import Access
+from tests.support.redis_node import Client as Socket
+from tests.support.redis_node import TurnReactor
+from tests.support.web_node import WebNode
+
+VALUE = {"shop": {"checkout": False}, "search": True}
+FLAGS = {"shop": {"checkout": False}, "shop.checkout": False, "search": True}
+READER, OTHER = "r" * 32, "o" * 32
+PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+DATA, HEADERS, PRIORITY, RESET, SETTINGS, PING, WINDOW_UPDATE, CONTINUATION = 0, 1, 2, 3, 4, 6, 8, 9
+
+
+def frame(kind, payload=b"", stream_id=0, flags=0):
+    return len(payload).to_bytes(3) + bytes([kind, flags]) + stream_id.to_bytes(4) + payload
+
+
+def message(payload=b"", **fields):
+    payload += SyncFlagsRequest(**fields).SerializeToString()
+    return len(payload).to_bytes(5) + payload
+
+
+def state(generation, value=VALUE):
+    return State(Generation(generation), value, "n2", 12.5)
+
+
+class Client:
+    """A gRPC client. It reads only in `receive`, and opens its flow control windows only in `open_windows`."""
+
+    def __init__(self, service, host="127.0.0.1"):
+        self.socket = Socket(service.reactor, host)
+        self.socket.connection = service.buildProtocol(self.socket.peer)
+        self.socket.connection.makeConnection(self.socket)
+        self.h2 = H2Connection()
+        self.h2.initiate_connection()
+        self.bodies, self.statuses, self.goaway = {}, {}, None
+
+    def begin(self, method="SyncFlags", **headers):
+        stream_id = self.h2.get_next_available_stream_id()
+        path = f"/flagd.sync.v1.FlagSyncService/{method}"
+        fixed = [(":method", "POST"), (":scheme", "http"), (":path", path), (":authority", "n1")]
+        self.h2.send_headers(stream_id, fixed + [(name.replace("_", "-"), each) for name, each in headers.items()])
+        self.bodies[stream_id] = b""
+        return stream_id
+
+    def call(self, method="SyncFlags", request=b"\0" * 5, **headers):
+        stream_id = self.begin(method, **headers)
+        self.h2.send_data(stream_id, request, end_stream=True)
+        self.send()
+        return stream_id
+
+    def send(self, data=b""):
+        self.socket.connection.dataReceived(self.h2.data_to_send() + data)
+
+    def open_windows(self):
+        self.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 2**30})
+        self.h2.increment_flow_control_window(2**30)
+        self.send()
+
+    def receive(self):
+        while data := self.socket.drain():
+            for event in self.h2.receive_data(data):
+                match event:
+                    case events.DataReceived():
+                        self.bodies[event.stream_id] += event.data
+                    case events.ResponseReceived() | events.TrailersReceived() if event.stream_ended:
+                        self.statuses[event.stream_id] = int(dict(event.headers)[b"grpc-status"])
+                    case events.StreamReset():
+                        self.statuses[event.stream_id] = "reset"
+                    case events.ConnectionTerminated():
+                        self.goaway = event.error_code
+
+    def status(self, stream_id=1):
+        self.receive()
+        return self.statuses.get(stream_id)
+
+    def documents(self, stream_id=1):
+        """Return the values of the flags in each document so far."""
+        self.receive()
+        rest, found = self.bodies[stream_id], []
+        while rest:
+            end = 5 + int.from_bytes(rest[:5])
+            flags = json.loads(SyncFlagsResponse.FromString(rest[5:end]).flag_configuration)["flags"]
+            found.append({name: flag["variants"][flag["defaultVariant"]] for name, flag in flags.items()})
+            rest = rest[end:]
+        return found
+
+
+class SyncTestCase(SynchronousTestCase):
+    def start(self, *options, address="8015", first=state(1), has_peers=False, **more):  # noqa: B008  # immutable
+        self.reactor = TurnReactor()
+        options = (f"--flagd={address}", *options)
+        self.node = WebNode(
+            state=first, clock=self.reactor, serves=False, expects_others=has_peers, options=options, **more
+        )
+        [self.feature] = [each for each in self.node.features if each.clients]
+        [self.service] = self.feature.services
+        self.service.startService()
+        self.node.replicator.start(self.reactor.seconds(), has_peers=has_peers)
+
+    def stream(self, **more):
+        client = Client(self.service)
+        client.call(**more)
+        return client
+
+    def write(self, value, source=Source.EVENT):
+        assert self.node.store.merge(state(self.node.store.current.generation + 1, value), source)
+        self.reactor.pump([0.001] * 3)
+
+    def wait(self, time_s):
+        self.reactor.pump([1.001] * int(time_s) + [0.001])
+        self.node.replicator.handle_timer(self.reactor.seconds())
+        self.reactor.pump([0.001] * 3)
+
+
+class DocumentTests(SyncTestCase):
+    def setUp(self):
+        self.start()
+
+    def test_a_stream_gets_each_change_and_stays_open(self):
+        client = self.stream()
+        self.write({"search": False})
+        self.wait(2 * READ_TIME_MAX_S)
+        assert (client.documents(), client.status()) == ([FLAGS, {"search": False}], None)
+
+    def test_fetching_ends_after_one_document(self):
+        client = self.stream(method="FetchAllFlags")
+        assert (client.documents(), client.status()) == ([FLAGS], Status.OK)
+        assert self.service.figures().requests == {"SyncFlags": 0, "FetchAllFlags": 1}
+
+    def test_other_methods_are_unimplemented_and_leave_the_connection_usable(self):
+        client = self.stream(method="GetMetadata")
+        assert (client.status(), client.documents(client.call())) == (Status.UNIMPLEMENTED, [FLAGS])
+
+    def test_a_selector_limits_the_flags_and_the_changes(self):
+        clients = [
+            self.stream(flagd_selector="shop", request=message(selector="search")),
+            self.stream(request=message(selector="flagSetId=shop")),
+            self.stream(request=message(b"\x18\x96\x01\x25abcd\x32\x01x", selector=".shop")),  # unknown fields
+        ]
+        self.write({**VALUE, "search": False, "shopping": True})
+        for client in clients:
+            assert client.documents() == [{"shop": {"checkout": False}, "shop.checkout": False}]
+
+    def test_a_call_records_its_provider_and_address(self):
+        self.stream(request=message(provider_id="cart"))
+        [[call]] = [each.calls.values() for each in self.service.connections]
+        assert (call.provider_id, call.peer) == ("cart", "127.0.0.1:40000")
+
+    def test_only_the_hosts_of_a_stage_get_its_value(self):
+        client = self.stream()
+        self.write(staged(VALUE, Stage(("n2",), {"search": False})))
+        assert client.documents() == [FLAGS]
+        self.write(staged(VALUE, Stage(("n1",), {"search": False})))
+        assert client.documents() == [FLAGS, {"search": False}]
+
+    def test_acknowledgements_of_many_documents_are_not_a_flood(self):
+        client = self.stream()
+        for number in range(250):
+            self.write({"number": number})
+            client.send(frame(WINDOW_UPDATE, b"\0\0\0\x20") * 8)
+        assert len(client.documents()) == 251
+
+    def test_a_stopping_node_ends_streams_with_a_status_that_is_retried(self):
+        client = self.stream()
+        stopped = self.service.stopService()
+        assert (client.status(), client.goaway) == (Status.UNAVAILABLE, ErrorCodes.NO_ERROR)
+        self.reactor.turn()
+        self.successResultOf(stopped)
+        assert self.reactor.getDelayedCalls() == []
+
+
+class SlowClientTests(SyncTestCase):
+    def setUp(self):
+        self.start()
+        self.other, self.client = self.stream(flagd_selector="number"), self.stream()
+
+    def write_large_values(self):
+        for number in range(10):
+            self.write({"number": number, "large": "x" * 100_000})
+        assert len(self.other.documents()) == 11
+
+    def test_a_client_without_a_window_skips_to_the_newest_document(self):
+        self.write_large_values()
+        self.client.open_windows()
+        assert [each.get("number") for each in self.client.documents()] == [None, 0, 9]
+
+    def test_a_client_that_does_not_read_its_socket_skips_to_the_newest_document(self):
+        self.client.open_windows()
+        self.write_large_values()
+        assert self.client.socket.unsent() < 100_000
+        assert [each.get("number") for each in self.client.documents()] == [None, 0, 9]
+
+    def test_a_stream_without_a_window_is_reset(self):
+        self.write_large_values()
+        self.client.receive()
+        self.wait(READ_TIME_MAX_S + 1)
+        assert (self.client.status(), self.other.status()) == ("reset", None)
+
+    def test_a_client_that_never_reads_is_disconnected(self):
+        self.client.open_windows()
+        self.write_large_values()
+        self.wait(READ_TIME_MAX_S + 1)
+        assert (self.client.socket.lost, self.other.socket.lost) == (True, False)
+
+
+class InvalidInputTests(SyncTestCase):
+    def setUp(self):
+        self.start()
+        self.other = self.stream()
+
+    def tearDown(self):
+        self.write({"search": False})
+        assert self.other.documents() == [FLAGS, {"search": False}]
+
+    def test_a_wrong_preface_closes_the_connection(self):
+        for data in (b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01\x02\x00\x01"):
+            socket = Client(self.service).socket
+            socket.send(data)
+            assert socket.disconnecting
+
+    def test_endless_input_closes_the_connection(self):
+        get = b"\x82\x86\x84\x01\x01x"
+        floods = {
+            "pings": lambda _: frame(PING, bytes(8)),
+            "settings": lambda _: frame(SETTINGS),
+            "resets": lambda n: frame(HEADERS, get, 2 * n + 1, 4) + frame(RESET, bytes(4), 2 * n + 1),
+            "requests": lambda n: frame(HEADERS, get, 2 * n + 1, 5),
+            "continuations": lambda n: frame(CONTINUATION if n else HEADERS, b"", 1),
+            "empty data": lambda n: frame(DATA, b"", 1) if n else frame(HEADERS, get, 1, 4),
+            "body": lambda n: frame(DATA, bytes(100), 1) if n else frame(HEADERS, get, 1, 4),
+            "one huge frame": lambda n: bytes(100) if n else b"\xff\xff\xff\x01\x04\0\0\0\x01",
+            "priorities": lambda n: frame(PRIORITY, bytes(5), 2 * n + 1),
+            "window updates": lambda _: frame(WINDOW_UPDATE, b"\0\0\0\x01"),
+            "unknown frames": lambda _: frame(99),
+        }
+        for name, make in floods.items():
+            socket, data = Client(self.service).socket, PREFACE + frame(SETTINGS) + b"".join(map(make, range(2000)))
+            for start in range(0, 17_000, 200):
+                socket.send(data[start : start + 200])
+            assert socket.disconnecting, name
+        assert self.service.events["malformed"] == len(floods)
+
+    def test_huge_headers_close_the_connection(self):
+        for size in (9000, 100_000):
+            client = self.stream(flagd_selector="x" * size)
+            assert (client.documents(), client.goaway) == ([], ErrorCodes.ENHANCE_YOUR_CALM)
+
+    def test_too_many_calls_close_the_connection(self):
+        client = Client(self.service)
+        for _ in range(CALLS_MAX):
+            client.call()
+        assert not client.socket.disconnecting
+        client.call()
+        assert client.socket.disconnecting
+
+    def test_an_invalid_request_fails_only_its_own_call(self):
+        invalid = [b"", b"\x01" + bytes(4), message() * 2, message(selector="x" * 2000)]
+        invalid += map(message, [b"\x12\x05ab", b"\x12", b"\x80", b"\x0b", b"\x12" + b"\xff" * 20 + b"\x01"])
+        for request in invalid:
+            assert self.other.status(self.other.call(request=request)) == Status.INVALID_ARGUMENT, request
+
+    def test_an_unfinished_request_fails_only_its_own_call(self):
+        stream_id = self.other.begin()
+        self.other.send()
+        self.wait(WAIT_TIME_MAX_S + 1)
+        assert self.other.status(stream_id) == Status.DEADLINE_EXCEEDED
+
+    def test_a_connection_without_a_complete_call_is_closed(self):
+        silent, busy = Client(self.service), Client(self.service)
+        silent.socket.reads = False
+        for _ in range(int(WAIT_TIME_MAX_S) + 2):
+            busy.begin()
+            busy.send(frame(PING, bytes(8)))
+            self.wait(1)
+        assert (silent.socket.lost, busy.socket.lost) == (True, True)
+
+    def test_connections_are_limited_in_total_and_per_host(self):
+        limit = self.service.connections_max
+        for host, admitted in (("10.0.0.9", limit // 2), ("127.0.0.1", limit // 2 - 1)):
+            assert sum(not Client(self.service, host).socket.disconnecting for _ in range(limit)) == admitted
+
+    def test_mutated_input_never_raises(self):
+        client, rng = Client(self.service), random.Random(1)
+        for method in ("SyncFlags", "GetMetadata", "FetchAllFlags"):
+            client.h2.send_data(client.begin(method, content_length="11"), message(selector="shop"), end_stream=True)
+        client.h2.reset_stream(1)
+        valid = client.h2.data_to_send() + frame(SETTINGS, b"\0\x04\0\0\0\x09") + frame(WINDOW_UPDATE, b"\0\0\1\0", 5)
+        for _ in range(500):
+            data, connection = bytearray(valid), SyncConnection(self.service, "peer", 0)
+            for _ in range(rng.randrange(1, 3)):
+                data[rng.randrange(len(PREFACE), len(data))] = rng.choice([rng.randrange(10), rng.randrange(256)])
+            middle = rng.randrange(len(data))
+            for part in (data[:middle], data[middle:]):
+                connection.receive_data(bytes(part), 0)
+                connection.data_to_send(0)
+            connection.handle_timer(READ_TIME_MAX_S)
+            connection.close()
+
+
+class TokenTests(SyncTestCase):
+    def start_with(self, tokens, *options, **more):
+        self.access = Access(parse_tokens(tokens))
+        self.start(*options, access=self.access, **more)
+
+    def test_a_stream_needs_a_token_if_reads_do(self):
+        self.start_with(f"read {READER}")
+        for headers in ({}, {"authorization": f"Bearer {OTHER}"}):
+            client = self.stream(**headers)
+            assert (client.documents(), client.status()) == ([], Status.UNAUTHENTICATED)
+        assert self.stream(authorization=f"Bearer {READER}").documents() == [FLAGS]
+
+    def test_the_operator_can_opt_out(self):
+        self.start_with(f"read {READER}", "--flagd-anonymous")
+        assert self.stream().documents() == [FLAGS]
+
+    def test_a_revocation_ends_only_the_streams_that_may_no_longer_read(self):
+        self.start_with(f"write {READER}\nwrite {OTHER}")
+        clients = [self.stream(), *(self.stream(authorization=f"Bearer {each}") for each in (READER, OTHER))]
+        self.access.tokens = parse_tokens(f"read {OTHER}")
+        self.write({"search": False})
+        found = [(len(each.documents()), each.status()) for each in clients]
+        assert found == [(1, Status.UNAUTHENTICATED), (1, Status.UNAUTHENTICATED), (2, None)]
+
+    def test_a_port_for_other_hosts_causes_a_warning(self):
+        for address, options, expected in [
+            ("8015", ["--flagd-anonymous"], []),
+            ("10.0.0.1", ["--flagd-anonymous"], ["is open"]),
+            ("10.0.0.1", [], ["is not encrypted"]),
+        ]:
+            self.start_with(f"read {READER}", *options, address=address)
+            assert [each.partition("8015 ")[2].partition(":")[0] for each in self.feature.exposure()] == expected
+
+
+class StartingNodeTests(SyncTestCase):
+    def test_a_waiting_stream_gets_the_stored_value_after_the_join_timeout(self):
+        self.start("--join-timeout=3", has_peers=True)
+        client = self.stream()
+        self.wait(2)
+        assert (client.documents(), client.status()) == ([], None)
+        self.wait(1)
+        assert client.documents() == [FLAGS]
+
+    def test_the_initial_value_is_withheld_until_a_write(self):
+        self.start(has_peers=True, first=state(0))
+        client = self.stream()
+        for _ in range(3):
+            self.wait(WAIT_TIME_MAX_S + 1)
+        assert (client.documents(), client.status()) == ([], Status.UNAVAILABLE)
+        assert self.feature.gauges()["onevalue_flags_withheld"][1]
+        client = self.stream()
+        self.write({"search": False}, Source.SET)
+        assert client.documents() == [{"search": False}]
+
+    def test_a_member_that_never_sends_its_changes_delays_the_export_by_the_join_timeout(self):
+        self.start("--join-timeout=2", has_peers=True, first=state(9))
+        client = self.stream()
+        self.node.replicator.sync_messages.send(SyncMessage("n2", False, None, named=state(5).tag))
+        self.wait(2)
+        assert client.documents() == []
+        self.wait(2)
+        assert client.documents() == [FLAGS]
+
+
+class FreshnessTests(SynchronousTestCase):
+    def setUp(self):
+        self.freshness = Freshness(has_peers=True)
+
+    def test_a_node_without_peers_exports_its_initial_value(self):
+        freshness = Freshness(has_peers=False)
+        freshness.initial_sync_ended(state(0))
+        assert freshness.allows(state(0))
+
+    def test_nothing_is_exported_during_the_initial_sync(self):
+        self.freshness.message_received(SyncMessage("n2", True, state(1)), state(1))
+        assert not self.freshness.allows(state(1))
+        self.freshness.initial_sync_ended(state(1))
+        assert self.freshness.allows(state(1))
+
+    def test_empty_members_export_nothing_until_one_is_written_to(self):
+        self.freshness.message_received(SyncMessage("n2", False, state(0)), state(0))
+        self.freshness.initial_sync_ended(state(0))
+        assert [self.freshness.allows(state(each)) for each in (0, 1)] == [False, True]
+
+    def test_an_empty_node_that_joins_late_does_not_trust_a_replayed_event(self):
+        self.freshness.initial_sync_ended(state(0))
+        self.freshness.state_changed(Source.EVENT)
+        self.freshness.timed_out()
+        assert not self.freshness.allows(state(3))
+        self.freshness.message_received(SyncMessage("n2", False, state(7)), state(7))
+        assert self.freshness.allows(state(7))
+
+    def test_a_response_that_only_names_a_concurrent_state_is_not_enough(self):
+        named = SyncMessage("n2", False, None, named=state(5).tag)
+        self.freshness.message_received(named, state(9))
+        self.freshness.initial_sync_ended(state(9))
+        assert not self.freshness.allows(state(9))
+        self.freshness.message_received(replace(named, named=state(10).tag), state(10))
+        assert self.freshness.allows(state(10))
