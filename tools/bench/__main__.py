@@ -12,7 +12,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
-from tools.bench import checks, footprint, latency, peers, throughput
+from tools.bench import checks, flag_delivery, footprint, latency, peers, throughput
 
 BENCHMARKS: dict[str, Callable[..., str]] = {
     "reads": throughput.reads,
@@ -22,6 +22,8 @@ BENCHMARKS: dict[str, Callable[..., str]] = {
     "cost": throughput.cost,
     "key": latency.key,
     "delivery": latency.delivery,
+    "programs": flag_delivery.programs,
+    "fanout": flag_delivery.fanout,
     "footprint": footprint.footprint,
 }
 """By option name. Each takes a scratch directory and `quick`, and returns a Markdown table."""

@@ -8,7 +8,7 @@ import socket
 import statistics
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -46,7 +46,9 @@ def delivery(directory: Path, *, quick: bool) -> str:
         if nodes:
             times_ms[f"{NODES} nodes with `--engine agent`"] = _propagation_ms(nodes, SMALL, 3 if quick else 20)
     with cluster(1, directory) as [node]:
-        times_ms[f"{WATCHERS:,} watchers of one node"] = _fan_out_ms(node, 3 if quick else 10)
+        node.request("PUT", "/v1/value", SMALL)
+        with watchers(node, WATCHERS) as selector:
+            times_ms[f"{WATCHERS:,} watchers of one node"] = [fan_out_ms(node, selector, value, len(SMALL)) for value in range(1, 4 if quick else 11)]
     rows = [(name, statistics.median(each), max(each)) for name, each in times_ms.items()]
     return table(("`PATCH` of one key in 60 flags to the last receiver, ms", "Median", "Worst"), rows)
 
@@ -85,37 +87,37 @@ def _poll(connections: list[HTTPConnection], expected: bytes) -> None:
         connections = [each for each in connections if each.getresponse().read() != expected]
 
 
-@contextmanager
-def watchers(node: Server, count: int) -> Iterator[selectors.BaseSelector]:
+def watchers(node: Server, count: int) -> AbstractContextManager[selectors.BaseSelector]:
     """Open `count` event streams at a node that holds SMALL, and read their first events."""
+    return streams(node, HTTP_PORT, b"GET /v1/watch HTTP/1.1\r\nHost: localhost\r\n\r\n", count, len(SMALL))
+
+
+@contextmanager
+def streams(node: Server, port: int, request: bytes, count: int, size: int) -> Iterator[selectors.BaseSelector]:
+    """Send a request on `count` connections, and read a document of `size` bytes from each."""
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     with selectors.DefaultSelector() as selector, ExitStack() as stack:
         for _ in range(count):
-            watcher = stack.enter_context(socket.create_connection((node.host, HTTP_PORT), timeout=TIMEOUT_S))
-            watcher.sendall(b"GET /v1/watch HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            watcher = stack.enter_context(socket.create_connection((node.host, port), timeout=TIMEOUT_S))
+            watcher.sendall(request)
             selector.register(watcher, selectors.EVENT_READ, watcher)
-        _receive_event(selector)
+        _receive_event(selector, size)
         yield selector
 
 
-def _fan_out_ms(node: Server, writes: int) -> list[float]:
-    """Return for each write how long it took to reach the last watcher."""
-    node.request("PUT", "/v1/value", SMALL)
-    times_ms = []
-    with watchers(node, WATCHERS) as selector:
-        for value in range(1, writes + 1):
-            time.sleep(0.5)  # the node pauses after each fan-out
-            node.request("PATCH", "/v1/value", b'{"counter": %d}' % value)
-            start_s = time.monotonic()
-            _receive_event(selector)
-            times_ms.append(1000 * (time.monotonic() - start_s))
-    return times_ms
+def fan_out_ms(node: Server, selector: selectors.BaseSelector, value: int, size: int) -> float:
+    """Write the counter, and return how long a document of `size` bytes took to reach the last stream."""
+    time.sleep(0.5)  # the node pauses after each fan-out
+    node.request("PATCH", "/v1/value", b'{"counter": %d}' % value)
+    start_s = time.monotonic()
+    _receive_event(selector, size)
+    return 1000 * (time.monotonic() - start_s)
 
 
-def _receive_event(selector: selectors.BaseSelector) -> None:
+def _receive_event(selector: selectors.BaseSelector, document_size: int) -> None:
     """Read until every stream has delivered the next document. Its size tells it from a keep-alive comment."""
-    missing_size = dict.fromkeys(selector.get_map(), len(SMALL))
+    missing_size = dict.fromkeys(selector.get_map(), document_size)
     deadline_s = time.monotonic() + TIMEOUT_S
     while missing_size:
         if time.monotonic() > deadline_s:

@@ -78,7 +78,7 @@ def node(host: str, name: str, directory: Path, *options: str) -> list[str]:
 
 
 @contextmanager
-def cluster(count: int, directory: Path, *options: str, strict: bool = False) -> Iterator[list[Server]]:
+def cluster(count: int, directory: Path, *options: str, strict: bool = False, flagd_port: int = 0) -> Iterator[list[Server]]:
     """Run a cluster, and wait until all nodes are ready. With `strict`, all nodes are voters."""
     hosts, names = addresses(count), [f"n{number}" for number in range(count)]
     with ExitStack() as stack:
@@ -88,6 +88,7 @@ def cluster(count: int, directory: Path, *options: str, strict: bool = False) ->
             if strict:
                 join = ["--join", ",".join(hosts), "--voters", ",".join(names)]
             command = node(host, name, directory, "--advertise", host, *join, *options)
+            command += ["--flagd", f"{host}:{flagd_port}"] if flagd_port else []
             nodes.append(stack.enter_context(running(command, host, directory)))
             if not strict:  # a voter is not ready before a majority runs
                 nodes[-1].wait_for("/readyz")

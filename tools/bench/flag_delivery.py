@@ -1,0 +1,144 @@
+"""Latency of flagd's sync stream (`--flagd`): to real providers, and to many streams."""
+
+import json
+import os
+import random
+import selectors
+import shutil
+import statistics
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from importlib.metadata import packages_distributions
+from pathlib import Path
+
+from h2.connection import H2Connection
+from h2.settings import SettingCodes
+
+from onevalue.document.flag_export import export
+from tools.bench.documents import SMALL
+from tools.bench.latency import NODES, WRITE_INTERVAL_S, fan_out_ms, streams, watchers
+from tools.bench.processes import TIMEOUT_S, Server, cluster
+from tools.bench.tables import table
+
+FLAGD_PORT = 8015
+STREAMS = 1000
+WINDOW_SIZE = 2**30
+NPM_PACKAGES = ("@openfeature/server-sdk@1.23.0", "@openfeature/flagd-provider@0.16.1")
+
+PYTHON = """
+import threading
+from openfeature import api
+from openfeature.contrib.provider.flagd import FlagdProvider
+from openfeature.event import ProviderEvent
+
+api.set_provider_and_wait(FlagdProvider())
+client = api.get_client()
+show = lambda _=None: print(client.get_integer_value("counter", -1), flush=True)
+client.add_handler(ProviderEvent.PROVIDER_CONFIGURATION_CHANGED, show)
+show()
+threading.Event().wait()
+"""
+
+JAVASCRIPT = """
+import { OpenFeature, ProviderEvents } from '@openfeature/server-sdk';
+import { FlagdProvider } from '@openfeature/flagd-provider';
+
+await OpenFeature.setProviderAndWait(new FlagdProvider());
+const client = OpenFeature.getClient();
+const show = async () => console.log(String(await client.getNumberValue('counter', -1)));
+client.addHandler(ProviderEvents.ConfigurationChanged, show);
+show();
+"""
+
+
+def programs(directory: Path, *, quick: bool) -> str:
+    """Propagation of a write to programs with flagd's providers on another node."""
+    commands = dict(_installed_programs(directory))
+    times_ms: dict[str, list[float]] = {}
+    with cluster(NODES, directory, flagd_port=FLAGD_PORT) as (*writers, node), ExitStack() as stack:
+        writers[0].request("PUT", "/v1/value", SMALL)
+        node.wait_for("/v1/value", b'"counter"')
+        selector = stack.enter_context(selectors.DefaultSelector())
+        for name, command in commands.items():
+            output = stack.enter_context(_program(command, node, directory))
+            selector.register(output, selectors.EVENT_READ, (name, b"%d\n"))
+        _arrivals_s(selector, 0)
+        [watcher] = stack.enter_context(watchers(node, 1)).get_map()
+        selector.register(watcher, selectors.EVENT_READ, ("the node (`/v1/watch`)", b'"counter":%d,'))
+        for value in range(1, 6 if quick else 61):
+            time.sleep(WRITE_INTERVAL_S)
+            start_s = time.monotonic()
+            random.choice(writers).request("PATCH", "/v1/value", b'{"counter": %d}' % value)
+            for name, arrival_s in _arrivals_s(selector, value).items():
+                times_ms.setdefault(name, []).append(1000 * (arrival_s - start_s))
+    [node_ms] = [statistics.median(each) for name, each in times_ms.items() if name not in commands]
+    medians = {name: statistics.median(each) for name, each in times_ms.items()}
+    rows = [(name, median, max(times_ms[name]), median / node_ms) for name, median in medians.items()]
+    return table((f"`PATCH` at one of {NODES} nodes to a receiver on another, ms", "Median", "Worst", "Ratio"), rows)
+
+
+def fanout(directory: Path, *, quick: bool) -> str:
+    """One change to 1,000 sync streams of one node, compared with as many watchers."""
+    size = len(export(json.loads(SMALL)).flagd_json())
+    with cluster(1, directory) as [plain], cluster(1, directory, flagd_port=FLAGD_PORT) as [node]:
+        for each in (plain, node):
+            each.request("PUT", "/v1/value", SMALL)
+        with watchers(plain, STREAMS) as watching, streams(node, FLAGD_PORT, _request(), STREAMS, size) as syncing:
+            rounds = [  # alternate, so that other load on the machine affects both
+                (fan_out_ms(plain, watching, value, len(SMALL)), fan_out_ms(node, syncing, value, size))
+                for value in range(1, 4 if quick else 16)
+            ]
+            watch_ms, sync_ms = map(statistics.median, zip(*rounds, strict=True))
+            rows = [("`/v1/watch`", watch_ms, 1.0, plain.rss_mib()), ("`--flagd`", sync_ms, sync_ms / watch_ms, node.rss_mib())]
+    return table((f"One change of 60 flags to {STREAMS:,} streams", "Median, ms", "Ratio", "Memory, MiB"), rows)
+
+
+def _installed_programs(directory: Path) -> Iterator[tuple[str, list[str]]]:
+    if "openfeature-provider-flagd" in packages_distributions().get("openfeature", ()):
+        yield "a Python program", [sys.executable, "-c", PYTHON]
+    install = ["npm", "install", "--no-audit", "--no-fund", "--prefix", str(directory), *NPM_PACKAGES]
+    if shutil.which("npm") and subprocess.run(install, capture_output=True, check=False).returncode == 0:
+        yield "a Node.js program", ["node", "--input-type=module", "-e", JAVASCRIPT]
+
+
+@contextmanager
+def _program(command: Sequence[str], node: Server, directory: Path) -> Iterator[int]:
+    """Run a program with its provider connected to a node, and yield the descriptor of its output."""
+    environ = {**os.environ, "FLAGD_RESOLVER": "in-process", "FLAGD_HOST": node.host, "FLAGD_DEADLINE_MS": "30000"}
+    with subprocess.Popen(command, stdout=subprocess.PIPE, cwd=directory, env=environ) as process:
+        assert process.stdout is not None
+        try:
+            yield process.stdout.fileno()
+        finally:
+            process.kill()
+
+
+def _arrivals_s(selector: selectors.BaseSelector, value: int) -> dict[str, float]:
+    """Return when each receiver showed this value of the counter."""
+    arrivals_s: dict[str, float] = {}
+    received = dict.fromkeys(selector.get_map(), b"")
+    deadline_s = time.monotonic() + TIMEOUT_S
+    while len(arrivals_s) < len(received):
+        if time.monotonic() > deadline_s:
+            raise TimeoutError(f"the write {value} reached only {list(arrivals_s)}")
+        for ready, _ in selector.select(1):
+            name, pattern = ready.data
+            received[ready.fd] += os.read(ready.fd, 1 << 16)
+            if pattern % value in received[ready.fd]:
+                arrivals_s.setdefault(name, time.monotonic())
+    return arrivals_s
+
+
+def _request() -> bytes:
+    """Return a SyncFlags call whose flow control windows never need an update."""
+    client = H2Connection()
+    client.initiate_connection()
+    client.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: WINDOW_SIZE})
+    client.increment_flow_control_window(WINDOW_SIZE)
+    path = "/flagd.sync.v1.FlagSyncService/SyncFlags"
+    client.send_headers(1, [(":method", "POST"), (":scheme", "http"), (":path", path), (":authority", "localhost")])
+    client.send_data(1, bytes(5), end_stream=True)
+    return client.data_to_send()
