@@ -134,7 +134,9 @@ class ClientsService(ListeningService, ServerFactory):
     name: str
     requests: dict[str, int]
 
-    def __init__(self, reactor: Reactor, address: Address | IStreamServerEndpoint, connections_max: int, events: Sequence[str]) -> None:
+    def __init__(
+        self, reactor: Reactor, address: Address | IStreamServerEndpoint, connections_max: int, events: Sequence[str]
+    ) -> None:
         if isinstance(address, tuple):
             host, port = address
             kind = TCP6ServerEndpoint if ":" in host else TCP4ServerEndpoint

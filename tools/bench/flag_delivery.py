@@ -16,8 +16,8 @@ from pathlib import Path
 
 from h2.connection import H2Connection
 from h2.settings import SettingCodes
-
 from onevalue.document.flag_export import export
+
 from tools.bench.documents import SMALL
 from tools.bench.latency import NODES, WRITE_INTERVAL_S, fan_out_ms, streams, watchers
 from tools.bench.processes import TIMEOUT_S, Server, cluster
@@ -92,7 +92,10 @@ def fanout(directory: Path, *, quick: bool) -> str:
                 for value in range(1, 4 if quick else 16)
             ]
             watch_ms, sync_ms = map(statistics.median, zip(*rounds, strict=True))
-            rows = [("`/v1/watch`", watch_ms, 1.0, plain.rss_mib()), ("`--flagd`", sync_ms, sync_ms / watch_ms, node.rss_mib())]
+            rows = [
+                ("`/v1/watch`", watch_ms, 1.0, plain.rss_mib()),
+                ("`--flagd`", sync_ms, sync_ms / watch_ms, node.rss_mib()),
+            ]
     return table((f"One change of 60 flags to {STREAMS:,} streams", "Median, ms", "Ratio", "Memory, MiB"), rows)
 
 

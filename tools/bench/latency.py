@@ -48,7 +48,9 @@ def delivery(directory: Path, *, quick: bool) -> str:
     with cluster(1, directory) as [node]:
         node.request("PUT", "/v1/value", SMALL)
         with watchers(node, WATCHERS) as selector:
-            times_ms[f"{WATCHERS:,} watchers of one node"] = [fan_out_ms(node, selector, value, len(SMALL)) for value in range(1, 4 if quick else 11)]
+            times_ms[f"{WATCHERS:,} watchers of one node"] = [
+                fan_out_ms(node, selector, value, len(SMALL)) for value in range(1, 4 if quick else 11)
+            ]
     rows = [(name, statistics.median(each), max(each)) for name, each in times_ms.items()]
     return table(("`PATCH` of one key in 60 flags to the last receiver, ms", "Median", "Worst"), rows)
 

@@ -78,7 +78,9 @@ def node(host: str, name: str, directory: Path, *options: str) -> list[str]:
 
 
 @contextmanager
-def cluster(count: int, directory: Path, *options: str, strict: bool = False, flagd_port: int = 0) -> Iterator[list[Server]]:
+def cluster(
+    count: int, directory: Path, *options: str, strict: bool = False, flagd_port: int = 0
+) -> Iterator[list[Server]]:
     """Run a cluster, and wait until all nodes are ready. With `strict`, all nodes are voters."""
     hosts, names = addresses(count), [f"n{number}" for number in range(count)]
     with ExitStack() as stack:

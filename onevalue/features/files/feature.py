@@ -3,10 +3,10 @@
 from twisted.internet.defer import gatherResults
 
 from onevalue.features.files.value_dir import ValueDir
-from onevalue.node.value_file import HEALTHY_HELP, ValueFile
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
+from onevalue.node.value_file import HEALTHY_HELP, ValueFile
 from onevalue.node.world import World
 from onevalue.web.openapi.schemas import Description
 

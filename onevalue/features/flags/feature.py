@@ -40,6 +40,8 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
 
         server = SyncService(world, config.flagd, parts.store, gate, anonymous=config.flagd_anonymous)
         limit = server.connections_max
-        built = replace(built, services=[server], connections_max=limit, clients=server.figures, exposure=server.exposure)
+        built = replace(
+            built, services=[server], connections_max=limit, clients=server.figures, exposure=server.exposure
+        )
         built = replace(built, description=lambda: Description(status={"flagd": STATUS_SCHEMA}))
     return replace(built, copies=[gate], gauges=lambda: {name: read() for name, read in gauges.items()})

@@ -44,7 +44,9 @@ class SyncService(ClientsService):
 
     def __init__(self, world: World, address: HttpAddress, store: Store, gate: ExportGate, *, anonymous: bool) -> None:
         endpoint = endpoint_of(EarlyPorts(world.reactor), address.description)
-        super().__init__(world.reactor, endpoint, max(1, world.connections_max * CONNECTIONS_PERCENT_MAX // 100), EVENTS)
+        super().__init__(
+            world.reactor, endpoint, max(1, world.connections_max * CONNECTIONS_PERCENT_MAX // 100), EVENTS
+        )
         self.requests = dict.fromkeys(METHODS, 0)
         self._address, self._store, self._gate = address, store, gate
         self._access, self._anonymous = world.access, anonymous

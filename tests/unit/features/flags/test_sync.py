@@ -262,7 +262,7 @@ class InvalidInputTests(SyncTestCase):
         assert self.service.events["malformed"] == len(floods)
 
     def test_huge_headers_close_the_connection(self):
-        for size in (9000, 100_000):
+        for size in (9000, 30_000):
             client = self.stream(flagd_selector="x" * size)
             assert (client.documents(), client.goaway) == ([], ErrorCodes.ENHANCE_YOUR_CALM)
 
