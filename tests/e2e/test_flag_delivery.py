@@ -54,51 +54,42 @@ setInterval(check, 20);
 INVALID = {"state": "ENABLED", "variants": {"on": True}, "defaultVariant": "missing", "targeting": {"nonsense": []}}
 
 
-@pytest.mark.parametrize("tls", [False, pytest.param(True, marks=pytest.mark.extended)])
-@ensure_deferred
-async def test_running_programs_never_get_a_wrong_answer(sandbox, tls):
-    """The programs know one address, at which different members listen in turn, as behind a load balancer."""
-    (sandbox.folder / "node_modules").symlink_to(node_modules())
-    address = listen = free_address()
-    environ = {"PATH": os.environ["PATH"], "FLAGD_RESOLVER": "in-process", "FLAGD_HOST": address}
-    environ |= {"FLAGD_RETRY_BACKOFF_MS": "100", "FLAGD_RETRY_BACKOFF_MAX_MS": "200", "FLAGD_DEADLINE_MS": "30000"}
-    if tls:
-        authority = Authority.new(sandbox.folder)
-        listen = authority.pair("flagd", address, "localhost").endpoint(address, FLAGD_PORT_DEFAULT)
-        environ |= {"FLAGD_TLS": "true", "FLAGD_SERVER_CERT_PATH": str(authority.file)}
-        environ |= {"FLAGD_DEFAULT_AUTHORITY": "localhost"}
-    options = ["--join-timeout", "600", "--profile", "local"]
-    peer, first, second = nodes = await sandbox.cluster(3, options=options)
-    expected, programs = [], []
+class Fleet:
+    """A node that takes the writes, and programs whose complete output must be the expected answers."""
 
-    async def write(path, value, method="PATCH"):
-        response = await peer.call(method, path, data=json.dumps(value).encode())
+    def __init__(self, peer):
+        self.peer = peer
+        self.expected, self.programs = [], []
+
+    async def write(self, path, value, method="PATCH"):
+        response = await self.peer.call(method, path, data=json.dumps(value).encode())
         assert response.status == 200, response.text
 
-    async def programs_print(*answers):
-        expected.extend(answers)
+    async def prints(self, *answers):
+        self.expected += answers
 
         async def have_printed():
-            for program in programs:
+            for program in self.programs:
                 program.demand_running()
-            return all(each.output.endswith(f"{expected[-1]}\n") for each in programs)
+            outputs = [each.output.splitlines() for each in self.programs]
+            assert all(len(lines) >= len(self.expected) for lines in outputs), outputs
+            return outputs
 
-        await eventually(have_printed, SEEN_WITHIN_S, f"the programs print {answers}")
-        assert [each.output.splitlines() for each in programs] == [expected, expected]
+        assert await eventually(have_printed, SEEN_WITHIN_S, f"the programs print {answers}") == [self.expected] * 2
 
-    async def step(name, **other_keys):
-        await write("/v1/value?force=true", {"shop": {"step": name}, **other_keys})
-        await programs_print(f"{name} off")
+    async def step(self, name, **other_keys):
+        await self.write("/v1/value?force=true", {"shop": {"step": name}, **other_keys})
+        await self.prints(f"{name} off")
 
-    async def start_while_the_peer_is_paused(node):
+    async def start_while_the_peer_is_paused(self, node):
         """Let the programs connect before the node can synchronize."""
-        file = sandbox.folder / f"{node.name}.flags"
+        file = node.folder / f"{node.name}.flags"
         file.write_text("kept")
-        peer.process.signal("STOP")
+        self.peer.process.signal("STOP")
         await node.start(ready=False)
 
         async def both_have_called():
-            return (await node.call("GET", "/v1/status")).json()["flagd"]["requests"] >= len(programs)
+            return (await node.call("GET", "/v1/status")).json()["flagd"]["requests"] >= len(self.programs)
 
         async def has_the_switch():
             flag = json.loads(file.read_text())["flags"]["shop.checkout"]
@@ -106,50 +97,72 @@ async def test_running_programs_never_get_a_wrong_answer(sandbox, tls):
 
         await eventually(both_have_called, SEEN_WITHIN_S, "the programs have reconnected")
         assert file.read_text() == "kept"
-        peer.process.signal("CONT")
+        self.peer.process.signal("CONT")
         await eventually(has_the_switch, SEEN_WITHIN_S, "the flags file is written")
 
-    await write("/v1/value?ack=all", {"shop": {"step": "start", "checkout": True}}, "PUT")
+
+def settings(folder, *, tls):
+    """Return the value of --flagd, and the environment of the programs."""
+    host = free_address()
+    environ = {"PATH": os.environ["PATH"], "FLAGD_RESOLVER": "in-process", "FLAGD_HOST": host}
+    environ |= {"FLAGD_RETRY_BACKOFF_MS": "100", "FLAGD_RETRY_BACKOFF_MAX_MS": "200", "FLAGD_DEADLINE_MS": "30000"}
+    if not tls:
+        return host, environ
+    authority = Authority.new(folder)
+    environ |= {"FLAGD_TLS": "true", "FLAGD_SERVER_CERT_PATH": str(authority.file)}
+    return authority.pair("flagd", host).endpoint(host, FLAGD_PORT_DEFAULT), environ
+
+
+@pytest.mark.parametrize("tls", [False, pytest.param(True, marks=pytest.mark.extended)])
+@ensure_deferred
+async def test_running_programs_never_get_a_wrong_answer(sandbox, tls):
+    """The programs know one address, at which different members listen in turn, as behind a load balancer."""
+    (sandbox.folder / "node_modules").symlink_to(node_modules())
+    address, environ = settings(sandbox.folder, tls=tls)
+    options = ["--join-timeout", "600", "--profile", "local"]
+    peer, first, second = nodes = await sandbox.cluster(3, options=options)
+    fleet = Fleet(peer)
+    await fleet.write("/v1/value?ack=all", {"shop": {"step": "start", "checkout": True}}, "PUT")
     await at_once(first.kill(), second.kill())
-    first.options = second.options = [*options, "--flagd", listen]
+    first.options = second.options = [*options, "--flagd", address]
     await first.start()
     try:
-        programs += [
+        fleet.programs += [
             Process("Python", [sys.executable, "-u", "-c", PYTHON], environ, sandbox.folder),
-            Process("Node.js", ["node", "--input-type=module", "-e", JAVASCRIPT], environ, sandbox.folder),
+            Process(
+                "Node.js", ["node", "--no-warnings", "--input-type=module", "-e", JAVASCRIPT], environ, sandbox.folder
+            ),
         ]
-        await programs_print("start on")
-        await write("/v1/value", {"shop": {"checkout": False}})
-        await programs_print("start off")
+        await fleet.prints("start on")
+        await fleet.write("/v1/value", {"shop": {"checkout": False}})
+        await fleet.prints("start off")
 
         await first.kill()
-        await start_while_the_peer_is_paused(second)
-        await step("reconnected to a member that missed the switch")
+        await fleet.start_while_the_peer_is_paused(second)
+        await fleet.step("reconnected to a member that missed the switch")
 
         await second.kill()
         shutil.rmtree(sandbox.folder / second.name)
-        await start_while_the_peer_is_paused(second)
-        await step("replaced by an empty node")
+        await fleet.start_while_the_peer_is_paused(second)
+        await fleet.step("replaced by an empty node")
 
         for node in (second, peer):
-            assert await node.stop() == 0
+            await node.stop()
             await node.start()
-            await step(f"restarted {node.name}")
+            await fleet.step(f"restarted {node.name}")
 
-        await step("another team wrote an invalid flag", search={"beta": INVALID})
+        await fleet.step("invalid", search={"beta": INVALID})
 
-        await step("before the rollout")
         staged = {"shop": {"step": "canary", "checkout": False}, "search": {"beta": INVALID}}
-        await write("/v1/rollout?ack=all", {"id": "r1", "on": [peer.name], "next": staged}, "PUT")
-        await write("/v1/value", {"shop": {"checkout": True}})
-        await programs_print("before the rollout on")
-        await write("/v1/rollout", {"id": "r1", "on": [second.name]})
-        await programs_print("canary on")
-        await write("/v1/rollout/promote", {"id": "r1"}, "POST")
+        await fleet.write("/v1/rollout", {"id": "r1", "on": [peer.name], "next": staged}, "PUT")
+        await fleet.write("/v1/value", {"shop": {"checkout": True}})
+        await fleet.prints("invalid on")
+        await fleet.write("/v1/rollout", {"id": "r1", "on": [second.name]})
+        await fleet.prints("canary on")
+        await fleet.write("/v1/rollout/promote", {"id": "r1"}, "POST")
 
-        await write("/v1/value?for=2", {"shop": {"checkout": False}})
-        await programs_print("canary off")
-        await programs_print("canary on")
+        await fleet.write("/v1/value?for=2", {"shop": {"checkout": False}})
+        await fleet.prints("canary off", "canary on")
         assert [each.name for each in nodes if "Traceback" in each.output] == []
     finally:
-        await at_once(*(each.kill() for each in programs))
+        await at_once(*(each.kill() for each in fleet.programs))

@@ -40,6 +40,7 @@ WAIT_TIME_MAX_S: Final = 5.0
 READ_TIME_MAX_S: Final = 30.0
 """Time for a client to read one document."""
 
+_NOTHING: Final = memoryview(b"")
 _PATHS: Final = {f"/flagd.sync.v1.FlagSyncService/{method}".encode(): method for method in METHODS}
 _RESPONSE_HEADERS: Final = ((":status", "200"), ("content-type", "application/grpc"))
 _TOKEN_REQUIRED: Final = "a valid read token is required. For providers that cannot send one, use --flagd-anonymous"  # noqa: S105  # a message
@@ -74,7 +75,7 @@ class Call:
     provider_id: str = ""
     request: bytes | None = b""
     document: bytes = b""
-    unsent: memoryview = memoryview(b"")
+    unsent: memoryview = _NOTHING
 
 
 class Server(Protocol):
@@ -226,7 +227,7 @@ class SyncConnection:
                 self._document_sent(call, now)
 
     def _document_sent(self, call: Call, now: float) -> None:
-        call.unsent, call.deadline_s, self._active_s = memoryview(b""), inf, now
+        call.unsent, call.deadline_s, self._active_s = _NOTHING, inf, now
         if call.method == "FetchAllFlags":
             self._end(call, Status.OK, "")
 
