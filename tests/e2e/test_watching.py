@@ -114,7 +114,7 @@ async def test_reads_wait_on_another_node_than_the_write(sandbox: Sandbox) -> No
     assert (never.status, never.json()["current"]["value"]) == (504, 79)
 
 
-@pytest.mark.without("value-file", "value-dir")  # hundreds of changes would mostly write files
+@pytest.mark.without("value-file", "value-dir", "flags-file")  # hundreds of changes would mostly write files
 @ensure_deferred
 async def test_readers_that_do_not_read_cost_little(sandbox: Sandbox) -> None:
     """Twenty of them while a long value changes hundreds of times; when they read at last, they get the latest."""
@@ -181,7 +181,7 @@ async def test_a_node_that_stops_ends_what_waits(sandbox: Sandbox) -> None:
     client.close()
 
 
-@pytest.mark.without("redis")  # its clients have a part of the connections
+@pytest.mark.without("redis", "flagd")  # their clients have a part of the connections
 @ensure_deferred
 async def test_the_limits_follow_from_the_files_that_may_be_open(sandbox: Sandbox) -> None:
     """The soft limit is raised to the hard one, and what is left beside the node's own files is for connections."""

@@ -16,8 +16,8 @@ from pathlib import Path
 
 from h2.connection import H2Connection
 from h2.settings import SettingCodes
-from onevalue.document.flag_export import export
 
+from onevalue.document.flag_export import export
 from tools.bench.documents import SMALL
 from tools.bench.latency import NODES, WRITE_INTERVAL_S, fan_out_ms, streams, watchers
 from tools.bench.processes import TIMEOUT_S, Server, cluster

@@ -67,9 +67,8 @@ def full_node() -> WebNode:
     serf = make_serf(1, swim_settings=replace(LAN, probe_interval_s=1.0))
     serf.start(0.0)
     receive_alive(serf, "n2", 2)
-    node = WebNode(
-        SqliteLike(), options=["--value-file=/tmp/value", "--value-dir=/tmp/values", "--rpc=::1", "--redis=1"]
-    )
+    files = ["--value-file=/tmp/value", "--value-dir=/tmp/values", "--flags-file=/tmp/flags"]
+    node = WebNode(SqliteLike(), options=[*files, "--rpc=::1", "--redis=1", "--flagd=2"])
     [redis] = [server for each in node.features for server in each.services if isinstance(server, RedisService)]
     redis.database.requests["get"] += 1
     node.membership.engine_figures = replace(figures_of(serf), agent_connected=True)
