@@ -94,7 +94,6 @@ BUGS: dict[str, Bug] = {
     "one fast clock affects every key": Bug(3, local_writes, "_context_after", _after_all_stamps),
     "a host has the same name after it lost its disk": Bug(267, Node, "start", _same_name),
     "the side with more writes wins": Bug(14, merging, "_winner", _winner_by_generation),
-    "an ended rollout goes on": Bug(3235, merging, "_has_ended_stage", lambda *_: False),
     "an ended rollout with an id returns": Bug(16, rebasing, "has_ended", lambda *_: False),
     "a rollout survives a concurrent write of its keys": Bug(230, rebasing, "_is_hit", lambda *_: False),
     "every merge ends a rollout": Bug(20, merging, "with_surviving_rollout", lambda _small, _big, merged: merged),
@@ -120,7 +119,11 @@ BUGS: dict[str, Bug] = {
 
 
 def find(name: str, seeds: Iterable[int], run: Callable[[int], BrokenError | None] = play) -> int | None:
-    """Return the first seed that finds a bug; None if none does."""
+    """Return the first seed that fails with the bug and passes without it; None if none does."""
     bug = BUGS[name]
-    with patch.object(bug.target, bug.name, bug.instead):
-        return next((seed for seed in seeds if run(seed) is not None), None)
+    for seed in seeds:
+        with patch.object(bug.target, bug.name, bug.instead):
+            fails = run(seed) is not None
+        if fails and run(seed) is None:
+            return seed
+    return None

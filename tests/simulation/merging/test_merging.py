@@ -7,10 +7,12 @@ import pytest
 
 from onevalue.common.types import Generation
 from onevalue.replication.delta_bases import KNOWN_MAX
+from onevalue.store.crdt import merging
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State
 from tests.simulation.merging.injected_bugs import BUGS, find
+from tests.simulation.merging.model import BrokenError
 from tests.simulation.merging.nodes import Node
 from tests.simulation.merging.schedules import Cluster, play
 
@@ -86,6 +88,19 @@ def test_an_ended_rollout_does_not_come_back():
     story.write("B", **{ROLLOUT: {"on": 2}})
     story.write("B", **{ROLLOUT: {"on": 3}})
     assert ROLLOUT not in story.end()
+
+
+def test_the_checker_detects_an_ended_rollout_that_goes_on(monkeypatch):
+    """Random schedules almost never reach this injected bug."""
+    monkeypatch.setattr(merging, "_has_ended_stage", lambda *_: False)
+    story = Story()
+    story.write("A", **{ROLLOUT: {"on": 1}})
+    story.meet("A", "B")
+    story.write("B", **{ROLLOUT: {"on": 2}})
+    story.write("B", **{ROLLOUT: {"on": 3}})
+    story.write("A", **{ROLLOUT: None})
+    with pytest.raises(BrokenError, match="somebody has ended"):
+        story.end()
 
 
 def test_the_same_value_from_two_people_ends_no_rollout():
@@ -261,3 +276,7 @@ def test_a_write_in_a_returned_object_is_a_conflict_if_the_object_is_removed_aga
 
 def test_conflicts_above_their_limit_become_a_warning():
     assert play(526787629) is None
+
+
+def test_tombstones_below_a_scalar_do_not_revive_its_resolved_conflict():
+    assert play(785716474) is None
