@@ -15,8 +15,6 @@ _INDEX = re.compile(r"\[[0-9]+\]")
 
 
 class Assignment(NamedTuple):
-    """An argument `.PATH=VALUE`: the parsed path, and both sides as typed."""
-
     path: Path
     target: str
     text: str
@@ -55,10 +53,7 @@ def _assignment(argument: str) -> Assignment:
 
 
 def new_values(assignments: Sequence[Assignment], value: Value, err: TextIO) -> dict[Path, Value]:
-    """Interpret assignments against the stored value. Return the new value of each key; None removes the key.
-
-    Raises the errors of `typed_value`, and CommandError for an index into something that is not a list.
-    """
+    """Interpret assignments against the stored value. Return the new value of each key; None removes the key."""
     for path, target, _ in assignments:
         bare = (*path[:-1], path[-1][:-1])
         if target.endswith(("+", "-", ":")) and find(value, path) is ABSENT and find(value, bare) is not ABSENT:
@@ -71,13 +66,7 @@ def new_values(assignments: Sequence[Assignment], value: Value, err: TextIO) -> 
 
 
 def patch_of(keys: Mapping[Path, Value], old: Value, at: Path = ()) -> Value:
-    """Return the merge patch (RFC 7396) that sets `keys` in `old`, which is the value at the path `at`.
-
-    A merge patch cannot address an element, so it contains the whole of each list that changes.
-
-    Raises:
-        CommandError: a key's parent is not an object, or a list has no such element.
-    """
+    """Return the merge patch (RFC 7396) that sets `keys` in `old`, the value at `at`. It has changed lists whole."""
     if at in keys:
         return replacing_patch(old, keys[at])
     children: dict[str, dict[Path, Value]] = {}

@@ -28,7 +28,6 @@ Check that a node would accept the value in a file, for example in CI. No node i
 
 
 def check(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Validate the value in a file. If a node would reject it, raise an error with the reason."""
     err = warnings = Warnings(err)
     schema = None if options.schema is None else _schema(options.schema)
     err.writelines(f"onevalue: {printable(each)}\n" for each in (schema.warnings if schema else ()))

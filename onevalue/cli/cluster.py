@@ -291,7 +291,6 @@ def _keys_text(action: str, document: Document) -> str:
 
 
 def _messages(document: Document) -> list[tuple[str, str]]:
-    """Return the members on which the operation failed, each with its reason."""
     messages = document.get("messages")
     return [(cell(name), cell(text)) for name, text in messages.items()] if isinstance(messages, dict) else []
 

@@ -42,7 +42,6 @@ def completion(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
 
 
 def _add_run_options(parser: argparse.ArgumentParser, options: Any) -> None:
-    """Copy the options of `onevalue run` from Twisted's parser."""
     for name in options.longOpt:
         bare, what = name.rstrip("="), " ".join(options.docs[name.rstrip("=")].split())
         if bare == "help":

@@ -1,16 +1,18 @@
-"""Warn about invalid feature flags: nodes accept such a value, but programs cannot use it.
+"""Warn about writes that nodes accept, but that break a feature flag or miss it.
 
 Example: `onevalue: written, but programs cannot use flag sale: state must be ENABLED or DISABLED`.
 """
 
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import TextIO
 
 from onevalue.cli.subcommand import json_text, printable, shortened
 from onevalue.client.responses import Document
-from onevalue.document.paths import Path, command_for, path_text
+from onevalue.document.paths import Path, command_for, differences, path_text
 from onevalue.document.values import Value
+from onevalue.store.crdt.registers import leaves
 
 WARNING_LENGTH_MAX = 500
 
@@ -27,13 +29,11 @@ def warn_about_flags(
         done: the word for what succeeded despite the warnings, such as "written".
         response: the node's response to the write. Its warnings take precedence, because the node knows which consumers
             are configured.
-        before: the previous value, if known.
     """
     reported = (response or {}).get("warnings")
-    items = map(str, reported if isinstance(reported, list) else _mistakes(value))
+    items = [*map(str, reported if isinstance(reported, list) else _mistakes(value))]
+    items += islice(replaced_flags(before, value), REPLACED_FLAGS_MAX)
     err.writelines(f"onevalue: {done}, but {shortened(printable(each), WARNING_LENGTH_MAX)}\n" for each in items)
-    if isinstance(before, dict) and isinstance(flags := before.get("flags"), dict) and (plain := plain_flags(value)):
-        err.writelines(f"onevalue: {done}, but {printable(each)}\n" for each in _replaced(flags, plain))
 
 
 def _mistakes(value: Value) -> Sequence[str]:
@@ -44,47 +44,43 @@ def _mistakes(value: Value) -> Sequence[str]:
     return flag_warnings(value)
 
 
-def plain_flags(value: Value) -> dict[str, Value]:
-    """Return the entries of `flags` that are plain values, such as `false`, rather than objects."""
-    flags = value.get("flags") if isinstance(value, dict) else None
-    return {name: each for name, each in flags.items() if not isinstance(each, dict)} if isinstance(flags, dict) else {}
+def replaced_flags(before: Value, after: Value) -> Iterator[str]:
+    found = differences(before, after, in_lists=False)
+    plain = {path: each["new"] for path, each in found if path and isinstance(each.get("old"), dict) and "new" in each}
+    if not plain:
+        return
+    from onevalue.document.flag_export import Kind, export  # noqa: PLC0415  # as above
 
-
-def _replaced(before: Mapping[str, Value], plain: Mapping[str, Value]) -> Iterator[str]:
-    from onevalue.document.flag_documents import is_flag  # noqa: PLC0415  # as above
-    from onevalue.document.flag_switch import switched  # noqa: PLC0415  # as above
-
-    replaced = ((name, old, new) for name, new in plain.items() if is_flag(old := before.get(name)))
-    for name, old, new in islice(replaced, REPLACED_FLAGS_MAX):
-        right: dict[Path, Value] = {("flags", name): None if new is None else switched(old, new)}
-        what = f"programs that read the value file reject the whole file while flag {name} is a plain {json_text(new)}"
-        yield f"{what}, and keep their old flags. To fix it: {_set_command(right)}"
+    flags = export(before)
+    for path, new in plain.items():
+        if (old := flags.at(path)) is not None and old.kind in {Kind.AUDIENCE, Kind.FLAGD}:
+            lost = "audience" if old.kind is Kind.AUDIENCE else "variants and rules"
+            command = f"onevalue flag {shlex.quote(path_text(path))} {'on' if new is True else 'off'}"
+            yield f"a plain {json_text(new)} drops the {lost} of {path_text(path)}, unlike `{command}`"
+            if old.kind is Kind.FLAGD and path[:-1] == ("flags",):
+                yield "flagd's providers reject a --value-file that has a plain flag. Give them --flags-file"
 
 
 def warn_about_missed_flags(keys: Mapping[Path, Value], before: Value, err: TextIO, for_s: float = 0.0) -> set[Path]:
-    """Warn about keys such as `.sale` that were set although the flag is `.flags.sale`, and return their paths.
-
-    `before` is the previous value, and `for_s` the write's TTL.
-    """
+    """Warn about keys such as `.sale` that were set although the flag is `.flags.sale`, and return their paths."""
     if not isinstance(before, dict) or not isinstance(flags := before.get("flags"), dict):
         return set()
-    from onevalue.document.flag_documents import is_flag  # noqa: PLC0415  # as above
+    from onevalue.document.flag_export import Kind, export  # noqa: PLC0415  # as above
     from onevalue.document.flag_switch import switch  # noqa: PLC0415  # as above
 
     missed = set()
     for path, new in keys.items():
         name, beside = path[0], before.get(path[0])
-        has_settings = isinstance(beside, dict) and not is_flag(beside)  # settings named after the flag
+        has_settings = isinstance(beside, dict) and not beside.keys() & {"defaultVariant", "enabled_for"}
         cleans_up = new is None and name in before  # undoing an earlier such mistake
         if name in flags and name != "flags" and not has_settings and not cleans_up:
             right: dict[Path, Value] = {("flags", *path): new}
-            if path == (name,) and new is not None and is_flag(flag := flags[name]) and not is_flag(new):
-                right = {("flags", name, field): setting for field, setting in switch(flag, new).items()}
-            what = f"{path_text((name,))}, but flag {name} is unchanged. To change it: {_set_command(right, for_s)}"
+            flag = export(before).at(("flags", *path))
+            if flag is not None and flag.kind in {Kind.AUDIENCE, Kind.FLAGD} and not isinstance(new, dict | None):
+                patch = switch(flag, on=new) if isinstance(new, bool) else {"defaultVariant": new}
+                right = dict(leaves(patch, flag.path))
+            command = command_for({key: json_text(each) for key, each in right.items()}, for_s)
+            what = f"{path_text((name,))}, but flag {name} is unchanged. To change it: {command}"
             err.write(f"onevalue: written to {printable(what)}\n")
             missed.add(path)
     return missed
-
-
-def _set_command(keys: Mapping[Path, Value], for_s: float = 0.0) -> str:
-    return command_for({path: json_text(new) for path, new in keys.items()}, for_s)

@@ -110,13 +110,7 @@ def _table(listed: Sequence[tuple[Reading, State | None]]) -> str:
 
 
 def find_in_history(nodes: Nodes, wanted: str) -> Reading:
-    """Return the history entry with this tag or generation.
-
-    The full history is fetched only if the default page of recent entries is not conclusive.
-
-    Raises:
-        CommandError: there is no such entry, or the generation is ambiguous. The message then lists the candidates.
-    """
+    """Return the history entry with this tag or generation. Raise CommandError if it is missing or ambiguous."""
     newest = _newest(nodes, None)
     entries, kept = entries_in(newest), newest.get("history_max")
     found = _matching(entries, wanted)

@@ -32,6 +32,7 @@ SUBCOMMANDS: dict[str, tuple[str, str, str]] = {
     RUN: ("onevalue.run", "run", "start a node on this host"),
     "get": ("onevalue.cli.get", "GET", "print the value, or one key"),
     "set": ("onevalue.cli.set", "SET", "write the value, or some keys"),
+    "flag": ("onevalue.features.flags.command", "FLAG", "show, evaluate or change a feature flag"),
     "history": ("onevalue.cli.history", "HISTORY", "show who changed what, when and why"),
     "audit": ("onevalue.features.audit.command", "AUDIT", "list the changes of each key on all hosts"),
     "edit": ("onevalue.cli.edit", "EDIT", "change the value in your editor"),
@@ -68,7 +69,8 @@ ABBREVIATIONS = {
 SYNONYMS = {
     **dict.fromkeys(("unset", "delete", "del", "remove", "rm"), "set .KEY=null"),
     **dict.fromkeys(("rollback", "revert", "restore"), "undo` or `rollout --back"),
-    **dict.fromkeys(("put", "write", "patch", "enable", "disable", "toggle"), "set"),
+    **dict.fromkeys(("put", "write", "patch"), "set"),
+    **dict.fromkeys(("enable", "disable", "toggle"), "flag"),
     **dict.fromkeys(("read", "show", "cat", "list", "ls"), "get"),
     **dict.fromkeys(("log", "blame"), "history"),
     **dict.fromkeys(("start", "serve", "server", "agent"), "run"),

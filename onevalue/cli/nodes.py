@@ -42,12 +42,7 @@ def add_node_options(parser: argparse.ArgumentParser) -> None:
 
 
 def nodes_of(options: argparse.Namespace, *, writes: bool = False) -> Nodes:
-    """Return a client for the nodes that the options or environment name. If `writes` is set, use a write token.
-
-    Raises:
-        UsageError: a URL, the token or the CA file is invalid.
-        ConfigError: the token file is unreadable, or readable by other users.
-    """
+    """Return a client for the nodes that the options or environment name. With `writes`, it uses a write token."""
     given = options.url or [variable("ONEVALUE_URL") or DEFAULT_URL]
     try:
         urls = [url_of(node) for text in given for node in split(text)]

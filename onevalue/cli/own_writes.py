@@ -148,12 +148,7 @@ class OwnWrites:
         self._received: Reading | None = None
 
     def find(self, received: Reading) -> Sequence[LocalWrite]:
-        """Return the new writes, oldest first. `received` is the newest state that the node has sent.
-
-        Raises:
-            ClientError: the node is unreachable, or rejected the request.
-            OSError: the cursor file cannot be created.
-        """
+        """Return the new writes, oldest first. `received` is the newest state that the node has sent."""
         name, is_new, self._received = received.document.get("node"), received != self._received, received
         entries = self._newest() if self._begun else self._begin()
         if is_new and _is_decided(received, name):
@@ -173,7 +168,6 @@ class OwnWrites:
         return found[::-1]
 
     def mark_handled(self, write: LocalWrite) -> None:
-        """Record a write as handled. Raise OSError if the cursor file cannot be written."""
         self._mark_seen([write.reading])
         self._cursor.save(_key(write.reading))
 
@@ -299,12 +293,7 @@ def run_for_own_writes(
     *,
     all_writes: bool,
 ) -> None:
-    """Run the program for each write that this node accepts, until a signal arrives.
-
-    Raises:
-        UsageError: several nodes are configured, or the file is not a cursor file.
-        ClientError: the node rejected the request.
-    """
+    """Run the program for each write that this node accepts, until a signal arrives."""
     if len(nodes.urls) > 1:
         raise UsageError("--own-writes needs exactly one node. Specify this host's node with --url")
     notifier, follower = (

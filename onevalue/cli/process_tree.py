@@ -44,8 +44,6 @@ USER_DEFINED = signals("SIGUSR1", "SIGUSR2")
 
 
 class Entry(NamedTuple):
-    """A row of the process table."""
-
     parent: int
     is_zombie: bool
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TextIO
 
 from onevalue.cli.assignments import assignments_in, new_values, patch_of, sets_list_element
-from onevalue.cli.flag_warnings import plain_flags, warn_about_missed_flags
+from onevalue.cli.flag_warnings import replaced_flags, warn_about_missed_flags
 from onevalue.cli.history import find_in_history
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.sources import STANDARD_INPUT
@@ -69,6 +69,12 @@ terminal, show what changed and how many hosts are in sync.
         "--from-history", type=tag_or_generation, metavar="TAG", help="restore the value of an earlier state"
     )
     what.add_argument("--from-conflict", metavar="ID", help="restore a lost change; `onevalue status` shows the ID")
+    add_write_options(parser)
+    add_yes_option(parser)
+    add_node_options(parser)
+
+
+def add_write_options(parser: argparse.ArgumentParser) -> None:
     add_message_option(parser)
     add_for_option(parser)
     parser.add_argument(
@@ -93,11 +99,22 @@ terminal, show what changed and how many hosts are in sync.
     parser.add_argument(
         "--force",
         action="store_true",
-        help="write even if the node's schema rejects the value or, with --from-history, even if someone else"
-        " writes concurrently",
+        help="write even if the node's schema or a flag check rejects the value or, with set --from-history, even if"
+        " someone else writes concurrently",
     )
-    add_yes_option(parser)
-    add_node_options(parser)
+
+
+def with_options(write: Write, options: argparse.Namespace) -> Write:
+    return replace(
+        write,
+        if_match=options.if_match or write.if_match,
+        if_none_match=options.if_none_match,
+        message=options.message,
+        for_s=options.for_s or write.for_s,
+        ack=options.ack,
+        ack_s=options.ack_timeout or ACK_TIMEOUT_S,
+        force=options.force or write.force,
+    )
 
 
 def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
@@ -115,24 +132,17 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         before = nodes.whole()
         keys, write = _conflict_write(nodes, options.from_conflict, before)
     elif options.from_history is not None:
-        write, before = _restoring_write(nodes, options.from_history, force=options.force)
+        before = nodes.whole()
+        value = find_in_history(nodes, options.from_history).value  # like `undo`, it bypasses the schema
+        write = Write(value, value, if_match=None if options.force else before.tag, force=True)
     else:
         write, before = _whole_write(options, nodes, err)
     old = None if before is None else before.value
     if not options.yes:
         confirm_write(keys, old, write.makes, out, err)
-    if not (is_shown or keys or options.from_history or plain_flags(write.makes)):
+    if not (is_shown or keys or options.from_history or any(replaced_flags(old, write.makes))):
         before = None  # the write does not depend on it, so a script need not wait for the fleet
-    write = replace(
-        write,
-        if_match=options.if_match or write.if_match,
-        if_none_match=options.if_none_match,
-        message=options.message,
-        for_s=options.for_s or write.for_s,
-        ack=options.ack,
-        ack_s=options.ack_timeout or ACK_TIMEOUT_S,
-        force=options.force or options.from_history is not None,  # like `undo`, bypass the schema
-    )
+    write = with_options(write, options)
     if before is not None:
         confirm_rollout_end(write, before, err)
     send_and_report(write, before, nodes, out, err, as_json=options.json)
@@ -165,7 +175,6 @@ def _patch_write(keys: dict[Path, Value], before: Reading) -> Write:
 
 
 def _conflict_write(nodes: Nodes, conflict_id: str, before: Reading) -> tuple[dict[Path, Value], Write]:
-    """Return the keys that restore a conflict's lost change, and their write."""
     conflicts = document_of(nodes.read("/v1/status")).get("lost") or ()
     found = next((each for each in conflicts if each.get("id") == conflict_id and each["restore"]), None)
     if found is None:
@@ -177,12 +186,6 @@ def _conflict_write(nodes: Nodes, conflict_id: str, before: Reading) -> tuple[di
     if not is_same(value, write.makes):  # a merge patch cannot set null
         write = replacement(value, before)
     return keys, replace(write, for_s=found.get("for_s"))
-
-
-def _restoring_write(nodes: Nodes, wanted: str, *, force: bool) -> tuple[Write, Reading]:
-    before = nodes.whole()
-    write = replacement(find_in_history(nodes, wanted).value, before)
-    return replace(write, if_match=None) if force else write, before
 
 
 def _whole_write(options: argparse.Namespace, nodes: Nodes, err: TextIO) -> tuple[Write, Reading | None]:

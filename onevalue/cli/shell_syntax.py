@@ -26,11 +26,7 @@ _SUSPICIOUS = re.compile(r"&&|[;|<>`\n]|&$|\$[\w{(]\w*")
 
 
 def split_command(option: str, command: str, err: TextIO) -> list[str]:
-    """Return the program and arguments in the value of an option. Warn about text that may be meant for a shell.
-
-    Raises:
-        UsageError: a quote is not closed, or the command has an unquoted shell operator between two commands.
-    """
+    """Split the value of an option into a program and its arguments. Refuse or warn about what needs a shell."""
     try:
         words = shlex.split(command)
     except ValueError as error:

@@ -141,7 +141,6 @@ def _rollout(document: Document, fleet: FleetReport) -> dict[str, str]:
 
 
 def conflict_lines(conflicts: Sequence[Document], now: float) -> list[str]:
-    """Describe each overwritten or hidden change, with the command that restores it."""
     lines = []
     for each in conflicts:
         when = each.get("time")
@@ -194,7 +193,6 @@ def _who(document: Document) -> str:
 
 
 def _hosts(document: Document, fleet: FleetReport) -> str:
-    """Return how many hosts are in sync, and which are down or have left, and since when."""
     if fleet.expected > NAMED_MAX:
         headline = fleet.document.get("headline") or {}
         return cell(f"{headline.get('text')} {headline.get('more') or ''}".strip())

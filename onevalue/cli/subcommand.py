@@ -99,7 +99,6 @@ def cell(value: object) -> str:
 
 
 def shortened(text: str, length_max: int = CELL_SHOWN_MAX) -> str:
-    """Truncate text to `length_max` characters, with an ellipsis."""
     return ellipsized(text, length_max)
 
 
@@ -216,12 +215,10 @@ def key_path(text: str) -> Path:
 
 
 def tag_or_any(text: str) -> str:
-    """Parse a state's tag, or * for any state."""
     return "*" if text.strip() == "*" else tag(text)
 
 
 def acks(text: str) -> str:
-    """Parse the value of `--ack`: a number of nodes, `majority` or `all`."""
     if text.lower() in ACK_WORDS:
         return text.lower()
     if not (text.isascii() and text.isdigit() and 1 <= int(text) <= ACKS_MAX):
@@ -230,7 +227,6 @@ def acks(text: str) -> str:
 
 
 def standard_input(size_max: int) -> bytes:
-    """Read all of standard input. Raise UsageError if it exceeds `size_max` bytes."""
     data = sys.stdin.buffer.read(size_max + 1)
     if len(data) > size_max:
         raise UsageError(f"standard input exceeds {size_max} bytes")

@@ -19,7 +19,6 @@ class Style(StrEnum):
 
 
 def styled(text: str, style: Style, out: TextIO) -> str:
-    """Apply a style to text if `out` is a colour terminal and NO_COLOR is unset."""
     plain = not out.isatty() or os.environ.get("NO_COLOR") or os.environ.get("TERM", "dumb") == "dumb"
     return text if plain else f"\x1b[{style}m{text}\x1b[0m"
 
@@ -38,7 +37,6 @@ def indented(value: object, *, sort: bool = False) -> str:
 
 
 def write_json(value: object, out: TextIO) -> None:
-    """Write a JSON value: indented on a terminal, otherwise on one line."""
     out.write(json_for(value, out))
 
 

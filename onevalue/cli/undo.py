@@ -12,7 +12,7 @@ from onevalue.cli.assignments import patch_of
 from onevalue.cli.changes import brief, credit, diff
 from onevalue.cli.history import entries_in, find_in_history, last_change
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.prompts import ask
+from onevalue.cli.prompts import confirm
 from onevalue.cli.subcommand import (
     CommandError,
     Exit,
@@ -94,7 +94,9 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     again = "onevalue undo" + (f" {shlex.quote(key_name(path))}" if path else f" {undone.tag}" if has_tag else "")
     propose = partial(_proposal, nodes, undone.tag) if change is None else partial(_key_proposal, nodes, change, path)
     if not options.yes:
-        _confirm(again, err)
+        if not sys.stdin.isatty():
+            raise CommandError(f"nothing was written: confirmation needs a terminal. To skip it: {again} --yes")
+        confirm("Write this?", err)
     try:
         rebase = partial(_rebased, propose, proposal)
         send_confirmed(write, current, rebase, nodes, out, err, as_json=options.json)
@@ -105,13 +107,6 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         hint = "\nTo revert the last change of one key: onevalue undo .PATH" if error.status == 403 and not path else ""
         raise RefusedError(f"{error}{hint}", error.status, error.document) from None
     return Exit.DONE
-
-
-def _confirm(command: str, err: TextIO) -> None:
-    if not sys.stdin.isatty():
-        raise CommandError(f"nothing was written: confirmation needs a terminal. To skip it: {command} --yes")
-    if ask("Write this? [y/N]", err) != "y":
-        raise CommandError("nothing was written")
 
 
 def _rebased(

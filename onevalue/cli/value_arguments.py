@@ -44,12 +44,7 @@ def require_utf8(text: str) -> None:
 
 
 def typed_value(text: str, stored: object = ABSENT, path: Path = (), err: TextIO | None = None) -> Value:
-    """Return the value that an argument denotes for the key at `path`, where it replaces `stored`.
-
-    Raises:
-        UsageError: the argument is invalid, or is not JSON although another type than a string is stored.
-        TooLargeError: the value is too large.
-    """
+    """Return the value that an argument denotes at `path`, replacing `stored`. Raise UsageError or TooLargeError."""
     require_text(text, path)
     try:
         if text.startswith(FILE_MARK):

@@ -96,7 +96,6 @@ one."""
 
 
 def watch(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Print each change, or run a program for each, until SIGTERM or SIGINT."""
     nodes = nodes_of(options)
 
     def log(sentence: str) -> None:

@@ -8,8 +8,7 @@ from itertools import islice
 from typing import TextIO
 
 from onevalue.cli.changes import brief
-from onevalue.cli.prompts import ask
-from onevalue.cli.subcommand import CommandError
+from onevalue.cli.prompts import confirm
 from onevalue.cli.value_arguments import key_name, type_name
 from onevalue.document.json_patch import is_json_patch
 from onevalue.document.paths import ABSENT, Path, differences, find, similar_path
@@ -57,11 +56,7 @@ def warn_of_removals(old: Value, new: Value, err: TextIO, dropped_min: int = DRO
 
 
 def confirm_write(keys: Mapping[Path, Value], old: Value, new: Value, out: TextIO, err: TextIO) -> None:
-    """Warn if a write would remove most keys. At a terminal, ask then, or if it creates a key that resembles another.
-
-    Raises:
-        CommandError: the user declines.
-    """
+    """Warn if a write would remove most keys. At a terminal, ask then, or if it creates a key resembling another."""
     is_doubtful = warn_of_removals(old, new, err)
     if not (sys.stdin.isatty() and out.isatty()):
         return
@@ -69,15 +64,12 @@ def confirm_write(keys: Mapping[Path, Value], old: Value, new: Value, out: TextI
         if value is not None and find(old, path) is ABSENT and (similar := _similar(path, keys, old)):
             err.write(f"onevalue: {key_name(path)} would be a new key, but resembles {key_name(similar)}\n")
             is_doubtful = True
-    if is_doubtful and ask("Write? [y/N]", err) != "y":
-        raise CommandError("nothing was written")
+    if is_doubtful:
+        confirm("Write?", err)
 
 
 def key_warnings(keys: Mapping[Path, Value], before: Value, *, new_keys: bool) -> Iterator[str]:
-    """Yield a clause for each key that is missing, or is new and resembles another.
-
-    With `new_keys`, report every new key, because the user is not shown a diff.
-    """
+    """Yield a clause for each key that is missing, or is new and resembles another; with `new_keys`, any new one."""
     for path, new in keys.items():
         if find(before, path) is ABSENT:
             similar, name = _similar(path, keys, before), key_name(path)
@@ -120,6 +112,7 @@ def _leaves(value: Value, path: Path) -> Iterator[tuple[Path, Value]]:
         yield path, value
 
 
-def _is_flag(path: Path, *values: Value) -> bool:
+def _is_flag(path: Path, old: Value, new: Value) -> bool:
     """Return whether a key is or becomes a flag definition. flag_warnings.py has better warnings for those."""
-    return path[:-1] == ("flags",) and any(isinstance(each, dict) and "variants" in each for each in values)
+    is_defined = path[:-1] == ("flags",) and isinstance(new, dict) and "variants" in new
+    return is_defined or (isinstance(old, dict) and ("enabled_for" in old or old.keys() >= {"state", "variants"}))

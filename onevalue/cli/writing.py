@@ -127,7 +127,6 @@ class Write:
 
 
 def warn_of_rollout(write: Write, before: Reading, err: TextIO) -> bool:
-    """Print a warning and return True if a write would end the rollout in progress."""
     stage = before.state.stage
     if stage is None or not ends_rollout(stage, before.value, write.makes, write.named):
         return False
@@ -140,11 +139,7 @@ def warn_of_rollout(write: Write, before: Reading, err: TextIO) -> bool:
 
 
 def confirm_rollout_end(write: Write, before: Reading, err: TextIO) -> None:
-    """At a terminal, ask before a write ends a rollout. Scripts are not asked, because a kill switch must not wait.
-
-    Raises:
-        CommandError: the user declines.
-    """
+    """At a terminal, ask before a write ends a rollout. Scripts are not asked: a kill switch must not wait."""
     if sys.stdin.isatty() and warn_of_rollout(write, before, err) and ask("Write? [Y/n]", err) == "n":
         raise CommandError("nothing was written")
 
@@ -155,8 +150,8 @@ def replacement(value: Value, current: Reading, message: str | None = None, *, f
 
 def send_and_report(
     write: Write, before: Reading | None, nodes: Nodes, out: TextIO, err: TextIO, *, as_json: bool = False
-) -> None:
-    """Send a write, and print the new state: its tag, or a summary on a terminal.
+) -> Reading:
+    """Send a write, and print and return the new state: its tag, or a summary on a terminal.
 
     `before` is the last state read, if any. Raises the errors of `Write.send` and `check_overwritten`.
     """
@@ -188,6 +183,7 @@ def send_and_report(
     if notice:
         err.write(f"onevalue: {notice}\n")
     warn_about_flags(written.value, "written", err, written.document, old)
+    return written
 
 
 def send_confirmed(
@@ -208,13 +204,13 @@ def send_confirmed(
     """
     for attempts_left in reversed(range(ATTEMPTS_MAX)):
         try:
-            return send_and_report(write, base, nodes, out, err, as_json=as_json)
+            send_and_report(write, base, nodes, out, err, as_json=as_json)
+            break
         except ConditionFailedError as error:
             retry = rebase(write, base, error) if attempts_left else None
             if retry is None or _effect(write, base) != _effect(*retry):
                 raise
             write, base = retry
-    return None
 
 
 def _effect(write: Write, base: Reading) -> object:

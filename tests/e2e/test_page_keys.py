@@ -99,7 +99,7 @@ async def test_each_kind_of_key_can_be_changed(sandbox: Sandbox, browser: Browse
     await page.click(switch(".shop.flags.one_click"))
     await page.confirm('defaultVariant: "on" → "off"')
     await page.click(switch(".shop.flags.menu"))
-    await page.confirm("programs use the default in their code")
+    await page.confirm("The flag will be off; when on: its targeting rules decide.")
     page.fill(row(".shop.rps", "input"), "many")
     await page.shows(row(".shop.rps", ".fault"), "Enter a number.")
     page.fill(row(".shop.rps", "input"), "9000" + Keys.ENTER)
@@ -133,7 +133,7 @@ async def test_each_kind_of_key_can_be_changed(sandbox: Sandbox, browser: Browse
     await page.click("#key-add")
     assert page.get("#change-path", "value") == "pay.retries"
     flags = {
-        "menu": {**RULES, "state": "DISABLED"},
+        "menu": {**RULES, "targeting": {"if": [True, "off", RULES["targeting"]]}},
         "one_click": {**SHOP["shop"]["flags"]["one_click"], "defaultVariant": "off"},
     }
     changed = {"banner": 'Say "hi"', "currencies": ["EUR", "USD"], "flags": flags, "rps": 900, "theme": "summer"}

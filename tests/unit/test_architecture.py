@@ -199,7 +199,7 @@ COMMANDS = (
     "cli",
     "features.apply",
     *(f"features.audit.{name}" for name in ("command", "cursor_file", "records")),
-    "features.tokens.command",
+    *(f"features.{name}.command" for name in ("tokens", "flags")),
     *(f"features.rollouts.{name}" for name in ("command", "hosts", "runner", "writes", "writes_by_id")),
 )
 """What runs without a node."""

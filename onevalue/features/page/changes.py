@@ -32,7 +32,6 @@ def serialize_change(
 
 
 def _serialize_timers(before: State, state: State) -> dict[str, object]:
-    """Serialize the keys of which a write changed only the TTL."""
     timers, fields = timer_changes(before, state), []
     for path, old, new, _ in timers[:DIFFERENCES_LISTED_MAX]:
         if old is not None and new is not None:

@@ -32,7 +32,8 @@ from onevalue.web.openapi.schemas import (
 
 def description() -> Description:
     change = fields(
-        {"path": {**TEXT, "pattern": r"^\.[a-z]+$"}, "action": words(ACTIONS)}, {"text": TEXT, "base": TEXT}
+        {"path": {**TEXT, "pattern": r"^\.[a-z]+$"}, "action": words(ACTIONS)},
+        dict.fromkeys(("text", "base", "user"), TEXT),
     )
     return Description(operations=_operations(), schemas={**_events(), "KeyChange": change})
 

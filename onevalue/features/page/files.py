@@ -58,7 +58,6 @@ class PageRoutes:
         return self.file(request, INDEX)
 
     def file(self, request: IRequest, name: str) -> bytes:
-        """Respond with a static file, or 304 if the ETag matches."""
         if self._files is None:
             self._files = load()
         file = self._files.get(name)

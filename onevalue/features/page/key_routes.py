@@ -11,10 +11,12 @@ from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, SchemaError
 from onevalue.document.flag_documents import flag_warnings
-from onevalue.document.paths import ABSENT, Path, PathError, differences, patched, path_of, path_text
+from onevalue.document.flag_export import Kind, export
+from onevalue.document.flag_switch import attributes, audience_patch, describe, entry, explain, percentage
+from onevalue.document.paths import ABSENT, Path, PathError, differences, patch_at, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
 from onevalue.features.page.annotations import Annotations
-from onevalue.features.page.key_changes import rebased, rewriting_override, setting, switching
+from onevalue.features.page.key_changes import audience_flag, rebased, rewriting_override, setting, switching
 from onevalue.features.page.last_writes import LastWrites
 from onevalue.features.page.rows import serialize_groups
 from onevalue.store.crdt.rebasing import ends_rollout
@@ -26,8 +28,8 @@ from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, respond_json, respond_json_bytes
 from onevalue.web.server.request import BODY_SIZE_MAX
 
-ACTIONS = ("set", "add", "remove", "on", "off", "keep", "end")
-"""What a user can do to a key. `keep` and `end` refer to its override."""
+ACTIONS = ("set", "add", "remove", "on", "off", "keep", "end", "percent", "include", "exclude", "evaluate")
+"""What a user can do to a key. `keep` and `end` refer to its override, and the last four to a flag's audience."""
 
 DIFFERENCES_SHOWN_MAX = 20
 
@@ -47,8 +49,6 @@ class _Rows:
 
 
 class KeyRoutes:
-    """GET /v1/page/keys and POST /v1/page/preview."""
-
     def __init__(self, context: Context) -> None:
         self._context = context
         self._last_writes = LastWrites(context.clock, context.journal)
@@ -79,13 +79,17 @@ class KeyRoutes:
 
     async def preview(self, request: IRequest) -> bytes:
         """Respond with the merge patch for a change of one key, its effect, and what speaks against it."""
-        body, state = Body(request, ("path", "action", "text", "base"), BODY_SIZE_MAX), self._context.store.current
-        path = _path_in(body)
+        body = Body(request, ("path", "action", "text", "base", "user"), BODY_SIZE_MAX)
+        path, state = _path_in(body), self._context.store.current
         if not isinstance(state.value, dict):
             raise ProblemError(409, "the value is not an object, so it has no keys")
         overwritten: list[Path] = []
         try:
             action, text = body.text("action"), body.optional("text", (str,), "")
+            if action == "evaluate":
+                context = attributes(entry(line) for line in text.splitlines() if line.strip())
+                value, reason = explain(audience_flag(state.value, path), body.optional("user", (str,), ""), context)
+                return respond_json(request, {"value": value, "reason": reason})
             if action == "set" and (base := body.optional("base", (str,), None)) is not None:
                 patch, overwritten = _edit(state, path, base, text)
             else:
@@ -116,6 +120,8 @@ class KeyRoutes:
             ],
             "ends_rollout": stage is not None and ends_rollout(stage, state.value, new, named),
         }
+        if isinstance(value_at(new, path), dict) and (flag := export(new).at(path)) and flag.kind is not Kind.GROUP:
+            preview |= {"outcome": describe(flag), "named": [*map(path_text, named)]}
         return respond_json(request, preview)
 
 
@@ -139,7 +145,12 @@ def _patch_for(state: State, path: Path, action: str, text: str) -> Value:
         case "remove":
             return setting(state.value, path, ABSENT) if value_at(state.value, path) is not ABSENT else {}
         case "on" | "off":
-            return switching(state.value, path, on=action == "on")
+            return switching(state, path, on=action == "on")
+        case "percent" | "include" | "exclude":
+            percent = percentage(text) if action == "percent" else None
+            entries = {entry(text): action == "include"} if percent is None else {}
+            patch = audience_patch(audience_flag(state.value, path).source, percent, entries)
+            return patch_at(path, patch) if patch else {}
         case "keep" | "end":
             return rewriting_override(state, path, keeps=action == "keep")
     raise RemoteProtocolError(f"action must be one of {', '.join(ACTIONS)}")

@@ -186,7 +186,6 @@ class LiveFeed:
         return named_event(topic.name, json.dumps(await self._compose[topic](), allow_nan=False).encode())
 
     def _log_failure(self, failure: Failure, topic: LiveTopic) -> None:
-        """Log the error, and continue with the other topics."""
         if failure.check(CancelledError) is not None:
             failure.raiseException()
         self._log.failure("cannot build the {topic} event of /v1/live", failure, topic=topic.name)

@@ -129,7 +129,6 @@ class RecentStates:
         return False
 
     def serialize(self) -> list[dict[str, object]]:
-        """Serialize the states, newest first."""
         newest = self._seen[: -HISTORY_SENT_MAX - 1 : -1]
         return [{**facts_of(seen.state), **(seen.differences or {}), "spread_s": seen.spread_s} for seen in newest]
 
@@ -154,7 +153,6 @@ class RecentEvents:
         self._ring.append({**what, "time": round(wall_time, 3), "times": times})
 
     def serialize(self) -> list[dict[str, object]]:
-        """Return all events, the newest first."""
         return list(self._ring)[::-1]
 
 
@@ -163,8 +161,6 @@ VALUE_SENT_SIZE_MAX = 16 * 1024
 
 
 class LiveTopics:
-    """Builds the JSON object of each topic."""
-
     def __init__(
         self, context: Context, recent: RecentStates, member_events: RecentEvents, left_off: StaleSwitches
     ) -> None:
@@ -196,7 +192,6 @@ class LiveTopics:
         return {**await serialize_hosts(self._context), "generation": generation}
 
     async def history(self) -> dict[str, object]:
-        """Return the newest states and events, the newest first."""
         while self._recent.compare_one():
             await deferLater(self._context.clock, 0, lambda: None)
         return {"states": self._recent.serialize(), "events": self._events.serialize()}

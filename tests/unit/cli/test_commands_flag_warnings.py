@@ -98,32 +98,25 @@ class FlagWarningTests(CommandTestCase):
         value = {"sale": {"variations": {"on": True}, "defaultRule": {"variation": "on"}}}
         assert "GO Feature Flag" in self.run_("set", json.dumps(value))[2]
 
-    def test_the_suggestion_removes_targeting_and_undo_restores_it(self) -> None:
-        """Rules come before the default variant."""
-        rules: Value = {"if": [True, "on"]}
+    def test_the_suggestion_keeps_the_rules(self) -> None:
+        rules: Value = {"or": ["on"]}
         self.hold({"flags": {"sale": {**ON, "targeting": rules}}})
-        line = self.run_("set", ".sale=false")[2].partition("To change it: ")[2].strip()
-        assert line == "onevalue set '.flags.sale.defaultVariant=\"off\"' .flags.sale.targeting=null"
-        assert self.run_(*shlex.split(line)[1:])[2] == ""
-        assert self.flag() == {**ON, "defaultVariant": "off"}
-        self.run_("undo", "--yes")
-        assert self.flag() == {**ON, "targeting": rules}
+        line = self.run_("set", ".sale=false")[2].partition("To change it: ")[2]
+        assert self.run_(*shlex.split(line)[1:])[0] == 0
+        assert self.flag() == {**ON, "targeting": {"if": [True, "off", rules]}}
 
     def flag(self) -> Value:
         """Return the flag sale that the node holds."""
         return self.node.store.current.value["flags"]["sale"]
 
     def test_a_plain_value_in_place_of_a_flag(self) -> None:
-        """Programs that read the value file refuse it. The line that is shown mends that, however it was written."""
+        """However it was written, the warning names the command that keeps the rules."""
         before: Value = {"flags": {"sale": {**ON, "targeting": {"if": [True, "on"]}}, "limit": 1}}
         plain = {"flags": {"sale": False, "limit": 2}}
         for arguments in ([".flags.sale=false"], [json.dumps(plain)], ["--json", json.dumps(plain)]):
             self.hold(before)
             status, _, err = self.run_("set", *arguments, "--yes")
-            what = "programs that read the value file reject the whole file while flag sale is a plain false"
-            assert (status, err.startswith(f"onevalue: written, but {what}"), err.count("\n")) == (0, True, 1)
-            assert self.run_(*shlex.split(err.partition("To fix it: ")[2])[1:])[2] == ""
-            assert self.flag() == {**ON, "defaultVariant": "off"}
+            assert (status, "`onevalue flag .flags.sale off`" in err, "--value-file" in err) == (0, True, True)
         self.hold(before)
         assert self.run_("set", ".flags.sale=null", "--yes")[2] == ""
         assert self.run_("set", ".flags.sale=false")[2] == "onevalue: written, and .flags.sale is new\n"

@@ -1,10 +1,11 @@
 // The list of keys: switches first, then the other settings, each grouped by parent. Rows are updated in place.
 
 import { arrange, byId, element, enable, enabled, put, refresh, say } from "./dom.js";
+import { FlagView } from "./flag.js";
 import { ask } from "./requests.js";
 import { inView, linkTo, navigate, overlap, route } from "./route.js";
 import { Row } from "./row.js";
-import { inScope, whyLocked } from "./session.js";
+import { inScope, touchesScope, whyLocked } from "./session.js";
 import { AUTHOR, forDevice } from "./storage.js";
 import { counted, quoted, sentence } from "./words.js";
 
@@ -22,6 +23,7 @@ export class Board {
     this.rows = new Map(); // by control and path
     this.groups = new Map(); // by section and path
     this.receipts = new Map(); // by path
+    this.flag = new FlagView(this);
     const when = (id, press) => byId(id).addEventListener("click", () => this.pressed(byId(id), press));
     const add = () => this.change({ action: "add", path: this.prefix(), text: "", edits: true });
     for (const id of ["add", "key-add"]) when(id, add);
@@ -127,13 +129,14 @@ export class Board {
         ? "This node is not accepting writes"
         : "The page is not connected";
     // With a scoped token, the groups that it can change come first.
-    const isMine = (group) => group.rows.some(({ names }) => inScope(access, names));
+    const isMine = (group) => group.rows.some(({ names }) => touchesScope(access, names));
     const groups = new Set([...this.keys.groups.filter(isMine), ...this.keys.groups]);
     for (const group of groups) {
       const members = { switches: [], settings: [] };
       for (const data of group.rows) {
         const id = `${data.control} ${data.path}`;
-        const override = state.temporary.find(({ path }) => overlap(path, data.path));
+        const overrideOf = (key) => state.temporary.find(({ path }) => overlap(path, key));
+        const override = (data.audience && overrideOf(`${data.path}.enabled`)) ?? overrideOf(data.path);
         if (!matches(data, override)) {
           if (this.rows.has(id)) rows.set(id, this.rows.get(id)); // it may hold what the user has typed
           continue;
@@ -142,7 +145,10 @@ export class Board {
         const on = (list) => list.some(({ path }) => overlap(path, data.path));
         const badges = { override, conflict: on(state.lost), stale: on(state.left_off) };
         const locked = whyLocked(access, data.names) || unavailable;
-        row.render(data, { access, badges, locked, now, owner: data.path === route.key ? undefined : group.owner });
+        // A token may be limited to the switch of a flag with an audience.
+        const controlLocked = data.audience ? whyLocked(access, [...data.names, "enabled"]) || unavailable : locked;
+        const owner = data.path === route.key ? undefined : group.owner;
+        row.render(data, { access, badges, locked, controlLocked, now, owner });
         row.showReceipt(this.receiptFor(data), page);
         rows.set(id, row);
         visible.push(row);
@@ -198,7 +204,10 @@ export class Board {
   drawFrame(page, visible) {
     const { access, writable } = page;
     this.single = visible.length === 1 && visible[0].data.path === route.key ? visible[0] : undefined;
-    byId("board").classList.toggle("single", this.single !== undefined);
+    // Overrides and the history link to the fields of a flag.
+    const around = visible.length === 1 && route.key.startsWith(`${visible[0].data.path}.`) ? visible[0] : undefined;
+    this.flag.render((this.single ?? around)?.data, page);
+    byId("board").classList.toggle("single", (this.single ?? around) !== undefined);
     byId("board").classList.toggle("many", visible.length > MANY_ROWS);
     this.isMissing = visible.length === 0;
     const off = visible.filter(({ data }) => data.on === false).length;
@@ -209,13 +218,15 @@ export class Board {
     const isEmpty = this.keys.groups.length === 0 && route.key === "";
     say("board-empty", visible.length > 0 ? "" : isEmpty ? "There are no keys yet." : missing);
     byId("key-actions").hidden = route.key === "";
-    byId("key-add").hidden = this.single !== undefined;
+    byId("key-add").hidden = (this.single ?? around) !== undefined;
     enable(byId("key-add"), writable && access.write);
     for (const id of ["key-edit", "key-remove"]) {
       byId(id).hidden = this.single?.data.text === undefined;
       enable(byId(id), this.single?.locked === "");
     }
-    say("key-locked", sentence(this.single?.locked ?? ""));
+    const { data, locked = "" } = this.single ?? {};
+    const isPartial = locked !== "" && writable && touchesScope(access, data.names) && !inScope(access, data.names);
+    say("key-locked", sentence(isPartial ? "Your token changes only a part of this key" : locked));
   }
 }
 
@@ -227,7 +238,7 @@ function matcher({ access }, now) {
   const filters = {
     overridden: (_, override) => override !== undefined,
     today: ({ by }) => by?.time >= midnight,
-    mine: ({ names, owner, by }) => inScope(access, names) || (me && [owner, by?.author].includes(me)),
+    mine: ({ names, owner, by }) => touchesScope(access, names) || (me && [owner, by?.author].includes(me)),
   };
   const filter = Object.hasOwn(filters, route.filter) ? filters[route.filter] : () => true;
   return (data, override) => {

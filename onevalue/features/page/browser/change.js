@@ -23,14 +23,17 @@ const WORDS = {
   set: ["Change KEY", "Save"],
   add: ["Add a key", "Add"],
   remove: ["Remove KEY?", "Remove"],
+  percent: ["Change the percentage of KEY?", "Save"],
+  include: ["Add to the audience of KEY?", "Add"],
+  exclude: ["Remove from the audience of KEY?", "Remove"],
   extend: ["Extend the override of KEY?", "Extend"],
   keep: ["Make the override of KEY permanent?", "Make permanent"],
   end: ["End the override of KEY?", "End override"],
 };
 
 /** Ask the node what a change would do. Throws like `ask`. */
-export async function previewOf({ path, action, text, base }) {
-  const body = JSON.stringify({ path, action: action === "extend" ? "keep" : action, text, base });
+export async function previewOf({ path, action, text, base, user }) {
+  const body = JSON.stringify({ path, action: action === "extend" ? "keep" : action, text, base, user });
   return JSON.parse(await ask("v1/page/preview", { method: "POST", headers: JSON_BODY, body }));
 }
 
@@ -149,6 +152,7 @@ export class Change {
     if (preview.differences.some((each) => each.new === '"DISABLED"'))
       notes.push("While a flag is disabled, programs use the default in their code.");
     const lines = preview.differences_count === 0 ? [unchanged] : changes(preview);
+    if (preview.outcome) lines.unshift(element("p", { text: `The flag will be ${preview.outcome}.` }));
     return [...lines, ...notes.map((text) => element("p", { class: "news", text }))];
   }
 
@@ -163,11 +167,12 @@ export class Change {
     say("change-override", this.effectOnOverride());
   }
 
-  /** The override that the key has now, if any. */
+  /** The override that the change affects, if any. One of another field of the same flag is left alone. */
   get override() {
     const { temporary } = this.page.state;
     const { path: key } = this.request;
-    return temporary.find(({ path }) => path === key) ?? temporary.find(({ path }) => overlap(path, key));
+    const isWritten = ({ path }) => (this.preview?.named ?? [key]).some((each) => overlap(path, each));
+    return temporary.find(({ path }) => path === key) ?? temporary.find(isWritten);
   }
 
   /** The duration of the write in seconds; 0 if it is permanent. An extension adds to the time that is left. */

@@ -2,7 +2,7 @@
 
 import { previewOf } from "./change.js";
 import { button, element, enable, enabled, put } from "./dom.js";
-import { linkTo } from "./route.js";
+import { linkTo, navigate } from "./route.js";
 import { ago, brief, countdown, counted, quoted, sentence } from "./words.js";
 
 const TYPING_PAUSE_MS = 250; // then the node validates what was typed
@@ -20,7 +20,8 @@ export class Row {
     this.description = element("p", { class: "description", id: this.id });
     this.last = element("p", { class: "last" });
     this.control = this.makeControl();
-    this.rules = button("", () => this.editJson(), { class: "rules" });
+    const open = () => (this.data.audience ? navigate(linkTo({ key: data.path })) : this.editJson());
+    this.rules = button("", open, { class: "rules" });
     this.title = element("p", {}, name, this.badges);
     const about = element("div", { class: "about" }, this.title, this.description);
     this.cell = element("div", { class: "control" }, this.control);
@@ -31,7 +32,7 @@ export class Row {
     const { control, path } = this.data;
     const named = { "aria-label": path.slice(1), "aria-describedby": this.id };
     if (control === "switch") {
-      const flip = () => this.act({ action: this.data.on ? "off" : "on" });
+      const flip = () => this.act({ action: this.data.on ? "off" : "on" }, this.controlLocked);
       return button("", flip, { role: "switch", ...named });
     }
     if (control === "json") return button("", () => this.editJson(), { class: "json", "aria-describedby": this.id });
@@ -47,7 +48,7 @@ export class Row {
   }
 
   /** Show a key's data. Nothing in the document changes unless something differs from the last call. */
-  render(data, { access, badges, locked, now, owner }) {
+  render(data, { access, badges, locked, controlLocked, now, owner }) {
     const isDirty = this.shown !== undefined && this.control.value !== this.shown;
     const isNew = data.text !== this.data.text || data.options?.join() !== this.data.options?.join();
     this.data = data;
@@ -58,7 +59,8 @@ export class Row {
       put(this.control, "text", data.text === undefined ? "not set" : brief(data.text));
       put(this.control, "aria-label", `${this.control.textContent}: edit ${data.path.slice(1)}`);
     } else if (this.shown === undefined || isNew) this.showValue(isDirty);
-    this.lock(locked, access);
+    this.locked = locked;
+    this.lock(controlLocked, access);
     const about = [data.description, data.owner !== owner && `owner: ${data.owner}`].filter(Boolean).join(" · ");
     put(this.description, "text", about);
     put(this.description, "title", about || undefined);
@@ -69,13 +71,13 @@ export class Row {
     this.showBadges(badgesOf(data, badges, now));
     if (data.flag === undefined) return this.rules.remove();
     if (this.rules.parentNode === null) this.title.insertBefore(this.rules, this.badges);
-    put(this.rules, "text", brief(data.flag, 16));
+    put(this.rules, "text", brief(data.flag, data.audience ? 32 : 16));
     put(this.rules, "aria-label", `${this.rules.textContent}: edit ${data.path.slice(1)}`);
-    enable(this.rules, locked === "");
+    enable(this.rules, locked === "" || data.audience !== undefined);
   }
 
   lock(why, access) {
-    this.locked = why;
+    this.controlLocked = why;
     const { control } = this;
     // A control that asks for a sign-in must still get the tap.
     if (control.tagName === "BUTTON") enable(control, why === "");
@@ -160,8 +162,8 @@ export class Row {
     this.act({ action: "set", text: this.data.text ?? "", edits: true });
   }
 
-  act(change) {
-    if (this.locked !== "") return this.board.refuse();
+  act(change, locked = this.locked) {
+    if (locked !== "") return this.board.refuse();
     this.board.change({ path: this.data.path, ...change });
   }
 
@@ -190,10 +192,12 @@ export class Row {
   }
 }
 
-function badgesOf({ pending }, { override, conflict, stale }, now) {
+function badgesOf({ pending, problems, on }, { override, conflict, stale }, now) {
+  const part = override?.names.includes("enabled_for") ? "audience: " : "";
   const rollout = pending === null ? "rollout removes it" : `rollout to ${brief(pending ?? "", 16)}`;
   return [
-    override && ["override", `${countdown(override, now)} left`],
+    override && ["override", `${part}${countdown(override, now)} left`],
+    problems && ["invalid", on === undefined ? "invalid" : "warning"],
     conflict && ["conflict", "conflict"],
     pending !== undefined && ["rollout", pending?.startsWith("{") ? "rollout" : rollout],
     stale && ["stale", "still off"],

@@ -9,6 +9,10 @@ const startsWith = (names, prefix) => prefix.every((name, at) => names[at] === n
 export const inScope = ({ scope }, names) =>
   scope !== undefined && [...scope.write, ...scope.rollout].some((each) => startsWith(names, each));
 
+/** Whether a key, or a key inside it, is in one of those scopes. */
+export const touchesScope = (access, names) =>
+  inScope(access, names) || (access.scope?.write.some((each) => startsWith(each, names)) ?? false);
+
 /** Why the client may not change a key at once; "" if it may. */
 export function whyLocked(access, names) {
   if (!access.write) return access.signed_in ? "Your token is read-only" : "Sign in to change this";

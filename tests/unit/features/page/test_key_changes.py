@@ -127,7 +127,8 @@ class SwitchTests(SynchronousTestCase):
             (ON_OFF, "off", ON_OFF | off),
             (ON_OFF | off, "on", ON_OFF),
             (ON_OFF | off | disabled, "on", ON_OFF),
-            (RULES, "off", RULES | disabled),
+            (RULES, "off", RULES | {"targeting": {"if": [True, "off", RULES["targeting"]]}}),
+            (ON_OFF | {"variants": {"on": 1}}, "off", ON_OFF | {"variants": {"on": 1}} | disabled),
             (RULES | disabled, "on", RULES),
         ):
             node = PageNode({"flags": {"f": before}})
@@ -136,7 +137,7 @@ class SwitchTests(SynchronousTestCase):
 
     def test_turning_off_a_flag_that_is_off_changes_nothing(self):
         """Two people may reach for one kill switch. Disabling it would switch programs to their default."""
-        for flag in ({**ON_OFF, "defaultVariant": "off"}, {**ON_OFF, "state": "DISABLED"}):
+        for flag in ({**ON_OFF, "defaultVariant": "off"}, {**ON_OFF, "targeting": {"if": [True, "off", {"var": "a"}]}}):
             assert PageNode({"flags": {"f": flag}}).preview("off", ".flags.f").json["differences"] == []
 
 

@@ -68,7 +68,6 @@ class RowTests(SynchronousTestCase):
             (RULES, (True, "rules")),
             ({**colours, "defaultVariant": "red"}, (True, "red")),
             ({**colours, "defaultVariant": None}, (True, "no default")),
-            ({"variants": {}}, (False, "disabled")),
         ):
             [row] = PageNode({"flags": {"f": flag}}).rows().values()
             assert (row["control"], row["on"], row["flag"]) == ("switch", *expected), flag

@@ -1,0 +1,111 @@
+// A flag's own view: its rules, or the forms that edit its audience and evaluate it. The node supplies every fact.
+
+import { previewOf } from "./change.js";
+import { button, byId, element, enable, enabled, put, refresh, say } from "./dom.js";
+import { indented, parsed } from "./json.js";
+import { whyLocked } from "./session.js";
+import { sentence } from "./words.js";
+
+const TYPING_PAUSE_MS = 250;
+const MEMBERS_SHOWN_MAX = 24; // of each list; typing a name finds the others
+
+export class FlagView {
+  /** `board` carries out changes. */
+  constructor(board) {
+    this.board = board;
+    this.turn = 0; // a counter, to ignore responses to earlier evaluations
+    const submit = (id, action, text) =>
+      byId(`${id}-form`).addEventListener("submit", (event) => {
+        event.preventDefault();
+        this.act(byId(`${id}-go`), action, text());
+      });
+    submit("percent", "percent", () => `${byId("percent").value.trim().replace(/\s*%$/, "")}%`);
+    submit("member", "include", () => (this.adding = `${this.list}=${byId("member").value.trim()}`));
+    for (const id of ["member", "member-list"]) byId(id).addEventListener("input", () => this.drawAudience());
+    byId("trial").addEventListener("input", () => {
+      this.turn += 1;
+      say("trial-result", "");
+      clearTimeout(this.typing);
+      this.typing = setTimeout(() => this.evaluate(), TYPING_PAUSE_MS);
+    });
+  }
+
+  /** The name of the list to add to. */
+  get list() {
+    return byId("member-list").value.trim();
+  }
+
+  act(control, action, text) {
+    if (enabled(control)) this.board.change({ path: this.data.path, action, text });
+    else this.board.refuse();
+  }
+
+  /** Show the flag of a row, or nothing if `data` is undefined or not a flag. */
+  render(data, page) {
+    const before = this.data;
+    [this.data, this.page] = [data, page];
+    byId("flag").hidden = data?.state === undefined;
+    byId("audience").hidden = byId("trial").hidden = data?.audience === undefined;
+    if (byId("flag").hidden) return;
+    say("flag-state", sentence(data.state));
+    say("flag-problems", (data.problems ?? []).map(sentence).join(" "));
+    say("flag-rules", data.rules === undefined ? "" : indented(parsed(data.rules)));
+    if (data.audience === undefined) return;
+    const isAnother = data.path !== before?.path;
+    if (isAnother) byId("member").value = "";
+    if (isAnother || byId("percent").value === before.audience?.percent) byId("percent").value = data.audience.percent;
+    this.drawAudience();
+    if (isAnother) say("trial-result", "");
+    if (data !== before) this.evaluate(); // a segment may have changed, too
+  }
+
+  /** Whether the client may change a key inside the audience. */
+  mayChange(...names) {
+    return this.page.writable && whyLocked(this.page.access, [...this.data.names, "enabled_for", ...names]) === "";
+  }
+
+  drawAudience() {
+    const { lists } = this.data.audience;
+    if (lists.some(([list, members]) => members.some((name) => `${list}=${name}` === this.adding))) {
+      byId("member").value = "";
+      this.adding = undefined;
+    }
+    const typed = byId("member").value.trim();
+    enable(byId("percent-go"), this.mayChange("percent"));
+    put(byId("percent"), "readonly", this.mayChange("percent") ? undefined : "");
+    enable(byId("member-go"), this.mayChange(this.list, typed));
+    const names = new Set(["users", "segments", ...lists.map(([list]) => list)]);
+    refresh(
+      byId("member-lists"),
+      [...names].map((value) => element("option", { value })),
+    );
+    const hadFocus = byId("members").contains(document.activeElement);
+    const lines = lists.flatMap(([list, members]) => this.line(list, members, typed));
+    refresh(byId("members"), lines);
+    if (hadFocus && !byId("members").contains(document.activeElement)) byId("flag-state").focus();
+  }
+
+  line(list, members, typed) {
+    const found = members.length > MEMBERS_SHOWN_MAX ? members.filter((name) => name.includes(typed)) : members;
+    const chips = found.slice(0, MEMBERS_SHOWN_MAX).map((name) => {
+      const chip = button(name, () => this.act(chip, "exclude", `${list}=${name}`), {
+        "aria-label": `Remove ${name} from ${list}`,
+      });
+      enable(chip, this.mayChange(list, name));
+      return chip;
+    });
+    const more = members.length - chips.length;
+    const rest = more > 0 ? [element("span", { class: "muted", text: `${more} more: type a name to find it` })] : [];
+    return [element("h3", { text: list }), ...chips, ...rest];
+  }
+
+  async evaluate() {
+    const turn = (this.turn += 1);
+    const [user, text] = [byId("trial-user").value.trim(), byId("trial-attributes").value.trim()];
+    if (user === "" && text === "") return say("trial-result", "");
+    const found = await previewOf({ path: this.data.path, action: "evaluate", user, text }).catch((error) => error);
+    if (turn !== this.turn) return;
+    say("trial-result", found instanceof Error ? sentence(found.message) : `${found.value}: ${found.reason}`);
+    put(byId("trial-result"), "data-value", String(found.value));
+  }
+}

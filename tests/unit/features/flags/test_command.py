@@ -1,0 +1,249 @@
+"""`onevalue flag`, against a node in memory."""
+
+import json
+import shlex
+import subprocess
+import sys
+
+from onevalue.document.flag_export import export
+from tests.support.command_in_memory import CommandTestCase
+from tests.support.golden import check_wording
+from tests.support.web_node import WebNode
+from tests.unit.features.page.node import ON_OFF, RULES, PageNode
+from tests.unit.features.tokens.node import ADMIN, SecuredNode
+
+NAV = {"enabled": True, "enabled_for": {"percent": 25}}
+
+
+class FlagTestCase(CommandTestCase):
+    def hold(self, nav, **others):
+        self.node = PageNode({"shop": {"nav": nav, **others}}).start_features()
+
+    def flag(self, line, status=0):
+        """Return the standard output and error of `onevalue flag`."""
+        found = self.run_("flag", *shlex.split(line))
+        assert found[0] == status, found
+        return found[1:]
+
+    def refused(self, line, status=1):
+        before = self.node.store.current
+        err = self.flag(line, status)[1]
+        assert self.node.store.current is before
+        return err
+
+    @property
+    def nav(self):
+        return self.node.store.current.value["shop"]["nav"]
+
+    @property
+    def permanent(self):
+        return self.node.store.current.view.permanent["shop"]["nav"]
+
+    def before_the_write(self, *patches):
+        """Have someone else write between the command's read and each of its first writes."""
+        exchange, pending = self.exchange, [*patches]
+
+        def interfering(url, request, *more):
+            if request.method != "GET" and pending:
+                self.node.write("PATCH", {"shop": pending.pop()})
+            return exchange(url, request, *more)
+
+        self.patch(self, "exchange", interfering)
+
+
+class AudienceTests(FlagTestCase):
+    def test_the_examples_work_on_a_fresh_node(self):
+        self.node = WebNode()
+        assert self.flag(".shop.nav 25%") == (
+            f"{self.node.store.current.tag}\n",
+            "onevalue: written, and .shop.nav is new\n",
+        )
+        self.flag(".shop.nav --add users=acme --for 14d")
+        assert self.flag(".shop.nav --user acme") == ("true: the user is listed\n", "")
+        self.flag(".shop.nav off -m INC-412")
+        assert self.node.store.current.message == "INC-412"
+        assert self.flag(".shop.nav") == ("off; when on: 25% of users, and the user acme\n", "")
+        assert self.flag(".shop.nav --user 7 --with plan=pro")[0].startswith("false: the flag is off")
+        assert self.permanent == {**NAV, "enabled": False}
+        check_wording(self.at_terminal("flag", ".shop.nav", "on")[1])
+
+    def test_a_value_that_someone_wrote_is_not_replaced(self):
+        check_wording(self.refused(".shop.nav 25%"))
+
+    def test_percentages(self):
+        self.hold(NAV)
+        for text, stored in (("0%", "0"), ("100%", "100"), ("0.5%", "0.5"), ("10.0%", "10")):
+            self.flag(f"shop.nav {text}")
+            assert json.dumps(self.nav["enabled_for"]["percent"]) == stored
+        for wrong in (
+            "250%",
+            "25",
+            "nan%",
+            "1e1%",
+            "''",
+            "false",
+            "--add acme",
+            "--add users=",
+            "on --user 7",
+            "--for 1h",
+        ):
+            self.refused(f".shop.nav {wrong}", 2)
+        self.refused(".shop.nav --add percent=5")
+
+    def test_names_are_literal(self):
+        self.hold({**NAV, "enabled_for": {}})
+        for name in ("ann@example.com", "Smith, Ann", "7", "a=b", "@file", "null"):
+            self.flag(f".shop.nav --add 'users={name}'")
+            assert self.nav["enabled_for"] == {"users": {name: True}}
+            assert json.loads(self.flag(f".shop.nav --user '{name}' --json")[0])["value"] is True
+            assert self.flag(f".shop.nav --remove 'users={name}'")[1] == ""
+        self.flag(".shop.nav --add version=1.10")
+        assert [self.flag(f".shop.nav --with version={each}")[0][:4] for each in ("1.10", "1.1")] == ["true", "fals"]
+
+    def test_likely_mistakes_get_a_warning(self):
+        self.hold({**NAV, "enabled": False})
+        check_wording(self.flag(".shop.nav --add user=a,b --add segments=staff --remove users=bob")[1])
+
+    def test_only_on_turns_a_flag_on(self):
+        for start, off in ((NAV, {"enabled": False}), (True, False), (None, {**NAV, "enabled": False})):
+            for change in ("50%", "--add users=acme", "50% --for 1h"):
+                self.hold(start)
+                self.before_the_write({"nav": off})
+                assert "stays off" in self.flag(f".shop.nav {change} --yes")[1]
+                assert (self.nav["enabled"], self.permanent["enabled"]) == (False, False)
+
+    def test_a_new_flag_outlasts_its_ttl(self):
+        for self.node in (WebNode(), PageNode({"a": 1})):
+            self.flag(".shop.nav 25% --add users=acme --for 1h")
+            assert self.nav == {"enabled": True, "enabled_for": {"percent": 25, "users": {"acme": True}}}
+            assert self.permanent == {"enabled": True, "enabled_for": {}}
+
+    def test_a_refused_override_creates_nothing(self):
+        self.node = PageNode(
+            {}, {"properties": {"shop": {"properties": {"nav": {"properties": {"enabled_for": {"maxProperties": 0}}}}}}}
+        )
+        assert "enabled_for" in self.refused(".shop.nav 25% --for 1h")
+
+    def test_repeating_a_change_makes_its_override_permanent(self):
+        for start in (NAV, True, RULES, ON_OFF):
+            self.hold(start)
+            for change in ("off", "on"):
+                self.flag(f".shop.nav {change} --for 1h")
+                self.flag(f".shop.nav {change}")
+                assert (self.node.overrides(), self.permanent) == ([], self.nav)
+            assert self.nav == start
+
+    def test_a_token_may_be_limited_to_adding_customers(self):
+        self.node = SecuredNode()
+        self.node.call(ADMIN, "PATCH /v1/value", {"shop": {"nav": NAV}})
+        self.environ["ONEVALUE_TOKEN"] = self.node.create("sales", write=[".shop.nav.enabled_for.users"])
+        self.flag(".shop.nav --add users=acme --for 14d")
+        self.flag(".shop.nav --remove users=acme")
+        for change in ("50%", "off", "--add plan=pro"):
+            assert "may not change" in self.refused(f".shop.nav {change}")
+
+    def test_what_is_not_a_flag_is_refused(self):
+        self.hold(NAV, rps=5, hosts=[True], broken={**ON_OFF, "state": "on"}, rules=RULES)
+        lines = [".shop.nva off", ".other on", ".shop off", ".shop.rps off", ".shop.rps 5%", ".shop.rps.x 5%"]
+        lines += [".shop.hosts.0 off", ".shop.broken off", ".shop.rules 5%", ".shop.nav.x 5%", ".flags 5%", ".shop.nva"]
+        check_wording("".join(map(self.refused, lines)))
+
+    def test_set_warns_that_it_drops_the_audience(self):
+        for argument in (".shop.nav=false", '{"shop": {"nav": false}}'):
+            self.hold(NAV)
+            [warning] = self.run_("set", argument)[2].splitlines()
+            assert "drops the audience of .shop.nav, unlike `onevalue flag .shop.nav off`" in warning
+
+    def test_the_evaluator_is_imported_on_demand(self):
+        program = (
+            "import sys, onevalue.features.flags.command; sys.exit(bool({'openfeature', 'twisted'} & {*sys.modules}))"
+        )
+        subprocess.run([sys.executable, "-c", program], check=True)
+
+
+class BooleanTests(FlagTestCase):
+    def test_a_switch_stays_plain(self):
+        self.hold(True)
+        self.flag(".shop.nav off")
+        assert (self.nav, self.flag(".shop.nav")[0]) == (False, "off\n")
+
+    def test_becoming_an_object_needs_confirmation(self):
+        self.hold(False)
+        check_wording(self.refused(".shop.nav 25%"))
+        assert (self.at_terminal("flag", ".shop.nav", "25%", types="\n")[0], self.nav) == (1, False)
+        self.before_the_write({"other": 1})  # which asks no second time
+        assert self.at_terminal("flag", ".shop.nav", "25%", types="y\n")[0] == 0
+        assert self.nav == {**NAV, "enabled": False}
+
+    def test_true_is_for_everyone_again_after_an_expiry(self):
+        self.hold(True)
+        self.flag(".shop.nav 25% --for 1h --yes")
+        assert (self.nav, self.permanent) == (NAV, {"enabled": True, "enabled_for": {"percent": 100}})
+
+    def test_an_override_is_not_made_permanent(self):
+        self.hold(False)
+        self.flag(".shop.nav on --for 1h")
+        assert "override" in self.refused(".shop.nav 25% --yes")
+        self.hold(NAV)
+        self.run_("set", ".shop.nav=false", "--for", "1h")
+        assert "override" in self.refused(".shop.nav on")
+
+
+class FlagdTests(FlagTestCase):
+    def values(self):
+        return {json.loads(self.flag(f".shop.nav --user {user} --json")[0])["value"] for user in range(12)}
+
+    def test_off_is_false_for_everyone_and_on_restores_the_rules(self):
+        by_plan = {**ON_OFF, "targeting": {"if": [{"==": [{"var": "plan"}, "pro"]}, "off", None]}}
+        for start in (RULES, by_plan, ON_OFF, {**RULES, "defaultVariant": None}):
+            self.hold(start)
+            assert True in self.values()
+            self.flag(".shop.nav off")
+            self.flag(".shop.nav off")
+            assert (self.values(), self.flag(".shop.nav")[0][:3]) == ({False}, "off")
+            self.flag(".shop.nav on")
+            assert self.nav == start
+
+    def test_off_is_false_even_if_the_flag_was_disabled_or_has_no_false(self):
+        for start in ({**RULES, "state": "DISABLED"}, {**ON_OFF, "variants": {"on": True, "off": True}}):
+            self.hold(start)
+            self.flag(".shop.nav off")
+            assert self.values() == {False}
+
+    def test_off_keeps_a_concurrent_change_of_the_rules(self):
+        self.hold(RULES)
+        self.before_the_write({"nav": {"targeting": {"fractional": None, "if": [True, "on"]}}})
+        self.flag(".shop.nav off")
+        assert self.values() == {False}
+        self.flag(".shop.nav on")
+        assert self.nav["targeting"] == {"if": [True, "on"]}
+
+    def test_a_busy_cluster_does_not_block_off(self):
+        self.hold(RULES)
+        self.before_the_write(*({"count": count} for count in range(20)))
+        self.flag(".shop.nav off")
+        assert self.values() == {False}
+
+    def test_another_type_is_disabled(self):
+        self.hold({**ON_OFF, "variants": {"on": "red"}})
+        lines = [self.flag(f".shop.nav {each}") for each in ("", "--user 7", "off", "--user 7")]
+        check_wording(lines[0][0] + lines[1][0] + lines[2][1] + lines[3][0])
+
+
+class RolloutTests(FlagTestCase):
+    def roll_out(self, **shop):
+        self.node.write("PUT", {"id": "r", "on": ["n1"], "next": {"shop": shop}}, "/v1/rollout")
+
+    def test_off_reaches_the_canaries(self):
+        for start, pending in ((NAV, {**NAV, "enabled_for": {"percent": 50}}), (ON_OFF, RULES), (True, NAV)):
+            self.hold(start)
+            self.roll_out(nav=pending)
+            assert "rollout" in self.flag(".shop.nav")[1]
+            self.flag(".shop.nav off")
+            assert "targeting" not in export(self.node.store.here.value).flags["shop.nav"].definition
+            assert self.flag(".shop.nav")[0].startswith("off")
+
+    def test_a_flag_that_only_the_rollout_has(self):
+        self.hold(True)
+        self.roll_out(nav=True, new=NAV)
+        assert "rollout --back" in self.refused(".shop.new off")
