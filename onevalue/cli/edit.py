@@ -52,7 +52,9 @@ Changes that others make meanwhile are kept. You are asked again if they changed
 block until you close the file; `code`, `subl`, `gedit` and others get the right flag automatically."""
     add_path(parser, "the key to edit, such as .flags")
     add_message_option(parser)
-    parser.add_argument("--force", action="store_true", help="write even if the node's schema rejects the value")
+    parser.add_argument(
+        "--force", action="store_true", help="write even if the value violates the schema or breaks a flag"
+    )
     add_node_options(parser)
 
 

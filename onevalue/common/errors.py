@@ -114,7 +114,7 @@ class ForbiddenError(WriteRefusedError):
 
 
 class SchemaError(WriteRefusedError):
-    """The value violates this node's `--schema`. The message says where, and what is allowed."""
+    """The value violates this node's `--schema`, or breaks a feature flag. The message says where, and why."""
 
 
 class NotDurableError(WriteRefusedError):

@@ -70,17 +70,15 @@ class Audience:
         self.percent: float = 0
         self.lists: dict[str, frozenset[str]] = {}  # by attribute, or "users"
         self.segments: dict[str, Audience] = {}
-        self.problems: list[str] = [] if isinstance(entries, dict) else ['must be an object such as {"percent": 10}']
+        self.problems: list[str] = (
+            [] if isinstance(entries, dict) else ['an audience must be an object such as {"percent": 10}']
+        )
         for key, given in sorted(entries.items()) if isinstance(entries, dict) else ():
             self.problems += self._add(key, given, segments)
         self._seed = hashlib.sha256(name.encode()).hexdigest()[:8]
         self._share = round(self.percent * BUCKETS / PERCENT)
-        self._checks = [
-            (
-                key,
-                [_USER] if key == "users" else key.split("."),
-                names | {_BOOLEANS[each] for each in names & {*_BOOLEANS}},
-            )
+        self._checks = [  # the entry, its attribute's path in the context, and the values that match
+            (key, [_USER] if key == "users" else key.split("."), names | {_BOOLEANS.get(each, each) for each in names})
             for key, names in self.lists.items()
         ]
 
@@ -116,7 +114,7 @@ class Audience:
 
     def matches(self, user: object, attributes: Mapping[str, object]) -> bool:
         """Return whether a user is in the audience. Numbers match as strings."""
-        user = user if type(user) is str else _text(user)
+        user = user if type(user) is str else text_of(user)
         if self._share and self._is_in_share(user):
             return True
         if self._checks and self._listed_in(user, attributes):
@@ -125,14 +123,14 @@ class Audience:
 
     def reason(self, user: object, attributes: Mapping[str, object]) -> str | None:
         """Return why a user is in the audience, or None."""
-        if key := self._listed_in(_text(user), attributes):
+        if key := self._listed_in(text_of(user), attributes):
             return "the user is listed" if key == "users" else f"the {shown(key)} is listed"
         for name, segment in self.segments.items():
             if segment.matches(user, attributes):
                 return f"in the segment {shown(name)}"
         if self._share == BUCKETS:
             return "on for everyone"
-        return f"in the first {self.percent:g}%" if self._is_in_share(_text(user)) else None
+        return f"in the first {self.percent:g}%" if self._is_in_share(text_of(user)) else None
 
     def _is_in_share(self, user: str) -> bool:
         if not user:
@@ -146,7 +144,7 @@ class Audience:
             found = user if steps[0] == _USER else attributes.get(steps[0])
             for step in steps[1:]:
                 found = found.get(step) if isinstance(found, Mapping) else None
-            if (found if type(found) is str else _text(found)) in names:
+            if (found if type(found) is str else text_of(found)) in names:
                 return key
         return None
 
@@ -204,8 +202,8 @@ def _as_text(attribute: str) -> Value:
     return {"cat": [{"var": [attribute, ""]}]}
 
 
-def _text(value: object) -> str:
+def text_of(value: object) -> str:
     """Convert an attribute to a string as `_as_text` does in Python's evaluator."""
     if isinstance(value, list):
-        return ",".join(map(_text, value))
+        return ",".join(map(text_of, value))
     return "" if value is None else f"{value:.15g}" if isinstance(value, float) else str(value)

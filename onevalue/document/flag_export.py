@@ -12,7 +12,7 @@ from functools import cached_property
 from typing import Any
 
 from onevalue.document.audiences import Audience, is_audience_flag
-from onevalue.document.flag_documents import definition_of, faults_of, is_whole_flag, labels
+from onevalue.document.flag_definitions import definition_of, faults_of, is_whole_flag, labels, missing_variant
 from onevalue.document.flag_rules import Rules
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value, is_same
@@ -85,6 +85,17 @@ class ExportedFlag:
         return {**_OFF, "targeting": {"if": [{"or": tests}, "on", "off"]}} if tests else _OFF
 
     @cached_property
+    def problems(self) -> list[str]:
+        """What is wrong with the flag. Unless it has a `fault`, it is served nevertheless."""
+        if self.audience is not None:
+            is_boolean = isinstance(self.source.get("enabled"), bool)
+            return [*([] if is_boolean else ["it is off unless `enabled` is true"]), *self.audience.problems]
+        if self.kind is not FLAGD or self.fault:
+            return [*faults_of(self.source, self.rules)] if self.fault else []
+        fault = self.rules.fault(self.source.get("targeting"))
+        return [*filter(None, [f"targeting: {fault}" if fault else missing_variant(self.source, self.rules)])]
+
+    @cached_property
     def text(self) -> str:
         return _json(self.definition)
 
@@ -110,8 +121,7 @@ class Export:
 
     def __init__(self, value: Value, before: "Export | None") -> None:
         self._document = document = value if isinstance(value, dict) else {}
-        shared = document.get("$evaluators")
-        self._rules: Rules = Rules(shared if isinstance(shared, dict) else {})
+        self._rules: Rules = rules_of(document)
         if before is not None and is_same(before._rules.shared, self._rules.shared):  # noqa: SLF001  # the same class
             self._rules = before._rules  # noqa: SLF001  # as above
         self._by_path: dict[Path, ExportedFlag] = {}
@@ -266,6 +276,11 @@ class Export:
 def export(value: Value, before: Export | None = None) -> Export:
     """Return the flags of a document. Unchanged flags of `before` are reused, which is several times faster."""
     return Export(value, before)
+
+
+def rules_of(document: Value) -> Rules:
+    shared = find(document, ("$evaluators",))
+    return Rules(shared if isinstance(shared, dict) else {})
 
 
 def entries_of_flags(flags: Value) -> Iterator[tuple[str, str, Value]]:

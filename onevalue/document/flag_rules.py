@@ -60,27 +60,23 @@ class Rules:
     def __init__(self, shared: dict[str, Value]) -> None:
         self.shared = shared
         self._portable: dict[str, tuple[Value, int]] = {}  # each shared rule for providers, and its size
-        self._cache: dict[str, tuple[str, frozenset[str]]] = {}  # error and outcomes of each shared rule
+        self._cache: dict[tuple[str, bool], tuple[str, frozenset[str]]] = {}  # error and outcomes of each shared rule
 
-    def fault(self, rule: Value) -> str:
-        """Return the first error in a rule, or ""."""
+    def fault(self, rule: Value, *, fatal: bool = False) -> str:
+        """Return the first error in a rule, or "". With `fatal`, ignore wrong arguments, which evaluators tolerate."""
         if isinstance(rule, list):
-            return next((found for each in rule if isinstance(each, dict | list) and (found := self.fault(each))), "")
+            faults = (self.fault(each, fatal=fatal) for each in rule if isinstance(each, dict | list))
+            return next(filter(None, faults), "")
         if not isinstance(rule, dict) or not rule:
             return ""
         if len(rule) > 1:
             return f"a rule must have one operator, but this has {' and '.join([*map(shown, rule)][:3])}"
         [(name, given)] = rule.items()
-        return self._shared_rule(given)[0] if name == "$ref" else self._fault_of(name, _arguments(given))
-
-    def _fault_of(self, name: str, arguments: list[Value]) -> str:
+        if name == "$ref":
+            return self._shared_rule(given, fatal=fatal)[0]
         if name not in OPERATORS:
             return f"unknown operator {shown(name)}{_hint(name)}"
-        least, most = OPERATORS[name]
-        if not least <= len(arguments) <= most:
-            wanted = f"{least} or more" if most == _MANY else str(least) if least == most else f"{least} to {most}"
-            return f"{name} takes {wanted} arguments, not {len(arguments)}"
-        return _fault_of_arguments(name, arguments) or self.fault(arguments)
+        return ("" if fatal else _fault_of_arguments(name, _arguments(given))) or self.fault(given, fatal=fatal)
 
     def outcomes(self, rule: Value) -> frozenset[str]:
         """Return the variant names that a valid rule can evaluate to. Only names written as literals are found."""
@@ -147,14 +143,14 @@ class Rules:
     def _all(self, rules: Sequence[Value]) -> frozenset[str]:
         return frozenset[str]().union(*map(self.outcomes, rules))
 
-    def _shared_rule(self, name: Value) -> tuple[str, frozenset[str]]:
+    def _shared_rule(self, name: Value, *, fatal: bool = False) -> tuple[str, frozenset[str]]:
         if not isinstance(name, str) or name not in self.shared:
             return f"rule {shown(name)} is not defined in $evaluators", frozenset()
-        if name not in self._cache:
+        if (name, fatal) not in self._cache:
             alone, rule = Rules({}), self.shared[name]  # shared rules cannot reference each other
-            fault = alone.fault(rule)
-            self._cache[name] = fault, frozenset() if fault else alone.outcomes(rule)
-        return self._cache[name]
+            fault = alone.fault(rule, fatal=fatal)
+            self._cache[name, fatal] = fault, frozenset() if fault or fatal else alone.outcomes(rule)
+        return self._cache[name, fatal]
 
 
 def shown(name: Value) -> str:
@@ -173,23 +169,21 @@ def _compared_with_string(rule: Mapping[str, Value]) -> list[Value]:
     """Return the attributes that a rule such as `{">": [{"var": "signed_up"}, "2026-01-01"]}` orders as strings."""
     operands = [each for name in ("<", "<=", ">", ">=") if name in rule for each in _arguments(rule[name])]
     has_string = any(isinstance(each, str) for each in operands)
-    return [each for each in operands if has_string and _is_attribute(each)]
-
-
-def _is_attribute(rule: Value) -> bool:
-    match rule:
-        case {"var": str() | [str()]}:
-            return True
-    return False
+    attributes = (each for each in operands if isinstance(each, dict) and "var" in each)
+    return [each for each in attributes if has_string and [*map(type, _arguments(each["var"]))] == [str]]
 
 
 def _hint(name: str) -> str:
     close = get_close_matches(name[:SHOWN_LENGTH_MAX].lower(), OPERATORS, 1)
-    return f". Did you mean {close[0]}?" if close else ""
+    return f" (did you mean {close[0]}?)" if close else ""
 
 
-def _fault_of_arguments(name: str, found: Sequence[Value]) -> str:
+def _fault_of_arguments(name: str, found: Sequence[Value]) -> str:  # noqa: PLR0911  # one for each operator
     """Return an error message if flagd would silently evaluate this operator and its arguments to null, else ""."""
+    least, most = OPERATORS[name]
+    if not least <= len(found) <= most:
+        wanted = f"{least} or more" if most == _MANY else str(least) if least == most else f"{least} to {most}"
+        return f"{name} takes {wanted} arguments, not {len(found)}"
     match name, [*found]:
         case "fractional", _:
             return _fault_of_buckets(found)
@@ -201,10 +195,7 @@ def _fault_of_arguments(name: str, found: Sequence[Value]) -> str:
                 return f"sem_ver needs one of {' '.join(_COMPARISONS)}, not {_json(how)}"
             invalid = [each for each in (one, other) if not isinstance(each, dict) and not _is_version(each)]
             return f"{_json(invalid[0])} is not a version such as 1.2.3" if invalid else ""
-        case "var", [str(attribute), *_] if attribute.startswith("$flagd.") and attribute[7:] not in (
-            "timestamp",
-            "flagKey",
-        ):
+        case "var", [str(attribute), *_] if re.match(r"\$flagd\.(?!(timestamp|flagKey)$)", attribute):
             return f"{shown(attribute)} does not exist; use $flagd.timestamp or $flagd.flagKey"
     return ""
 

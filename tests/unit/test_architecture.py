@@ -65,6 +65,7 @@ PURE = (
     *(f"features.flags.{name}" for name in ("freshness", "grpc_messages", "sync_protocol")),
     *(f"features.tokens.{name}" for name in ("grants", "ledger", "scopes")),
     "store.authorization",
+    "store.flag_guards",
     "common.problems",
 )
 """Modules and packages that run in virtual time: no Twisted, clock, socket, log or global random source."""

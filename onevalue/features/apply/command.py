@@ -62,7 +62,9 @@ conflict."""
     )
     parser.add_argument("--prune", action="store_true", help="remove the keys that were removed from the file")
     parser.add_argument("--dry-run", action="store_true", help="print and validate the plan, and write nothing")
-    parser.add_argument("--force", action="store_true", help="write even if the node's schema rejects the value")
+    parser.add_argument(
+        "--force", action="store_true", help="write even if the value violates the schema or breaks a flag"
+    )
     Warnings.add_option(parser)
     add_yes_option(parser, "warn about that or a change of type")
     add_message_option(parser)
@@ -204,7 +206,7 @@ class _Apply:
         if refusal:
             return self._finish(report, Exit.ERROR, f"the node would refuse this plan: {refusal}")
         old = report.live.value_for(self.file)
-        known = {*flag_warnings(old), *flag_warnings(old, expected=True)}  # another team's mistake must not block this
+        known = set(flag_warnings(old))  # another team's mistake must not block this
         added = [each for each in (response or {}).get("warnings") or flag_warnings(write.makes) if each not in known]
         warn_about_flags(write.makes, "planned", self.warnings, {"warnings": added}, old)
         if (status := self._stop_at_warnings(report)) is not None or not self.options.dry_run:

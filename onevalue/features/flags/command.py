@@ -118,7 +118,7 @@ def _evaluate(found: ExportedFlag, user: str | None, attributes: dict[str, Any])
 
     from onevalue.features.flags.evaluation import Flag  # noqa: PLC0415  # as above
 
-    result = json.loads(Flag(found.name, found.definition, {}, None).evaluate(EvaluationContext(user, attributes))[1])
+    result = json.loads(Flag(found, {}).evaluate(EvaluationContext(user, attributes))[1])
     if "value" not in result:
         why = result.get("errorDetails") or result["reason"].lower()
         return None, f"programs use the default in their code ({why})"

@@ -2,11 +2,10 @@
 # ruff: noqa: PLC0415
 
 from dataclasses import replace
-from functools import partial
 
-from onevalue.document.flag_documents import flag_warnings
 from onevalue.features.flags.export_gate import ExportGate
 from onevalue.features.flags.flags_file import FlagsFile
+from onevalue.features.flags.health import FlagHealth
 from onevalue.node.assembly import Parts, join_targets
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
@@ -20,11 +19,12 @@ STATUS_SCHEMA = {"type": "object", "description": "the address, clients and requ
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     """Build the OFREP routes, the sync server and the flags file, as far as the options enable them."""
-    built = Feature(warnings=partial(flag_warnings, expected=True))
+    health = FlagHealth(parts, has_ofrep=config.ofrep, has_flagd=bool(config.flagd or config.flags_file))
+    built = Feature(warnings=health.warnings)
     if config.ofrep:
         from onevalue.features.flags.ofrep import Ofrep
 
-        built = replace(built, routes=lambda context, http: [Ofrep(context, http.watchers)])
+        built = replace(built, routes=lambda context, http: [Ofrep(context, http.watchers, health)])
     if config.flagd is None and config.flags_file is None:
         return built
     gate = ExportGate(parts, has_peers=bool(join_targets(config, world)), join_timeout_s=config.join_timeout_s)

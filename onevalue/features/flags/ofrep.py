@@ -1,31 +1,26 @@
 """Serve feature flags to OpenFeature clients over OFREP 0.3.
 
-The value is a document in flagd's format, or an object whose keys are flags. For example, `POST
-/ofrep/v1/evaluate/flags/sale` with `{"context": {"targetingKey": "ann"}}` returns `{"key": "sale", "value": true,
-...}`. Browsers evaluate all flags at once, and listen for changes at /ofrep/v1/events.
+For example, `POST /ofrep/v1/evaluate/flags/sale` with `{"context": {"targetingKey": "ann"}}` returns `{"key": "sale",
+"value": true, ...}`. Browsers evaluate all flags at once, and listen for changes at /ofrep/v1/events.
 
 The protocol: https://github.com/open-feature/protocol. flagd's format: https://flagd.dev/reference/flag-definitions.
 """
 
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Any, cast
 
 from klein import Klein
 from openfeature.evaluation_context import EvaluationContext
 from openfeature.exception import FlagNotFoundError, InvalidContextError, OpenFeatureError, ParseError
 from twisted.internet.defer import Deferred
-from twisted.logger import Logger
 
-from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.logs import LimitedLog
 from onevalue.common.secret_files import Right
-from onevalue.document.flag_documents import flag_warnings
-from onevalue.document.values import Value, parse_json
-from onevalue.features.flags.evaluation import Flag, error_response, flags_of, in_limited_time
-from onevalue.store.state import State
+from onevalue.document.audiences import text_of
+from onevalue.document.flag_export import Export
+from onevalue.features.flags.evaluation import Flag, Response, error_response, evaluate_all
+from onevalue.features.flags.health import FlagHealth
 from onevalue.store.store import Store
 from onevalue.web.context import Context
 from onevalue.web.event_stream import event
@@ -65,16 +60,13 @@ class Refetch:
 class Ofrep:
     """The routes below /ofrep/v1. Flags are prepared once per state."""
 
-    _log = Logger(namespace="onevalue.ofrep")
-
-    def __init__(self, context: Context, watchers: Watchers) -> None:
+    def __init__(self, context: Context, watchers: Watchers, health: FlagHealth) -> None:
         self._context = context
         self._watchers = watchers
+        self._health = health
         self._topics = (Refetch(context.store),)
-        self._lines = LimitedLog(self._log, context.clock.seconds)
-        self._state: State | None = None
+        self._export: Export | None = None
         self._flags: Mapping[str, Flag] = {}
-        self._problem = ""  # why the value cannot have flags
 
     def add_to(self, app: Klein) -> None:
         """Register the routes on `app`."""
@@ -86,10 +78,11 @@ class Ofrep:
     def evaluate(self, request: LimitedRequest, key: str) -> bytes:
         """Evaluate one flag for the user in the request body."""
         try:
-            user, flag = user_of(request.content.read()), self._current().get(key)
+            flag = self._current().get(key)
             if flag is None:
+                self._health.requested(key)
                 raise FlagNotFoundError(f"the value has no flag {key!r}")
-            status, text = in_limited_time(lambda: flag.evaluate(user))
+            [(status, text)] = _responses([flag], request.content.read())
         except OpenFeatureError as error:
             status, text = error_response(error, key)
         request.setResponseCode(status)
@@ -98,8 +91,7 @@ class Ofrep:
     def evaluate_all(self, request: LimitedRequest) -> bytes:
         """Evaluate all flags for the user in the request body. Respond with 304 if the client's copy is current."""
         try:
-            user, flags = user_of(request.content.read()), self._current()
-            found = in_limited_time(lambda: b", ".join(flag.evaluate(user)[1] for flag in flags.values()))
+            found = b", ".join(text for _, text in _responses([*self._current().values()], request.content.read()))
         except OpenFeatureError as error:
             status, text = error_response(error)
             request.setResponseCode(status)
@@ -122,46 +114,48 @@ class Ofrep:
         return [{"type": "sse", "endpoint": {"requestUri": EVENTS}, "inactivityDelaySec": PAUSE_IN_BACKGROUND_S}]
 
     def _current(self) -> Mapping[str, Flag]:
-        """Return the flags of the current state.
-
-        Raises:
-            ParseError: the value is not a valid container for flags.
-        """
+        """Return the flags of the current state. Raise ParseError if the value cannot have any."""
         state = self._context.store.here
-        if state is not self._state:
-            self._state = state
-            value: Value = json.loads(state.text)  # keys in canonical order, the same on all nodes
-            if state.generation == 0 and not isinstance(value, dict):
-                value = {}  # never written. The web provider gives up after an error, and would miss the first flags
-            before = self._flags
-            try:
-                self._flags, self._problem = flags_of(value, before), ""
-            except ParseError as error:
-                self._flags, self._problem = {}, str(error.error_message)
-            new = {name for name, flag in self._flags.items() if flag is not before.get(name)}
-            if problems := self._problem or "; ".join(flag_warnings(value, expected=True, names=new)):
-                self._lines.error("the flags of {tag} are broken: {problems}", tag=state.tag, problems=problems)
-        if self._problem:
-            raise ParseError(self._problem)
+        # An unwritten value has no flags. The web provider gives up after an error, and would miss the first ones.
+        if not isinstance(state.value, dict) and state.generation > 0:
+            raise ParseError("the value is not a JSON object, so it has no flags")
+        if (export := self._health.export) is not self._export:
+            is_reusable = self._export is not None and repr(self._export.metadata) == repr(export.metadata)
+            old = {each.exported: each for each in self._flags.values() if is_reusable}
+            self._flags = {name: old.get(each) or Flag(each, export.metadata) for name, each in export.public.items()}
+            self._export = export
+        flags = state.value.get("flags", {}) if isinstance(state.value, dict) else {}
+        if not self._flags and not isinstance(flags, dict) and flags != []:
+            raise ParseError("`flags` must be an object, or a list of flags with a `key`")
         return self._flags
+
+
+def _responses(flags: Sequence[Flag], body: bytes) -> list[Response]:
+    """Evaluate flags for the user in a request. An unusable context fails only the flags that depend on it."""
+    try:
+        return evaluate_all(flags, user_of(body))
+    except InvalidContextError as error:
+        return [each.static or error_response(error, each.exported.name) for each in flags]
 
 
 def user_of(body: bytes) -> EvaluationContext:
     """Return the user that a request describes; an anonymous one if the body is empty.
 
     Raises:
-        OpenFeatureError: the request is malformed, or too long.
+        ParseError: the request is not JSON.
+        InvalidContextError: the context is unusable.
     """
     if len(body) > REQUEST_SIZE_MAX:
         raise InvalidContextError(f"the request is {len(body)} bytes (limit {REQUEST_SIZE_MAX})")
     try:
-        found = parse_json(body or b"{}")
-    except RemoteProtocolError as error:
-        raise ParseError(str(error)) from None
+        found = json.loads(body or b"{}")  # not `parse_json`: clients send NaN and integers of any size
+    except (json.JSONDecodeError, UnicodeDecodeError) as error:
+        raise ParseError(f"the request is not valid JSON: {error}") from None
+    except (RecursionError, ValueError):
+        raise InvalidContextError("the context is nested too deeply, or has too long a number") from None
     fields = found.get("context") or {} if isinstance(found, dict) else None
     if not isinstance(fields, dict):
         raise InvalidContextError('the body must be an object such as {"context": {"targetingKey": "ann"}}')
-    key, attributes = fields.pop("targetingKey", None), cast("dict[str, Any]", fields)
-    if key is not None and not isinstance(key, str):
-        raise InvalidContextError("targetingKey must be a string")
-    return EvaluationContext(key, attributes)
+    if isinstance(key := fields.pop("targetingKey", None), dict | list):
+        raise InvalidContextError("targetingKey must be a string or a number")
+    return EvaluationContext(None if key is None else text_of(key), fields)

@@ -55,7 +55,9 @@ to other keys reach all hosts at once and leave the rollout running. A write to 
         "value", nargs="*", default=(), metavar="VALUE", help="an object as JSON, @FILE or -; or keys as .PATH=VALUE"
     )
     add_stage_options(parser, STAGES_DEFAULT)
-    parser.add_argument("--force", action="store_true", help="start even if the node's schema rejects the value")
+    parser.add_argument(
+        "--force", action="store_true", help="start even if the value violates the schema or breaks a flag"
+    )
     parser.add_argument("--back", action="store_true", help="roll back the current rollout, and exit")
     add_yes_option(parser)
     add_message_option(parser)

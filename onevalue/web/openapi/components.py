@@ -60,7 +60,7 @@ PARAMETERS: Mapping[str, tuple[str, Part, str]] = {
     "force": (
         "query",
         {**FLAG, "default": False},
-        "write the value even if the schema or the size limit of the node refuses it",
+        "write the value even if the schema, the size limit or a flag check refuses it",
     ),
     "for": (
         "query",
@@ -99,7 +99,7 @@ REASONS = {
     414: "the request line is too long",
     415: "the Content-Type is not JSON",
     421: "the Host header does not name this host",
-    422: "the schema of this node does not allow the value",
+    422: "the schema of this node does not allow the value, or the write would break a feature flag",
     431: "the headers are too long",
     500: "internal error; see the node's log",
     503: "unavailable; retry later, or try another node",

@@ -43,11 +43,7 @@ class FlagWarningTests(CommandTestCase):
         assert (status, err.splitlines(keepends=True)[0]) == (4, f"onevalue: written, {FAULT}")
 
     def test_the_warnings_of_the_node_take_precedence(self) -> None:
-        """With --ofrep, each object in `flags` is for programs of OpenFeature. Say what the node says, and once."""
-        value = json.dumps({"flags": {"sale": {"enabled": True}}})
-        assert self.run_("set", value)[2] == ""
         self.node = WebNode(options=["--ofrep"])
-        assert "onevalue: written, but programs cannot use flag sale: state must be" in self.run_("set", value)[2]
         assert self.run_("set", json.dumps(BROKEN))[2] == f"onevalue: written, {FAULT}"
         self.script = {"PUT /v1/value": [answer(200, {**state_json(5, 1), "warnings": ["a\x1b[2J" + "b" * 9999]})]}
         err = self.run_("set", "1")[2]
@@ -57,7 +53,7 @@ class FlagWarningTests(CommandTestCase):
         """The user can then edit again."""
         self.hold({"flags": {"sale": ON}})
         self.environ["EDITOR"] = "sed -i s/ENABLED/enabled/"
-        status, _, err = self.at_terminal("edit", types="y\n")
+        status, _, err = self.at_terminal("edit", "--force", types="y\n")
         assert (status, self.node.store.current.value) == (0, BROKEN)
         assert err.index(FAULT) < err.index("Write this?")
 

@@ -147,32 +147,29 @@ class RuleTests(SynchronousTestCase):
         assert flag_warnings(document) == []
         check_wording([each.partition(": ")[2] for each in flag_warnings({**document, "$evaluators": {}})])
         assert "operator is" in flag_warnings({**document, "$evaluators": {"pro": {"is": 1}}})[1]
-        assert flag_warnings({**document, "$evaluators": 1}) == [
-            "programs cannot use any flag: `$evaluators` must be an object"
-        ]
+        assert len(flag_warnings({**document, "$evaluators": 1})) == 2
 
 
 class DocumentTests(SynchronousTestCase):
     """Where flags stand."""
 
-    def test_flags_outside_the_flags_object(self) -> None:
-        """Say where they belong."""
-        sale: Value = {"sale": ON}
-        values: list[Value] = [sale, {"flags": {}, "sale": ON}, {"Flags": sale}, {"flags": {"flags": sale}}]
-        for value in values:
-            [said] = flag_warnings(value)
-            check_wording(said)
+    def test_a_flag_may_be_anywhere_but_needs_a_name(self) -> None:
+        assert flag_warnings({"sale": ON, "flags": {"flags": {"sale": ON}}}) == []
         assert "it has no name" in flag_warnings(ON)[0]
+
+    def test_invalid_entries_of_an_audience(self) -> None:
+        audience = {"percent": 101, "users": ["ann"], "segments": {"staff": True}, "plan": {"pro": 1}, "": {}}
+        for warning in flag_warnings({"nav": {"enabled": "yes", "enabled_for": audience}}):
+            check_wording(warning)
 
     def test_a_list_of_flags(self) -> None:
         """Each flag has a key there, as flagd demands."""
         assert flag_warnings({"flags": [{"key": "a", **ON}, {"key": "b", **ON, "state": "on"}]}) == [
             "programs cannot use flag b: state must be ENABLED or DISABLED"
         ]
-        assert "a list of flags, each with its own `key`" in flag_warnings({"flags": [ON]})[0]
+        assert "unless it has a `key`" in flag_warnings({"flags": [ON]})[0]
 
     def test_a_value_that_has_no_such_flags(self) -> None:
-        """Say nothing, unless programs of OpenFeature are expected to read it."""
         values: list[Value] = [
             42,
             "flags",
@@ -189,8 +186,6 @@ class DocumentTests(SynchronousTestCase):
         ]
         for value in values:
             assert flag_warnings(value) == []
-        assert flag_warnings({"flags": {"sale": True}, "metadata": []}, expected=True) == []
-        assert flag_warnings(values[-1], expected=True)[0].startswith("programs cannot use flag checkout: state must")
 
     def test_warnings_are_bounded(self) -> None:
         """Name the first mistakes, and say that there are more. Cut long names, and show no control characters."""

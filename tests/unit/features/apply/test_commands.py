@@ -238,11 +238,11 @@ class WarningTests(ApplyTestCase):
 
     def test_an_invalid_flag(self):
         file = self.file(patched(BASE, {"flags": {"sale": {"state": "enabled"}}}))
-        self.check_warning("state must be", file)
+        self.check_warning("state must be", file, "--force")
         assert [self.run_("check", file, *more)[0] for more in ([], ["--warnings-as-errors"])] == [0, 1]
 
     def test_an_invalid_flag_of_another_team_blocks_nothing(self):
-        self.by_hand('.flags.sale.state="enabled"')
+        self.by_hand('.flags.sale.state="enabled"', "--force")
         assert self.apply(FASTER, "--warnings-as-errors")[0] == 0
 
     def test_a_change_of_type(self):

@@ -7,17 +7,17 @@ import time
 from copy import deepcopy
 from typing import Any
 
-import pytest
 from openfeature.contrib.tools.flagd.core import FlagdCore
 from openfeature.contrib.tools.flagd.core.targeting.targeting import OPERATORS as OPERATORS_OF_LIBRARY
 from openfeature.evaluation_context import EvaluationContext
-from openfeature.exception import GeneralError, OpenFeatureError, ParseError
+from openfeature.exception import OpenFeatureError
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.flag_documents import flag_warnings
 from onevalue.document.flag_rules import OPERATORS
 from onevalue.document.values import Value
-from onevalue.features.flags.evaluation import RULES_TIME_MAX_S, flags_of, in_limited_time
+from onevalue.features.flags.evaluation import REQUEST_TIME_MAX_S, RULES_TIME_MAX_S, evaluate_all
+from tests.support.flags import flags_of
 
 ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 PRO: Any = {"and": [{"==": [{"var": "plan"}, "pro"]}, {"$ref": "ours"}]}
@@ -93,29 +93,7 @@ class FlagTests(SynchronousTestCase):
         """Take each flag by its key, as flagd does."""
         found = flags_of({"flags": [{"key": "a", **ON}, {"key": "b", **ON, "defaultVariant": "off"}]})
         assert [json.loads(flag.evaluate(USERS[0])[1])["value"] for flag in found.values()] == [True, False]
-        with pytest.raises(ParseError):
-            flags_of({"flags": [ON]})
-
-    def test_an_unchanged_flag_is_reused(self) -> None:
-        """Make it anew if it has changed, or the rules or metadata that it shares. 1 is not true."""
-        flag = {**ON, "targeting": {"if": [{"$ref": "pro"}, "on", "off"]}}
-        first: Any = {"flags": {"a": flag, "b": True}, "$evaluators": {"pro": True}}
-        before = flags_of(first)
-        changes: list[tuple[Any, list[str]]] = [
-            ({}, []),
-            ({"flags": {"a": flag, "b": 1}}, ["b"]),
-            ({"$evaluators": {"pro": False}}, ["a", "b"]),
-            ({"metadata": {"team": "shop"}}, ["a", "b"]),
-        ]
-        for change, new in changes:
-            after = flags_of(deepcopy({**first, **change}), before)
-            assert [name for name in after if after[name] is not before[name]] == new
-            alone = flags_of({**first, **change})
-            assert [each.evaluate(USERS[0]) for each in after.values()] == [
-                each.evaluate(USERS[0]) for each in alone.values()
-            ]
-        plain = flags_of({"a": flag, "b": True}, before)
-        assert json.loads(plain["a"].evaluate(USERS[0])[1])["value"] == flag
+        assert [*flags_of({"flags": [ON, 1, {"key": "a", **ON}]})] == ["a"]
 
 
 class MemoTests(SynchronousTestCase):
@@ -126,7 +104,7 @@ class MemoTests(SynchronousTestCase):
         users += [EvaluationContext(None, {"pick": each}) for each in (1, True, "1", "True", 1.0, None, "off", [], 1)]
         variants = {"1": "one", "true": "yes", "on": "a", "off": "b"}
         for state in ("ENABLED", "DISABLED"):
-            for rule in ({"var": "pick"}, {"fractional": [["on", 1], ["off", 1]]}, {"unknown": []}, "on"):
+            for rule in ({"var": "pick"}, {"fractional": [["on", 1], ["off", 1]]}, {}):
                 document: Any = {"flags": {"f": {**ON, "state": state, "variants": variants, "targeting": rule}}}
                 flag, library = flags_of(document)["f"], FlagdCore()
                 library.set_flags(deepcopy(document))
@@ -160,8 +138,7 @@ class WarningTests(SynchronousTestCase):
         silent = 0
         for seed in range(1500):
             document = changed(DOCUMENT, random.Random(seed))
-            flag_warnings(document)
-            if flag_warnings(document, expected=True):
+            if flag_warnings(document):
                 continue
             silent += 1
             for flag in flags_of(document).values():
@@ -177,13 +154,19 @@ class TimeTests(SynchronousTestCase):
     def test_only_rules_are_interrupted(self) -> None:
         """Other code may run meanwhile, such as a finalizer, which would swallow the error."""
 
-        def compute() -> str:
-            until = time.thread_time() + 2 * RULES_TIME_MAX_S
-            while time.thread_time() < until:
-                pass
-            return "done"
+        class Facts(dict[str, Value]):
+            def get(self, name: str, _default: Value = None) -> Value:
+                until = time.thread_time() + 2 * RULES_TIME_MAX_S
+                while time.thread_time() < until:
+                    pass
+                finished.append(name)
+                return "on"
 
-        assert in_limited_time(compute) == "done"
+        finished: list[str] = []
+        facts: Any = Facts()
+        flags = flags_of({"sale": {**ON, "targeting": {"var": "user.plan"}}})
+        evaluate_all([*flags.values()], EvaluationContext("ann", {"user": facts}))
+        assert finished == ["plan"]
 
     def test_a_late_signal_interrupts_nothing(self) -> None:
         """It was for the request before. Send one whenever a rule reads a fact about the user."""
@@ -197,7 +180,7 @@ class TimeTests(SynchronousTestCase):
         flag = flags_of({"flags": {"sale": {**ON, "defaultVariant": "off", "targeting": rule}}})["sale"]
         facts: Any = Facts(plan="pro")
         user = EvaluationContext("ann", {"user": facts})
-        assert json.loads(in_limited_time(lambda: flag.evaluate(user))[1])["value"] is True
+        assert json.loads(evaluate_all([flag], user)[0][1])["value"] is True
 
     def test_rules_are_interrupted_repeatedly(self) -> None:
         """Each time, whatever the library was doing."""
@@ -207,5 +190,15 @@ class TimeTests(SynchronousTestCase):
         for operator in ("map", "all", "some", "none", "filter"):
             rule: Value = {operator: [[1, 2, 3], {"!": loops}]}
             flag = flags_of({"flags": {"sale": {**ON, "targeting": rule}}})["sale"]
-            with pytest.raises(GeneralError, match=r"0\.05 s"):
-                in_limited_time(lambda flag=flag: flag.evaluate(USERS[0]))
+            assert b"0.05 s" in evaluate_all([flag], USERS[0])[0][1]
+
+    def test_many_slow_rules_neither_stall_the_node_nor_fail_other_flags(self) -> None:
+        loops: Value = 1
+        for _ in range(12):
+            loops = {"map": [list(range(10)), loops]}
+        slow = {f"a{number}": {**ON, "targeting": loops} for number in range(100)}
+        quick = {"rule": {**ON, "targeting": AGED}, "nav": {"enabled": True, "enabled_for": {"percent": 50}}, "x": True}
+        flags, started_s = flags_of({**slow, **quick}), time.thread_time()
+        statuses = dict(zip(flags, evaluate_all([*flags.values()], USERS[0]), strict=True))
+        assert time.thread_time() - started_s < 3 * REQUEST_TIME_MAX_S
+        assert {name for name, (status, _) in statuses.items() if status == 200} == quick.keys()

@@ -3,7 +3,6 @@
 import json
 import subprocess
 import sys
-from collections.abc import Mapping
 from typing import Any
 
 import pytest
@@ -13,14 +12,14 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.secret_files import parse_tokens
 from onevalue.common.types import Generation
-from onevalue.document.flag_documents import PATH_DEPTH_MAX, PATH_LENGTH_MAX, flag_warnings
+from onevalue.document.flag_documents import flag_warnings
+from onevalue.document.flag_export import PATH_DEPTH_MAX, PATH_LENGTH_MAX
 from onevalue.document.values import Value
-from onevalue.features.flags import ofrep
-from onevalue.features.flags.evaluation import Flag, flags_of
 from onevalue.features.flags.ofrep import REQUEST_SIZE_MAX
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.fakes import TurnClock
+from tests.support.flags import flags_of
 from tests.support.golden import check_wording
 from tests.support.web_node import Response, WebNode, start_service, unchunked
 from tests.unit.node.test_options import parse
@@ -69,7 +68,7 @@ class PathTests(SynchronousTestCase):
             node = holding(value)
             assert {key: value_of(node, key) for key in expected} == expected
             assert {each["key"]: each["value"] for each in ask(node).json["flags"]} == expected
-            assert flag_warnings(value, expected=True) == []
+            assert flag_warnings(value) == []
 
     def test_a_flag_with_the_name_takes_precedence(self) -> None:
         node = holding({"shop": {"checkout": True}, "shop.checkout": False})
@@ -79,8 +78,34 @@ class PathTests(SynchronousTestCase):
 
     def test_keys_outside_flags_and_fields_of_a_flag_are_not_served(self) -> None:
         node = holding({"flags": {"sale": ON, "chat": {"enabled": True}}, "db": {"password": "x"}})
-        assert [ask(node, key).status for key in ("db.password", "sale.state", "chat.enabled")] == [404] * 3
-        assert [each["key"] for each in ask(node).json["flags"]] == ["chat", "sale"]
+        assert [ask(node, key).status for key in ("db.password", "sale.state", "flags.sale")] == [404] * 3
+        assert [each["key"] for each in ask(node).json["flags"]] == ["chat", "chat.enabled", "sale"]
+
+    def test_a_key_that_resembles_a_field_does_not_hide_its_group(self) -> None:
+        for key, item in {"enabled": True, "stage": "beta", "state": "ENABLED", "variants": {}, "metadata": {}}.items():
+            node = holding({"flags": {"shop": {"checkout": False, key: item}}})
+            assert (value_of(node, "shop.checkout"), value_of(node, f"shop.{key}")) == (False, item)
+
+    def test_audiences_and_their_segments_are_never_served(self) -> None:
+        audience = {"users": {"secret1": True}, "segments": {"staff": True, "former": False}}
+        segments = {"staff": {"users": {"secret2": True}}, "former": {"users": {"secret3": True}}, "count": 3}
+        deep: Value = {"enabled_for": {"users": {"secret4": True}}}
+        for _ in range(PATH_DEPTH_MAX):
+            deep = {"a": deep}
+        keys = {"shop": {"nav": {"enabled": True, "enabled_for": audience}, "sale": True}, "segments": segments}
+        for value in ({**keys, "deep": deep}, {"flags": keys}):
+            node = holding(value)
+            assert b"secret" not in ask(node).body
+            assert (value_of(node, "shop"), value_of(node, "segments")) == ({"sale": True}, {"count": 3})
+            assert [value_of(node, "shop.nav", user(f"secret{n}")) for n in (1, 2, 3)] == [True, True, False]
+            for name in ("shop.nav.enabled_for", "segments.staff", "segments.staff.users.secret2"):
+                assert ask(node, name).status == 404
+
+    def test_prepared_flags_follow_the_metadata(self) -> None:
+        node = holding({"flags": {"sale": True}, "metadata": {"n": 1}})
+        assert ask(node, "sale").json["metadata"] == {"n": 1}
+        node.put(b'{"flags": {"sale": true}, "metadata": {"n": true}}')
+        assert ask(node, "sale").json["metadata"]["n"] is True
 
     def test_a_broken_nested_flag_gets_a_warning(self) -> None:
         shop = {"shop": {"sale": {**ON, "state": "enabled"}}}
@@ -173,7 +198,12 @@ class BrokenTests(SynchronousTestCase):
 
     def test_a_broken_flag_does_not_break_the_others(self) -> None:
         """Answer with an error for that flag only, alone and among all."""
-        broken = {"a": {}, "b": {**ON, "state": "on"}, "c": {**ON, "defaultVariant": "no"}, "d": {**ON, "variants": {}}}
+        broken = {
+            "a": {**ON, "variants": {"on": 1, "off": "x"}},
+            "b": {**ON, "state": "on"},
+            "c": {**ON, "defaultVariant": "no"},
+            "d": {**ON, "variants": {}},
+        }
         node = holding({"flags": {**broken, "good": ON}})
         for key in broken:
             assert "flagd's format" in self.refused(ask(node, key), "PARSE_ERROR")
@@ -183,7 +213,7 @@ class BrokenTests(SynchronousTestCase):
 
     def test_a_value_without_flags(self) -> None:
         """Refuse one flag and all flags."""
-        values: list[Value] = [42, [], {"flags": [1]}, {"flags": {}, "$evaluators": 1}]
+        values: list[Value] = [42, [], {"flags": [1]}, {"flags": True}]
         for value in values:
             node = holding(value)
             self.refused(ask(node, "sale"), "PARSE_ERROR")
@@ -207,8 +237,12 @@ class BrokenTests(SynchronousTestCase):
         rules = {"long": loops, "large": {"reduce": [list(range(60)), twice, "x"]}}
         flags = {key: {**ON, "targeting": rule} for key, rule in rules.items()}
         node = holding({"flags": {**flags, "sale": ON}})
-        for key in ("long", "large", ""):
+        for key in ("long", "large"):
             check_wording(self.refused(ask(node, key), "GENERAL"))
+        assert [each.get("value", each.get("errorCode")) for each in ask(node).json["flags"]] == [
+            *["GENERAL"] * 2,
+            True,
+        ]
         assert value_of(node, "sale") is True
 
     def test_a_malformed_request(self) -> None:
@@ -216,44 +250,37 @@ class BrokenTests(SynchronousTestCase):
         node = holding({"sale": True})
         for body in ("", "{}", '{"context": {}}', '{"context": null}'):
             assert value_of(node, "sale", body) is True
-        for code, body in [
-            ("PARSE_ERROR", "{"),
-            ("INVALID_CONTEXT", "[]"),
-            ("INVALID_CONTEXT", '{"context": 1}'),
-            ("INVALID_CONTEXT", '{"context": {"targetingKey": 1}}'),
-            ("INVALID_CONTEXT", user("x" * REQUEST_SIZE_MAX)),
-        ]:
-            self.refused(ask(node, "sale", body), code)
-            self.refused(ask(node, "", body), code)
+        self.refused(ask(node, "sale", "{"), "PARSE_ERROR")
+        self.refused(ask(node, "", "{"), "PARSE_ERROR")
 
-    def test_a_state_is_read_once_and_its_problems_are_named_once(self) -> None:
-        """Read the value again only when it has changed."""
-        read: list[Value] = []
+    def test_an_odd_context_never_defeats_a_switch(self) -> None:
+        nav = {"enabled": True, "enabled_for": {"users": {"7": True}}}
+        node = holding({"sale": False, "nav": nav, "off": {**nav, "enabled": False}})
+        unusable = ["1", '{"targetingKey": []}', f'{{"a": "{"x" * REQUEST_SIZE_MAX}"}}', "[" * 5000 + "]" * 5000]
+        for context in unusable:
+            body = f'{{"context": {context}}}'
+            assert (value_of(node, "sale", body), value_of(node, "off", body)) == (False, False)
+            self.refused(ask(node, "nav", body), "INVALID_CONTEXT")
+            assert [each.get("value") for each in ask(node, "", body).json["flags"]] == [None, False, False]
+        for more in ('"a": NaN', f'"a": {2**70}', '"a": 1, "a": 2', r'"a": "\ud800"'):
+            assert value_of(node, "nav", f'{{"context": {{"targetingKey": 7, {more}}}}}') is True
 
-        def counted(value: Value, before: Mapping[str, Flag]) -> object:
-            read.append(value)
-            return flags_of(value, before)
+    def test_a_missing_attribute_is_neither_before_nor_after_a_string(self) -> None:
+        rules = {"after": {">": [{"var": "day"}, "2026-01-01"]}, "before": {"<": [{"var": ["day"]}, "z"]}}
+        node = holding({name: {**ON, "targeting": {"if": [rule, "on", "off"]}} for name, rule in rules.items()})
+        assert [value_of(node, name, user(day="2026-02-01")) for name in rules] == [True, True]
+        assert [value_of(node, name) for name in rules] == [False, False]
 
-        self.patch(ofrep, "flags_of", counted)
-        node = holding({"flags": {"sale": ON, "chat": {}}})
+    def test_a_rule_that_works_for_some_users_is_still_served(self) -> None:
+        rule = {"if": [{"sem_ver": [{"var": "app"}, ">=", 1.2]}, "on", "of"]}
+        node = holding({"flags": {"sale": {**ON, "targeting": rule}}})
+        assert value_of(node, "sale", user(app="1.3.0")) is True
+
+    def test_an_invalid_flag_is_logged_once(self) -> None:
+        node, invalid = holding({}), {**ON, "state": "on"}
         with capturedLogs() as logged:
-            for value in (None, b"43"):
-                if value:
-                    node.put(value)
-                for _ in range(3):
-                    ask(node, "sale")
-                    ask(node)
-        assert len(read) == 2
-        first, second = [event["problems"] for event in logged if "problems" in event]
-        assert first.startswith("programs cannot use flag chat: state must be ")
-        assert "JSON object" in second
-
-    def test_a_mistake_is_named_when_it_is_made(self) -> None:
-        """Do not name it again when another flag changes."""
-        node = holding({"flags": {"sale": ON, "chat": {}}})
-        with capturedLogs() as logged:
-            for sale in (ON, {**ON, "defaultVariant": "off"}, {**ON, "state": "on"}):
-                node.put(json.dumps({"flags": {"sale": sale, "chat": {}}}).encode())
+            for value in ({"chat": invalid}, {"chat": invalid, "x": 1}, {"chat": invalid, "sale": invalid}):
+                node.put(json.dumps(value).encode())
                 ask(node)
         first, second = [event["problems"] for event in logged if "problems" in event]
         assert ("flag chat" in first, "flag chat" in second, "flag sale" in second) == (True, False, True)
@@ -270,14 +297,14 @@ class WriterTests(SynchronousTestCase):
         assert (answer.status, answer.json["value"]) == (200, json.loads(broken))
         first, *_ = answer.json["warnings"]
         assert first == "programs cannot use flag sale: state must be ENABLED or DISABLED"
-        assert len(answer.json["warnings"]) == 3
+        assert len(answer.json["warnings"]) == 1
         assert "warnings" not in other.put(broken).json
         for right in ({"flags": {"sale": ON}}, {"sale": True}, 42):
             assert "warnings" not in node.put(json.dumps(right).encode()).json
 
     def test_in_a_rollout_the_new_value_counts(self) -> None:
         """Judge what the hosts of the first stage read."""
-        node = holding({"flags": {"sale": ON}})
+        node = holding({"flags": {}})
         stage = {"on": ["n1"], "next": {"flags": {"sale": {**ON, "state": "on"}}}}
         headers = {"If-Match": f'"{node.store.current.tag}"'}
         answer = node.request("PUT", "/v1/rollout", json.dumps(stage).encode(), headers)

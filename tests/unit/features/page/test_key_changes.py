@@ -93,7 +93,7 @@ class EditorTests(SynchronousTestCase):
 
     def test_only_the_edited_fields_are_written(self):
         patch = {"flags": {"f": {"targeting": self.EDITED["targeting"]}}}
-        for meanwhile in ({"state": "DISABLED"}, {"metadata": {"owner": "ann"}}, {"variants": {"on": None}}):
+        for meanwhile in ({"state": "DISABLED"}, {"metadata": {"owner": "ann"}}, {"variants": {"more": True}}):
             assert self.save(meanwhile, self.EDITED) == (patch, [])
 
     def test_without_edits_nothing_is_written(self):

@@ -1,0 +1,90 @@
+"""Recognize, validate and normalize one flag in flagd's format: https://flagd.dev/reference/flag-definitions."""
+
+from collections.abc import Iterator, Mapping
+from itertools import islice
+from typing import TypeGuard
+
+from onevalue.document.flag_rules import Rules, shown
+from onevalue.document.values import Value
+
+_STATES = ("ENABLED", "DISABLED")
+_KINDS = {bool: "a boolean", int: "a number", float: "a number", str: "a string", dict: "an object", list: "an object"}
+
+
+def is_flag(item: Value) -> TypeGuard[dict[str, Value]]:
+    """Return whether a value looks like a flagd flag. A `state` field alone is too common to be enough."""
+    if not isinstance(item, dict):
+        return False
+    state = item.get("state")
+    has_state = state in _STATES or ("variants" in item and isinstance(state, str) and state.upper() in _STATES)
+    return has_state or "defaultVariant" in item
+
+
+def is_whole_flag(item: Value) -> bool:
+    """Return whether a value is certainly meant as a flagd flag, wherever it is in the document."""
+    return isinstance(item, dict) and isinstance(item.get("variants"), dict) and is_flag(item)
+
+
+def labels(metadata: Value) -> dict[str, Value]:
+    """Return the scalar fields of metadata. Python's provider rejects a document that has others."""
+    found = metadata.items() if isinstance(metadata, dict) else ()
+    return {name: each for name, each in found if name and isinstance(each, str | int | float)}
+
+
+def definition_of(flag: Mapping[str, Value], rules: Rules) -> dict[str, Value]:
+    """Return a valid flag in the form that all providers accept. They reject unknown fields."""
+    found = {"state": flag["state"], "variants": flag["variants"], "defaultVariant": _name(_default_of(flag)) or None}
+    optional = {"targeting": rules.portable(flag.get("targeting")), "metadata": labels(flag.get("metadata"))}
+    return found | {name: each for name, each in optional.items() if each}
+
+
+def _default_of(flag: Mapping[str, Value]) -> Value:
+    return flag.get("defaultVariant", flag.get("default_variant"))  # Python's provider has this alias
+
+
+def faults_of(flag: Mapping[str, Value], rules: Rules) -> Iterator[str]:
+    """Yield the errors for which a flag is left out."""
+    if flag.get("state") not in _STATES:
+        yield "state must be ENABLED or DISABLED"
+    variants = flag.get("variants")
+    if not isinstance(variants, dict) or not variants:
+        yield 'variants must be an object such as {"on": true, "off": false}'
+        return
+    yield from faults_of_variants(variants)
+    default, targeting = _default_of(flag), flag.get("targeting")
+    if default not in (None, "") and _name(default) not in variants:
+        yield f"defaultVariant is {shown(default)}, but {_names(variants)}"
+    if targeting and not isinstance(targeting, dict):
+        yield "targeting must be an object"
+    elif rules.fault(targeting, fatal=True):
+        yield f"targeting: {rules.fault(targeting)}"
+
+
+def missing_variant(flag: Mapping[str, Value], rules: Rules) -> str:
+    """Return an error if the rule of a valid flag can select a variant that does not exist, else ""."""
+    variants, targeting = flag["variants"], flag.get("targeting")
+    if not targeting or not isinstance(variants, dict) or rules.fault(targeting):
+        return ""
+    missing = min(rules.outcomes(targeting) - variants.keys(), default=None)
+    return "" if missing is None else f"targeting returns {shown(missing)}, but {_names(variants)}"
+
+
+def faults_of_variants(variants: Mapping[str, Value]) -> Iterator[str]:
+    kinds = {_KINDS.get(type(each), "null"): name for name, each in variants.items()}
+    if "null" in kinds:
+        yield f"variant {shown(kinds['null'])} must not be null"
+    elif len(kinds) > 1:
+        (kind, name), (other_kind, other), *_ = kinds.items()
+        yield f"variants must all have the same type, but {shown(name)} is {kind} and {shown(other)} is {other_kind}"
+
+
+def _name(variant: Value) -> str | None:
+    """Return the name under which flagd looks up a variant."""
+    if isinstance(variant, bool):
+        return str(variant).lower()
+    return variant if isinstance(variant, str) else None
+
+
+def _names(variants: Mapping[str, Value]) -> str:
+    names = [shown(name) for name in islice(variants, 4)]
+    return f"the variants are {', '.join(names)}{', ...' if len(variants) > len(names) else ''}"

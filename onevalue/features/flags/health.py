@@ -1,0 +1,105 @@
+"""What a node that serves flags reports about them: in `status`, in its log, and in responses to writes."""
+
+import json
+from collections.abc import Iterator, Sequence
+
+from twisted.logger import Logger
+
+from onevalue.common.logs import LimitedLog
+from onevalue.common.problems import NAMED_MAX, Problem
+from onevalue.document.flag_documents import flag_warnings
+from onevalue.document.flag_export import GROUP, Export, export, is_entry
+from onevalue.document.flag_rules import shown
+from onevalue.document.paths import Path, find, path_text
+from onevalue.document.values import Value
+from onevalue.node.assembly import Parts
+from onevalue.store.crdt.registers import is_broken_flag
+from onevalue.store.flag_guards import hidden_by_flags
+from onevalue.store.state import State
+
+HIDDEN_MAX = 20
+"""Number of requested names that `flags` hides which a node remembers."""
+
+HIDDEN_REPORTED_S = 600.0
+"""How long such a name is reported after its last request."""
+
+
+class FlagHealth:
+    """Checks the flags of this host's value.
+
+    Args:
+        has_ofrep: whether the node serves OFREP. Then it refuses a write whose new `flags` hides other keys.
+        has_flagd: whether it serves `Export.flagd_json`, whose size is bounded.
+    """
+
+    _log = Logger(namespace="onevalue.flags")
+
+    def __init__(self, parts: Parts, *, has_ofrep: bool, has_flagd: bool) -> None:
+        self._store, self._seconds, self._has_flagd = parts.store, parts.clock.seconds, has_flagd
+        self._lines = LimitedLog(self._log, self._seconds)
+        self._state: State | None = None
+        self._export = self._written = export({})
+        self._hidden: dict[str, float] = {}  # the time of each name's last request
+        parts.health.checks.append(self.problems)
+        if has_ofrep:
+            parts.writer.guards.append(hidden_by_flags)
+
+    @property
+    def export(self) -> Export:
+        """The flags of this host's value."""
+        if (state := self._store.here) is not self._state:
+            before = self._export
+            # Parsing puts the keys in canonical order, so that all nodes serialize a response alike.
+            self._state, self._export = state, export(json.loads(state.text), before)
+            if new := [each for each in self._export.invalid.items() if each not in before.invalid.items()]:
+                problems = "; ".join(f"programs cannot use flag {shown(name)}: {why}" for name, why in new[:1])
+                self._lines.error("the flags of {tag} are broken: {problems}", tag=state.tag, problems=problems)
+        return self._export
+
+    def warnings(self, value: Value) -> list[str]:
+        self._written = export(value, self._written)
+        return flag_warnings(value, self._written)
+
+    def requested(self, name: str) -> None:
+        """Note that OFREP did not find a name."""
+        if self._is_hidden(name):
+            self._hidden.pop(name, None)
+            self._hidden = dict([*self._hidden.items(), (name, self._seconds())][-HIDDEN_MAX:])
+
+    def _is_hidden(self, name: str) -> bool:
+        flag = self.export.named.get(name)
+        return flag is not None and "flags" in self.export.named and flag.path[0] != "flags"
+
+    def problems(self) -> Iterator[Problem]:
+        exported, value = self.export, self._store.current.value
+        wrong = [
+            f"flag {shown(name)} is {'invalid and not served' if flag.fault else 'partly invalid'}: {flag.problems[0]}"
+            for name, flag in exported.named.items()  # every node reports a missing default variant
+            if name == flag.name and flag.problems and not is_broken_flag(find(value, flag.path), flag.path)
+        ]
+        yield from _bounded(wrong, "correct it, or revert the change: onevalue undo")
+        collisions = [
+            f"the flag name {shown(name)} means {_shown(winner.path)}, so programs cannot read {_shown(flag.path)}"
+            for name, flag in exported.shadowed
+            if not ((winner := exported.named[name]).kind is flag.kind is GROUP and is_entry(winner.path))
+        ]
+        yield from _bounded(collisions, "rename or remove one of the two keys")
+        if self._has_flagd:
+            large = [f"flag {shown(name)} is too large for flagd's providers" for name in sorted(exported.oversized)]
+            yield from _bounded(large, "shorten its segments or shared rules, or use them in fewer flags")
+        since_s = self._seconds() - HIDDEN_REPORTED_S
+        if hidden := [shown(name) for name, at_s in self._hidden.items() if at_s > since_s and self._is_hidden(name)]:
+            text = (
+                f"programs on {self._store.host} request {', '.join(hidden[-NAMED_MAX:])}, but OFREP serves only .flags"
+            )
+            yield Problem(text, "move those keys into .flags, or remove .flags", here=True)
+
+
+def _bounded(texts: Sequence[str], remedy: str) -> Iterator[Problem]:
+    yield from (Problem(text, remedy) for text in texts[:NAMED_MAX])
+    if len(texts) > NAMED_MAX:
+        yield Problem(f"{len(texts) - NAMED_MAX} more flags have such a problem")
+
+
+def _shown(path: Path) -> str:
+    return shown(path_text(path))

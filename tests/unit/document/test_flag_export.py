@@ -1,0 +1,141 @@
+"""The export of a document as flags. tests/e2e/test_flag_agreement.py compares it with flagd's providers."""
+
+import json
+import random
+from copy import deepcopy
+
+import mmh3
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.document.audiences import Audience, murmur3
+from onevalue.document.flag_export import AUDIENCE, EXPORT_SIZE_MAX, FLAGD, GROUP, PLAIN, export
+from onevalue.document.values import VALUE_SIZE_MAX, canonical
+
+ON = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
+SELECTED = [3, 16, 38, 39, 45, 56]
+
+
+def nav(**entries):
+    return {"enabled": True, "enabled_for": entries}
+
+
+def served(exported, selector=""):
+    return json.loads(exported.flagd_json(selector))["flags"]
+
+
+class NameTests(SynchronousTestCase):
+    def test_every_key_is_a_flag_except_the_fields_of_a_flag(self):
+        found = export(
+            {"shop": {"enabled": True, "nav": nav(), "sale": ON}, "flags": {"variants": {}, "state": "ENABLED"}}
+        )
+        assert {name: each.kind for name, each in found.flags.items()} == {
+            "shop": GROUP,
+            "shop.enabled": PLAIN,
+            "shop.nav": AUDIENCE,
+            "shop.sale": FLAGD,
+            "flags": GROUP,
+            "flags.variants": GROUP,
+            "variants": GROUP,
+            "flags.state": PLAIN,
+            "state": PLAIN,
+        }
+
+    def test_the_winner_of_a_collision_does_not_depend_on_the_order_of_keys(self):
+        keys = [("a", {"b": {"c": 1}, "b.c": 2}), ("a.b", {"c": 3}), ("a.b.c", 4), ("flags", {"a": {"b": {"c": 5}}})]
+        for count in range(1, len(keys) + 1):
+            for order in (keys[:count], keys[:count][::-1]):
+                assert export(dict(order)).flags["a.b.c"].value == count + 1
+
+    def test_an_invalid_flag_keeps_its_name(self):
+        found = export({"flags": {"sale": {**ON, "state": "on"}}, "sale": True})
+        assert ("sale" in found.invalid, [*served(found)], found.at(("flags", "sale"))) == (True, ["flags"], None)
+
+    def test_a_selector_limits_the_names_to_a_subtree(self):
+        found = export({"shop": {"a": 1}, "shopping": 1, "flags": {"shop": {"b": 1}}})
+        assert [*served(found, "shop")] == [*served(found, ".shop")] == ["shop", "shop.a", "shop.b"]
+
+    def test_a_document_that_is_not_an_object_has_no_flags(self):
+        assert [served(export(each)) for each in (42, None, [ON])] == [{}] * 3
+
+
+class ReuseTests(SynchronousTestCase):
+    def test_only_flags_whose_meaning_may_have_changed_are_rebuilt(self):
+        sale = {**ON, "targeting": {"if": [{"$ref": "pro"}, "on", "off"]}}
+        first = {
+            "sale": sale,
+            "a": True,
+            "nav": nav(segments={"s": True}),
+            "segments": {"s": {}},
+            "$evaluators": {"pro": 1},
+        }
+        for change, rebuilt in (
+            ({}, set()),
+            ({"a": 1}, {"a"}),
+            ({"$evaluators": {"pro": 0}}, {"sale", "$evaluators", "$evaluators.pro"}),
+            ({"segments": {"s": {"percent": 5}}}, {"nav", "segments", "segments.s", "segments.s.percent"}),
+            ({"nav": nav()}, {"nav", "segments"}),
+        ):
+            before, value = export(first), deepcopy({**first, **change})
+            after = export(value, before)
+            assert {name for name, each in after.flags.items() if each is not before.flags.get(name)} == rebuilt
+            assert after.flagd_json() == export(value).flagd_json()
+
+
+class SizeTests(SynchronousTestCase):
+    def test_no_team_can_use_up_the_export(self):
+        shop = {"checkout": False, **{f"nav{n}": nav(percent=10, segments={"staff": True}) for n in range(20)}}
+        own = {"shop": {**shop, "segments": {"staff": {"users": {f"user{n}": True for n in range(500)}}}}}
+        segments = {"s": {"users": {"é" * 20_000: True}}}
+        for other in (
+            {"ads": {"segments": segments, **{f"f{n}": nav(segments={"s": True}) for n in range(900)}}},
+            {"ads": {"\U0001f600" * 180: {f"{n}": 1 for n in range(9000)}}},
+            {
+                "flags": {f"f{n}": {**ON, "targeting": {"$ref": "r"}} for n in range(400)},
+                "$evaluators": {"r": "x" * 50_000},
+            },
+        ):
+            assert len(canonical(own | other)) < VALUE_SIZE_MAX
+            found = export(own | other)
+            assert len(found.flagd_json()) <= EXPORT_SIZE_MAX + 100
+            assert served(found, "shop") == served(export(own))
+            assert found.oversized
+
+    def test_a_flag_whose_audience_does_not_fit_is_false(self):
+        flags = {f"f{n}": nav(segments={"s": True}) for n in range(200)}
+        found = export({**flags, "segments": {"s": {"users": {"x" * 30_000: True}}}})
+        assert flags.keys() <= served(found).keys()
+        assert served(found)[min(found.oversized)] == {**ON, "defaultVariant": "off"}
+
+
+class AudienceTests(SynchronousTestCase):
+    def test_the_plain_python_hash_is_murmur3(self):
+        for size in range(80):
+            data = random.Random(size).randbytes(size)
+            assert murmur3(data) == mmh3.hash(data, signed=False)
+
+    def test_the_selection_of_users_never_changes(self):
+        audience = Audience({"percent": 10}, "shop.nav")
+        assert [user for user in range(60) if audience.matches(user, {})] == SELECTED
+
+    def test_only_100_percent_needs_no_user(self):
+        assert [Audience({"percent": each}, "a").matches(None, {}) for each in (99.9, 100)] == [False, True]
+
+    def test_an_invalid_entry_matches_nobody_and_leaves_the_others(self):
+        audience = Audience({"percent": "100", "users": {"ann": True, "bob": 1}, "plan": ["pro"]}, "a")
+        assert [audience.matches(user, {"plan": "pro"}) for user in ("ann", "bob")] == [True, False]
+        assert len(audience.problems) == 3
+
+    def test_a_segment_is_in_the_nearest_segments_that_has_its_name(self):
+        shop = {"nav": nav(segments={"a": True, "b": True}), "segments": {"a": {"users": {"near": True}}}}
+        outer = {"a": {"users": {"far": True}}, "b": {"users": {"only": True}, "segments": {"a": True}}}
+        audience = export({"shop": shop, "segments": outer}).flags["shop.nav"].audience
+        assert [audience.matches(user, {}) for user in ("near", "far", "only")] == [True, False, True]
+
+    def test_an_audience_explains_itself(self):
+        audience = Audience({"percent": 25, "users": {"acme": True}, "plan": {"pro": True}}, "shop.nav")
+        assert audience.describe() == "25% of users, and the user acme, and users with plan pro"
+        assert audience.summary() == "25% + 1 user + plan"
+        reasons = [
+            audience.reason(*each) for each in (("acme", {}), (None, {"plan": "pro"}), (SELECTED[0], {}), ("", {}))
+        ]
+        assert reasons == ["the user is listed", "the plan is listed", "in the first 25%", None]
