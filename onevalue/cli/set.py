@@ -167,7 +167,7 @@ def _check_usage(options: argparse.Namespace) -> None:
 
 def _patch_write(keys: dict[Path, Value], before: Reading) -> Write:
     """Return the write that sets these keys. A list is sent whole, so it must not have changed since it was read."""
-    is_initial_scalar = not (before.generation or isinstance(before.value, dict | list))
+    is_initial_scalar = not (before.state.count or isinstance(before.value, dict | list))
     patch = patch_of(keys, {} if is_initial_scalar else before.value)
     condition = before.tag if sets_list_element(keys, before.value) else None
     method = "PATCH" if isinstance(patch, dict) else "PUT"  # the whole value is a list

@@ -184,7 +184,7 @@ def _plan(options: argparse.Namespace, before: Reading) -> tuple[Value, Value]:
 
 
 def _write(before: Reading, path: Path, patch: Value, *, is_new: bool = False) -> Write:
-    if before.generation == 0 and not isinstance(before.value, dict):  # nobody has written the initial value
+    if before.state.count == 0 and not isinstance(before.value, dict):  # nobody has written the initial value
         return Write(patch_at(path, patch), patch_at(path, patch), if_match=before.tag)
     if not isinstance(before.value, dict):
         raise CommandError(f"the value is {type_name(before.value)}, not an object. To replace it: onevalue set '{{}}'")

@@ -196,7 +196,7 @@ class ValueRoutes:
 
         def compute(value: Value) -> Value:
             current = self._context.store.current
-            is_initial_scalar = not current.generation and value is current.value and not isinstance(value, list)
+            is_initial_scalar = not current.count and value is current.value and not isinstance(value, list)
             if not is_initial_scalar:  # nobody wrote that, so the first key replaces it
                 self._require_object(value, "the value")
             return patched(value, patch)

@@ -5,7 +5,9 @@ import shlex
 import subprocess
 import sys
 
+from onevalue.common.types import Generation
 from onevalue.document.flag_export import export
+from onevalue.store.state import ERA_SIZE, State
 from tests.support.command_in_memory import CommandTestCase
 from tests.support.golden import check_wording
 from tests.support.web_node import WebNode
@@ -66,6 +68,12 @@ class AudienceTests(FlagTestCase):
         assert self.flag(".shop.nav --user 7 --with plan=pro")[0].startswith("false: the flag is off")
         assert self.permanent == {**NAV, "enabled": False}
         check_wording(self.at_terminal("flag", ".shop.nav", "on")[1])
+
+    def test_an_initial_value_of_a_later_era_is_replaced_too(self):
+        """A strict cluster starts in one."""
+        for line in ("flag .shop.nav 25%", "set .shop.nav=true"):
+            self.node = WebNode(state=State(Generation(2 * ERA_SIZE), 42))
+            assert (self.run_(*line.split())[0], bool(self.nav)) == (0, True)
 
     def test_a_value_that_someone_wrote_is_not_replaced(self):
         check_wording(self.refused(".shop.nav 25%"))
