@@ -33,17 +33,14 @@ class EarlyPorts:
         return getattr(self._reactor, name)
 
     def listenTCP(self, *args: Any, **keywords: Any) -> Any:
-        """See IReactorTCP."""
         return self._listen(self._reactor.listenTCP, _FreeTcpPort, *args, **keywords)
 
     def listenSSL(self, port: int, factory: Any, contextFactory: Any, **keywords: Any) -> Any:
-        """See IReactorSSL."""
         return self.listenTCP(
             port, TLSMemoryBIOFactory(contextFactory, isClient=False, wrappedFactory=factory), **keywords
         )
 
     def listenUDP(self, *args: Any, **keywords: Any) -> Any:
-        """See IReactorUDP."""
         return self._listen(self._reactor.listenUDP, _FreeUdpPort, *args, **keywords)
 
     def _listen(self, listen: Callable[..., Any], fallback: Callable[..., Any], *args: Any, **keywords: Any) -> Any:

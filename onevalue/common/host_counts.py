@@ -26,7 +26,6 @@ class HostCounts:
         return host
 
     def remove(self, host: str | None) -> None:
-        """Stop counting a connection."""
         if host is not None:
             self._counts[host] -= 1
             if not self._counts[host]:

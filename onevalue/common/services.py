@@ -17,12 +17,13 @@ from twisted.internet.interfaces import (
     IReactorTime,
     IStreamServerEndpoint,
 )
-from twisted.internet.protocol import ServerFactory
+from twisted.internet.protocol import Protocol, ServerFactory
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.early_ports import EarlyPorts
 from onevalue.common.host_counts import HostCounts
+from onevalue.common.logs import LimitedLog
 from onevalue.common.metrics import ClientFigures
 from onevalue.common.scheduler import cancel
 from onevalue.common.types import Address, Reactor, host_port
@@ -84,7 +85,6 @@ class ListeningService(Service):
         """Undo the preparations of `_about_to_listen` after the port could not be opened."""
 
     def _listens(self, port: IListeningPort) -> None:
-        """Remember the open port."""
         self._port = port
         _lengthen_queue(port)
 
@@ -147,6 +147,7 @@ class ClientsService(ListeningService, ServerFactory):
         self.connections_max = connections_max
         self.connections: dict[Any, Any] = {}
         self.hosts = HostCounts()
+        self.lines = LimitedLog(self._log, reactor.seconds)
         self.events = dict.fromkeys(events, 0)
         self._at = ""
         self._emptied: Deferred[None] | None = None
@@ -164,7 +165,6 @@ class ClientsService(ListeningService, ServerFactory):
         await self._finish_up()
 
     def figures(self) -> ClientFigures:
-        """Return the counters since the start."""
         counts = len(self.connections), self.connections_max, self.requests, self.events
         return ClientFigures(self.name, f"the {self.meaning}", self._at, *counts)
 
@@ -176,14 +176,12 @@ class ClientsService(ListeningService, ServerFactory):
         return has_room
 
     def forget(self, client: object) -> None:
-        """Unregister a lost connection."""
         self.connections.pop(client, None)
         if not self.connections and self._emptied is not None:
             emptied, self._emptied = self._emptied, None
             emptied.callback(None)
 
     def cut_all_off(self) -> None:
-        """Abort all connections."""
         for connection in list(self.connections.values()):
             connection.cut_off()
 
@@ -203,13 +201,33 @@ class ClientsService(ListeningService, ServerFactory):
         self._log.info("{meaning} at {address}", meaning=self.meaning, address=self._at)
 
 
+class ClientConnection(Protocol):
+    """Base of the connections of a `ClientsService`. The transport pauses one while its client is not reading."""
+
+    transport: Any  # ITransport lacks methods that every transport has
+    _host: str | None = None
+
+    def stopProducing(self) -> None:
+        """Do nothing: `connectionLost` follows."""
+
+    def _register(self, service: ClientsService, key: object) -> None:
+        if not isinstance(peer := self.transport.getPeer(), UNIXAddress):
+            self.transport.setTcpNoDelay(True)  # a push and a reply may be sent back to back
+            self.transport.setTcpKeepAlive(True)  # frees the slot of a client whose host has vanished
+        self.transport.registerProducer(self, True)
+        service.connections[key], self._host = self, service.hosts.add(peer)
+
+    def _unregister(self, service: ClientsService, key: object) -> None:
+        service.hosts.remove(self._host)
+        service.forget(key)
+
+
 class RepeatingService(Service):
     """Base of periodic services. A subclass implements `_tick`, and may change `_interval_s`.
 
     Unlike `TimerService`, it waits one interval before the first tick, and continues after an exception.
 
     Args:
-        reactor: delayed calls.
         interval_s: time from the end of one tick to the next; 0 disables the service.
     """
 
@@ -222,12 +240,10 @@ class RepeatingService(Service):
         self._due_s = 0.0
 
     def startService(self) -> None:
-        """Schedule the first tick."""
         super().startService()
         self._wait()
 
     def stopService(self) -> None:
-        """Cancel the next tick."""
         super().stopService()
         cancel(self._call)
 
@@ -247,6 +263,10 @@ class RepeatingService(Service):
             self._call = self._reactor.callLater(self._interval_s, self._turn)
 
 
+def share_of(connections_max: int) -> int:
+    return max(1, connections_max * CONNECTIONS_PERCENT_MAX // 100)
+
+
 def _lengthen_queue(port: IListeningPort) -> None:
     """Raise the listen backlog, unless systemd opened the socket, in which case `backlog` is None."""
     handle, length = getattr(port, "socket", None), getattr(port, "backlog", None)
@@ -255,7 +275,6 @@ def _lengthen_queue(port: IListeningPort) -> None:
 
 
 def readable_address(address: IAddress) -> str:
-    """Format the address of a port or a client."""
     if isinstance(address, IPv4Address | IPv6Address):
         return host_port(address.host, address.port)
     return os.fsdecode(address.name) if isinstance(address, UNIXAddress) and address.name else str(address)

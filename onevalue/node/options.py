@@ -59,7 +59,6 @@ class Options(usage.Options):
         sys.exit(0)
 
     def parseArgs(self, *arguments: str) -> None:
-        """Reject positional arguments with UsageError."""
         if arguments:
             raise usage.UsageError(f"unexpected argument {arguments[0]!r}")
 
@@ -207,7 +206,6 @@ def _with_own_tags(tags: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], 
 
 
 def _check_voters(option: str, voters: Sequence[str], name: str, given: NodeConfig) -> None:
-    """Raise ConfigError if a list of voters is unsuitable."""
     is_sole = option == "--task-voters" and len(voters) == 1  # for a laptop or a CI job
     if (0 < len(voters) < VOTERS_MIN and not is_sole) or len(set(voters)) < len(voters):
         raise ConfigError(f"{option}: list at least {VOTERS_MIN} distinct nodes, or one failure would lose the quorum")
@@ -232,7 +230,6 @@ def _gossip_settings(given: NodeConfig) -> tuple[SwimSettings, SerfSettings]:
 
 
 def default_name(port: int) -> str:
-    """Return a node's default name."""
     return gethostname() if port == GOSSIP_PORT_DEFAULT else f"{gethostname()}-{port}"
 
 

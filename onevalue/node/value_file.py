@@ -61,8 +61,6 @@ class InTheWayError(OSError):
 
 
 class FileResult(Enum):
-    """The result of one attempt by the worker thread to bring the file up to date."""
-
     CURRENT = auto()  # already up to date
     WRITTEN = auto()
     KEPT = auto()  # an existing file was kept, because no value has been written yet
@@ -77,11 +75,6 @@ class ValueFile(Service):
 
     A dedicated daemon thread does all I/O, and writes only the latest state. A hung disk blocks neither the node nor
     process exit. Subclasses with another layout override `name`, `write`, `is_current`, `fingerprint` and `exists`.
-
-    Args:
-        reactor: for delayed calls and results from the thread.
-        store: holds the value.
-        path: the path of the file, already validated by `node.value_paths.check_path`.
 
     Attributes:
         problem: why the file is stale, or None.
@@ -123,7 +116,6 @@ class ValueFile(Service):
         replace_text(self._path, self.content(state))
 
     def is_current(self, state: State) -> bool:
-        """Return whether the file contains this state."""
         return _holds(self._path, self.content(state) + b"\n")
 
     def fingerprint(self) -> Fingerprint | None:
@@ -164,7 +156,6 @@ class ValueFile(Service):
         return reader.addTimeout(NOTIFY_DELAY_MAX_S, self._reactor, lambda *_: self._is_late())
 
     def status(self) -> Mapping[str, object]:
-        """Return the section for /v1/status, including the tag of the state in the file."""
         return {
             "path": str(self._path),
             "healthy": self.problem is None,
@@ -173,7 +164,6 @@ class ValueFile(Service):
         }
 
     def problems(self) -> Iterator[Problem]:
-        """Report a stale file to the health checks."""
         if self.problem is not None:
             text = f"the {self.name} of {self._store.host} is stale: {self.problem.rstrip('. ')}"
             yield Problem(text, "fix its directory: the node retries automatically", here=True)

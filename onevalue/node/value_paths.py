@@ -40,7 +40,6 @@ def check_directory(text: str) -> Path:
 
 
 def resolve_link(path: Path) -> Path:
-    """Resolve `path` if it is a symlink, and otherwise return it unchanged."""
     return Path(os.path.realpath(path)) if path.is_symlink() else path
 
 

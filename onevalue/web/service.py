@@ -51,11 +51,7 @@ class WebService(ListeningService):
     """Serves HTTP on an endpoint.
 
     Args:
-        reactor: clock and delayed calls.
-        endpoint: where to listen.
-        context: the components that the routes use.
         extensions: the features' routes and hooks.
-        connections_max: the limit on concurrent connections.
 
     Attributes:
         url: the page's URL for a local browser, once the service is listening.

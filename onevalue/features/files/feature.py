@@ -12,7 +12,6 @@ from onevalue.web.openapi.schemas import Description
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
-    """Build the services that mirror the value to the file, the directory, or both."""
     kinds = {"value_file": (ValueFile, config.value_file), "value_dir": (ValueDir, config.value_dir)}
     copies = {
         name: kind(reactor=world.reactor, store=parts.store, path=path)

@@ -41,16 +41,12 @@ _DATED = re.compile(r"\.\.\d{4}(_\d\d){5}\.\d{9}")
 
 
 class ValueDir(ValueFile):
-    """Keeps one file per top-level key in the directory at `path`."""
-
     name = "value directory"
 
     def write(self, state: State) -> None:
-        """See ValueFile."""
         replace_files(self._path, files_of(state))
 
     def is_current(self, state: State) -> bool:
-        """See ValueFile."""
         return files_are_current(self._path, files_of(state))
 
     def fingerprint(self) -> Fingerprint | None:
@@ -64,7 +60,6 @@ class ValueDir(ValueFile):
             return None
 
     def exists(self) -> bool:
-        """See ValueFile."""
         return os.path.lexists(self._path / DATA)
 
     def status(self) -> Mapping[str, object]:

@@ -11,10 +11,8 @@ from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
 from onevalue.node.value_file import HEALTHY_HELP
 from onevalue.node.world import World
-from onevalue.web.openapi.schemas import Description
 
 WITHHELD_HELP = "1 while the node exports no flags, because its value may be older than what programs have."
-STATUS_SCHEMA = {"type": "object", "description": "the address, clients and requests of --flagd"}
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
@@ -28,20 +26,17 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     if config.flagd is None and config.flags_file is None:
         return built
     gate = ExportGate(parts, has_peers=bool(join_targets(config, world)), join_timeout_s=config.join_timeout_s)
-    gauges = {"onevalue_flags_withheld": lambda: (WITHHELD_HELP, not gate.is_open)}
+    gauges = {"onevalue_flags_withheld": lambda: (WITHHELD_HELP, not gate.freshness.is_fresh)}
     if config.flags_file is not None:
         file = FlagsFile(reactor=world.reactor, store=parts.store, path=config.flags_file)
-        gate.opened.connect(lambda: file.setServiceParent(gate))
+        gate.freshness.became_fresh.connect(lambda: file.setServiceParent(gate))  # which starts it
         parts.health.checks.append(file.problems)
         gauges["onevalue_flags_file_healthy"] = lambda: (HEALTHY_HELP, file.problem is None)
         built = replace(built, written=file.written)
     if config.flagd is not None:
         from onevalue.features.flags.sync_server import SyncService
 
-        server = SyncService(world, config.flagd, parts.store, gate, anonymous=config.flagd_anonymous)
-        limit = server.connections_max
-        built = replace(
-            built, services=[server], connections_max=limit, clients=server.figures, exposure=server.exposure
-        )
-        built = replace(built, description=lambda: Description(status={"flagd": STATUS_SCHEMA}))
+        server = SyncService(world, config.flagd, parts.store, gate.freshness, anonymous=config.flagd_anonymous)
+        built = replace(built, services=[server], connections_max=server.connections_max, clients=server.figures)
+        built = replace(built, exposure=server.exposure)
     return replace(built, copies=[gate], gauges=lambda: {name: read() for name, read in gauges.items()})

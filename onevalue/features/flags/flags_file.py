@@ -6,14 +6,11 @@ from onevalue.store.state import State
 
 
 class FlagsFile(ValueFile):
-    """Keeps a file in sync with this host's flags, in flagd's format."""
-
     name = "flags file"
     _export: Export | None = None
     _exported: tuple[State, bytes] | None = None
 
     def content(self, state: State) -> bytes:
-        """Return the export of this state. Runs in the worker thread."""
         if self._exported is None or self._exported[0] is not state:
             self._export = export(state.value, self._export)
             self._exported = state, self._export.flagd_json()

@@ -4,9 +4,9 @@ flagd's providers accept any document, so a node that was down, or has lost its 
 to an older value. Until it exports one, they keep the last value that they received.
 """
 
+from onevalue.common.signals import Signal
 from onevalue.replication.sync_messages import SyncMessage
-from onevalue.store.state import State
-from onevalue.store.store import Source
+from onevalue.store.store import Change, Source, Store
 
 
 class Freshness:
@@ -16,34 +16,40 @@ class Freshness:
     - It has merged a member's state, or else the value is its own: it had that value when it stopped waiting, or a
       client wrote it here. A gossip event alone does not count, since a late join replays old events.
     - The value has been written. Members that agree on their initial value may all have lost their disks.
+
+    Every later state is newer, so `is_fresh` then stays true, and `became_fresh` is sent only once.
     """
 
-    def __init__(self, *, has_peers: bool) -> None:
-        self._has_peers = has_peers
-        self._is_ready = self._is_behind = self._is_synchronized = self._has_own_value = False
+    def __init__(self, store: Store, *, has_peers: bool) -> None:
+        self.became_fresh: Signal[[]] = Signal(store.on_error)
+        self.is_fresh = self._is_ready = self._is_behind = self._is_synchronized = self._has_own_value = False
+        self._store, self._has_peers = store, has_peers
+        store.observe(self._changed)
 
-    def allows(self, current: State) -> bool:
-        """Return whether the export may begin. Once it has, every later state is newer, so it never ends."""
-        is_trusted = current.generation > 0 and not self._is_behind and (self._is_synchronized or self._has_own_value)
-        return self._is_ready and (is_trusted or not self._has_peers)
-
-    def message_received(self, message: SyncMessage, current: State) -> None:
+    def message_received(self, message: SyncMessage) -> None:
         """Record a member's sync message. It omits a large state of a lower generation, even a concurrent one."""
-        is_merged = message.state is not None or message.tag == current.tag
+        is_merged = message.state is not None or message.tag == self._store.current.tag
         self._is_synchronized |= is_merged
-        if not message.learning:
-            self._is_behind = not is_merged
+        self._is_behind = self._is_behind if message.learning else not is_merged
+        self._check()
 
-    def initial_sync_ended(self, current: State) -> None:
-        """Record that the node accepts writes, because a member responded or because none did in time."""
+    def initial_sync_ended(self) -> None:
         self._is_ready = True
-        self._has_own_value |= current.generation > 0
+        self._has_own_value |= self._store.current.generation > 0
+        self._check()
 
-    def state_changed(self, source: Source) -> None:
-        """Record a new state."""
-        if source in {Source.SET, Source.VOTE, Source.JOIN}:
-            self._has_own_value, self._is_behind = True, False
-
-    def timed_out(self) -> None:
-        """Stop waiting for changes that a member has not sent."""
+    def stop_waiting(self) -> None:
+        """Give up on changes that a member has not sent."""
         self._is_behind = False
+        self._check()
+
+    def _changed(self, change: Change) -> None:
+        if change.source in {Source.SET, Source.VOTE, Source.JOIN}:
+            self._has_own_value, self._is_behind = True, False
+        self._check()
+
+    def _check(self) -> None:
+        is_trusted = self._store.current.generation > 0 and (self._is_synchronized or self._has_own_value)
+        if self._is_ready and not self.is_fresh and ((is_trusted and not self._is_behind) or not self._has_peers):
+            self.is_fresh = True
+            self.became_fresh.send()

@@ -1,13 +1,13 @@
 """The protobuf messages of flagd's sync protocol, each behind gRPC's prefix: a compression flag and the size."""
 
 from collections.abc import Iterator
-from itertools import islice
+from itertools import chain, islice
 
 from onevalue.common.errors import RemoteProtocolError
 
 _VARINT, _LENGTH_DELIMITED = 0, 2
-_FIXED_SIZES = {1: 8, 5: 4}
-"""By protobuf wire type."""
+_FIXED_SIZES = {1: 8, 5: 4}  # by wire type
+_INVALID = "the request is not a valid protobuf message"
 
 
 def encode_response(flags: bytes) -> bytes:
@@ -26,22 +26,20 @@ def parse_request(data: bytes) -> tuple[str, str]:
         raise RemoteProtocolError("the request must be one uncompressed gRPC message")
     rest, strings = iter(data[5:]), {}
     for first in rest:
-        number, kind = divmod(_varint(rest, first), 8)
+        number, kind = divmod(_varint(chain([first], rest)), 8)
         size = _varint(rest) if kind in {_VARINT, _LENGTH_DELIMITED} else _FIXED_SIZES.get(kind, len(data))
         if kind != _VARINT:
             content = bytes(islice(rest, min(size, len(data))))
             if len(content) < size:
-                raise RemoteProtocolError("the request is not a valid protobuf message")
+                raise RemoteProtocolError(_INVALID)
             strings[number] = content.decode(errors="replace")
     return strings.get(1, ""), strings.get(2, "")
 
 
-def _varint(rest: Iterator[int], byte: int | None = None) -> int:
-    byte = next(rest, None) if byte is None else byte
-    number = shift = 0
-    while byte is not None:
-        number |= (byte & 0x7F) << shift
+def _varint(rest: Iterator[int]) -> int:
+    number = 0
+    for index, byte in enumerate(rest):
+        number |= (byte & 0x7F) << 7 * index
         if not byte >> 7:
             return number
-        byte, shift = next(rest, None), shift + 7
-    raise RemoteProtocolError("the request is not a valid protobuf message")
+    raise RemoteProtocolError(_INVALID)

@@ -79,8 +79,6 @@ class Call:
 
 
 class Server(Protocol):
-    """What a connection needs from its server."""
-
     requests: dict[str, int]
 
     def document(self, selector: str) -> bytes | None:
@@ -142,7 +140,6 @@ class SyncConnection:
         return self._h2.data_to_send()
 
     def handle_timer(self, now: float) -> None:
-        """End the calls that are overdue, and close the connection if it is idle."""
         if any(call.request is None for call in self.calls.values()):
             self._active_s = now
         for call in [each for each in self.calls.values() if now >= each.deadline_s]:
@@ -155,7 +152,6 @@ class SyncConnection:
             self.close()
 
     def check_tokens(self) -> None:
-        """End the calls that may no longer read."""
         for call in [each for each in self.calls.values() if not self._server.may_read(each.authorization)]:
             self._refuse(call, Status.UNAUTHENTICATED, _TOKEN_REQUIRED)
 

@@ -3,21 +3,19 @@
 from collections.abc import Sequence
 from functools import lru_cache
 from math import inf
-from typing import Any, Final
+from typing import Final
 
 from twisted.internet.interfaces import IAddress, IDelayedCall, IProtocolNegotiationFactory, IPushProducer
-from twisted.internet.protocol import Protocol, connectionDone
-from twisted.logger import Logger
+from twisted.internet.protocol import connectionDone
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from onevalue.common.addresses import HttpAddress
 from onevalue.common.early_ports import EarlyPorts
-from onevalue.common.logs import LimitedLog
 from onevalue.common.scheduler import FanOut, cancel
-from onevalue.common.services import CONNECTIONS_PERCENT_MAX, ClientsService, readable_address
+from onevalue.common.services import ClientConnection, ClientsService, readable_address, share_of
 from onevalue.document.flag_export import Export, export
-from onevalue.features.flags.export_gate import ExportGate
+from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.grpc_messages import encode_response
 from onevalue.features.flags.sync_protocol import METHODS, READ_TIME_MAX_S, SyncConnection
 from onevalue.node.http_endpoint import endpoint_of
@@ -40,28 +38,25 @@ class SyncService(ClientsService):
 
     name = "flagd"
     meaning = "flagd sync protocol"
-    _log = Logger(namespace="onevalue.features.flags")
 
-    def __init__(self, world: World, address: HttpAddress, store: Store, gate: ExportGate, *, anonymous: bool) -> None:
+    def __init__(
+        self, world: World, address: HttpAddress, store: Store, freshness: Freshness, *, anonymous: bool
+    ) -> None:
         endpoint = endpoint_of(EarlyPorts(world.reactor), address.description)
-        super().__init__(
-            world.reactor, endpoint, max(1, world.connections_max * CONNECTIONS_PERCENT_MAX // 100), EVENTS
-        )
+        super().__init__(world.reactor, endpoint, share_of(world.connections_max), EVENTS)
         self.requests = dict.fromkeys(METHODS, 0)
-        self._address, self._store, self._gate = address, store, gate
+        self._address, self._store, self._freshness = address, store, freshness
         self._access, self._anonymous = world.access, anonymous
-        self._lines = LimitedLog(self._log, world.reactor.seconds)
         self._state: State | None = None  # the one that `_documents` exports
         self._export: Export | None = None
         self._next_tick: IDelayedCall | None = None
         self._fan_out: FanOut[Connection] = FanOut(world.reactor, self.connections.values, Connection.flush)
         store.observe(lambda _: self._fan_out.notify() if self.connections else None)
-        gate.opened.connect(self._fan_out.notify)
+        freshness.became_fresh.connect(self._fan_out.notify)
         world.access.changed.connect(self._tokens_changed)
 
     def document(self, selector: str) -> bytes | None:
-        """See `sync_protocol.Server`."""
-        if not self._gate.is_open:
+        if not self._freshness.is_fresh:
             return None
         if self._state is not self._store.here:
             self._export = flags = export(self._store.here.value, self._export)
@@ -70,16 +65,13 @@ class SyncService(ClientsService):
         return self._documents(selector.removeprefix("flagSetId="))
 
     def may_read(self, authorization: Sequence[bytes]) -> bool:
-        """See `sync_protocol.Server`."""
         return self._anonymous or self._access.may_read(authorization)
 
     def report(self, event: str, peer: str, why: str) -> None:
-        """See `sync_protocol.Server`."""
         self.events[event] += 1
-        self._lines.info("refused the flagd client at {peer}: {why}", peer=peer, why=why)
+        self.lines.info("refused the flagd client at {peer}: {why}", peer=peer, why=why)
 
     def exposure(self) -> list[str]:
-        """Return a security warning if other hosts can read the flags, or overhear them."""
         where = f"the {self.meaning} on {self._address}"
         if not self._address.open_to_others:
             return []
@@ -115,55 +107,39 @@ class SyncService(ClientsService):
 
 
 @implementer(IPushProducer)
-class Connection(Protocol):
+class Connection(ClientConnection):
     """Connects a `SyncConnection` to its socket, and takes output from it only while the client reads."""
-
-    transport: Any  # ITransport lacks methods that every transport has
 
     def __init__(self, service: SyncService) -> None:
         self._service = service
         self._blocked_s = inf  # since when the client has not read, or the connection has been closing
-        self._host: str | None = None
 
     def connectionMade(self) -> None:
-        """Register the client, or disconnect it if there are too many."""
         service, peer = self._service, self.transport.getPeer()
         self._sync = SyncConnection(service, readable_address(peer), service.reactor.seconds())
-        if not service.admits(peer):
+        if service.admits(peer):
+            self._register(service, self._sync)
+            self.flush()
+        else:
             self.cut_off()
-            return
-        service.connections[self._sync] = self
-        self._host = service.hosts.add(peer)
-        if hasattr(peer, "port"):
-            self.transport.setTcpNoDelay(True)
-            self.transport.setTcpKeepAlive(True)  # frees the slot of a client whose host has vanished
-        self.transport.registerProducer(self, True)
-        self.flush()
 
     def dataReceived(self, data: bytes) -> None:
-        """Handle input, and respond."""
         if self._sync.is_closed:
             self.cut_off()
         self._sync.receive_data(data, self._service.reactor.seconds())
         self.flush()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:  # noqa: ARG002  # Protocol's signature
-        """Release the client's resources."""
         self._blocked_s = -inf
-        self._service.hosts.remove(self._host)
-        self._service.forget(self._sync)
+        self._unregister(self._service, self._sync)
 
     def pauseProducing(self) -> None:
         """Stop taking output, so that the client gets only the newest document once it reads again."""
         self._blocked_s = min(self._blocked_s, self._service.reactor.seconds())
 
     def resumeProducing(self) -> None:
-        """Take output again."""
         self._blocked_s = inf
         self.flush()
-
-    def stopProducing(self) -> None:
-        """Do nothing: `connectionLost` follows."""
 
     def flush(self) -> None:
         """Write as much as the socket accepts, and close it after the protocol's last output."""
@@ -186,11 +162,9 @@ class Connection(Protocol):
             self.flush()
 
     def finish_up(self) -> None:
-        """End the calls, and close the connection."""
         self._sync.close()
         self.flush()
 
     def cut_off(self) -> None:
-        """Abort the connection."""
         self._blocked_s = -inf
         self.transport.abortConnection()

@@ -16,7 +16,6 @@ from onevalue.web.access import Access
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
-    """Build the Redis protocol server."""
     assert config.redis is not None, "the option is set"
     database = Database(
         store=parts.store,

@@ -5,20 +5,19 @@
 - `commands` implements the commands, and `resp` the wire format.
 """
 
-from typing import Any, Final
+from typing import Final
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IAddress, IDelayedCall, IHalfCloseableProtocol, IPushProducer
-from twisted.internet.protocol import Protocol, connectionDone
+from twisted.internet.protocol import connectionDone
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from onevalue.common.errors import ForbiddenError, NotReadyError, OneValueError, RemoteProtocolError
-from onevalue.common.logs import LimitedLog
 from onevalue.common.scheduler import FanOut, RequestTime, cancel
 from onevalue.common.secret_files import Right, agree
-from onevalue.common.services import CONNECTIONS_PERCENT_MAX, ClientsService
+from onevalue.common.services import ClientConnection, ClientsService, share_of
 from onevalue.common.types import Address, Reactor
 from onevalue.features.redis.commands import RedisSession
 from onevalue.features.redis.database import Database, RefusalError
@@ -45,13 +44,7 @@ EVENTS: Final = (
 
 
 class RedisService(ClientsService):
-    """The Redis protocol server.
-
-    Args:
-        reactor: clock and delayed calls.
-        address: where to listen.
-        database: the value and its access rules.
-        connections_max: the node's connection limit, of which Redis clients get CONNECTIONS_PERCENT_MAX.
+    """The Redis protocol server. Its clients get a share of `connections_max`, the node's limit.
 
     Attributes:
         turn: shares the reactor's time among clients.
@@ -63,11 +56,10 @@ class RedisService(ClientsService):
     _log = Logger(namespace="onevalue.features.redis")
 
     def __init__(self, reactor: Reactor, address: Address, database: Database, connections_max: int) -> None:
-        super().__init__(reactor, address, max(1, connections_max * CONNECTIONS_PERCENT_MAX // 100), EVENTS)
+        super().__init__(reactor, address, share_of(connections_max), EVENTS)
         self.database = database
         self.requests = database.requests
         self.turn = RequestTime(reactor)
-        self.lines = LimitedLog(self._log, reactor.seconds)
         self.incomplete_size = 0
         self._tokens = database.tokens()
         self._fan_out: FanOut[RedisSession] = FanOut(reactor, lambda: database.listeners, self._notify)
@@ -88,7 +80,6 @@ class RedisService(ClientsService):
     # Clients
 
     def buildProtocol(self, addr: IAddress | None) -> "Connection | None":
-        """Return the protocol for a new client, or None to reject it if there are too many."""
         return Connection(self) if self.admits(addr) else None
 
     def _notify(self, session: RedisSession) -> None:
@@ -98,14 +89,13 @@ class RedisService(ClientsService):
 
 
 @implementer(IPushProducer, IHalfCloseableProtocol)
-class Connection(Protocol):
+class Connection(ClientConnection):
     """The server side of one connection.
 
     Requests are handled one at a time. Reading pauses while a request waits for the disk, for the scheduler, or for the
     client to read.
     """
 
-    transport: Any  # ITransport lacks methods that every transport has
     _log = Logger(namespace="onevalue.features.redis")
 
     def __init__(self, service: RedisService) -> None:
@@ -126,12 +116,7 @@ class Connection(Protocol):
     # Called by Twisted
 
     def connectionMade(self) -> None:
-        """Register the client."""
-        self.transport.setTcpNoDelay(True)  # a push and a reply may be sent back to back
-        self.transport.setTcpKeepAlive(True)  # frees the slot of a client whose host has vanished
-        self.transport.registerProducer(self, True)
-        self._service.connections[self._session] = self
-        self._host = self._service.hosts.add(self.transport.getPeer())
+        self._register(self._service, self._session)
         self._expect_token()
 
     def dataReceived(self, data: bytes) -> None:
@@ -155,11 +140,9 @@ class Connection(Protocol):
         """Do nothing: the server never half-closes."""
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:  # noqa: ARG002  # Protocol's signature
-        """Release the client's resources."""
         self._end()
         cancel(self._deadline)
-        self._service.hosts.remove(self._host)
-        self._service.forget(self._session)
+        self._unregister(self._service, self._session)
 
     def pauseProducing(self) -> None:
         """Stop handling requests, and give the client BEHIND_TIME_MAX_S to read its pending replies."""
@@ -174,9 +157,6 @@ class Connection(Protocol):
             self._set_deadline(None)
             self.notify()
             self._resume()
-
-    def stopProducing(self) -> None:
-        """Do nothing: `connectionLost` follows."""
 
     # Called by the service
 
@@ -194,7 +174,6 @@ class Connection(Protocol):
             self._close()
 
     def cut_off(self) -> None:
-        """Abort the connection."""
         self._end()
         self.transport.abortConnection()
 

@@ -25,7 +25,6 @@ from zope.interface import implementer
 
 from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import LocalProtocolError, OneValueError, RemoteProtocolError
-from onevalue.common.logs import LimitedLog
 from onevalue.common.scheduler import Scheduler, cancel, next_turn
 from onevalue.common.services import STOP_GRACE_S, ClientsService
 from onevalue.common.types import Address, Reactor
@@ -68,8 +67,6 @@ class RpcService(ClientsService):
     """The agent RPC server.
 
     Args:
-        reactor: clock and threads.
-        address: where to listen.
         side: the gossip engine's Serf interface.
         stats: returns the sections of `stats`.
         leave: leaves the cluster and stops the process.
@@ -78,7 +75,6 @@ class RpcService(ClientsService):
     Attributes:
         turns: schedules requests across reactor iterations.
         commands: executes the requests.
-        lines: a rate-limited log.
         key: the auth key, as bytes.
     """
 
@@ -99,7 +95,6 @@ class RpcService(ClientsService):
     ) -> None:
         super().__init__(reactor, address, CONNECTIONS_MAX, EVENTS)
         self.turns = Scheduler(reactor)
-        self.lines = LimitedLog(self._log, reactor.seconds)
         self.key = _encoded(key)
         self.requests = dict.fromkeys(rpc.REQUESTS, 0)
         self._leave = leave
@@ -136,7 +131,6 @@ class RpcService(ClientsService):
         self.cut_all_off()
 
     def buildProtocol(self, addr: IAddress | None) -> "RpcConnection | None":  # noqa: ARG002  # Factory's signature
-        """Return the protocol for a new client, or None to reject it if there are too many."""
         if len(self.connections) >= CONNECTIONS_MAX or not self.running:
             self.events["clients_refused"] += 1
             return None
@@ -161,8 +155,6 @@ class RpcService(ClientsService):
 
 @implementer(IHalfCloseableProtocol)
 class RpcConnection(Protocol):
-    """The server side of one connection."""
-
     transport: Any  # ITransport lacks methods that every transport has
     _log = Logger()
 
@@ -185,7 +177,6 @@ class RpcConnection(Protocol):
         Deferred.fromCoroutine(self._serve()).addErrback(self._failed)
 
     def dataReceived(self, data: bytes) -> None:
-        """Queue incoming requests."""
         self._incoming.feed(data)
 
     def readConnectionLost(self) -> None:
@@ -196,7 +187,6 @@ class RpcConnection(Protocol):
         """Do nothing: the server never half-closes."""
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:  # noqa: ARG002  # Protocol's signature
-        """Release the client's resources."""
         self.quiesce()
         self._outgoing.gone()
         self._service.forget(self)
@@ -216,7 +206,6 @@ class RpcConnection(Protocol):
         self._outgoing.finish()
 
     def cut_off(self) -> None:
-        """Abort the connection."""
         self.quiesce()
         self._outgoing.cut_off()
 

@@ -355,7 +355,7 @@ def _cluster(feature_fields: Part) -> Part:
         "value_file": {"type": ["object", "null"], "description": "the path, health and tag of --value-file"},
         **{
             name: {"type": ["object", "null"], "description": f"the address, clients and requests of --{name}"}
-            for name in ("rpc", "redis")
+            for name in ("rpc", "redis", "flagd")
         },
         "last_contact_s": ref("LastContact"),
         "reactor": record(

@@ -2,7 +2,6 @@
 
 import json
 import random
-from dataclasses import replace
 
 from h2 import events
 from h2.connection import H2Connection
@@ -18,7 +17,7 @@ from onevalue.features.flags.sync_protocol import CALLS_MAX, READ_TIME_MAX_S, WA
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
-from onevalue.store.store import Source
+from onevalue.store.store import Source, Store
 from onevalue.web.access import Access
 from tests.support.redis_node import Client as Socket
 from tests.support.redis_node import TurnReactor
@@ -383,37 +382,43 @@ class StartingNodeTests(SyncTestCase):
 
 
 class FreshnessTests(SynchronousTestCase):
-    def setUp(self):
-        self.freshness = Freshness(has_peers=True)
+    def start(self, generation, *, has_peers=True):
+        self.store = Store(state(generation))
+        return Freshness(self.store, has_peers=has_peers)
 
     def test_a_node_without_peers_exports_its_initial_value(self):
-        freshness = Freshness(has_peers=False)
-        freshness.initial_sync_ended(state(0))
-        assert freshness.allows(state(0))
+        freshness = self.start(0, has_peers=False)
+        freshness.initial_sync_ended()
+        assert freshness.is_fresh
 
     def test_nothing_is_exported_during_the_initial_sync(self):
-        self.freshness.message_received(SyncMessage("n2", True, state(1)), state(1))
-        assert not self.freshness.allows(state(1))
-        self.freshness.initial_sync_ended(state(1))
-        assert self.freshness.allows(state(1))
+        freshness = self.start(1)
+        freshness.message_received(SyncMessage("n2", True, state(1)))
+        assert not freshness.is_fresh
+        freshness.initial_sync_ended()
+        assert freshness.is_fresh
 
     def test_empty_members_export_nothing_until_one_is_written_to(self):
-        self.freshness.message_received(SyncMessage("n2", False, state(0)), state(0))
-        self.freshness.initial_sync_ended(state(0))
-        assert [self.freshness.allows(state(each)) for each in (0, 1)] == [False, True]
+        freshness = self.start(0)
+        freshness.message_received(SyncMessage("n2", False, state(0)))
+        freshness.initial_sync_ended()
+        assert not freshness.is_fresh
+        self.store.merge(state(1), Source.EVENT)
+        assert freshness.is_fresh
 
     def test_an_empty_node_that_joins_late_does_not_trust_a_replayed_event(self):
-        self.freshness.initial_sync_ended(state(0))
-        self.freshness.state_changed(Source.EVENT)
-        self.freshness.timed_out()
-        assert not self.freshness.allows(state(3))
-        self.freshness.message_received(SyncMessage("n2", False, state(7)), state(7))
-        assert self.freshness.allows(state(7))
+        freshness = self.start(0)
+        freshness.initial_sync_ended()
+        self.store.merge(state(3), Source.EVENT)
+        freshness.stop_waiting()
+        assert not freshness.is_fresh
+        freshness.message_received(SyncMessage("n2", False, state(3)))
+        assert freshness.is_fresh
 
     def test_a_response_that_only_names_a_concurrent_state_is_not_enough(self):
-        named = SyncMessage("n2", False, None, named=state(5).tag)
-        self.freshness.message_received(named, state(9))
-        self.freshness.initial_sync_ended(state(9))
-        assert not self.freshness.allows(state(9))
-        self.freshness.message_received(replace(named, named=state(10).tag), state(10))
-        assert self.freshness.allows(state(10))
+        freshness = self.start(9)
+        freshness.message_received(SyncMessage("n2", False, None, named=state(5).tag))
+        freshness.initial_sync_ended()
+        assert not freshness.is_fresh
+        freshness.message_received(SyncMessage("n2", False, None, named=self.store.current.tag))
+        assert freshness.is_fresh
