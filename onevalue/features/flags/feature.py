@@ -36,7 +36,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     if config.flagd is not None:
         from onevalue.features.flags.sync_server import SyncService
 
-        server = SyncService(world, config.flagd, parts.store, gate.freshness, anonymous=config.flagd_anonymous)
+        server = SyncService(config, world, parts.store, health, gate.freshness)
         built = replace(built, services=[server], connections_max=server.connections_max, clients=server.figures)
         built = replace(built, exposure=server.exposure)
     return replace(built, copies=[gate], gauges=lambda: {name: read() for name, read in gauges.items()})

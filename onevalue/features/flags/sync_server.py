@@ -10,17 +10,17 @@ from twisted.internet.protocol import connectionDone
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from onevalue.common.addresses import HttpAddress
 from onevalue.common.early_ports import EarlyPorts
 from onevalue.common.scheduler import FanOut, cancel
 from onevalue.common.services import ClientConnection, ClientsService, readable_address, share_of
-from onevalue.document.flag_export import Export, export
+from onevalue.document.flag_export import Export
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.grpc_messages import encode_response
+from onevalue.features.flags.health import FlagHealth
 from onevalue.features.flags.sync_protocol import METHODS, READ_TIME_MAX_S, SyncConnection
+from onevalue.node.config import NodeConfig
 from onevalue.node.http_endpoint import endpoint_of
 from onevalue.node.world import World
-from onevalue.store.state import State
 from onevalue.store.store import Store
 
 SELECTORS_MAX: Final = 256
@@ -34,34 +34,31 @@ EVENTS: Final = ("refused", "withheld", "malformed", "clients_refused", "clients
 
 @implementer(IProtocolNegotiationFactory)
 class SyncService(ClientsService):
-    """Pushes this host's flags to flagd's in-process providers. With `anonymous`, they never need a token."""
+    """Pushes this host's flags to flagd's in-process providers."""
 
     name = "flagd"
     meaning = "flagd sync protocol"
 
-    def __init__(
-        self, world: World, address: HttpAddress, store: Store, freshness: Freshness, *, anonymous: bool
-    ) -> None:
-        endpoint = endpoint_of(EarlyPorts(world.reactor), address.description)
+    def __init__(self, config: NodeConfig, world: World, store: Store, health: FlagHealth, gate: Freshness) -> None:
+        assert config.flagd is not None, "the option is set"
+        endpoint = endpoint_of(EarlyPorts(world.reactor), config.flagd.description)
         super().__init__(world.reactor, endpoint, share_of(world.connections_max), EVENTS)
         self.requests = dict.fromkeys(METHODS, 0)
-        self._address, self._store, self._freshness = address, store, freshness
-        self._access, self._anonymous = world.access, anonymous
-        self._state: State | None = None  # the one that `_documents` exports
-        self._export: Export | None = None
+        self._address, self._health, self._freshness = config.flagd, health, gate
+        self._access, self._anonymous = world.access, config.flagd_anonymous
+        self._export: Export | None = None  # the source of `_documents`
         self._next_tick: IDelayedCall | None = None
         self._fan_out: FanOut[Connection] = FanOut(world.reactor, self.connections.values, Connection.flush)
         store.observe(lambda _: self._fan_out.notify() if self.connections else None)
-        freshness.became_fresh.connect(self._fan_out.notify)
+        gate.became_fresh.connect(self._fan_out.notify)
         world.access.changed.connect(self._tokens_changed)
 
     def document(self, selector: str) -> bytes | None:
         if not self._freshness.is_fresh:
             return None
-        if self._state is not self._store.here:
-            self._export = flags = export(self._store.here.value, self._export)
+        if (flags := self._health.export) is not self._export:
+            self._export = flags
             self._documents = lru_cache(SELECTORS_MAX)(lambda name: encode_response(flags.flagd_json(name)))
-            self._state = self._store.here
         return self._documents(selector.removeprefix("flagSetId="))
 
     def may_read(self, authorization: Sequence[bytes]) -> bool:
