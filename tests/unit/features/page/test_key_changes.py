@@ -87,13 +87,13 @@ class EditorTests(SynchronousTestCase):
 
     def save(self, meanwhile, edited):
         node = PageNode({"flags": {"f": RULES}})
-        node.write("PATCH", {"flags": {"f": meanwhile}})
+        node.write("PATCH", {"flags": {"f": meanwhile}}, force="true")
         found = node.preview("set", ".flags.f", json.dumps(edited), base=json.dumps(RULES)).json
         return json.loads(found["patch"]), found["warnings"]
 
     def test_only_the_edited_fields_are_written(self):
         patch = {"flags": {"f": {"targeting": self.EDITED["targeting"]}}}
-        for meanwhile in ({"state": "DISABLED"}, {"metadata": {"owner": "ann"}}, {"variants": {"more": True}}):
+        for meanwhile in ({"state": "DISABLED"}, {"metadata": {"owner": "ann"}}, {"variants": {"on": None}}):
             assert self.save(meanwhile, self.EDITED) == (patch, [])
 
     def test_without_edits_nothing_is_written(self):
