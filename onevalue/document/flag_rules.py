@@ -51,11 +51,7 @@ _VERSION = re.compile(r"[vV]?[0-9]+(\.[0-9]+){0,2}([-+][0-9A-Za-z.+-]+)?")
 
 
 class Rules:
-    """Validates the targeting rules of one flag document.
-
-    Args:
-        shared: the rules in `$evaluators`, which other rules reference as `{"$ref": NAME}`.
-    """
+    """Validates the rules of one document. `shared` is its `$evaluators`, referenced as `{"$ref": NAME}`."""
 
     def __init__(self, shared: dict[str, Value]) -> None:
         self.shared = shared

@@ -20,7 +20,10 @@ KEYS_SHOWN_MAX = 10
 
 def transitions(base: State, state: State) -> list[tuple[Value, Value]]:
     """Return the value before and after a write, and the same for the hosts in a rollout's stage."""
-    return [(base.value, state.value), *([] if state.stage is None else [(base.newest, state.newest)])]
+    if state.stage is None:
+        return [(base.value, state.value)]
+    is_running = base.stage is not None and base.stage.key == state.stage.key
+    return [(base.value, state.value), (base.newest if is_running else base.value, state.newest)]
 
 
 def changed_keys(old: Any, new: Any, path: Path = ()) -> Iterator[tuple[Path, Any, Any]]:

@@ -25,6 +25,9 @@ RULES_TIME_MAX_S = 0.05
 REQUEST_TIME_MAX_S = 0.2
 """CPU time after which a bulk evaluation starts no further rule. The cheapest rules go first."""
 
+BYTE_COST_S = 1e-7
+"""Estimated CPU time per byte of a rule without loops, until it has been measured."""
+
 TICK_S = 0.005
 """Interval between repeated attempts to interrupt rules that have exceeded their time limit."""
 
@@ -51,7 +54,7 @@ class Flag:
     def __init__(self, exported: ExportedFlag, metadata: Mapping[str, Value]) -> None:
         self.exported, self._key = exported, exported.name
         self.static: Response | None = None
-        self.cost_s = TICK_S if exported.kind is FLAGD and _MAY_BE_SLOW.search(repr(exported.source)) else 0.0
+        self.cost_s = 0.0
         self._by_result: dict[str, Response] = {}  # no errors, so a few entries per variant at most
         if exported.fault:
             why = f"{self._key} is not a valid flag in flagd's format: {exported.fault}"
@@ -61,9 +64,11 @@ class Flag:
         self._metadata = {**metadata, **labels(self._definition.get("metadata"))}
         if "targeting" not in self._definition or self._definition["state"] == "DISABLED":
             self.static = self._response_for(None)
+        else:
+            has_loop = exported.kind is FLAGD and _MAY_BE_SLOW.search(repr(exported.source))
+            self.cost_s = RULES_TIME_MAX_S if has_loop else exported.size * BYTE_COST_S
 
     def evaluate(self, user: EvaluationContext) -> Response:
-        """Return the value of the flag for a user, or an OFREP error."""
         if self.static is not None:
             return self.static
         try:
@@ -116,7 +121,7 @@ def evaluate_all(flags: Sequence[Flag], user: EvaluationContext) -> list[Respons
         if frame is not None and _is_interpreter_frame(frame) and time.thread_time() >= started_s + RULES_TIME_MAX_S:
             raise _TimeLimitError
 
-    rules = sorted((each for each in flags if not (each.static or each.exported.audience)), key=lambda f: f.cost_s)
+    rules = sorted((each for each in flags if each.static is None), key=lambda each: each.cost_s)
     if rules:
         signal.signal(signal.SIGPROF, end)
         signal.setitimer(signal.ITIMER_PROF, RULES_TIME_MAX_S, TICK_S)

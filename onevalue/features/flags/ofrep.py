@@ -69,7 +69,6 @@ class Ofrep:
         self._flags: Mapping[str, Flag] = {}
 
     def add_to(self, app: Klein) -> None:
-        """Register the routes on `app`."""
         app.route("/ofrep/v1/evaluate/flags", methods=["POST"])(self.evaluate_all)
         app.route("/ofrep/v1/evaluate/flags/", methods=["POST"])(self.evaluate_all)
         app.route("/ofrep/v1/evaluate/flags/<path:key>", methods=["POST"])(self.evaluate)

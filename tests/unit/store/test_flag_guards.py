@@ -4,6 +4,7 @@ import json
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.features.tokens.scopes import ABANDONED_AFTER_S
 from onevalue.store.flag_guards import changed_keys
 from onevalue.store.store import Source
 from tests.support.golden import check_wording
@@ -153,6 +154,14 @@ class ScopeTests(SynchronousTestCase):
         refused = roll_out(node, {**RELEASE, "release.version": 2}, node.create("t", write=['."release.version"']))
         assert refused.status == 403
         check_wording(refused.json["detail"])
+
+    def test_it_can_replace_an_abandoned_rollout_of_a_new_flag(self):
+        node = holding(RELEASE)
+        assert roll_out(node, {**RELEASE, "nav": NAV}).status == 200
+        node.clock.advance(ABANDONED_AFTER_S)
+        stage = {"on": ["n1"], "next": {**RELEASE, "web": 1}}
+        response = node.call(node.create("web", write=[".web"]), "PUT /v1/rollout", stage)
+        assert response.status == 200, response.body
 
     def test_it_can_write_names_that_are_free_or_its_own(self):
         for scope, fields in (

@@ -202,3 +202,13 @@ class TimeTests(SynchronousTestCase):
         statuses = dict(zip(flags, evaluate_all([*flags.values()], USERS[0]), strict=True))
         assert time.thread_time() - started_s < 3 * REQUEST_TIME_MAX_S
         assert {name for name, (status, _) in statuses.items() if status == 200} == quick.keys()
+
+    def test_a_large_segment_in_many_flags_does_not_stall_the_node(self) -> None:
+        nav: Value = {"enabled": True, "enabled_for": {"segments": {"s": True}}}
+        segment: Value = {f"a{number}": {"b": True} for number in range(3000)}
+        shop: Value = {"enabled": True, "enabled_for": {"users": {"ann": True}}}
+        flags = flags_of({**{f"f{number}": nav for number in range(1000)}, "segments": {"s": segment}, "shop": shop})
+        started_s = time.thread_time()
+        found = dict(zip(flags, evaluate_all([*flags.values()], USERS[0]), strict=True))
+        assert time.thread_time() - started_s < 1.5 * REQUEST_TIME_MAX_S
+        assert json.loads(found["shop"][1])["value"] is True
