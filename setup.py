@@ -80,9 +80,7 @@ setup(
             "axe-core-python>=0.1",  # accessibility checks; bundles the axe-core script
             "openfeature-provider-flagd>=0.6",  # feature flags through --flagd and --flags-file
             "openfeature-provider-ofrep>=0.3",  # feature flags through --ofrep
-            "django>=5",  # this and the next: examples in docs/python-client.md
-            "fastapi>=0.110",
-            "flask>=3",
+            "fastapi>=0.110",  # the example in docs/python-client.md
             "httpx>=0.27",  # FastAPI's test client
             "redis>=8.2",  # clients of --redis
             "txredisapi>=1.6",  # likewise

@@ -9,6 +9,7 @@ from pathlib import Path
 from urllib.request import urlopen
 
 HTTP_PORTS = {"one": 8080, "two": 8081, "three": 8082}
+FLAGD_PORTS = {"one": 8015, "two": 8016, "three": 8017}
 GOSSIP = {"one": "127.0.0.1:7946", "two": "127.0.0.1:7947", "three": "127.0.0.1:7948"}
 DIRECTORY = Path("demo")
 SETTINGS, SCHEMA = "tools/example/settings.yaml", "tools/example/schema.yaml"
@@ -18,7 +19,9 @@ GUIDE = """
 Three nodes share the settings of three teams. Open http://127.0.0.1:8080/ and flip a switch. Then watch the page while
 you run these in another terminal:
 
-    {onevalue} set .shop.checkout=false --for 10m -m INC-412
+    {python} tools/example/program.py &    # prints each change of two flags
+    {onevalue} flag .shop.checkout off --for 10m -m INC-412
+    {onevalue} flag .shop.new_navigation 60%
     {onevalue} get .shop.checkout --url 127.0.0.1:8082
     {onevalue} diff {settings}
     {onevalue} audit .shop.checkout
@@ -28,6 +31,7 @@ Then kill node three and restart it:
     kill -9 {pid}
     {restart}      # stop it with Ctrl-C
 
+OpenFeature's flagd providers find the flags at port 8015 (docs/feature-flags.md).
 Press Ctrl-C here to stop the nodes. Their data and logs remain in {directory}/.
 """
 
@@ -35,7 +39,8 @@ Press Ctrl-C here to stop the nodes. Their data and logs remain in {directory}/.
 def command(name: str) -> list[str]:
     """Return the command line of one node."""
     where = ["--bind", GOSSIP[name], "--http", str(HTTP_PORTS[name]), "--join", ",".join(GOSSIP.values())]
-    return [str(ONEVALUE), "run", "--name", name, *where, "--data-dir", str(DIRECTORY / name), "--schema", SCHEMA]
+    serves = ["--flagd", str(FLAGD_PORTS[name]), "--ofrep", "--schema", SCHEMA]
+    return [str(ONEVALUE), "run", "--name", name, *where, "--data-dir", str(DIRECTORY / name), *serves]
 
 
 def responds(url: str) -> bool:
@@ -84,10 +89,8 @@ def main() -> None:
         write_example()
         shown = ONEVALUE.relative_to(Path.cwd()) if ONEVALUE.is_relative_to(Path.cwd()) else ONEVALUE
         restart = " ".join([str(shown), *command("three")[1:]])
-        pid = nodes["three"].pid
-        print(
-            GUIDE.format(directory=DIRECTORY, onevalue=shown, pid=pid, restart=restart, settings=SETTINGS), flush=True
-        )
+        names = {"directory": DIRECTORY, "onevalue": shown, "python": shown.with_name("python"), "settings": SETTINGS}
+        print(GUIDE.format(**names, pid=nodes["three"].pid, restart=restart), flush=True)
         for node in nodes.values():
             node.wait()
     except KeyboardInterrupt:

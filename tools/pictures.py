@@ -168,7 +168,7 @@ def healthy(cluster: Cluster, camera: Camera) -> None:
     camera.shoot("history", f"{url}?view=history", "at web-1")
     camera.shoot("json", f"{url}?view=json", "Changed")
     camera.shoot("confirm", f"{url}?key=.shop.checkout", "place orders", click(CHECKOUT))
-    camera.shoot("rules", f"{url}?key=.shop.flags.new_navigation", "quarter", click("#key-edit"))
+    camera.shoot("rules", f"{url}?key=.shop.one_click", "saved card", click("#key-edit"))
     camera.shoot("add", url, "login_rps", click("#add"))
     camera.shoot("undo", url, "INC-411", click("#history button"))
     camera.shoot("edit", url, "INC-411", click("#edit"))

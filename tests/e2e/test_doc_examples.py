@@ -21,6 +21,7 @@ FOLLOWED = [page for page in PAGES if marks_of(page).exists()]
 
 NEEDED = {
     "docs/serf-tools.md": ["serf"],
+    "docs/ofrep.md": ["nginx"],
     "docs/redis.md": ["redis-cli"],
     "docs/recipes/haproxy.md": ["haproxy", "socat"],
     "docs/recipes/nginx.md": ["nginx"],

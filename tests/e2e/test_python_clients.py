@@ -61,12 +61,7 @@ assert "twisted" not in sys.modules
 print("done")
 """
 
-ASKS = {
-    "fastapi": "from fastapi.testclient import TestClient\ngot = TestClient(app).get('/').json()",
-    "flask": "got = app.test_client().get('/').get_json()",
-    "django": "import json, django.test\ngot = json.loads(page(django.test.RequestFactory().get('/')).content)",
-}
-"""How to ask the application of each framework for its page."""
+ASK = "from fastapi.testclient import TestClient\nprint(TestClient(app).get('/').json())"
 
 
 async def runs(program: str, node: Node, sandbox: Sandbox) -> str:
@@ -90,15 +85,12 @@ async def test_a_plain_program_never_loads_twisted(sandbox: Sandbox) -> None:
 
 
 @pytest.mark.clients
-@pytest.mark.parametrize("framework", list(ASKS))
 @ensure_deferred
-async def test_a_web_application_has_the_value_in_memory(sandbox: Sandbox, framework: str) -> None:
-    """The example of docs/python-client.md, with the real framework."""
-    if find_spec(framework) is None:
-        demand(f"no {framework}: pip install {framework}")
-    [example] = [each.code for each in blocks_of("docs/python-client.md") if each.code.startswith(f"from {framework}")]
+async def test_the_documented_web_application_reads_a_flag(sandbox):
+    if find_spec("fastapi") is None:
+        demand("no fastapi: pip install fastapi")
+    [example] = [each.code for each in blocks_of("docs/python-client.md") if each.code.startswith("from fastapi")]
     node = await sandbox.node("n").start()
     await node.call("PUT", "/v1/value", json={"checkout": True})
-    settings = "from django.conf import settings\nsettings.configure()\n" if framework == "django" else ""
-    output = await runs(f"{settings}{example}\n{ASKS[framework]}\nprint(got)", node, sandbox)
+    output = await runs(f"{example}\n{ASK}", node, sandbox)
     assert output.endswith("{'checkout': True}\n"), output

@@ -12,19 +12,19 @@ shop:
     items_max: 50
     reminder_after_h: 24
     ttl_days: 14
-  flags:
-    new_navigation:
-      state: ENABLED
-      variants: {"on": true, "off": false}
-      defaultVariant: "off"
-      targeting:
-        fractional: [["on", 25], ["off", 75]]
-      metadata: {description: The new menu for a quarter of users}
-    one_click:
-      state: ENABLED
-      variants: {"on": true, "off": false}
-      defaultVariant: "on"
-      metadata: {description: Buy with a saved card, owner: growth}
+  new_navigation:
+    description: The new menu
+    enabled: true
+    enabled_for:
+      percent: 25
+      users: {acme: true}
+  one_click:
+    state: ENABLED
+    variants: {"on": true, "off": false}
+    defaultVariant: "off"
+    targeting:
+      if: [{and: [{var: has_card}, {"==": [{var: country}, DE]}]}, "on"]
+    metadata: {description: Buy with a saved card, owner: growth}
   limits:
     api_burst: 2400
     api_rps: 800
