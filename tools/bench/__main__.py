@@ -1,4 +1,4 @@
-"""Run the benchmarks and print the tables of docs/benchmarks.md. Options select single tables."""
+"""Run the benchmarks, and write their tables into docs/benchmarks.md. Options select single tables."""
 
 import argparse
 import os
@@ -13,6 +13,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from tools.bench import checks, flag_delivery, footprint, latency, peers, throughput
+from tools.bench.tables import with_tables
+
+PAGE = Path(__file__).parents[2] / "docs" / "benchmarks.md"
 
 BENCHMARKS: dict[str, Callable[..., str]] = {
     "reads": throughput.reads,
@@ -41,17 +44,22 @@ def machine() -> str:
 def main() -> None:
     """Run the selected benchmarks."""
     parser = argparse.ArgumentParser(prog="python -m tools.bench", description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="take few samples, to check that the benchmarks work")
+    parser.add_argument("--quick", action="store_true", help="take few samples, and leave the page as it is")
     for name, benchmark in BENCHMARKS.items():
         parser.add_argument(f"--{name}", action="store_true", help=benchmark.__doc__)
     options = parser.parse_args()
     if shutil.which("wrk") is None:
         parser.error("wrk is not installed: install the Debian package wrk")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # unwind, so that child processes are stopped
-    print(f"Machine: {machine()}.", flush=True)
-    for name in [name for name in BENCHMARKS if getattr(options, name)] or BENCHMARKS:
+    print(line := f"Machine: {machine()}.", flush=True)
+    chosen = [name for name in BENCHMARKS if getattr(options, name)]
+    for name in chosen or BENCHMARKS:
         with tempfile.TemporaryDirectory() as directory:
-            print(f"\n{BENCHMARKS[name](Path(directory), quick=options.quick)}", flush=True)
+            tables = BENCHMARKS[name](Path(directory), quick=options.quick)
+        print(f"\n{tables}", flush=True)
+        page = with_tables(PAGE.read_text(encoding="utf-8"), tables)
+        if not options.quick:
+            PAGE.write_text(page if chosen else re.sub("(?m)^Machine: .*", line, page), encoding="utf-8")
 
 
 if __name__ == "__main__":

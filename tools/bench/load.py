@@ -20,6 +20,7 @@ COUNTER = "<n>"
 SCRIPT = """
 wrk.method = "{method}"
 wrk.headers["Content-Type"] = "application/json"
+if {close} then wrk.headers["Connection"] = "close" end
 local body, trace, n = [====[{body}]====], {trace}, os.time() % 1000 * 1000000
 if body ~= "" then wrk.body = body end
 local counts = body:find("{counter}")
@@ -27,7 +28,7 @@ if counts or trace then
   request = function()
     n = n + 1
     if counts then wrk.body = body:gsub("{counter}", n) end
-    if trace then wrk.headers["X-Request-Id"] = tostring(n) end
+    if trace then wrk.headers["traceparent"] = string.format("00-%032x-%016x-01", n, n) end
     return wrk.format()
   end
 end
@@ -49,21 +50,23 @@ class Result(NamedTuple):
 
 @dataclass(frozen=True)
 class Load:
-    """A request to repeat. `server` is None if it is not installed. `trace` adds a unique header to each request."""
+    """A request to repeat. `server` is None if it is not installed. `trace` adds a unique `traceparent` to each."""
 
     server: Server | None
     method: str
     path: str
     body: bytes = b""
     trace: bool = False
+    close: bool = False
 
     def run(self) -> Result | None:
         """Send requests on all connections, each as soon as the previous response has arrived."""
         if self.server is None:
             return None
-        url, trace = f"http://{self.server.host}:{HTTP_PORT}{self.path}", str(self.trace).lower()
+        url = f"http://{self.server.host}:{HTTP_PORT}{self.path}"
+        flags = {"trace": str(self.trace).lower(), "close": str(self.close).lower()}
         with tempfile.NamedTemporaryFile("w", suffix=".lua") as script:
-            script.write(SCRIPT.format(method=self.method, body=self.body.decode(), trace=trace, counter=COUNTER))
+            script.write(SCRIPT.format(method=self.method, body=self.body.decode(), counter=COUNTER, **flags))
             script.flush()
             command = ["wrk", "-t1", f"-c{CONNECTIONS}", f"-d{DURATION_S}s", "--timeout=10s", "-s", script.name, url]
             before_s = self.server.cpu_s()

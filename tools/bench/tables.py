@@ -1,11 +1,23 @@
 """Format results as Markdown tables."""
 
+import re
 from collections.abc import Iterable, Sequence
 
 
 def table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
     """Return a table. A cell of None, a figure that was not measured, stays empty."""
     return "\n".join([_row(header), "|" + "---|" * len(header), *map(_row, rows)])
+
+
+def with_tables(page: str, tables: str) -> str:
+    """Return a page in which each of these tables replaces the one with the same first heading."""
+    for new in re.findall(r"(?m)(?:^\|.*\n)+", tables + "\n"):
+        heading = new[: new.index(" |") + 2]
+        old = re.findall(rf"(?m)(?<=\n\n){re.escape(heading)}.*\n(?:\|.*\n)+", page)
+        if len(old) != 1:
+            raise RuntimeError(f"docs/benchmarks.md needs exactly one table that starts with {heading}")
+        page = page.replace(old[0], new)
+    return page
 
 
 def _row(cells: Sequence[object]) -> str:

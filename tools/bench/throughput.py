@@ -20,10 +20,11 @@ def reads(directory: Path, *, quick: bool) -> str:
     rows = []
     flag = json.dumps(json.loads(LARGE)["flags"][FLAG]).encode()
     workloads = (
-        (describe(SMALL), SMALL, "", SMALL, False),
-        (describe(LARGE), LARGE, "", LARGE, False),
-        ("one flag of 400, by `?pointer=`", LARGE, f"?pointer=/flags/{FLAG}", flag, False),
-        ("60 flags, a unique header in each request", SMALL, "", SMALL, True),
+        (describe(SMALL), SMALL, "", SMALL, {}),
+        (describe(LARGE), LARGE, "", LARGE, {}),
+        ("one flag of 400, by `?pointer=`", LARGE, f"?pointer=/flags/{FLAG}", flag, {}),
+        ("60 flags, with a unique `traceparent`", SMALL, "", SMALL, {"trace": True}),
+        ("60 flags, with `Connection: close`", SMALL, "", SMALL, {"close": True}),
     )
     with (
         cluster(1, directory) as [node],
@@ -31,16 +32,16 @@ def reads(directory: Path, *, quick: bool) -> str:
         peers.etcd(directory) as etcd,
         peers.go(directory) as go,
     ):
-        for name, document, query, response, trace in workloads:
+        for name, document, query, response, headers in workloads:
             node.request("PUT", "/v1/value", document)
             if consul:
                 consul.request("PUT", "/v1/kv/key", response)
             if etcd:
                 etcd.request("POST", "/v3/kv/put", _etcd_body(value=b64encode(response).decode()))
             loads = (
-                Load(node, "GET", f"/v1/value.json{query}", trace=trace),
-                Load(consul, "GET", "/v1/kv/key?raw", trace=trace),
-                Load(etcd, "POST", "/v3/kv/range", _etcd_body(serializable=True), trace=trace),
+                Load(node, "GET", f"/v1/value.json{query}", **headers),
+                Load(consul, "GET", "/v1/kv/key?raw", **headers),
+                Load(etcd, "POST", "/v3/kv/range", _etcd_body(serializable=True), **headers),
             )
             ours, of_consul, of_etcd = map(_per_cpu_s, measure(loads, quick=quick))
             rows.append((name, ours, of_consul, of_etcd, None, _ratio(ours, of_consul, "Consul")))
