@@ -98,7 +98,6 @@ class Driver:
             left.callback(None)
 
     def stop(self) -> None:
-        """Cancel the timer, and set no new one."""
         self.is_open = False
         cancel(self._timer)
         self._timer = None
@@ -152,7 +151,6 @@ class Driver:
     # Receiver: what the transport calls -----------------------------------------------------------------------------
 
     def datagram_received(self, data: bytes, source: Address) -> None:
-        """See Receiver."""
         try:
             self._serf.receive_datagram(data, source, self._reactor.seconds())
         except Exception:  # noqa: BLE001  # like `guarded`, without its cost for every packet
@@ -160,7 +158,6 @@ class Driver:
         self.drain()
 
     def stream_received(self, message: StreamMessage) -> Outgoing | None:
-        """See Receiver."""
         reply: Outgoing | None = None
         with self.guarded("a stream"):
             reply = self._serf.receive_stream(message, self._reactor.seconds())
@@ -168,12 +165,10 @@ class Driver:
         return reply
 
     def stream_malformed(self, error: RemoteProtocolError, host: str) -> None:
-        """See Receiver."""
         self._serf.swim.stream_refused(error, host, self._reactor.seconds())
         self._log.info("rejected a gossip stream from {host}: {reason}", host=host, reason=str(error))
 
     def stream_ended(self, request_id: int, result: StreamMessage | Failure) -> None:
-        """See Receiver."""
         now = self._reactor.seconds()
         with self.guarded("the end of a stream"):
             if isinstance(result, Failure):

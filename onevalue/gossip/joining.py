@@ -177,8 +177,6 @@ def _gathered(push_pulls: list[Deferred[Errors]]) -> Deferred[Errors]:
 
 
 class Resolver:
-    """Looks up host names with the reactor's resolver."""
-
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
         self._asked: dict[str, float] = {}  # names whose lookup has not ended, and when it began
@@ -213,8 +211,6 @@ def _is_resolvable(host: str) -> bool:
 
 @implementer(IResolutionReceiver)
 class _Receiver:
-    """Collects the addresses of one host."""
-
     def __init__(self, ended: Callable[[], object]) -> None:
         self._ended = ended
         self._hosts: dict[str, None] = {}
@@ -224,12 +220,10 @@ class _Receiver:
         """See IResolutionReceiver."""
 
     def addressResolved(self, address: IAddress) -> None:
-        """See IResolutionReceiver."""
         found: Any = address
         self._hosts[found.host] = None
 
     def resolutionComplete(self) -> None:
-        """See IResolutionReceiver."""
         self._ended()
         if not self.done.called:
             self.done.callback(list(self._hosts))

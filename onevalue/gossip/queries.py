@@ -67,7 +67,6 @@ class QueryManager:
         self._answers: dict[str, Callable[[bytes], bytes]] = {}
 
     def query(self, request: QueryRequest) -> Deferred[QueryResult]:
-        """See IMembership."""
         filters: list[NodeFilter | TagFilter] = [NodeFilter(tuple(request.nodes))] if request.nodes else []
         filters += [TagFilter(tag, expression) for tag, expression in request.tags.items()]
         question = OutgoingQuery(
@@ -119,11 +118,9 @@ class QueryManager:
             self._drain()
 
     def answer_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
-        """See IMembership."""
         self._answers[name] = answer
 
     def change_keys(self, action: str, key: bytes, relay_factor: int) -> Deferred[KeyResult]:
-        """See IMembership."""
         return self.ask_about_keys(KeyAction[action.upper()], key, relay_factor).addCallback(_key_result)
 
     def ask_about_keys(self, action: KeyAction, key: bytes, relay_factor: int) -> Deferred[events.KeyOutcome]:

@@ -55,7 +55,6 @@ def lines_of(event: events.SerfEvent, local_name: str) -> list[Line]:
 
 
 def write_lines(log: LimitedLog, event: events.SerfEvent, lines: Sequence[Line]) -> None:
-    """Log an event of the gossip core."""
     write = log.error if isinstance(event, NameConflict) else log.info
     for line, fields in lines:
         write(line, **fields)

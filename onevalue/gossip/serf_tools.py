@@ -112,7 +112,6 @@ class SerfSide:
 
     @property
     def address(self) -> Address:
-        """The advertised address."""
         return self._serf.swim.local.address
 
     def move(self, host: str, http_tag: str) -> None:

@@ -184,25 +184,20 @@ class GossipService(Observable, Service):
     # IMembership ----------------------------------------------------------------------------------------------------
 
     def members(self) -> Sequence[Member]:
-        """See IMembership."""
         return self._serf.members()
 
     def lost(self) -> Sequence[Member]:
-        """See IMembership."""
         return self._serf.lost()
 
     def absent(self) -> Mapping[str, str]:
-        """See IMembership."""
         unreadable = self._serf.swim.unreadable.found(self._reactor.seconds())
         return absent(self._dialler.tried(), [*self.members(), *self.lost()], unreadable)
 
     def namesakes(self) -> Mapping[str, Sequence[str]]:
-        """See IMembership."""
         found = self._serf.names.namesakes(self._reactor.seconds())
         return {name: [short(*address) for address in addresses] for name, addresses in found.items()}
 
     def last_contact_s(self) -> float | None:
-        """See IMembership."""
         heard = self._serf.swim.last_heard
         return None if heard is None else max(0.0, self._reactor.seconds() - heard)
 
@@ -210,15 +205,12 @@ class GossipService(Observable, Service):
         """Do nothing: gossip already records contact with members."""
 
     def compare_held(self, held: Callable[[], bytes], heard: Callable[[str, bytes], None]) -> None:
-        """See IMembership."""
         self._serf.held, self._serf.heard_held = held, heard
 
     def problem(self) -> str | None:
-        """See IMembership."""
         return None
 
     def unreached(self) -> str | None:
-        """See IMembership."""
         return unreached(self._serf, self._dialler.own, self.serf_side.lacks)
 
     def exposure(self) -> Sequence[str]:
@@ -226,68 +218,54 @@ class GossipService(Observable, Service):
         return ()
 
     def filter_members(self, member_filter: MemberFilter) -> None:
-        """See IEngine."""
         self._serf.swim.screening.filter = member_filter
 
     def send_value_event(self, payload: bytes, direct: Sequence[Member]) -> None:
-        """See IMembership."""
         now, addresses = self._reactor.seconds(), _addresses(direct)
         raw = self._serf.user_event(EVENT_NAME, payload, coalesce=False, is_urgent=True, direct=addresses, now=now)
         self._newest_value_event = self.serf_side.sent(raw)
         self._driver.drain()
 
     def relay_value_event(self, raw: bytes, direct: Sequence[Member]) -> None:
-        """See IMembership."""
         self._newest_value_event = raw
         self._serf.relay_event(raw, direct=_addresses(direct), now=self._reactor.seconds())
         self._driver.drain()
 
     def copy_value_event(self, direct: Sequence[Member], raw: bytes | None = None) -> None:
-        """See IMembership."""
         for address in _addresses(direct):
             self._serf.swim.send_user(address, raw or self._newest_value_event, self._reactor.seconds())
         self._driver.drain()
 
     def send_event(self, name: str, payload: bytes, coalesce: bool) -> Deferred[None]:
-        """See IMembership."""
         return maybeDeferred(self.serf_side.send_event, name, payload, coalesce=coalesce)
 
     def query(self, request: QueryRequest) -> Deferred[QueryResult]:
-        """See IMembership."""
         return self._inquiries.query(request) if self._driver.is_open else fail(_not_running())
 
     def answer_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
-        """See IMembership."""
         self._inquiries.answer_query(name, answer)
 
     def change_keys(self, action: str, key: bytes, relay_factor: int) -> Deferred[KeyResult]:
-        """See IMembership."""
         return self._inquiries.change_keys(action, key, relay_factor) if self._driver.is_open else fail(_not_running())
 
     def force_leave(self, name: str, prune: bool) -> Deferred[None]:
-        """See IMembership."""
         return maybeDeferred(self.serf_side.force_leave, name, prune=prune)
 
     def rtt_s(self, one: str, other: str) -> float | None:
-        """See IMembership."""
         return self._serf.rtt_s(one, other)
 
     def join(self, addresses: Sequence[str]) -> Deferred[int]:
-        """See IMembership."""
         return self._joiner.join(addresses)
 
     def clocks(self) -> tuple[int, int, int]:
-        """See IMembership."""
         clocks = self._serf.clocks
         return clocks.member, clocks.event, clocks.query
 
     def status(self) -> Mapping[str, object]:
-        """See IMembership."""
         shown = status_of(self._serf, self._envelope, self._reactor.seconds())
         return {"engine": "gossip", "inbound_streams": self._transport.inbound, **shown}
 
     def figures(self) -> EngineFigures:
-        """See IMembership."""
         return figures_of(self._serf)
 
     def observe_engine(self, observer: Callable[[events.SerfEvent], None]) -> None:

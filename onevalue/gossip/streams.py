@@ -83,15 +83,12 @@ class MessageReader(Protocol):
         self._deadline: IDelayedCall | None = None
 
     def message_received(self, message: StreamMessage) -> None:
-        """Handle the message."""
         raise NotImplementedError
 
     def reading_failed(self, error: RemoteProtocolError) -> None:
-        """Handle the failure to read a message."""
         raise NotImplementedError
 
     def connectionMade(self) -> None:
-        """Start the timeout."""
         self._open_streams.append(self)
         self._deadline = self._context.reactor.callLater(self._time_max_s, self._timed_out)
 
@@ -125,7 +122,6 @@ class MessageReader(Protocol):
             self.transport.loseConnection()
 
     def abort(self) -> None:
-        """End the connection now."""
         self._over = True
         if self.transport is not None:
             cast("Any", self.transport).abortConnection()
@@ -280,17 +276,14 @@ class OutboundStream(MessageReader):
         self.done: Deferred[StreamMessage] = Deferred(lambda _: self.abort())
 
     def connectionMade(self) -> None:
-        """Send the request."""
         super().connectionMade()
         self.write(self._request).addErrback(lambda failure: self._fail(failure.getErrorMessage()))
 
     def message_received(self, message: StreamMessage) -> None:
-        """Close the connection, and fire `done` with the response."""
         self.close()
         self.done.callback(message)
 
     def reading_failed(self, error: RemoteProtocolError) -> None:
-        """Close the connection, and fail `done` with the error."""
         self.close()
         if not self.done.called:
             self.done.errback(Failure(error))
@@ -305,5 +298,4 @@ class StreamFactory(Factory):
         self._make = make
 
     def buildProtocol(self, addr: IAddress | None) -> Protocol | None:  # noqa: ARG002  # Twisted's signature
-        """Return the stream protocol for a new connection, or None to close it."""
         return self._make()

@@ -71,8 +71,6 @@ class Receiver(TypingProtocol):
 
 
 class Transport(TypingProtocol):
-    """Carries the packets and streams of one engine."""
-
     @property
     def inbound(self) -> int:
         """Number of open streams that other nodes opened."""
@@ -126,11 +124,9 @@ class Sockets:
 
     @property
     def inbound(self) -> int:
-        """See Transport."""
         return 0 if self._connections is None else self._connections.inbound
 
     def open(self, receiver: Receiver) -> None:
-        """See Transport."""
         host, port = self._bind
         udp = Udp(self._reactor, receiver.datagram_received, ipv6=":" in host)
         connections = Connections(
@@ -152,17 +148,14 @@ class Sockets:
         self._udp, self._connections = udp, connections
 
     def send(self, data: bytes, address: Address) -> None:
-        """See Transport."""
         if self._udp is not None:
             self._udp.send(data, address)
 
     def ask(self, request: StreamRequest) -> None:
-        """See Transport."""
         if self._connections is not None:
             self._connections.open(request)
 
     def close(self) -> "Deferred[Any]":
-        """See Transport."""
         ports, self._ports = self._ports, []
         closing = [] if self._connections is None else [self._connections.close()]
         return DeferredList([*closing, *(maybeDeferred(port.stopListening) for port in ports)], consumeErrors=True)

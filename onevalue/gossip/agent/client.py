@@ -121,7 +121,6 @@ class AgentLink:
         self._running = Deferred.fromCoroutine(self._run())
 
     def stop(self) -> None:
-        """Close all connections, and fail the pending requests."""
         self._stopped = True
         running, self._running = self._running, None
         self._apart.cancel()
@@ -304,7 +303,6 @@ class AgentConnection(Protocol):
         return answered
 
     def close(self, why: str) -> None:
-        """Close the connection if it is open, and fail the pending requests with the given reason."""
         if self.why_lost is not None:
             return
         self.why_lost = why
@@ -317,16 +315,13 @@ class AgentConnection(Protocol):
         self.lost.callback(why)
 
     def connectionMade(self) -> None:
-        """Start reading from the agent."""
         self._incoming = Incoming(self.transport, rpc.RESPONSE_SIZE_MAX)
         Deferred.fromCoroutine(self._listen())
 
     def dataReceived(self, data: bytes) -> None:
-        """See IProtocol."""
         self._incoming.feed(data)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
-        """See IProtocol."""
         self.close(reason.getErrorMessage())
 
     # What the agent sends

@@ -140,11 +140,9 @@ class AgentEngine(AgentRequests, Observable, Service):
     # What the agent knows
 
     def members(self) -> Sequence[Member]:
-        """See IMembership."""
         return self._screened.members
 
     def filter_members(self, member_filter: MemberFilter) -> None:
-        """See IEngine."""
         self._screened.filter = member_filter
 
     def lost(self) -> Sequence[Member]:
@@ -160,18 +158,15 @@ class AgentEngine(AgentRequests, Observable, Service):
         return {}
 
     def last_contact_s(self) -> float | None:
-        """See IMembership."""
         return None if self._heard_at is None else max(0.0, self._reactor.seconds() - self._heard_at)
 
     def exchanged(self, name: str) -> None:  # noqa: ARG002  # any member shows that this node is not alone
-        """See IMembership."""
         self._heard_at = self._reactor.seconds()
 
     def compare_held(self, held: Callable[[], bytes], heard: Callable[[str, bytes], None]) -> None:
         """Do nothing: the agent probes the members."""
 
     def problem(self) -> str | None:
-        """See IMembership."""
         if self._link.why_away is None:
             return self._tag.problem
         why = self._link.why_away.rstrip(".")
@@ -205,7 +200,6 @@ class AgentEngine(AgentRequests, Observable, Service):
         return None
 
     def status(self) -> Mapping[str, object]:
-        """See IMembership."""
         return {
             "engine": "agent",
             "agent": self._at,
@@ -217,7 +211,6 @@ class AgentEngine(AgentRequests, Observable, Service):
         }
 
     def figures(self) -> EngineFigures:
-        """See IMembership."""
         return EngineFigures(
             health_score=self._stats.health_score,
             counters={"agent_connections": self._connections},
@@ -239,7 +232,6 @@ class AgentEngine(AgentRequests, Observable, Service):
         """Do nothing: a Serf agent can only gossip events, not send direct copies."""
 
     def answer_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
-        """See IMembership."""
         self._answers[name] = answer
 
     # The connection, see AgentLink

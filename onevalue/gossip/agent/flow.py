@@ -41,7 +41,6 @@ class Incoming:
         self._paused = self._finished = False
 
     def feed(self, data: bytes) -> None:
-        """Add received bytes."""
         if self._finished:
             return
         self._objects.append(self._splitter.feed(data))
@@ -51,7 +50,6 @@ class Incoming:
             self._transport.pauseProducing()
 
     def finish(self) -> None:
-        """Mark the end of the input."""
         self._finished = True
         self._wake()
 
@@ -109,7 +107,6 @@ class ClientOutput:
         transport.registerProducer(self, True)
 
     async def wait_for_room(self) -> None:
-        """Wait until the client has caught up."""
         if self._caught_up is not None:
             await self._caught_up
 
@@ -136,7 +133,6 @@ class ClientOutput:
             self._transport.loseConnection()
 
     def cut_off(self) -> None:
-        """Close the connection at once."""
         self._end()
         self._transport.abortConnection()
 
@@ -154,7 +150,6 @@ class ClientOutput:
         self._set_deadline(BEHIND_TIME_MAX_S)
 
     def resumeProducing(self) -> None:
-        """Resume writing, now that the output is flushed."""
         self._set_deadline(None)
         caught_up, self._caught_up = self._caught_up, None
         if caught_up is not None:

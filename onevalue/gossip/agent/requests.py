@@ -36,17 +36,14 @@ class AgentRequests:
         self._queries: list[_Query] = []
 
     def send_event(self, name: str, payload: bytes, coalesce: bool) -> Deferred[None]:
-        """See IMembership."""
         return self._link.request("event", rpc.Event(name, payload, coalesce)).addErrback(_refused)
 
     def force_leave(self, name: str, prune: bool) -> Deferred[None]:
-        """See IMembership."""
         if name == self.local_name:
             return fail(LocalProtocolError(f"{name!r} is this node; it leaves with its agent: use serf leave"))
         return self._link.request("force-leave", rpc.ForceLeave(name, prune)).addErrback(_refused)
 
     def query(self, request: QueryRequest) -> Deferred[QueryResult]:
-        """See IMembership."""
         if len(self._queries) >= QUERIES_MAX:
             raise LocalProtocolError(f"{QUERIES_MAX} queries are already in progress; retry later")
         if request.expected is not None and request.expected < 1:
@@ -77,7 +74,6 @@ class AgentRequests:
         return self._request_slow(_KEY_COMMANDS[action], body).addCallback(_key_result)
 
     def join(self, addresses: Sequence[str]) -> Deferred[int]:
-        """See IMembership."""
         body = rpc.Join(tuple(addresses), replay=False)
         return self._request_slow("join", body).addCallback(lambda joined: joined.num)
 

@@ -74,7 +74,6 @@ class _Struct(schema.Struct[_T]):
     """Reads and writes a dataclass as a map with string keys."""
 
     def plain(self, value: _T) -> dict[Any, Any]:
-        """Convert the dataclass to a dict that is ready for packing."""
         return {key.decode(): each for key, each in super().plain(value).items()}
 
 
@@ -102,8 +101,6 @@ class ResponseHeader:
 
 @dataclass(frozen=True, slots=True)
 class Handshake:
-    """The first request of a connection."""
-
     version: I32 = VERSION
 
 
@@ -116,8 +113,6 @@ class Auth:
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """Send a user event."""
-
     name: Text
     payload: Octets
     coalesce: Flag
@@ -168,8 +163,6 @@ class Stream:
 
 @dataclass(frozen=True, slots=True)
 class Monitor:
-    """A subscription to the agent's log messages of this level and above."""
-
     log_level: Text
 
 
@@ -203,15 +196,11 @@ class Respond:
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """Install, use or remove a key, in base64."""
-
     key: Text = field(repr=False)
 
 
 @dataclass(frozen=True, slots=True)
 class GetCoordinate:
-    """Ask for the network coordinate of a member."""
-
     node: Text
 
 
@@ -272,8 +261,6 @@ class Joined:
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """The response to a request for the member list."""
-
     members: MemberList = ()
 
 
@@ -339,8 +326,6 @@ REPLIES: Final[Mapping[str, type]] = {
 
 @dataclass(frozen=True, slots=True)
 class LogRecord:
-    """A line of the agent's log."""
-
     log: Text
 
 

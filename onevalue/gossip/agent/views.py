@@ -76,7 +76,6 @@ class AgentMembers:
         return self._sorted
 
     def others(self) -> Iterator[Member]:
-        """Yield all members but this node."""
         return (member for member in self._members.values() if member.name != self._unplaced.name)
 
     def counts(self) -> tuple[int, int, int]:

@@ -57,15 +57,12 @@ class Broadcasts:
         self._urgent = BroadcastQueue(mult, 1)
 
     def add_intent(self, message: bytes, token: object | None = None) -> None:
-        """Queue a join or leave intent. `take_finished` returns its token once it has left the queue."""
         self._add(self._intents, message, token=token)
 
     def add_query(self, message: bytes) -> None:
-        """Queue a query."""
         self._add(self._queries, message)
 
     def add_event(self, message: bytes) -> None:
-        """Queue a user event."""
         self._add(self._events, message)
 
     def put_urgent(self, message: bytes) -> None:
@@ -93,7 +90,6 @@ class Broadcasts:
         return bool(self._urgent or self._intents or self._queries or self._events)
 
     def lengths(self) -> Mapping[str, int]:
-        """Return the number of waiting messages by kind."""
         return {
             "intents": len(self._intents),
             "queries": len(self._queries),

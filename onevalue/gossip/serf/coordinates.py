@@ -91,7 +91,6 @@ class CoordinateClient:
         return self._own
 
     def payload(self) -> bytes:
-        """Return the encoded coordinate of this node, for an ack."""
         return encode_coordinate(self._own)
 
     def acked(self, ack: AckReceived) -> bool:
@@ -174,7 +173,6 @@ class CoordinateClient:
         return replace(me, vec=_along(me.vec, _scaled(apart, 1 / magnitude), force_s), height=height)
 
     def _random_direction(self) -> Vector:
-        """Return a random vector of length 1."""
         drawn = tuple(self._rng.random() - 0.5 for _ in range(DIMENSIONS))
         magnitude = _magnitude(drawn)
         return _scaled(drawn, 1 / magnitude) if magnitude > NEAR_ZERO else (1.0, *ORIGIN.vec[1:])

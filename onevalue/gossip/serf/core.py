@@ -192,7 +192,6 @@ class Serf:
         return earliest(self.swim.next_deadline(), self._timers.next_deadline())
 
     def datagrams_to_send(self) -> list[tuple[bytes, Address]]:
-        """Return the packets built since the last call, in order."""
         return self.swim.datagrams_to_send()
 
     def streams_to_open(self) -> list[StreamRequest]:
@@ -200,7 +199,6 @@ class Serf:
         return self.swim.streams_to_open()
 
     def next_event(self) -> SerfEvent | None:
-        """Return and remove the oldest event, or None."""
         return self._events.popleft() if self._events else None
 
     # State
@@ -235,7 +233,6 @@ class Serf:
 
     @property
     def queue_lengths(self) -> dict[str, int]:
-        """Number of messages that wait to be gossiped, by queue."""
         return {**self._broadcasts.lengths(), "memberlist": self.swim.queue_length}
 
     def rtt_s(self, one: str, other: str) -> float | None:
@@ -249,11 +246,9 @@ class Serf:
         return None if self._roster.get(name) is None else self.coordinates.of(name)
 
     def member(self, name: str) -> SerfMember | None:
-        """Return the member with this name, or None."""
         return self._roster.get(name)
 
     def status(self) -> dict[str, object]:
-        """Return a human-readable summary: members by status, clocks, queue lengths and counters."""
         numbers = {status.value: self._roster.count(status) for status in Status}
         return {
             "members": {**numbers, "lost": len(self._roster.lost())},
@@ -391,7 +386,6 @@ class Serf:
         return self._broadcasts.take_urgent(overhead, space, len(self._roster))
 
     def has_broadcasts(self) -> bool:
-        """Return whether any message waits to be gossiped."""
         return bool(self._broadcasts)
 
     def ack_payload(self) -> bytes:
@@ -402,7 +396,6 @@ class Serf:
         return self.coordinates.payload() + self.held()
 
     def user_state(self) -> SerfState:
-        """Return Serf's part of a push/pull."""
         return self._intake.own_state()
 
     # Internals

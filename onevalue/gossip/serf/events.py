@@ -36,15 +36,11 @@ class MemberFailed:
 
 @dataclass(frozen=True, slots=True)
 class MemberUpdate:
-    """The tags of a member have changed."""
-
     member: SerfMember
 
 
 @dataclass(frozen=True, slots=True)
 class MemberReap:
-    """A member was forgotten."""
-
     member: SerfMember
 
 
@@ -77,12 +73,10 @@ class ReceivedQuery:
 
     @property
     def name(self) -> str:
-        """Name of the query."""
         return self.query.name
 
     @property
     def payload(self) -> bytes:
-        """Payload of the query."""
         return self.query.payload
 
 
@@ -95,16 +89,12 @@ class QueryReceived:
 
 @dataclass(frozen=True, slots=True)
 class QueryAcked:
-    """A member has acked a query sent by this node."""
-
     request_id: int
     sender: str
 
 
 @dataclass(frozen=True, slots=True)
 class QueryAnswered:
-    """A member has responded to a query sent by this node."""
-
     request_id: int
     sender: str
     payload: bytes = field(repr=False)  # may have keys

@@ -111,7 +111,6 @@ class Intake:
 
     @property
     def clocks(self) -> Clocks:
-        """The times of the three Lamport clocks."""
         return Clocks(self._member_clock.time, self._event_clock.time, self._queries.clock.time)
 
     # Intents of this node

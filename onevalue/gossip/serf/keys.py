@@ -34,8 +34,6 @@ KEYS_LISTED_MAX: Final = 1024
 
 
 class KeyAction(Enum):
-    """What to do with a key; the value is the name of Serf's query."""
-
     INSTALL = "_serf_install-key"
     USE = "_serf_use-key"
     REMOVE = "_serf_remove-key"

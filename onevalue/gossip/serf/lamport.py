@@ -71,8 +71,6 @@ rejected as too old.
 
 
 class RingVerdict(Enum):
-    """The result of offering an entry to a LamportRing, such as new or too old."""
-
     NEW = "new"
     DUPLICATE = "duplicate"
     TOO_OLD = "too old"
@@ -100,7 +98,6 @@ class LamportRing(Generic[_Key]):
 
     @property
     def size(self) -> int:
-        """Bytes of all entries together."""
         return self._size
 
     def offer(self, ltime: LamportTime, key: _Key, size: int) -> RingVerdict:

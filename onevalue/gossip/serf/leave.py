@@ -20,8 +20,6 @@ from onevalue.gossip.serf.reconnect import Healing
 
 
 class LeaveStage(IntEnum):
-    """The stages of a leave, in order."""
-
     STAYING = 0
     INTENT = 1
     DEPARTURE = 2
@@ -82,7 +80,6 @@ class Leaving:
             self._advance(now)
 
     def _advance(self, now: float) -> None:
-        """Begin the next stage."""
         self.stage = LeaveStage(self.stage + 1)
         if self.stage is LeaveStage.DONE:
             self._common.emit(LeaveDone())

@@ -114,7 +114,6 @@ class Roster:
         return len(self._members)
 
     def get(self, name: str) -> SerfMember | None:
-        """Return the member with this name, or None."""
         return self._members.get(name)
 
     def members(self) -> Sequence[SerfMember]:
@@ -128,7 +127,6 @@ class Roster:
         return [self._members[name] for name in self._by_status[status]]
 
     def count(self, status: Status) -> int:
-        """Return the number of members of one status."""
         return len(self._by_status[status])
 
     def lost(self) -> list[SerfMember]:
@@ -145,7 +143,6 @@ class Roster:
         return {member.name: member.status_ltime for member in self._members.values() if member.status is not leaving}
 
     def left_names(self) -> tuple[str, ...]:
-        """Return the names of the members that left, for a push/pull."""
         return tuple(self._by_status[Status.LEFT])
 
     def preload(self, members: Mapping[str, SerfMember]) -> None:
@@ -333,8 +330,6 @@ def _renewed(member: SerfMember, record: MemberRecord) -> SerfMember:
 
 
 class LeaveRule(Enum):
-    """The effect of a leave intent on a member."""
-
     REFUTE = "the intent is about this node, which does not leave"
     STALE = "the intent is not newer than the last one"
     APPLY = "the member is leaving, or has left if it had failed"

@@ -83,8 +83,6 @@ class _OwnQuery:
 
 
 class Asking:
-    """This node's pending queries."""
-
     def __init__(self, common: SerfShared, clock: LamportClock) -> None:
         self._common = common
         self._clock = clock

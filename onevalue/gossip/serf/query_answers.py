@@ -20,8 +20,6 @@ _NS: Final = 1_000_000_000
 
 
 class Answering:
-    """Sends acks and responses."""
-
     def __init__(self, common: SerfShared) -> None:
         self._common = common
 
@@ -51,7 +49,6 @@ class Answering:
             self._send_back(received.query, encode_serf(self._response(received.query, payload, 0)), now)
 
     def fits(self, received: ReceivedQuery, payload: bytes) -> bool:
-        """Return whether a query response is within the size limit."""
         raw = encode_serf(self._response(received.query, payload, 0))
         return len(raw) <= self._common.settings.query_response_size_max
 

@@ -33,8 +33,6 @@ def _order(entry: _Entry) -> tuple[int, int, int]:
 
 
 class BroadcastQueue:
-    """A priority queue of at most `entries_max` messages to gossip."""
-
     def __init__(self, retransmit_mult: int, entries_max: int) -> None:
         self._mult = retransmit_mult
         self._entries_max = entries_max

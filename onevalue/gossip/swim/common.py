@@ -53,8 +53,6 @@ _KINDS: Final = {int(each): each.name.lower() for each in _IN_PACKETS}
 
 
 class PacketCounts:
-    """Number of packets and bytes of UDP payload, by the kind of a packet's first message."""
-
     def __init__(self) -> None:
         self.packets = dict.fromkeys([*_KINDS.values(), UNREADABLE], 0)
         self.bytes = dict(self.packets)
@@ -67,11 +65,9 @@ class PacketCounts:
 
     @property
     def totals(self) -> tuple[int, int]:
-        """The total number of packets, and their total size in bytes."""
         return sum(self.packets.values()), sum(self.bytes.values())
 
     def rows(self) -> Iterable[tuple[str, int, int]]:
-        """Return the name, packet count and byte count of each kind of packet."""
         return [(kind, count, self.bytes[kind]) for kind, count in self.packets.items()]
 
 

@@ -238,7 +238,6 @@ class Swim:
         return earliest(self._common.timers.next_deadline(), self._gossip.next_deadline())
 
     def datagrams_to_send(self) -> list[tuple[bytes, Address]]:
-        """Return the packets built since the last call."""
         return self._outbox.take()
 
     def streams_to_open(self) -> list[StreamRequest]:
@@ -246,7 +245,6 @@ class Swim:
         return self._streams.take()
 
     def next_event(self) -> SwimEvent | None:
-        """Return and remove the oldest event, or None."""
         return self._events.popleft() if self._events else None
 
     # Actions of this node
@@ -317,7 +315,6 @@ class Swim:
         return self._states.local
 
     def member(self, name: str) -> MemberRecord | None:
-        """Return the record of a member, or None."""
         return self._states.table.get(name)
 
     def versions(self, name: str) -> bytes:
@@ -354,7 +351,6 @@ class Swim:
 
     @property
     def queue_length(self) -> int:
-        """Number of memberlist messages that wait to be gossiped."""
         return len(self._states.queue)
 
     @property
@@ -368,7 +364,6 @@ class Swim:
         return {"in": self._common.received, "out": self._common.sent}
 
     def status(self) -> dict[str, object]:
-        """Return a human-readable summary: members by state, queue lengths, health and counters."""
         statuses = [record.status for record in self.members()]
         members = {status.name.lower(): statuses.count(status) for status in NodeStatus}
         (packets_in, bytes_in), (packets_out, bytes_out) = self._common.received.totals, self._common.sent.totals

@@ -16,8 +16,6 @@ class MemberJoined:
 
 @dataclass(frozen=True, slots=True)
 class MemberUpdated:
-    """The metadata (Serf's tags) of an alive member has changed."""
-
     member: MemberRecord
 
 

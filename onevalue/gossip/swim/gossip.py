@@ -68,8 +68,6 @@ URGENT_ROUND_PAUSE_S: Final = 0.05
 
 
 class Gossip:
-    """Runs the gossip rounds, which send queued messages to random members."""
-
     def __init__(self, states: MemberStates, outbox: Outbox, stalls: StallDetector, common: SwimShared) -> None:
         self._states = states
         self._outbox = outbox
@@ -113,7 +111,6 @@ class Gossip:
                 self._schedule(self._due + interval_s * ((slept_until - self._due) // interval_s + 1))
 
     def handle_timer(self, now: float) -> None:
-        """Run the periodic gossip round if it is due."""
         if self._due <= now:
             self._schedule(now + self._common.settings.gossip_interval_s)
             self._round(now)

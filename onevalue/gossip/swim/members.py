@@ -83,7 +83,6 @@ class MemberRecord:
 
     @property
     def address(self) -> Address:
-        """The socket address of the member."""
         return to_address(self.addr, self.port)
 
     @property
@@ -93,7 +92,6 @@ class MemberRecord:
 
     @property
     def is_gone(self) -> bool:
-        """Whether the member is dead or has left."""
         return self.status in GONE
 
 
@@ -111,7 +109,6 @@ class KnownMembers:
 
     @classmethod
     def of(cls, records: Sequence[MemberRecord]) -> "KnownMembers":
-        """Index these records by name and by address."""
         return cls({each.name: each for each in records}, {each.address: each.name for each in records})
 
 
@@ -133,11 +130,9 @@ class MemberTable:
 
     @property
     def is_full(self) -> bool:
-        """Whether the table has no room for another member."""
         return len(self._records) >= self._members_max
 
     def get(self, name: str) -> MemberRecord | None:
-        """Return the record of the member with this name, or None."""
         return self._records.get(name)
 
     def at(self, address: Address) -> MemberRecord | None:
@@ -167,7 +162,6 @@ class MemberTable:
         self.shuffle(rng)
 
     def forget(self, names: list[str]) -> None:
-        """Remove the members with these names."""
         for name in names:
             self._forget_address(self._records.pop(name))
         passed = [name for name in self._order[: self._turn] if name in self._records]

@@ -35,8 +35,6 @@ _TIMER: Final = "moving"
 
 
 class Moving:
-    """Changes this node's address, and announces it."""
-
     def __init__(self, states: MemberStates, outbox: Outbox, common: SwimShared) -> None:
         self._states = states
         self._outbox = outbox

@@ -35,7 +35,6 @@ class Outbox:
         self._packets: list[tuple[bytes, Address]] = []
 
     def take(self) -> list[tuple[bytes, Address]]:
-        """Return the packets built since the last call, in order."""
         packets, self._packets = self._packets, []
         return packets
 
@@ -50,7 +49,6 @@ class Outbox:
 
     @property
     def has_gossip(self) -> bool:
-        """Whether any message waits to be gossiped."""
         return bool(self._states.queue) or self._delegate.has_broadcasts()
 
     def gossip_to(self, record: MemberRecord) -> bool:

@@ -110,7 +110,6 @@ class PushPulls:
 
     @property
     def unmerged(self) -> int:
-        """Number of entries that wait to be merged."""
         return len(self._backlog)
 
     def start(self, now: float) -> None:

@@ -20,8 +20,6 @@ cannot refute, because its counter wraps to 0, which all members ignore.
 
 
 class Transition(Enum):
-    """What to do with an update about a member."""
-
     IGNORE = "the update is old, impossible or already known"
     CONFLICT = "a node at another address uses the name of a member"
     CONFIRM = "one more member accuses a suspect"

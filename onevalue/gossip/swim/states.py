@@ -70,14 +70,12 @@ class MemberStates:
 
     @property
     def local(self) -> MemberRecord:
-        """The record of this node."""
         record = self.table.get(self.local_name)
         assert record is not None, "the own record is never forgotten"
         return record
 
     @property
     def suspicions(self) -> int:
-        """Number of members that this node suspects."""
         return len(self._suspicions)
 
     def is_live_peer(self, record: MemberRecord) -> bool:
@@ -286,7 +284,6 @@ class MemberStates:
         return left
 
     def ping(self, seq_no: SequenceNumber, name: str) -> Ping:
-        """Build a ping from this node to the member with this name."""
         own = self.local
         return Ping(seq_no, name, own.addr, own.port, own.name)
 

@@ -60,7 +60,6 @@ class Streams:
         return len(self._under_way)
 
     def take(self) -> list[StreamRequest]:
-        """Return the requests made since the last call."""
         requests, self._requests = self._requests, []
         return requests
 

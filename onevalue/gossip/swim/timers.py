@@ -41,7 +41,6 @@ class Timers:
             heapq.heapify(self._heap)
 
     def cancel(self, key: str) -> None:
-        """Remove the timer of this key, if there is one."""
         self._live.pop(key, None)
 
     def next_deadline(self) -> float | None:
@@ -104,7 +103,6 @@ class WorkBacklog:
         return self._entries
 
     def has_room(self, entries: int) -> bool:
-        """Return whether `add` would accept a job with this many entries."""
         if not self._waiting:
             return True
         return len(self._waiting) < BACKLOG_WORKS_MAX and self._entries + entries <= BACKLOG_ENTRIES_MAX

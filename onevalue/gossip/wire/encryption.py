@@ -83,12 +83,10 @@ class Envelope:
 
     @property
     def requires_encryption(self) -> bool:
-        """Whether this node accepts only encrypted input."""
         return self.keyring is not None and self.verify_incoming
 
     @property
     def encrypts(self) -> bool:
-        """Whether this node encrypts its output."""
         return self.keyring is not None and self.verify_outgoing
 
     @property
@@ -100,7 +98,6 @@ class Envelope:
     # Packets
 
     def seal_packet(self, plain: bytes) -> bytes:
-        """Encrypt and label these bytes, and return the datagram."""
         ring = self._sealing_ring()
         return join_label(self.label, plain if ring is None else ring.encrypt(plain, self.label))
 
@@ -134,7 +131,6 @@ class Envelope:
     # Streams
 
     def seal_request(self, plain: bytes) -> bytes:
-        """Encrypt and label the request on a stream, and return the bytes to send."""
         return join_label(self.label, self.seal_reply(plain))
 
     def seal_reply(self, plain: bytes) -> bytes:

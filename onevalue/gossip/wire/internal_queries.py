@@ -64,8 +64,6 @@ class ConflictMember:
 
 @dataclass(frozen=True, slots=True)
 class NodeFilter:
-    """Selects the nodes with these names."""
-
     names: tuple[str, ...]
 
 
@@ -112,7 +110,6 @@ _TAG = Struct(TagFilter)
 
 
 def encode_filter(wanted: NodeFilter | TagFilter) -> bytes:
-    """Encode one filter of a query."""
     if isinstance(wanted, TagFilter):
         return bytes([_TAG_FILTER]) + _TAG.pack(wanted)
     return bytes([_NODE_FILTER]) + pack(_NAMES.plain(wanted.names))

@@ -56,8 +56,6 @@ def message_name(message_id: int) -> str:
 
 
 class NodeStatus(IntEnum):
-    """The status of a node in a push/pull."""
-
     ALIVE = 0
     SUSPECT = 1
     DEAD = 2

@@ -36,8 +36,6 @@ _OTHER = object()  # stands for a value that no schema asks for
 
 
 class TruncatedError(RemoteProtocolError):
-    """The data ends in the middle of a value."""
-
     def __init__(self) -> None:
         super().__init__("the bytes end early")
 
@@ -60,7 +58,6 @@ class Reader:
         self._unpack: Callable[[], Any] = self._unpacker.unpack
 
     def rest(self) -> bytes:
-        """Return the bytes after the last value that was read."""
         return bytes(self._data[self._tell() :])
 
     def raw(self, size_max: int) -> bytes:

@@ -238,7 +238,6 @@ def converted(kind: Kind[_T], decode: Callable[[_T], _U], encode: Callable[[_U],
 
 
 def nested(struct: Struct[_T]) -> Kind[_T]:
-    """Return the codec for a struct that is nested in another struct."""
     return Kind(struct.read, struct.plain, struct.zero)
 
 

@@ -78,8 +78,6 @@ class LeaveIntent:
 
 @dataclass(frozen=True, slots=True)
 class JoinIntent:
-    """Says that `node` has joined."""
-
     ltime: _LTime
     node: Name
 
