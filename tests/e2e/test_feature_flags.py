@@ -168,14 +168,16 @@ async def test_the_line_that_the_command_shows_switches_a_flag_with_rules_for_ev
         program(sandbox, "OFREP", "import OFREPProvider\n", node),
     ]
     try:
-        for wrong in (".sale=false", ".flags.sale=false"):
-            await at_once(*(shows(each, "true") for each in programs))
-            status, _, errors = await run(node, sandbox, "set", wrong)
-            line = shlex.split(errors.partition("onevalue set ")[2])
-            assert (status, bool(line)) == (0, True)
-            assert (await run(node, sandbox, "set", *line))[::2] == (0, "")
-            await at_once(*(shows(each, "false") for each in programs))
-            assert (await run(node, sandbox, "set", with_rules))[0] == 0
+        await at_once(*(shows(each, "true") for each in programs))
+        status, _, errors = await run(node, sandbox, "set", ".sale=false")
+        line = shlex.split(errors.partition("onevalue set ")[2])
+        assert (status, bool(line)) == (0, True)
+        assert (await run(node, sandbox, "set", *line))[::2] == (0, "")
+        await at_once(*(shows(each, "false") for each in programs))
+        assert (await run(node, sandbox, "set", with_rules))[0] == 0
+        await at_once(*(shows(each, "true") for each in programs))
+        assert (await run(node, sandbox, "flag", ".flags.sale", "off"))[0] == 0
+        await at_once(*(shows(each, "false") for each in programs))
     finally:
         await at_once(*(each.kill() for each in programs))
 
