@@ -1,7 +1,7 @@
 """Feature flags without a flag server, with the official clients of OpenFeature.
 
-Programs ask a node by OFREP (`--ofrep`), or read the file of `--value-file`. The programs are those of
-docs/feature-flags.md.
+Programs ask a node by OFREP (`--ofrep`), or read the file of `--value-file`. The web page is that of
+docs/ofrep.md.
 """
 
 import json
@@ -25,7 +25,7 @@ from tests.support.waiting import at_once, ensure_deferred, eventually
 pytestmark = pytest.mark.clients
 
 SEEN_WITHIN_S = 15.0
-"""The programs look each second, or the provider reads the file twice a second. The rest is for their start."""
+"""The programs look five times a second, and the provider reads the file twice a second. The rest is for starting."""
 
 URL = "http://127.0.0.1:8080"
 PAGE = """<!doctype html>
@@ -46,11 +46,41 @@ BLOCK
 """
 
 
-def program(sandbox: Sandbox, name: str, first_line: str, node: Node, *, file: str = "flags.json") -> Process:
-    """Start a program of the page against this node, or with this file."""
-    [block] = [each for each in blocks_of("docs/feature-flags.md") if first_line in each.code]
-    code = block.code.replace(URL, node.url).replace("flags.json", file)
-    if block.language == "js":
+PYTHON = """
+import time
+from openfeature import api
+%s
+while True:
+    print("sale:", api.get_client().get_boolean_value("sale", False))
+    time.sleep(0.2)
+"""
+PYTHON_OFREP = (
+    PYTHON
+    % f"""
+from openfeature.contrib.provider.ofrep import OFREPProvider
+api.set_provider(OFREPProvider("{URL}"))
+"""
+)
+PYTHON_FILE = (
+    PYTHON
+    % """
+from openfeature.contrib.provider.flagd import FlagdProvider
+from openfeature.contrib.provider.flagd.config import ResolverType
+api.set_provider_and_wait(FlagdProvider(resolver_type=ResolverType.FILE, offline_flag_source_path="flags.json"))
+"""
+)
+JAVASCRIPT_OFREP = f"""
+import {{ OpenFeature }} from '@openfeature/server-sdk';
+import {{ OFREPProvider }} from '@openfeature/ofrep-provider';
+await OpenFeature.setProviderAndWait(new OFREPProvider({{ baseUrl: '{URL}' }}));
+setInterval(async () => console.log('sale:', await OpenFeature.getClient().getBooleanValue('sale', false)), 200);
+"""
+
+
+def program(sandbox: Sandbox, name: str, source: str, node: Node, *, file: str = "flags.json") -> Process:
+    """Start a program against this node, or with this file."""
+    code = source.replace(URL, node.url).replace("flags.json", file)
+    if source == JAVASCRIPT_OFREP:
         command = ["node", "--input-type=module", "-e", code]
     else:
         command = [sys.executable, "-u", "-c", code]
@@ -81,8 +111,8 @@ async def test_programs_in_two_languages_ask_the_nodes_of_their_hosts(sandbox: S
     two = await sandbox.node("n2", join=[one], options=["--ofrep"]).start()
     assert (await run(two, sandbox, "set", '{"sale": true}'))[0] == 0
     programs = [
-        program(sandbox, "Python", "import OFREPProvider\n", one),
-        program(sandbox, "Node.js", "import { OFREPProvider }", one),
+        program(sandbox, "Python", PYTHON_OFREP, one),
+        program(sandbox, "Node.js", JAVASCRIPT_OFREP, one),
     ]
     try:
         await at_once(*(shows(each, "true") for each in programs))
@@ -107,10 +137,12 @@ async def test_a_web_page_of_another_site_is_notified_of_a_switch(sandbox: Sandb
     site = sandbox.folder / "site"
     site.mkdir()
     (site / "node_modules").symlink_to(node_modules())
-    [block] = [each for each in blocks_of("docs/feature-flags.md") if "OFREPWebProvider({" in each.code]
+    [block] = [each for each in blocks_of("docs/ofrep.md") if "OFREPWebProvider({" in each.code]
     host = free_address()
     node = await sandbox.node("n1", options=["--ofrep", "--cors-origin", f"http://{host}:8000"]).start()
-    (site / "index.html").write_text(PAGE.replace("BLOCK", block.code.replace(URL, node.url)), encoding="utf-8")
+    code = block.code.replace("https://flags.shop.example", node.url)
+    assert node.url in code
+    (site / "index.html").write_text(PAGE.replace("BLOCK", code), encoding="utf-8")
     serve = [sys.executable, "-u", "-m", "http.server", "8000", "--bind", host, "--directory", str(site)]
     server = Process("site", serve, {}, sandbox.folder)
     browser = Browser(sandbox.folder / "chromium")
@@ -143,7 +175,7 @@ async def test_programs_on_all_hosts_see_that_a_flag_is_switched_in_their_file(s
     flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
     assert (await run(one, sandbox, "set", json.dumps({"flags": {"sale": flag}})))[0] == 0
     await eventually(lambda: written(files), SEEN_WITHIN_S, "both files hold the flags")
-    programs = [program(sandbox, file.name, "import FlagdProvider\n", one, file=str(file)) for file in files]
+    programs = [program(sandbox, file.name, PYTHON_FILE, one, file=str(file)) for file in files]
     try:
         await at_once(*(shows(each, "true") for each in programs))
         assert (await run(one, sandbox, "set", '.flags.sale.defaultVariant="off"'))[0] == 0
@@ -164,8 +196,8 @@ async def test_the_line_that_the_command_shows_switches_a_flag_with_rules_for_ev
     assert (await run(node, sandbox, "set", with_rules))[0] == 0
     await eventually(lambda: written([file]), SEEN_WITHIN_S, "the file holds the flags")
     programs = [
-        program(sandbox, "file", "import FlagdProvider\n", node, file=str(file)),
-        program(sandbox, "OFREP", "import OFREPProvider\n", node),
+        program(sandbox, "file", PYTHON_FILE, node, file=str(file)),
+        program(sandbox, "OFREP", PYTHON_OFREP, node),
     ]
     try:
         await at_once(*(shows(each, "true") for each in programs))
