@@ -66,7 +66,7 @@ With --own-writes, the program runs for each write that this node accepted, in o
 hosts. It also gets the changed keys: as text in ONEVALUE_CHANGES, and as JSON on standard input.
 
 If the node stops, the command fails over to the next node, or retries. It never shows an older state after a newer
-one."""
+one, but follows a rebuilt cluster from its first write."""
     parser.add_argument(
         "--exec",
         nargs=argparse.REMAINDER,
@@ -203,19 +203,16 @@ def states(
     Args:
         rng: jitters the delay between attempts.
         sleep: sleeps for a number of seconds.
-        log: receives a message when the connection is lost or restored, and when the cluster appears to have been
-            reset.
+        log: receives a message when the connection is lost or restored, and when a node's state stays ignored.
         connected: called with a node's URL on the first connection, and after each reconnection.
         path: the route of the event stream.
 
     Raises:
         ClientError: every node rejected the request.
     """
-    follower, resets = StateFollower(), _ResetDetector(log)
-    behind: Reading | None = None
-    refusals = 0
+    refusals = ignored = 0
     lost = was_connected = False
-    for event in subscribe(nodes, follower, rng, sleep, path):
+    for event in subscribe(nodes, StateFollower(), rng, sleep, path):
         match event:
             case Received():
                 refusals = 0
@@ -226,35 +223,17 @@ def states(
                     log(f"{'reconnected' if was_connected else 'connected'} to {event.url}")
                 was_connected = True
                 yield from event.readings
-                if behind is not None:
-                    resets.check(follower)
-                behind = follower.behind
+                ignored = ignored + 1 if event.trouble else 0
+                if ignored == 2:  # a node that merely lagged would have caught up by its next message
+                    log(f"{event.trouble}")
             case Disconnected():
-                refusals, behind = refusals + 1 if event.refusal else 0, None
+                refusals, ignored = refusals + 1 if event.refusal else 0, 0
                 if event.refusal and refusals == len(nodes.urls):
                     raise event.refusal
                 if not lost:
                     lost = True
                     how = "lost the connection to" if was_connected else "cannot connect to"
                     log(f"{how} {event.url}, retrying: {event.reason}")
-
-
-class _ResetDetector:
-    """Warns once if the cluster appears to have been reset to a lower generation."""
-
-    def __init__(self, log: Callable[[str], None]) -> None:
-        self._log = log
-        self._warned = False
-
-    def check(self, follower: StateFollower) -> None:
-        """Warn if a node is still at a lower generation after its next message; a lagging node would have caught up."""
-        if follower.behind is None or follower.reading is None or self._warned:
-            return
-        self._warned = True
-        held, shown = follower.behind.generation, follower.reading.generation
-        self._log(
-            f"the node is at generation {held}, but {shown} was already shown. If the cluster was reset, restart watch"
-        )
 
 
 class Latest:

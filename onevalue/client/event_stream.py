@@ -32,43 +32,63 @@ _LINE_END = re.compile(rb"\r\n|\r|\n")
 _BOM = b"\xef\xbb\xbf"
 
 
-class StateFollower:
-    """Tracks the newest state across successive streams.
+def supersedes(new: Reading, held: Reading, *, is_rebuilt: bool = False) -> bool:
+    """Return whether a program that holds one state should move on to another.
 
-    Reads are monotonic: older states from a lagging node are dropped. After a cluster is reset to a lower generation, a
-    new instance is therefore needed.
+    Generations order the states of one cluster, but restart when it is rebuilt. A later write time proves nothing: a
+    lagging member may have a write by a fast clock, or a concurrent one. `founded` never decreases from a state to its
+    successors, so a state that was founded later cannot precede the held one. Strict states and those of release 0.3
+    lack that field. `is_rebuilt` says that the voters of a strict cluster have nothing as new as the held state.
+    """
+    if held.state.count and not new.state.count:
+        return False  # an initial value
+    founded, ours = (each if isinstance(each := r.document.get("founded"), float) else 0.0 for r in (new, held))
+    if is_rebuilt or 0 < (ours or held.state.time) < founded:
+        return True
+    is_left_over = 0 < founded < ours and new.state.time <= held.state.time  # on a host that survived the old cluster
+    return held.state < new.state and not is_left_over
+
+
+class StateFollower:
+    """Tracks the newest state across successive streams, and drops the older states of a lagging node.
 
     Attributes:
-        reading: the newest state; None before the first.
-        behind: the last state from the current stream, if it has a lower generation than the newest state; else None.
+        reading: the newest state; None before the first. Its initial value may come from before a fork.
+        trouble: why the last state of the current stream was dropped; None if it was not.
+        has_received: whether any stream has had a state.
     """
 
-    def __init__(self) -> None:
-        self.reading: Reading | None = None
-        self.behind: Reading | None = None
+    def __init__(self, reading: Reading | None = None) -> None:
+        self.reading = reading
+        self.trouble: str | None = None
+        self.has_received = self._is_rebuilt = False
         self._parser = EventParser()
 
     def begin(self) -> dict[str, str]:
         """Start a new stream, and return the headers for its request."""
-        self._parser = EventParser()
-        self.behind = None
-        known = {} if self.reading is None else {"Last-Event-ID": self.reading.tag}
+        self._parser, self.trouble, self._is_rebuilt = EventParser(), None, False
+        names = ("OneValue-Held", "Last-Event-ID") if self.has_received else ("OneValue-Held",)
+        known = {} if self.reading is None else dict.fromkeys(names, self.reading.tag)
         return {"Accept": "text/event-stream", "Cache-Control": "no-cache", **known}
 
     def receive(self, data: bytes) -> list[Reading]:
-        """Parse `data`, and return the states that are newer than all earlier ones, in order.
+        """Parse `data`, and return the states that supersede all earlier ones, in order.
 
         Raises:
             RemoteProtocolError: the stream is invalid. The caller must close it.
         """
         newer: list[Reading] = []
         for event in self._parser.receive(data):
+            self._is_rebuilt |= event.kind == "rebuilt"
             if event.kind == "message":
-                reading = reading_of(decode(event.data), event.last_id)
-                if self.reading is None or self.reading.state < reading.state:
-                    self.reading = reading
+                reading, held = reading_of(decode(event.data), event.last_id), self.reading
+                self.has_received, self.trouble = True, None
+                if held is None or supersedes(reading, held, is_rebuilt=self._is_rebuilt):
+                    self.reading, self._is_rebuilt = reading, False
                     newer.append(reading)
-                self.behind = reading if reading.generation < self.reading.generation else None
+                elif reading.state != held.state:
+                    what = f"an older state, {reading.tag}" if reading.state.count else "only its initial value"
+                    self.trouble = f"the node has {what}; keeping {held.tag}"
         return newer
 
     @property

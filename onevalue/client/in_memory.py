@@ -26,16 +26,15 @@ class Watched(FlagReader):
     The first use starts the thread and waits for the first state. After that, reads never block, and work even while no
     node responds. The object is fork-safe: the first use in each process waits again.
 
-    Reads are monotonic, even after failover to a lagging node. After a cluster is reset to a lower generation, a new
-    instance is therefore needed. During a rollout, the object holds the value meant for the host of the first node that
-    responded.
+    Reads are monotonic, even after failover to a lagging node, but follow a rebuilt cluster from its first write.
+    During a rollout, the object holds the value meant for the host of the first node that responded.
 
     Args:
         nodes: the nodes to subscribe to, one at a time.
         default: the value until a node first responds. If None, reading raises UnreachableError until then.
 
     Attributes:
-        trouble: why there is no connection; None while connected, and during the first attempt to connect.
+        trouble: why there is no connection, or why the node's state is ignored. None during the first attempt.
     """
 
     def __init__(self, nodes: Streams, default: Value = None) -> None:
@@ -156,16 +155,18 @@ class Watched(FlagReader):
                 self._thread.start()
 
     def _follow(self) -> None:
-        failures, is_streaming = 0, False
-        for event in subscribe(self._nodes, StateFollower(), secrets.SystemRandom(), self._stopping.wait):
+        failures, is_streaming, follower = 0, False, StateFollower(self._whole)
+        for event in subscribe(self._nodes, follower, secrets.SystemRandom(), self._stopping.wait):
             if self._stopping.is_set():
                 return
             match event:
                 case Received():
-                    self.trouble = None
+                    self.trouble = event.trouble
                     self._received_at = time.monotonic()
                     for reading in event.readings:
                         self._receive(reading)
+                    if follower.has_received:  # after a fork, the state may be no news
+                        self._known.set()
                     if event.readings or is_streaming:  # response headers alone prove nothing
                         failures = -1  # a working stream that ends is not a failure
                     is_streaming = True
@@ -184,9 +185,6 @@ class Watched(FlagReader):
         self._known.set()
 
     def _receive(self, reading: Reading) -> None:
-        if self._whole is not None and not self._whole.state < reading.state:
-            self._known.set()
-            return  # already known from before a fork
         self._whole, self._reading = reading, self._nodes.place.read(reading)
         self._known.set()
         if self._change is not None and self._change.state.text == self._reading.state.text:

@@ -34,10 +34,14 @@ class Streams(Protocol):
 
 @dataclass(frozen=True)
 class Received:
-    """A node sent data. `readings` are the newer states in it; a heartbeat has none."""
+    """A node sent data. `readings` are the newer states in it; a heartbeat has none.
+
+    `trouble` says why the node's state is ignored, if it is.
+    """
 
     url: str
     readings: list[Reading]
+    trouble: str | None = None
 
 
 @dataclass(frozen=True)
@@ -62,7 +66,7 @@ def subscribe(
                     raise refusal(stream)
                 for data in stream:
                     backoff.reset()
-                    yield Received(url, follower.receive(data))
+                    yield Received(url, follower.receive(data), follower.trouble and f"{url}: {follower.trouble}")
             reason = "the connection was closed"
         except ClientError as error:
             reason = str(error)

@@ -29,8 +29,7 @@ CLOSE_TIME_MAX_S = 2.0
 class Watched(FlagReader):
     """The newest state received from any node, updated until `stop` is called.
 
-    Reads are monotonic, even after failover to a lagging node. After a cluster is reset to a lower generation, a new
-    instance is therefore needed.
+    Reads are monotonic, even after failover to a lagging node, but follow a rebuilt cluster from its first write.
 
     Args:
         reactor: the clock.
@@ -44,7 +43,7 @@ class Watched(FlagReader):
         generation: the state's generation; None before the first state.
         tag: the state's tag, for `if_match`; None before the first state.
         reading: the full state; None before the first state.
-        trouble: why there is no connection; None while connected, and during the first attempt to connect.
+        trouble: why there is no connection, or why the node's state is ignored. None during the first attempt.
     """
 
     _log = Logger(namespace="onevalue.client.api")
@@ -132,18 +131,19 @@ class Watched(FlagReader):
 
     async def _consume(self, url: str) -> None:
         response = await self._open_stream(url, self._follower.begin())
-        self._stream = _Stream(self._reactor, self._receive)
+        self._stream = _Stream(self._reactor, lambda data: self._receive(url, data))
         response.deliverBody(self._stream)
         try:
             await self._stream.ended
         finally:
             self._stream = None
 
-    def _receive(self, data: bytes) -> None:
-        self.trouble = None
+    def _receive(self, url: str, data: bytes) -> None:
         self._received_at = self._reactor.seconds()
         self._backoff.reset()
-        for whole in self._follower.receive(data):
+        readings = self._follower.receive(data)
+        self.trouble = self._follower.trouble and f"{url}: {self._follower.trouble}"
+        for whole in readings:
             before, reading = self.reading, self._identity.read(whole)
             self.reading = reading
             self.value, self.generation, self.tag = reading.value, reading.generation, reading.tag

@@ -112,7 +112,8 @@ def make_site(
         context.store,
         traffic,
         lambda: gatherResults([each.written() for each in extensions], consumeErrors=True),
-        lambda: context.replicator.learning or (context.expects_others and not context.store.current.generation),
+        lambda: context.replicator.learning or (context.expects_others and not context.store.current.count),
+        next((each.newest for each in extensions if each.newest), None),
     )
     writes = Writes(context)
     last_change = LastChangingWrite(context.store, context.journal.contents.changed)

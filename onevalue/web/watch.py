@@ -4,22 +4,22 @@ Notifications fan out over several turns of the reactor, and each watcher receiv
 turn comes. A watcher therefore never sees an older state after a newer one, and rapid changes may be coalesced.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
 from klein import Klein
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.scheduler import FanOut, cancel
-from onevalue.store.state import State
+from onevalue.store.state import State, context_of, generation_of
 from onevalue.store.store import Store
 from onevalue.web.counters import Traffic
-from onevalue.web.event_stream import EventStream, Topic, event, set_headers
+from onevalue.web.event_stream import EventStream, Topic, event, named_event, set_headers
 from onevalue.web.requests import is_true
 from onevalue.web.responses import ProblemError, state_text
 from onevalue.web.server.request import LimitedRequest
@@ -85,7 +85,9 @@ class NewestState:
     def event(self) -> bytes:
         """The state and this node's name as JSON, encoded once for all streams."""
         if self._made[0] != (version := self.version):
-            self._made = version, event(version.decode(), state_text(self.state, {"node": self._store.host}))
+            founded = context_of(self._store.current).founded
+            more = {"node": self._store.host, **({"founded": founded} if founded else {})}
+            self._made = version, event(version.decode(), state_text(self.state, more))
         return self._made[1]
 
 
@@ -93,8 +95,6 @@ class FileStream(EventStream):
     """A stream that announces a state only after the exported files contain it. It also acts as its own Topic.
 
     Args:
-        request: the request to respond to.
-        newest: the source of events.
         written: returns a Deferred that fires when the files are up to date.
 
     Attributes:
@@ -104,13 +104,15 @@ class FileStream(EventStream):
 
     _log = Logger()
 
-    def __init__(self, request: LimitedRequest, newest: NewestState, written: Callable[[], Deferred[Any]]) -> None:
+    def __init__(
+        self, request: LimitedRequest, preamble: bytes, newest: NewestState, written: Callable[[], Deferred[Any]]
+    ) -> None:
         self.version: bytes | None = request.getHeader(b"Last-Event-ID")
         self.event = b""
         self._newest = newest
         self._written = written
         self._waits = False
-        super().__init__(request, PREAMBLE, [self], [self.version])
+        super().__init__(request, preamble, [self], [self.version])
 
     def notify(self) -> None:
         """Send the newest state once the files contain it."""
@@ -137,11 +139,10 @@ class Watchers:
     """All streams and long polls, behind one observer of the store. No timer runs while there are no watchers.
 
     Args:
-        reactor: delayed calls.
-        store: holds the current state.
         traffic: counts and limits the watchers.
         written: returns a Deferred that fires when the exported files are up to date.
         is_outdated: returns whether the node's value may be older than what programs already have.
+        catch_up: in a strict cluster, waits until this node has the newest write, or raises NotReadyError.
     """
 
     def __init__(
@@ -151,12 +152,13 @@ class Watchers:
         traffic: Traffic,
         written: Callable[[], Deferred[Any]],
         is_outdated: Callable[[], bool],
+        catch_up: Callable[[], Awaitable[object]] | None = None,
     ) -> None:
         self._reactor = reactor
         self._store = store
         self._traffic = traffic
         self._written = written
-        self._is_outdated = is_outdated
+        self._is_outdated, self._catch_up = is_outdated, catch_up
         self._whole, self._local = NewestState(store, is_local=False), NewestState(store, is_local=True)
         self._watchers: dict[EventStream | Waiter, LimitedRequest] = {}
         self._notifications: FanOut[EventStream | Waiter] = FanOut(
@@ -170,7 +172,6 @@ class Watchers:
         store.observe(lambda _: self.notify())
 
     def add_to(self, app: Klein) -> None:
-        """Register GET /v1/watch on `app`."""
         app.route("/v1/watch", methods=["GET"])(self.watch)
 
     def watch(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
@@ -178,9 +179,24 @@ class Watchers:
         newest = self._local if is_true(request.args, "local") else self._whole
         if newest is self._local and self._is_outdated():
             return _refused(request, ProblemError(503, "this node does not have its cluster's value yet; retry"), 1)
-        if is_true(request.args, "files"):
-            return self._stream(request, lambda: FileStream(request, newest, self._written))
-        return self.stream(request, PREAMBLE, [newest], [request.getHeader(b"Last-Event-ID")])
+
+        def begin(_: object = None) -> bytes | Deferred[bytes]:
+            preamble = PREAMBLE + (named_event("rebuilt", b"{}") if self._lacks_held(request) else b"")
+            if is_true(request.args, "files"):
+                return self._stream(request, lambda: FileStream(request, preamble, newest, self._written))
+            return self.stream(request, preamble, [newest], [request.getHeader(b"Last-Event-ID")])
+
+        if self._catch_up is not None and self._lacks_held(request):
+            return maybeDeferred(self._catch_up).addCallback(begin)
+        return begin()
+
+    def _lacks_held(self, request: LimitedRequest) -> bool:
+        """Return whether a strict cluster's node has nothing after the client's state, nor that state itself.
+
+        After a linearizable read, this proves that the cluster was rebuilt.
+        """
+        held, current = self._catch_up and request.getHeader("OneValue-Held"), self._store.current
+        return isinstance(held, str) and held != current.tag and generation_of(held) >= current.generation
 
     def stream(
         self, request: LimitedRequest, preamble: bytes, topics: Sequence[Topic], known: Sequence[object]

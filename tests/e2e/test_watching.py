@@ -81,6 +81,7 @@ async def test_a_write_on_one_node_reaches_a_watcher_of_another(sandbox: Sandbox
         assert raw.received.count(b'"value": %d,' % value) == 1
         last = json.loads(raw.received.rpartition(b"data: ")[2].partition(b"\n")[0])
         shown = await two.value()
+        assert last.pop("founded") <= shown["time"]
         assert last == {name: shown[name] for name in last}
     raw.abort()
 

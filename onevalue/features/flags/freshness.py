@@ -35,7 +35,7 @@ class Freshness:
 
     def initial_sync_ended(self) -> None:
         self._is_ready = True
-        self._has_own_value |= self._store.current.generation > 0
+        self._has_own_value |= self._store.current.count > 0
         self._check()
 
     def stop_waiting(self) -> None:
@@ -49,7 +49,7 @@ class Freshness:
         self._check()
 
     def _check(self) -> None:
-        is_trusted = self._store.current.generation > 0 and (self._is_synchronized or self._has_own_value)
+        is_trusted = self._store.current.count > 0 and (self._is_synchronized or self._has_own_value)
         if self._is_ready and not self.is_fresh and ((is_trusted and not self._is_behind) or not self._has_peers):
             self.is_fresh = True
             self.became_fresh.send()

@@ -6,7 +6,7 @@ from onevalue.common import limits
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.store.journal.records import HISTORY_MAX_LIMIT
 from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX
-from onevalue.web.openapi.schemas import COUNT, FLAG, GENERATION, INTEGER, TEXT, Part, number, ref, words
+from onevalue.web.openapi.schemas import COUNT, FLAG, GENERATION, INTEGER, TAG, TEXT, Part, number, ref, words
 from onevalue.web.requests import TAGS_MAX
 from onevalue.web.routes.cluster import KEY_ACTIONS
 from onevalue.web.routes.fleet import SETTLE_TIME_MAX_S, SETTLE_TIME_S
@@ -84,6 +84,7 @@ PARAMETERS: Mapping[str, tuple[str, Part, str]] = {
     "If-Match": ("header", _CONDITION, "only if the current tag is one of these; * for any"),
     "If-None-Match": ("header", _CONDITION, "only if the current tag is none of these; * for any"),
     "Last-Event-ID": ("header", TEXT, "the tag of the state that the client has"),
+    "OneValue-Held": ("header", TAG, "the same; a strict cluster reports whether it was rebuilt since"),
 }
 """The location, schema and description of each parameter."""
 

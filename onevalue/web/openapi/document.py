@@ -21,10 +21,12 @@ from onevalue.web.openapi.components import ANYWHERE, CREDIT, PARAMETERS, answer
 from onevalue.web.openapi.schemas import (
     FLAG,
     OBJECT,
+    SECONDS,
     TEXT,
     Description,
     Operation,
     Part,
+    both,
     record,
     ref,
     schemas,
@@ -249,11 +251,11 @@ def _operations() -> list[Operation]:
             "Watch the value: the state, then each change, as server-sent events",
             answer(
                 "events: `id` is the tag, `data` the state",
-                {**TEXT, "x-events": {"message": ref("NodeState")}},
+                {**TEXT, "x-events": {"message": both(ref("NodeState"), {}, {"founded": SECONDS}), "rebuilt": OBJECT}},
                 "text/event-stream",
             ),
             (503,),
-            parameters=("Last-Event-ID", "files", "local"),
+            parameters=("Last-Event-ID", "OneValue-Held", "files", "local"),
         ),
         operation(
             "GET /v1/history",

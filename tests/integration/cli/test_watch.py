@@ -114,7 +114,7 @@ class SubscriptionTests(SynchronousTestCase):
         _, _, told, _ = self.subscribe(ScriptedNodes(["a"], IncompleteRead(b"")))
         check_wording("\n".join(told))
 
-    def test_a_cluster_reset_is_reported_once(self) -> None:
+    def test_an_ignored_node_is_reported_once_per_connection(self) -> None:
         """Warn of a node that stays at a lower generation, but not of one that catches up."""
         beat = b": beat\n\n"
         for later, is_told in [
@@ -122,12 +122,12 @@ class SubscriptionTests(SynchronousTestCase):
             ([event(0, 42), event(1, 43), beat], True),
             ([event(4, 1), event(6, 2), beat], False),
             ([event(4, 1), event(5, 2), beat], False),
-            ([event(5, 0), beat], False),
+            ([event(5, 0), beat], True),
             ([event(4, 1)], False),
         ]:
             heard, _, told, _ = self.subscribe(ScriptedNodes(["a"], [event(5, 2)], later, [beat], later))
-            sentences = [each for each in told if "reset" in each]
-            assert (len(sentences), heard[0]) == (is_told, 5), later
+            sentences = [each for each in told if "keeping 5-" in each]
+            assert (len(sentences), heard[0]) == (2 * is_told, 5), later
 
     def test_the_backoff_resets_after_data(self) -> None:
         """Come back fast to a node that restarts, however often it does."""

@@ -113,7 +113,8 @@ class WatchedTests(SynchronousTestCase):
         assert "10.0.0.1" in str(self.watched.trouble)
         assert f"Last-Event-ID: {state_json(5, 1)['tag']}".lower().encode() in peer.request.lower()
         peer.stream(event(3, 0))
-        assert (self.watched.value, self.watched.trouble) == (1, None)
+        assert self.watched.value == 1
+        assert "10.0.0.2:82: the node has an older state" in self.watched.trouble
         peer.send("", event(6, 2))
         assert self.watched.value == 2
         assert self.net.attempts == [81, 82]
