@@ -61,7 +61,8 @@ order to write. Run this on one host, and follow the printed steps. Existing fil
 
 
 def init(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    from onevalue.common.secret_files import key_file, token_file  # noqa: PLC0415  # it loads Twisted
+    from onevalue.common.secret_files import key_file  # noqa: PLC0415  # it loads Twisted
+    from onevalue.common.tokens import token_file  # noqa: PLC0415  # it loads Twisted
 
     name = options.cluster_name or os.environ.get("ONEVALUE_CLUSTER_NAME", "")
     if options.cluster_name and not _PLAIN_NAME.fullmatch(name):

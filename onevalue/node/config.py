@@ -14,7 +14,8 @@ from twisted.internet.ssl import Certificate
 
 from onevalue.common.addresses import LOOPBACK, HttpAddress, advertised_address, own_address, split_host_port
 from onevalue.common.option_text import BYTES, SECONDS
-from onevalue.common.secret_files import AuthFile, KeyFile, TokenFile, auth_file, key_file, token_file
+from onevalue.common.secret_files import AuthFile, KeyFile, auth_file, key_file
+from onevalue.common.tokens import TokenFile, token_file
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT, Address, host_port
 from onevalue.common.voters import VOTERS_MAX
 from onevalue.document.values import VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, Value

@@ -15,8 +15,9 @@ import sys
 from pathlib import Path
 
 from onevalue.common.errors import ConfigError
-from onevalue.common.secret_files import named, parse_tokens
+from onevalue.common.secret_files import named
 from onevalue.common.text_files import text_of
+from onevalue.common.tokens import parse_tokens
 
 TOKENS = "onevalue.tokens"
 """The one credential that every node re-reads at SIGHUP."""

@@ -11,7 +11,8 @@ from twisted.logger import Logger
 from onevalue.common.errors import ConfigError
 from onevalue.common.key_text import fingerprint
 from onevalue.common.problems import Problem
-from onevalue.common.secret_files import KeyFile, TokenFile
+from onevalue.common.secret_files import KeyFile
+from onevalue.common.tokens import TokenFile
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig

@@ -10,8 +10,8 @@ from twisted.logger import Logger
 from twisted.web.iweb import IRequest
 
 from onevalue.common.addresses import HttpAddress
-from onevalue.common.secret_files import Right, Tokens, agree, digest_of
 from onevalue.common.signals import Signal
+from onevalue.common.tokens import Right, Tokens, agree, digest_of
 from onevalue.store.authorization import Authorizer, Unauthorized
 from onevalue.store.journal.records import Action
 from onevalue.web.responses import ProblemError

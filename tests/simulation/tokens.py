@@ -10,7 +10,7 @@ from random import Random
 
 from twisted.internet.defer import Deferred
 
-from onevalue.common.secret_files import digest_of, parse_tokens
+from onevalue.common.tokens import digest_of, parse_tokens
 from onevalue.features.tokens.grants import Grant
 from onevalue.features.tokens.ledger import REVOKED
 from onevalue.features.tokens.registry import Registry

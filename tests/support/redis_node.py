@@ -6,7 +6,7 @@ from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.scheduler import PAUSE_PER_WATCHER_S, Scheduler
-from onevalue.common.secret_files import Tokens
+from onevalue.common.tokens import Tokens
 from onevalue.common.types import Generation
 from onevalue.features.redis.database import Database
 from onevalue.features.redis.server import Connection, RedisService

@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred, DeferredList, DeferredSemaphore, Ti
 from onevalue.common.errors import JournalError
 from onevalue.common.logs import reason
 from onevalue.common.members import HAS_LEFT, HTTP_TAG, Member, Status
-from onevalue.common.secret_files import Right
+from onevalue.common.tokens import Right
 from onevalue.features.audit.changes import change_of
 from onevalue.features.audit.coverage import Gap, KnownWrite, Reason, gaps_of, known_writes, unlogged
 from onevalue.features.audit.log import AuditLog, Search

@@ -16,7 +16,7 @@ from openfeature.evaluation_context import EvaluationContext
 from openfeature.exception import FlagNotFoundError, InvalidContextError, OpenFeatureError, ParseError
 from twisted.internet.defer import Deferred
 
-from onevalue.common.secret_files import Right
+from onevalue.common.tokens import Right
 from onevalue.document.audiences import text_of
 from onevalue.document.flag_export import Export
 from onevalue.features.flags.evaluation import Flag, Response, error_response, evaluate_all

@@ -13,7 +13,7 @@ from twisted.python.failure import Failure
 from onevalue.common.errors import ConflictError, OneValueError
 from onevalue.common.logs import shown
 from onevalue.common.scheduler import next_turn
-from onevalue.common.secret_files import Right, digest_of
+from onevalue.common.tokens import Right, digest_of
 from onevalue.document.values import Value, bare_text
 from onevalue.features.redis.database import KEYS, Database, RefusalError
 from onevalue.features.redis.listener import NAMES_MAX, Listener

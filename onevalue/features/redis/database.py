@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from onevalue.common.errors import OneValueError
 from onevalue.common.scheduler import Scheduler
-from onevalue.common.secret_files import Tokens
+from onevalue.common.tokens import Tokens
 from onevalue.document.values import bare_text
 from onevalue.features.redis.resp import Reply
 from onevalue.store.authorization import Authorizer

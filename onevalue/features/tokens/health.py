@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from hashlib import sha256
 
 from onevalue.common.problems import NAMED_MAX, Problem
-from onevalue.common.secret_files import Tokens
+from onevalue.common.tokens import Tokens
 from onevalue.features.tokens.registry import Registry
 from onevalue.health.fleet import RESPONSE_AGE_MAX_S, Fleet
 from onevalue.web.access import Access

@@ -12,7 +12,7 @@ from twisted.logger import Logger
 from onevalue.common.errors import JournalError
 from onevalue.common.logs import LimitedLog
 from onevalue.common.scheduler import cancel
-from onevalue.common.secret_files import Right
+from onevalue.common.tokens import Right
 from onevalue.features.tokens.grants import Grant, parse_grant
 from onevalue.features.tokens.history import parse_record, subject_of
 from onevalue.features.tokens.ledger import REVOKED, Entries, Ledger

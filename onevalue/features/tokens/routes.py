@@ -9,7 +9,7 @@ from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.common.members import KEYS_TAG
-from onevalue.common.secret_files import Right, digest_of
+from onevalue.common.tokens import Right, digest_of
 from onevalue.document.paths import ABSENT, Path, PathError, find, path_of, path_text
 from onevalue.document.values import Value
 from onevalue.features.tokens.grants import BY_DIGEST, EXPIRES_MAX_S, NAME, PREFIX, SECRET_SIZE, Grant

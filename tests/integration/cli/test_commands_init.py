@@ -5,7 +5,8 @@ from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
 from onevalue.cli import init
-from onevalue.common.secret_files import Right, key_file, token_file
+from onevalue.common.secret_files import key_file
+from onevalue.common.tokens import Right, token_file
 from tests.support.command_in_memory import CommandTestCase
 
 

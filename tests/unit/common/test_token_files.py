@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common import secret_files as tokenfile
+from onevalue.common import tokens as tokenfile
 from onevalue.common.errors import ConfigError
-from onevalue.common.secret_files import (
+from onevalue.common.tokens import (
     TOKEN_FILE_SIZE_MAX,
     TOKEN_LENGTH_MAX,
     TOKEN_LENGTH_MIN,

@@ -17,7 +17,7 @@ from onevalue import __version__
 from onevalue.common.addresses import HttpAddress, http_at
 from onevalue.common.errors import ConfigError
 from onevalue.common.members import CALLS_TAG, HTTP_TAG, VERSION_TAG
-from onevalue.common.secret_files import token_file
+from onevalue.common.tokens import token_file
 from onevalue.gossip.serf.join_addresses import TARGETS_MAX
 from onevalue.gossip.settings import LAN, WAN, SerfSettings
 from onevalue.gossip.wire.schema import META_SIZE_MAX

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.addresses import HttpAddress, http_at
 from onevalue.common.members import QueryResult
-from onevalue.common.secret_files import Tokens, parse_tokens
+from onevalue.common.tokens import Tokens, parse_tokens
 from onevalue.web.access import REALM, Access, Need, http_exposure, need_of
 from onevalue.web.security import Guard
 from tests.support.web_node import Response, WebNode

@@ -8,7 +8,7 @@ from urllib.parse import quote, urlencode
 import jsonschema_rs
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.secret_files import parse_tokens
+from onevalue.common.tokens import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.features.audit import changes, log, routes

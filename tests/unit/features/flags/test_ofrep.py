@@ -10,7 +10,7 @@ from twisted.logger import capturedLogs
 from twisted.python.usage import UsageError
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.secret_files import parse_tokens
+from onevalue.common.tokens import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.document.flag_documents import flag_warnings
 from onevalue.document.flag_export import PATH_DEPTH_MAX, PATH_LENGTH_MAX

@@ -10,7 +10,7 @@ from h2.settings import SettingCodes
 from openfeature.schemas.protobuf.flagd.sync.v1.sync_pb2 import SyncFlagsRequest, SyncFlagsResponse
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.secret_files import parse_tokens
+from onevalue.common.tokens import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.sync_protocol import CALLS_MAX, READ_TIME_MAX_S, WAIT_TIME_MAX_S, Status, SyncConnection

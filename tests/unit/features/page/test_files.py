@@ -4,7 +4,7 @@ import re
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.secret_files import parse_tokens
+from onevalue.common.tokens import parse_tokens
 from onevalue.features.page.files import FOLDER, HEADERS, MEDIA_TYPES, SECURITY_POLICY, PageRoutes, load
 from tests.support.web_node import WebNode
 

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import BusyError
 from onevalue.common.members import MemberEvent, QueryRequest, QueryResult, Status
-from onevalue.common.secret_files import parse_tokens
+from onevalue.common.tokens import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.features.page.live_feed import BEAT_INTERVAL_S, PAUSE_S, PREAMBLE
 from onevalue.features.page.poll_schedule import ASK_PAUSE_S, ASK_SOON_S

@@ -1,7 +1,7 @@
 """Test the commands that Redis clients send, and the answers."""
 
 from onevalue.common.errors import JournalError
-from onevalue.common.secret_files import Tokens, parse_tokens
+from onevalue.common.tokens import Tokens, parse_tokens
 from onevalue.document.values import VALUE_SIZE_DEFAULT, Value, bare_text
 from onevalue.features.redis.commands import LARGE_VALUE_SIZE
 from onevalue.features.redis.listener import NAMES_MAX

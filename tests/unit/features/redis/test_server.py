@@ -3,8 +3,8 @@
 from unittest.mock import patch
 
 from onevalue.common.scheduler import TURN_TIME_S
-from onevalue.common.secret_files import parse_tokens
 from onevalue.common.services import STOP_GRACE_S
+from onevalue.common.tokens import parse_tokens
 from onevalue.features.redis import server
 from onevalue.features.redis.server import AUTH_TIME_MAX_S, BEHIND_TIME_MAX_S, REQUEST_TIME_MAX_S
 from tests.support.golden import check_wording

@@ -8,7 +8,7 @@ from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import JournalError
-from onevalue.common.secret_files import parse_tokens
+from onevalue.common.tokens import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical, tag_of
 from onevalue.features.rollouts.service import RETRY_S

@@ -6,7 +6,7 @@ import os
 from twisted.internet.defer import Deferred
 
 from onevalue.common.members import KEYS_TAG
-from onevalue.common.secret_files import parse_tokens
+from onevalue.common.tokens import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.features.tokens.registry import Registry
 from onevalue.features.tokens.sync import LedgerSync

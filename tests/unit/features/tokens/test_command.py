@@ -7,8 +7,8 @@ from types import SimpleNamespace
 from twisted.logger import capturedLogs, formatEvent
 
 from onevalue.common.members import KEYS_TAG, Status
-from onevalue.common.secret_files import parse_tokens
 from onevalue.common.signals import Signal, reraise
+from onevalue.common.tokens import parse_tokens
 from onevalue.features.tokens import routes
 from onevalue.features.tokens.feature import load_ledger
 from onevalue.features.tokens.grants import Grant

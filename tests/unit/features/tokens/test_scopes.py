@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConflictError, ForbiddenError
 from onevalue.common.members import QueryResult, Status
-from onevalue.common.secret_files import digest_of
+from onevalue.common.tokens import digest_of
 from onevalue.common.types import Generation
 from onevalue.document.paths import patched
 from onevalue.document.values import canonical, tag_of

@@ -1,0 +1,182 @@
+"""Client tokens: what they permit, and the format of the token file. Scoped tokens are in `features/tokens/`."""
+
+import hmac
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import Enum
+from hashlib import sha256
+from pathlib import Path
+
+from onevalue.common.logs import shown
+from onevalue.common.secret_files import SecretFile, content_lines
+
+TOKENS_MAX = 64
+"""The most tokens in a file. Each request is compared with all of them."""
+
+TOKEN_LENGTH_MIN = 16
+"""The minimum length of a token. 16 random base64 characters have 96 bits of entropy."""
+
+TOKEN_LENGTH_MAX = 256
+
+TOKEN_FILE_SIZE_MAX = 65536
+"""The maximum size of a token file: enough for TOKENS_MAX of the longest tokens, plus comments."""
+
+_TOKEN = re.compile(r"[A-Za-z0-9._~+/-]+=*")  # b64token of RFC 6750, 2.1
+
+_RANDOM = re.compile(
+    r"(?<![A-Za-z0-9])(?=(?:[A-Za-z]*+[0-9]++[A-Za-z]){3})[A-Za-z0-9]{20}"  # digits and letters, well mixed
+    r"|[A-Za-z0-9+/]{22}="  # padded base64
+)
+"""Matches text that looks like a randomly generated token, but not a long name."""
+
+_ENTRY = rf"(?:read|write)\s++(?=[A-Za-z0-9._~+/=-]{{{TOKEN_LENGTH_MIN}}})"
+_SECOND_ENTRY = re.compile(rf"\S{_ENTRY}|^\S+\s+{_ENTRY}|{_ENTRY}\S*[0-9]")
+"""Matches a second token entry in a token's comment, but not prose such as "may write release-configuration"."""
+
+_SWALLOWED_ENTRY = re.compile(rf"#.*[^#\s]{_ENTRY}(?:{_RANDOM.pattern})")
+"""Matches a comment line to which a token entry was appended without a line break."""
+
+
+class Right(Enum):
+    """What a token permits. Write access includes read access."""
+
+    READ = "read"
+    WRITE = "write"
+
+
+def digest_of(token: bytes) -> bytes:
+    """Return the digest that a node stores instead of the token."""
+    return sha256(token).digest()
+
+
+@dataclass(frozen=True, slots=True)
+class Tokens:
+    """A node's tokens. Only digests are stored, so no log or memory dump can reveal a token.
+
+    Attributes:
+        rights: what each token permits, keyed by the token's SHA-256 digest.
+        comments: each token's comment, keyed by digest. The comment is recorded as the author of the token's writes.
+        issued: the right and the name of each token that is not in the file, keyed by digest.
+        warnings: about lines of the file that are valid, but may be mistakes.
+    """
+
+    rights: Mapping[bytes, Right] = field(repr=False)
+    comments: Mapping[bytes, str] = field(default_factory=dict, repr=False)
+    issued: Mapping[bytes, tuple[Right, str]] = field(default_factory=dict, repr=False)
+    warnings: tuple[str, ...] = ()
+
+    def right_of(self, token: bytes) -> Right | None:
+        """Return the right of a token; None if the token is unknown."""
+        return self._entry(self._known(token))[0]
+
+    def permits(self, right: Right | None, needed: Right) -> bool:
+        """Return whether a client with `right` (None without a token) has the `needed` access.
+
+        If there is no read token, anonymous reads are allowed.
+        """
+        if needed is Right.READ:
+            return right is not None or not self.count(Right.READ)
+        return right is Right.WRITE
+
+    def comment_of(self, token: bytes) -> str:
+        """Return the comment of a token; "" if there is none, or the token is unknown."""
+        return self._entry(self._known(token))[1]
+
+    def entry_of(self, digest: bytes) -> object:
+        """Return the right, comment and read access of the token with this digest; b"" means an anonymous client."""
+        right, comment = self._entry(digest)
+        return right, comment, self.permits(right, Right.READ)
+
+    def _entry(self, digest: bytes) -> tuple[Right | None, str]:
+        if digest in self.rights:
+            return self.rights[digest], self.comments.get(digest, "")
+        return self.issued.get(digest, (None, ""))
+
+    def _known(self, token: bytes) -> bytes:
+        """Return the digest of a known token, or else b"".
+
+        The token is compared with every token of the file in constant time, so timing reveals neither a partial match
+        nor which token matched. Issued tokens are long and random, so a hash lookup of their digests is safe.
+        """
+        digest = digest_of(token)
+        found = digest if digest in self.issued else b""
+        for known in self.rights:
+            if hmac.compare_digest(digest, known):
+                found = known
+        return found
+
+    def count(self, right: Right) -> int:
+        """Return the number of tokens in the file with exactly this right."""
+        return sum(each is right for each in self.rights.values())
+
+    def __str__(self) -> str:
+        return " and ".join(f"{self.count(right)} {right.value}" for right in (Right.WRITE, Right.READ))
+
+
+def agree(before: Tokens | None, now: Tokens | None, digest: bytes) -> bool:
+    """Return whether reloading the token file left a client's access unchanged, so that its streams can stay open."""
+    return (before and before.entry_of(digest)) == (now and now.entry_of(digest))
+
+
+def parse_tokens(text: str) -> Tokens:
+    """Parse a token file, with lines such as `write TOKEN ann from the shop team`, blank lines and # comments.
+
+    A comment that only looks like a token is dropped with a warning, because comments are published as authors.
+
+    Raises:
+        ValueError: there is no token or too many, a line is invalid, or a token is repeated or appears in another
+            token's comment. The caller prefixes the message with the path. It never shows the line's contents.
+    """
+    rights: dict[bytes, Right] = {}
+    comments: dict[bytes, str] = {}
+    entries: dict[str, tuple[str, str]] = {}
+    warnings = [
+        f"line {number} of the token file is a comment, but seems to run into an entry. Put the entry on its own line"
+        for number, line in enumerate(text.split("\n"), 1)
+        if _SWALLOWED_ENTRY.match(line.strip())
+    ]
+    for where, line in content_lines(text):
+        try:
+            right, token, comment = _parse_token(line)
+        except ValueError as error:
+            raise ValueError(f"is invalid in {where}: {error}") from None
+        if token in entries:
+            raise ValueError(f"is invalid in {where}: it repeats the token of {entries[token][0]}. Generate a new one")
+        entries[token] = where, comment
+        if len(entries) > TOKENS_MAX:
+            raise ValueError(f"contains more than {TOKENS_MAX} tokens. Remove the unused ones")
+        if token in comment or _SECOND_ENTRY.search(f"{token} {comment}") or _RANDOM.search(comment):
+            comment = ""
+            warnings.append(
+                f"the comment in {where} of the token file may contain a token, so it is not used as the author."
+                " Put each token on its own line (a newline may be missing), or change the comment"
+            )
+        digest = digest_of(token.encode())
+        rights[digest], comments[digest] = right, shown(comment)
+    if not rights:
+        raise ValueError("contains no token. Add a line `write TOKEN`; `openssl rand -hex 32` generates one")
+    for token, (where, comment) in entries.items():
+        if any(other in comment for other in entries.keys() - {token}):
+            raise ValueError(f"is invalid in {where}: its comment, which is public, has another token. Remove it there")
+    return Tokens(rights, comments, warnings=tuple(warnings))
+
+
+def _parse_token(line: str) -> tuple[Right, str, str]:
+    """Return the right, the token and the comment in a line."""
+    first, token, comment, *_ = [*line.split(maxsplit=2), "", ""]
+    if first not in {right.value for right in Right}:
+        raise ValueError("expected `write TOKEN` or `read TOKEN`")
+    if not TOKEN_LENGTH_MIN <= len(token) <= TOKEN_LENGTH_MAX:
+        raise ValueError(f"a token must have {TOKEN_LENGTH_MIN} to {TOKEN_LENGTH_MAX} characters, not {len(token)}")
+    if not _TOKEN.fullmatch(token):
+        raise ValueError("a token may contain only ASCII letters, digits, - . _ ~ + / and trailing = (RFC 6750)")
+    return Right(first), token, " ".join(comment.removeprefix("#").split())
+
+
+TokenFile = SecretFile[Tokens]
+
+
+def token_file(path: Path) -> TokenFile:
+    """Return the SecretFile for `--token-file`, whose format `parse_tokens` describes."""
+    return SecretFile("token-file", "tokens", TOKEN_FILE_SIZE_MAX, parse_tokens, path.absolute())
