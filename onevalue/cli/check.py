@@ -8,7 +8,7 @@ from onevalue.cli.sources import content_of, value_from
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, path_in, printable
 from onevalue.cli.value_arguments import FILE_MARK, typed_value
 from onevalue.cli.write_warnings import Warnings
-from onevalue.common.errors import ConfigError
+from onevalue.common.errors import ConfigError, SchemaError
 from onevalue.document.values import VALUE_SIZE_DEFAULT, Value
 from onevalue.store.schema import Schema
 from onevalue.store.schema_files import SCHEMA_SIZE_MAX
@@ -34,7 +34,7 @@ def check(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     value = _value(options.file, err)
     refusal = None if schema is None else schema.refusal(value)
     if refusal is not None:
-        raise CommandError(refusal)
+        raise CommandError(SchemaError(refusal))  # as the node would say
     warn_about_flags(value, "valid", err)
     if options.warnings_as_errors and warnings.getvalue():
         raise CommandError(Warnings.FAILURE)

@@ -255,13 +255,15 @@ def _missing_module_advice(error: ModuleNotFoundError) -> str:
 def _hint_for(error: ClientError, options: argparse.Namespace) -> str:
     if error.status == 401:
         return " (here: ONEVALUE_TOKEN or --token-file)"
-    if isinstance(error, UnreachableError) and not re.search(r": 5\d\d ", str(error)):  # a 5xx means a node is there
+    if isinstance(error, UnreachableError) and not any(isinstance(each, int) for each in error.failures):  # no response
+        from onevalue.client.failover import TIMED_OUT  # noqa: PLC0415  # `help` does not need the client
+
         named = options.url or [os.environ.get("ONEVALUE_URL", "")]
         if not any(named):
             return ". Start a node with `onevalue run`, or specify another with --url"
         if any(re.fullmatch(r"http://[^:/]+/?", each) for each in named):
             return ". http:// without a port means port 80, but nodes listen on 8080: omit the http://"
-        if any(each.startswith("https:") for each in named) and "timed out" in str(error):
+        if any(each.startswith("https:") for each in named) and TIMED_OUT in error.failures:
             return ". If the node has no certificate, use http://"
     return ""
 

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any, cast
 from urllib.parse import urlsplit
 
-from onevalue.client.failover import Lost, NotSent, Outcome, Request
+from onevalue.client.failover import TIMED_OUT, Lost, NotSent, Outcome, Request
 from onevalue.client.responses import RESPONSE_SIZE_MAX, Response
 from onevalue.common.text_files import certificates_in
 
@@ -187,7 +187,7 @@ def send_request(sock: socket.socket, deadline: Deadline, url: str, request: Req
 def reason_of(error: Exception) -> str:
     match error:
         case TimeoutError():
-            return "timed out"
+            return TIMED_OUT
         case IncompleteRead():
             return TRUNCATED
         case RemoteDisconnected():

@@ -1,6 +1,6 @@
 """The exception hierarchy of OneValue. Each class documents when it is raised."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 
@@ -114,7 +114,11 @@ class ForbiddenError(WriteRefusedError):
 
 
 class SchemaError(WriteRefusedError):
-    """The value violates this node's `--schema`, or breaks a feature flag. The message says where, and why."""
+    """The value violates this node's `--schema`, or breaks a feature flag. `reason` says where, and why."""
+
+    def __init__(self, reason: str, *, may_force: bool = True) -> None:
+        super().__init__(f"{reason}. To write it anyway, add --force" if may_force else reason)
+        self.reason = reason
 
 
 class NotDurableError(WriteRefusedError):
@@ -153,7 +157,15 @@ class ClientError(OneValueError):
 
 
 class UnreachableError(ClientError):
-    """No node was reachable or available. Nothing was written."""
+    """No node was reachable or available. Nothing was written.
+
+    Attributes:
+        failures: for each node that was tried, the status of its response, or else why there was none.
+    """
+
+    def __init__(self, *arguments: Any, failures: Sequence[int | str] = (), **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self.failures = failures
 
 
 class RefusedError(ClientError):

@@ -5,7 +5,7 @@ from functools import lru_cache
 from onevalue.common.escaping import escape_controls
 from onevalue.common.problems import Problem
 from onevalue.document.values import canonical
-from onevalue.store.schema import FORCE_ADVICE, Schema
+from onevalue.store.schema import Schema
 from onevalue.store.state import State
 
 FULL_SHARE = 0.9
@@ -17,7 +17,7 @@ def document_problems(state: State, _digest: str, schema: Schema | None, size_ma
     """Return a state's problems. The digest is part of the cache key, since equal states can differ in overrides."""
     problems = []
     if schema is not None and (refusal := schema.refusal(state.whole)) is not None:
-        problems.append(Problem(escape_controls(refusal.removesuffix(FORCE_ADVICE)), "write a valid value there"))
+        problems.append(Problem(escape_controls(refusal), "write a valid value there"))
     size = len(state.without_stage.text)
     if state.view.context.overrides:
         size = max(size, len(canonical(state.view.permanent)))

@@ -25,6 +25,7 @@ from onevalue.replication.peers import Contact
 from onevalue.replication.sync_messages import Exchange, SyncMessage
 from onevalue.store.state import State
 from onevalue.store.store import Condition, Source
+from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 
 EXCHANGE_TIME_MAX_S = 2.0
@@ -75,6 +76,7 @@ class Broadcaster(Service):
         self._rounds.clock = reactor
         self._pumping: IDelayedCall | None = None
         self._timer: IDelayedCall | None = None
+        self._stop_waking: Callable[[], None] = lambda: None
         self._in_flight = InFlight()
         self._refusals = LimitedLog(self.log, reactor.seconds)
         self._failing: dict[str, bool] = {}  # failing members; True if the logged failure was of authentication
@@ -82,9 +84,9 @@ class Broadcaster(Service):
     def startService(self) -> None:
         """Start the initial sync and the anti-entropy rounds."""
         super().startService()
-        self._replicator.wake = self._wake
-        self._replicator.on_refused = self._log_refused
-        self._replicator.on_whole = self._log_whole
+        self._stop_waking = self._replicator.wakeups.connect(self._wake)
+        self._replicator.refusals.connect(self._log_refused)
+        self._replicator.whole_merges.connect(self._log_whole)
         self._membership.observe_members(self._members_changed)
         self._membership.observe_events(lambda events: self._replicator.receive_events(events, self._reactor.seconds()))
         self._membership.observe_addresses_tried(self._addresses_tried)
@@ -98,7 +100,7 @@ class Broadcaster(Service):
     def stopService(self) -> Deferred[object]:
         """Cancel all exchanges and timers, and fire when the exchanges have ended."""
         super().stopService()
-        self._replicator.wake = lambda: None
+        self._stop_waking()
         self._replicator.give_up_confirming()
         if self._rounds.running:
             self._rounds.stop()
@@ -153,7 +155,9 @@ class Broadcaster(Service):
                 self._start(exchange)
             for state in self._replicator.writes_to_make(now):
                 # The value is already current, so the schema must not reject it.
-                self._writer.write(state.value, Condition.of(state.tag), force=True).addErrback(self._tie_not_broken)
+                self._writer.write(state.value, WriteOptions(Condition.of(state.tag), force=True)).addErrback(
+                    self._tie_not_broken
+                )
         except Exception:  # noqa: BLE001  # the node must survive any error
             self._failed(Failure(), "replication")
             faultless = False

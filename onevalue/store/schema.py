@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
     _Fault = tuple[Path, ValidationError]  # a path in the value, and its violation
 
-FORCE_ADVICE = ". To write it anyway, add --force"
 
 FAULT_LENGTH_MAX = 300
 """The longest description of a violation, in characters."""
@@ -125,7 +124,7 @@ class Schema:
             if found := self._violations(side):
                 known = {key for each in earlier for key in self._violations(each)}
                 for key in (key for key in found if key not in known):
-                    return f"{prefix}{ellipsized(self._why(found[key]), FAULT_LENGTH_MAX)} (schema){FORCE_ADVICE}"
+                    return f"{prefix}{ellipsized(self._why(found[key]), FAULT_LENGTH_MAX)} (schema)"
         return None
 
     def _violations(self, value: Value) -> "dict[object, _Fault | None]":

@@ -21,13 +21,13 @@ from onevalue.common.errors import (
     WriteRefusedError,
 )
 from onevalue.document.paths import Path
-from onevalue.store.authorization import Authorizer
 from onevalue.store.crdt.local_writes import PERMANENT, Intent
 from onevalue.store.crdt.merging import leads_to
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import OwnWrite
 from onevalue.store.state import State
-from onevalue.store.store import Condition, Source, Store
+from onevalue.store.store import Source, Store
+from onevalue.store.write_options import WriteOptions
 
 WAITING_WRITES_MAX = 4096
 """Maximum number of writes waiting for the disk."""
@@ -58,26 +58,19 @@ class WaitingWrite:
 
     Attributes:
         make: given the preceding state, returns a draft of the next state. Only the draft's value is used.
-        condition: a precondition on the preceding state.
-        force: whether to write even if the schema refuses the value.
         size: bytes that count towards WAITING_SIZE_MAX.
         intent: the keys that the write names, and its TTL.
         attempts: the number of retries left, in case a write on another node supersedes this write.
         dismisses: the path at or below which conflicts are dismissed; None for an ordinary write.
-        authorizer: restricts the write; None if it is unrestricted.
         made: the state that an earlier attempt produced, if any.
     """
 
     make: Callable[[State], State]
-    condition: Condition | None
-    author: str
-    message: str
-    force: bool
+    options: WriteOptions
     size: int
     intent: Intent = PERMANENT
     attempts: int = 0
     dismisses: Path | None = None
-    authorizer: Authorizer | None = None
     made: State | None = None
     done: Deferred[State] = field(default_factory=Deferred)
 
@@ -121,7 +114,7 @@ class WriteQueue:
         An author who has no write waiting may use twice the limits, so that one flood does not lock the others out.
         """
         load = max((len(self._writes) + 1) / WAITING_WRITES_MAX, (self._size + write.size) / WAITING_SIZE_MAX)
-        if load > 1 and load > 1 + all(each.author != write.author for each in self._writes):
+        if load > 1 and load > 1 + all(each.options.author != write.options.author for each in self._writes):
             raise NotDurableError(f"{len(self._writes)} writes ({self._size} bytes) are already waiting for the disk")
         self._push(write)
         if not self._busy:

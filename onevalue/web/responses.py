@@ -194,8 +194,8 @@ def _problem_of(error: BaseException | None, request: IRequest, store: Store) ->
         case NotReadyError():
             return ProblemError(503, str(error), {"Retry-After": str(max(1, math.ceil(error.retry_after_s)))})
         case ConflictError() | SchemaError():
-            refused = 412 if isinstance(error, ConflictError) else 422
-            return ProblemError(refused, str(error), extras={"current": store.current})
+            refused, more = (422, {"reason": error.reason}) if isinstance(error, SchemaError) else (412, {})
+            return ProblemError(refused, str(error), extras={"current": store.current, **more})
         case MethodNotAllowed():
             allow = ", ".join(sorted(error.valid_methods or ()))
             return ProblemError(

@@ -1,6 +1,7 @@
 """Execute the writes of HTTP clients: record the author, write, await acknowledgements (`?ack=`), and respond."""
 
 from collections.abc import Callable, Coroutine, Sequence
+from dataclasses import replace
 from typing import Any
 
 from twisted.internet.defer import Deferred, ensureDeferred
@@ -12,13 +13,13 @@ from onevalue.document.values import Value
 from onevalue.replication.acknowledgements import Confirmed
 from onevalue.store.crdt.merging import stands
 from onevalue.store.state import State
+from onevalue.store.write_options import DEFAULTS, WriteOptions
 from onevalue.web.context import Context
 from onevalue.web.responses import ProblemError, respond_json, respond_json_bytes, state_text
 from onevalue.web.views.overrides import serialize_timer_changes
-from onevalue.web.write_request import Quorum, credit_of, quorum_of
+from onevalue.web.write_request import Quorum, quorum_of, with_client
 
-Write = Callable[..., Deferred[State] | Coroutine[Any, Any, State]]
-"""Performs a write with the given author, message and authorizer, and returns the new state."""
+Write = Callable[[WriteOptions], Deferred[State] | Coroutine[Any, Any, State]]
 
 
 class Writes:
@@ -33,26 +34,24 @@ class Writes:
         self._context = context
         self.warning_checks: list[Callable[[Value], Sequence[str]]] = [json_patch_warnings]
 
-    def carry_out(self, request: IRequest, write: Write) -> Deferred[bytes]:
+    def execute(self, request: IRequest, write: Write, options: WriteOptions = DEFAULTS) -> Deferred[bytes]:
         """Call `write` on behalf of the client, and respond when enough nodes have acknowledged the new state."""
         context = self._context
         quorum = quorum_of(request, context.cluster_size)
-        author, message = credit_of(request, context.access)
+        options = with_client(request, context.access, options)
         if quorum is not None and not context.replicator.confirms:
             raise ProblemError(503, "too many writes await acknowledgements; nothing was written", {"Retry-After": "1"})
-        written = ensureDeferred(
-            write(author=author, message=message, authorizer=context.access.authorizer_of(request))
-        )
+        written = ensureDeferred(write(options))
         if quorum is None:  # the common case; a coroutine would add 5 % to its cost
             return written.addCallback(self._respond_unreplicated, request)
         return ensureDeferred(self._respond_after_acks(written, request, quorum, context.now + quorum.timeout_s))
 
-    async def dry_run(self, request: IRequest, write: Write) -> bytes:
-        """Like `carry_out`, for a write by `Writer.dry_run()`. Respond with the value that it would produce."""
+    async def dry_run(self, request: IRequest, write: Write, options: WriteOptions) -> bytes:
+        """Like `execute`, for a write by `Writer.dry_run()`. Respond with the value that it would produce."""
         access = self._context.access
-        author, message = credit_of(request, access)
+        options = with_client(request, access, options)
         authorizer, base = access.dry_run_authorizer_of(request), self._context.store.current
-        state = await write(author=author, message=message, authorizer=authorizer)
+        state = await write(replace(options, authorizer=authorizer))
         request.setHeader(b"ETag", f'"{base.tag}"'.encode())
         scope = {} if authorizer is None else authorizer.describe()
         return respond_json(request, {"value": state.newest, "warnings": self._warnings(state), "scope": scope})

@@ -40,6 +40,7 @@ from onevalue.store.crdt import merging, rebasing
 from onevalue.store.journal.journal import Journal
 from onevalue.store.state import State, with_context
 from onevalue.store.store import Source, Store
+from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 from tests.simulation import rollouts
 from tests.simulation.campaign import FRESH_SEEDS, prepare
@@ -113,8 +114,8 @@ def _only_new_hosts(*arguments: Any) -> list[tuple[str, ...]]:
     ]
 
 
-def _end_any_rollout(writer: Writer, _next_tag: str | None = None, **options: Any) -> Any:
-    return end_rollout(writer, None, **options)
+def _end_any_rollout(writer: Writer, _next_tag: str | None, options: WriteOptions) -> Any:
+    return end_rollout(writer, None, options)
 
 
 def _keep_here(self: Store, state: State) -> None:

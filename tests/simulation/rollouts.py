@@ -37,6 +37,7 @@ from onevalue.store.reports import Report
 from onevalue.store.stage import ROLLOUT, Stage
 from onevalue.store.state import ERA_SIZE, State, generation_of
 from onevalue.store.store import Condition
+from onevalue.store.write_options import WriteOptions
 from tests.simulation.checker import Checker, Violation
 from tests.simulation.rollout_checker import FAILS_ON, RELEASE, RolloutChecker, fails_on
 from tests.simulation.scenario import Scenario
@@ -212,7 +213,7 @@ class Commander:
         self._checker.goes_on(self._on, self._reporting, self._new)
         writer = self._node.parts.writer
         if not self.id:
-            begin = begin_stage(writer, Stage(on, self._new), Condition.of(self._tag))
+            begin = begin_stage(writer, Stage(on, self._new), WriteOptions(Condition.of(self._tag)))
         elif self._on:
             begin = add_hosts(writer, self.id, on)
         else:
@@ -224,7 +225,11 @@ class Commander:
     async def _finish(self) -> str:
         self._checker.goes_on(self._on, self._reporting, self._new)
         writer = self._node.parts.writer
-        write = promote(writer, self.id) if self.id else writer.write(dict(self._new), Condition.of(self._tag))
+        write = (
+            promote(writer, self.id)
+            if self.id
+            else writer.write(dict(self._new), WriteOptions(Condition.of(self._tag)))
+        )
         await self._write(self._node, write)
         return FINISHED
 
@@ -243,7 +248,7 @@ class Commander:
     async def _take_back(self, why: str) -> str:
         """Roll back this rollout, and no other."""
         present = self._node.parts.store.current.stage
-        back = end_rollout(self._node.parts.writer, self._key, message=f"{TAKEN_BACK}{why}")
+        back = end_rollout(self._node.parts.writer, self._key, WriteOptions(message=f"{TAKEN_BACK}{why}"))
         try:
             await self._write(self._node, back)
         except NoRolloutError:
@@ -427,7 +432,9 @@ class Rollouts:
     def _back(self, node: SimNode) -> None:
         """Run `onevalue rollout --back`, while another node changes a key."""
         self._trace(f"{node.name} takes any rollout back")
-        self._play(self._write(node, end_rollout(node.parts.writer, message=f"{TAKEN_BACK}by hand")))
+        self._play(
+            self._write(node, end_rollout(node.parts.writer, options=WriteOptions(message=f"{TAKEN_BACK}by hand")))
+        )
         self._change(self._any_node())
 
     def _change(self, node: SimNode) -> None:
@@ -447,7 +454,9 @@ class Rollouts:
                 self._checker.report_violation(f"{node.name} lets a program change what only some hosts read")
 
         self._trace(f"the program on {node.name} changes what it reads: {number}")
-        self._play(self._write(node, node.parts.writer.write(value, Condition.of(store.here.tag))), written)
+        self._play(
+            self._write(node, node.parts.writer.write(value, WriteOptions(Condition.of(store.here.tag)))), written
+        )
 
     def _patch(self, node: SimNode, number: int) -> Awaitable[State]:
         return node.parts.writer.change(

@@ -20,6 +20,7 @@ from onevalue.replication.sync_messages import STATE_SENT_SIZE_MAX
 from onevalue.simulation.cluster import Host, SimNode
 from onevalue.store.state import State
 from onevalue.store.store import Condition
+from onevalue.store.write_options import WriteOptions
 from tests.simulation.checker import Checker, Violation
 from tests.simulation.faults import Faults
 from tests.simulation.parts import Parts
@@ -243,11 +244,11 @@ class Run:
         acknowledged: Callable[[State], None],
     ) -> None:
         compute = partial(self._parts.changed, path=path, number=number)
-        writing = Deferred.fromCoroutine(node.parts.writer.change(compute, condition))
+        writing = Deferred.fromCoroutine(node.parts.writer.change(compute, WriteOptions(condition)))
         writing.addCallbacks(acknowledged, lambda failure: failure.trap(WriteRefusedError) and None)
 
     def _call(
         self, node: SimNode, value: Value, condition: Condition | None, acknowledged: Callable[[State], None]
     ) -> None:
-        writing = node.parts.writer.write(value, condition)
+        writing = node.parts.writer.write(value, WriteOptions(condition))
         writing.addCallbacks(acknowledged, lambda failure: failure.trap(WriteRefusedError) and None)

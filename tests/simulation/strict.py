@@ -19,6 +19,7 @@ from onevalue.simulation.clock import NodeClock
 from onevalue.simulation.cluster import Cluster, Host, SimNode
 from onevalue.store.state import ERA_SIZE, State
 from onevalue.store.store import Condition
+from onevalue.store.write_options import WriteOptions
 from tests.simulation.checker import Violation
 from tests.simulation.faults import Faults
 from tests.simulation.run import own_fault
@@ -174,7 +175,7 @@ class Run:
             reading.addCallbacks(self._read, self._failed, callbackArgs=(floor,), errbackArgs=(None,))
         else:
             base = node.current if self._rng.random() < 0.4 else None
-            writing = node.parts.writer.write(number, None if base is None else Condition.of(base.tag))
+            writing = node.parts.writer.write(number, WriteOptions(None if base is None else Condition.of(base.tag)))
             writing.addCallbacks(self._wrote, self._failed, callbackArgs=(number, floor, base), errbackArgs=(number,))
             reading = writing
         reading.addBoth(lambda _: self._under_way.pop(number))

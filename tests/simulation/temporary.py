@@ -15,6 +15,7 @@ from twisted.internet.defer import Deferred
 from onevalue.features.ttl.schedule import GRACE_S
 from onevalue.simulation.cluster import Cluster
 from onevalue.store.state import context_of
+from onevalue.store.write_options import WriteOptions
 from tests.simulation.checker import Violation
 from tests.simulation.faults import Faults
 from tests.simulation.scenario import draw
@@ -137,7 +138,7 @@ class Run:
             return {**(value if isinstance(value, dict) else {}), **change}
 
         def write():
-            writing = Deferred.fromCoroutine(node.parts.writer.change(compute, for_s=for_s))
+            writing = Deferred.fromCoroutine(node.parts.writer.change(compute, WriteOptions(for_s=for_s)))
             writing.addCallbacks(self._written, lambda _: None)
 
         if for_s:

@@ -17,6 +17,7 @@ from onevalue.features.tokens.registry import Registry
 from onevalue.features.tokens.sync import LedgerSync
 from onevalue.simulation.cluster import Cluster, Settings
 from onevalue.simulation.network import LATENCIES, Link
+from onevalue.store.write_options import WriteOptions
 from tests.simulation.seeds import parser_for, play_all
 
 HOSTS, STEPS = 4, 60
@@ -78,7 +79,7 @@ class Run:
                 self.revocations += 1
                 self.change(node, {rng.choice(known): REVOKED})
             case "write":  # forced, and often of an earlier value, like an undo
-                node.parts.writer.write({"n": rng.randrange(3)}, force=True).addErrback(lambda _: None)
+                node.parts.writer.write({"n": rng.randrange(3)}, WriteOptions(force=True)).addErrback(lambda _: None)
             case "crash":
                 cluster.crash(host, power=rng.random() < 0.5)
             case "wipe":

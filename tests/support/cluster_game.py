@@ -23,6 +23,7 @@ from onevalue.simulation.cluster import Cluster, Host, Settings, SimNode
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.state import State
 from onevalue.store.store import Change, Condition
+from onevalue.store.write_options import WriteOptions
 from tests.simulation.checker import Checker, Violation
 from tests.simulation.faults import CALM_LOSS_MAX
 from tests.simulation.run import own_fault
@@ -108,7 +109,9 @@ class Clients:
         store = ask.node.parts.store
         wanted = {"nothing": None, "current": store.current, "another": replace(store.current, whole=["of nobody"])}
         ask.named = wanted.get(demand, store.current)
-        writing = ask.node.parts.writer.write(ask.value, None if ask.named is None else Condition.of(ask.named.tag))
+        writing = ask.node.parts.writer.write(
+            ask.value, WriteOptions(None if ask.named is None else Condition.of(ask.named.tag))
+        )
         writing.addCallbacks(self._made, self._refused, callbackArgs=(ask, host), errbackArgs=(ask,))
         ask.at_once = ask.error is not None
 

@@ -57,7 +57,7 @@ class Node:
         self.replicator = Replicator(
             name=name, store=self.store, settings=settings or SpreadSettings(), rng=Random(seed), cluster=cluster
         )
-        self.replicator.wake = self._woken
+        self.replicator.wakeups.connect(self._woken)
         self.wakes = 0
         self._wakes_seen = 0
         self._deadline: float | None = None  # what a shell would wait for

@@ -11,6 +11,7 @@ from onevalue.simulation.cluster import Cluster, Host, Settings
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.state import State
 from onevalue.store.store import Condition
+from onevalue.store.write_options import WriteOptions
 
 VOTERS = ("n00000", "n00001", "n00002")
 
@@ -44,7 +45,7 @@ class StrictCluster(SynchronousTestCase):
         assert node is not None
         written: Deferred[Any] = Deferred()
         condition = None if base is None else Condition.of(base.tag)
-        node.clock.callLater(0, lambda: node.parts.writer.write(value, condition).chainDeferred(written))
+        node.clock.callLater(0, lambda: node.parts.writer.write(value, WriteOptions(condition)).chainDeferred(written))
         return written
 
     def current(self, index: int) -> State:

@@ -21,8 +21,9 @@ from onevalue.features.page.last_writes import LastWrites
 from onevalue.features.page.rows import serialize_groups
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.registers import leaves, value_at
-from onevalue.store.schema import FORCE_ADVICE, Schema
+from onevalue.store.schema import Schema
 from onevalue.store.state import State
+from onevalue.store.write_options import WriteOptions
 from onevalue.web.context import Context
 from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, respond_json, respond_json_bytes
@@ -100,9 +101,9 @@ class KeyRoutes:
         named, stage, refusal = [each for each, _ in leaves(patch)], state.stage, None
         authorizer = self._context.access.dry_run_authorizer_of(request)
         try:
-            await self._context.writer.dry_run().change(lambda _: new, named=named, authorizer=authorizer)
+            await self._context.writer.dry_run().change(lambda _: new, WriteOptions(authorizer=authorizer), named)
         except SchemaError as error:  # the only refusal that the page offers to force
-            refusal = str(error).removesuffix(FORCE_ADVICE)
+            refusal = error.reason
         found = list(differences(value_at(state.value, path), value_at(new, path), path))
         known = set(flag_warnings(state.value))
         preview = {

@@ -21,6 +21,7 @@ from onevalue.features.redis.patterns import key_of
 from onevalue.features.redis.resp import ARGUMENTS_MAX, Reply
 from onevalue.features.redis.text import parse_text
 from onevalue.store.state import State, author_named
+from onevalue.store.write_options import WriteOptions
 
 REDIS_VERSION: Final = "7.4.0"
 """The version reported to clients. redis-py requires it for client-side caching."""
@@ -175,8 +176,7 @@ class RedisSession(Listener):
         database = self._database
         draft = parse_text(text, database.writer.drafts, database.store.current.value)
         if expected is None:
-            author, authorizer = self._author or self._name, database.authorizer_for(self.token)
-            return database.writer.write(draft, author=author, authorizer=authorizer).addCallback(self._written)
+            return database.writer.write(draft, self._options()).addCallback(self._written)
         replacing = Deferred.fromCoroutine(self._replace(expected, draft.whole))
         return replacing.addCallbacks(self._written, _null_on_conflict)
 
@@ -191,8 +191,10 @@ class RedisSession(Listener):
             return value
 
         named = () if isinstance(value, dict) else [()]  # as `Writer.write` does
-        author, authorizer = self._author or self._name, self._database.authorizer_for(self.token)
-        return await self._database.writer.change(replaced, author=author, named=named, authorizer=authorizer)
+        return await self._database.writer.change(replaced, self._options(), named)
+
+    def _options(self) -> WriteOptions:
+        return WriteOptions(author=self._author or self._name, authorizer=self._database.authorizer_for(self.token))
 
     def _equals(self, value: Value, text: bytes) -> bool:
         """Return whether `text` denotes `value`, regardless of JSON formatting."""

@@ -17,6 +17,7 @@ from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.reports import REASON_SIZE_MAX, Report
 from onevalue.store.stage import Stage, UnfitRolloutError
 from onevalue.store.state import shortened
+from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 from onevalue.web.context import Context
 from onevalue.web.requests import Body, text
@@ -51,12 +52,12 @@ class RolloutRoutes:
 
     async def begin_stage(self, request: IRequest) -> bytes:
         """Begin a rollout stage: give the request's new value (`next`) to programs on the listed hosts (`on`)."""
-        return await self._respond(request, self._stage_write(request, self._context.writer))
+        return await self._respond(request, self._stage_write(request, self._context.writer), force=forced(request))
 
     async def dry_run_stage(self, request: IRequest) -> bytes:
         """Validate a PUT of /v1/rollout, and write nothing."""
         write = self._stage_write(request, self._context.writer.dry_run())
-        return await self._respond(request, write, is_dry_run=True)
+        return await self._respond(request, write, force=forced(request), is_dry_run=True)
 
     def _stage_write(self, request: IRequest, writer: Writer) -> Write:
         body, context = Body(request, ("on", "next", "id", "old")), self._context
@@ -69,7 +70,7 @@ class RolloutRoutes:
         context.writer.drafts.of(dict(stage.next))  # reject an oversized value first
         if not self._can_read(stage.on):
             raise ProblemError(409, "none of these hosts would read the new value: no node runs on them")
-        return partial(begin_stage, writer, stage, condition_of(request), old=old, force=forced(request))
+        return partial(begin_stage, writer, stage, old=old)
 
     async def add_hosts(self, request: IRequest) -> bytes:
         """Add the hosts listed in the request's `on` field to the rollout with the given `id`."""
@@ -77,19 +78,19 @@ class RolloutRoutes:
         rollout_id, hosts = _valid_id(body.text("id")), self._hosts(body)
         if not (hosts and all(hosts)):
             raise ProblemError(400, "on must list the names of the hosts to add")
-        write = partial(add_hosts, self._context.writer, rollout_id, hosts, condition_of(request))
+        write = partial(add_hosts, self._context.writer, rollout_id, hosts)
         return await self._respond(request, write)
 
     async def promote(self, request: IRequest) -> bytes:
         """Finish the rollout that the request names by `id`, giving its new value to all hosts."""
         rollout_id = _valid_id(Body(request, ("id",)).text("id"))
-        return await self._respond(request, partial(promote, self._context.writer, rollout_id, condition_of(request)))
+        return await self._respond(request, partial(promote, self._context.writer, rollout_id))
 
     async def roll_back(self, request: IRequest) -> bytes:
         """Roll back the rollout that the request names by `id`. Without an id, roll back whichever is in progress."""
         rollout_id = text(request.args, "id")
         key = None if rollout_id is None else _valid_id(rollout_id)
-        return await self._respond(request, partial(end_rollout, self._context.writer, key, condition_of(request)))
+        return await self._respond(request, partial(end_rollout, self._context.writer, key))
 
     async def query_hosts(self, request: IRequest) -> bytes:
         """Send the status query to all members. Unlike /v1/query, this route is open to scoped tokens."""
@@ -100,9 +101,12 @@ class RolloutRoutes:
         answers = [{"from": name, "payload": payload.decode(errors="replace")} for name, payload in result.answers]
         return respond_json(request, {"answers": answers})
 
-    async def _respond(self, request: IRequest, write: Write, *, is_dry_run: bool = False) -> bytes:
+    async def _respond(
+        self, request: IRequest, write: Write, *, force: bool = False, is_dry_run: bool = False
+    ) -> bytes:
+        options = WriteOptions(condition_of(request), force=force)
         try:
-            return await (self._writes.dry_run if is_dry_run else self._writes.carry_out)(request, write)
+            return await (self._writes.dry_run if is_dry_run else self._writes.execute)(request, write, options)
         except (NoRolloutError, UnfitRolloutError) as error:
             status = 404 if isinstance(error, NoRolloutError) else 409
             raise ProblemError(status, str(error), extras={"current": self._context.store.current}) from None

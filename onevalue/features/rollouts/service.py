@@ -14,6 +14,7 @@ from onevalue.health.applied import Applied
 from onevalue.store.reports import Report
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
 from onevalue.store.store import Store
+from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 
 RETRY_S = 1.0
@@ -65,7 +66,7 @@ class AutoRollback(Service):
         reason = ANONYMOUS_REASON if report.is_anonymous else report.reason
         why = shortened(f"{TAKEN_BACK}{self._store.host}: {reason}", MESSAGE_SIZE_MAX)
         try:
-            await end_rollout(self._writer, key, message=why)
+            await end_rollout(self._writer, key, WriteOptions(message=why))
             self._log.info("rolled back the rollout, because its new value failed here: {why}", why=report.reason)
         except NoRolloutError:  # another write came first, but may still fail to reach the disk
             pause_s = RETRY_S

@@ -4,20 +4,17 @@ Each write is derived from the newest state at commit time, so it never reverts 
 fail as `Writer.change` does, and with NoRolloutError if its rollout is not in progress.
 """
 
-from collections.abc import Callable
 from dataclasses import replace
-from typing import Any
 
 from onevalue.common.errors import ConflictError, OneValueError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value, is_same
-from onevalue.store.authorization import Authorizer
 from onevalue.store.crdt.local_writes import SETS_STAGE, apply_write
 from onevalue.store.crdt.overrides import check_flags
 from onevalue.store.crdt.rebasing import ends_rollout, rebased
 from onevalue.store.stage import Stage, UnfitRolloutError, staged
 from onevalue.store.state import State
-from onevalue.store.store import Condition
+from onevalue.store.write_options import DEFAULTS, WriteOptions
 from onevalue.store.writer import Writer
 
 
@@ -25,17 +22,7 @@ class NoRolloutError(OneValueError):
     """The rollout is not in progress."""
 
 
-async def begin_stage(
-    writer: Writer,
-    stage: Stage,
-    condition: Condition | None = None,
-    *,
-    old: Value = None,
-    author: str = "",
-    message: str = "",
-    authorizer: Authorizer | None = None,
-    force: bool = False,
-) -> State:
+async def begin_stage(writer: Writer, stage: Stage, options: WriteOptions = DEFAULTS, *, old: Value = None) -> State:
     """Add this rollout stage to the newest value and write the result. A stage with an id starts a new rollout.
 
     The caller sets the time and the writer of `stage.start`. `old` is the value on which the client based the new
@@ -48,61 +35,52 @@ async def begin_stage(
         TooLargeError: the new value is too large, alone or together with the current value.
     """
     writer.drafts.of(dict(stage.next))
-    force = force and authorizer is None
+    options = options.permitted
 
     def make(base: State) -> State:
         if not stage.id:
             return State(Generation(0), staged(base.value, stage))
         if base.stage is not None:
             raise UnfitRolloutError("a rollout is in progress; wait until it ends, or roll it back")
-        first = replace(stage, start=stage.start._replace(generation=base.generation + 1, author=author))
+        first = replace(stage, start=stage.start._replace(generation=base.generation + 1, author=options.author))
         if old is not None and not is_same(old, base.value):
             if ends_rollout(stage, old, base.value):
                 raise UnfitRolloutError("another write has just changed a key of this rollout; check it and retry")
             first = rebased(first, old, base.value)
-        if not force:
+        if not options.force:
             _check_promotion(base, first)
         return State(Generation(0), staged(base.value, first))
 
-    return await writer.derive(make, condition, author, message, force=force, intent=SETS_STAGE, authorizer=authorizer)
+    return await writer.derive(make, options, SETS_STAGE)
 
 
-async def add_hosts(
-    writer: Writer, rollout_id: str, hosts: tuple[str, ...], condition: Condition | None = None, **client: Any
-) -> State:
+async def add_hosts(writer: Writer, rollout_id: str, hosts: tuple[str, ...], options: WriteOptions = DEFAULTS) -> State:
     """Begin the next stage of a rollout. The schema is not checked again, since neither value changes."""
 
     def make(base: State) -> State:
         stage = _running(base, rollout_id)
         return State(Generation(0), staged(base.value, replace(stage, on=tuple(sorted({*stage.on, *hosts})))))
 
-    return await _write(writer, make, condition, **client)
+    return await writer.derive(make, replace(options, force=True), SETS_STAGE)
 
 
-async def promote(writer: Writer, rollout_id: str, condition: Condition | None = None, **client: Any) -> State:
+async def promote(writer: Writer, rollout_id: str, options: WriteOptions = DEFAULTS) -> State:
     """Finish a rollout by giving its new value to all hosts. The schema is not checked again."""
 
     def make(base: State) -> State:
         return State(Generation(0), dict(_running(base, rollout_id).next))
 
-    return await _write(writer, make, condition, **client)
+    return await writer.derive(make, replace(options, force=True), SETS_STAGE)
 
 
-async def end_rollout(
-    writer: Writer, key: str | None = None, condition: Condition | None = None, **client: Any
-) -> State:
+async def end_rollout(writer: Writer, key: str | None = None, options: WriteOptions = DEFAULTS) -> State:
     """Roll back the rollout with this `Stage.key` or, without a key, any. The schema never blocks a rollback."""
 
     def make(base: State) -> State:
         _running(base, key)
         return base.without_stage
 
-    return await _write(writer, make, condition, **client)
-
-
-async def _write(writer: Writer, make: Callable[[State], State], condition: Condition | None, **client: Any) -> State:
-    credit: dict[str, Any] = {"author": "", "message": ""} | client
-    return await writer.derive(make, condition, force=True, intent=SETS_STAGE, **credit)
+    return await writer.derive(make, replace(options, force=True), SETS_STAGE)
 
 
 def _check_promotion(base: State, stage: Stage) -> None:

@@ -32,8 +32,7 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
     load_ledger(registry, world, parts)
     calls = MemberCalls(replicator, partial(world.call_member, path=PATH))
     sync = LedgerSync(reactor, registry, calls)
-    blocked = parts.writer.blocked
-    parts.writer.blocked = lambda: blocked() or sync.not_ready
+    parts.writer.blockers.append(lambda: sync.not_ready)
     replicator.sync_messages.connect(sync.compare)
     health = TokenHealth(replicator.name, reactor.seconds, registry, world.access, fleet)
     parts.health.checks.append(health.problems)

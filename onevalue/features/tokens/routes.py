@@ -22,7 +22,7 @@ from onevalue.store.journal.records import Action
 from onevalue.web.context import Context
 from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, respond_json
-from onevalue.web.write_request import credit_of
+from onevalue.web.write_request import with_client
 
 _PATTERN = re.compile("[*?,]")
 """Characters by which a key looks like a wildcard, or like a list of keys."""
@@ -50,8 +50,8 @@ class TokenRoutes:
 
     async def create_token(self, request: IRequest) -> bytes:
         """Create a token, and respond with it when the reachable hosts have stored its grant."""
-        now, (author, message) = self._context.wall_clock(), credit_of(request, self._context.access)
-        grant = _grant_in(Body(request, ("name", "write", "rollout", "expires_s")), now, author)
+        now, client = self._context.wall_clock(), with_client(request, self._context.access)
+        grant = _grant_in(Body(request, ("name", "write", "rollout", "expires_s")), now, client.author)
         self._require_ready()
         _check_scopes((*grant.write, *grant.rollout), self._context.store.current.value)
         if not self._registry.is_enabled:
@@ -65,13 +65,13 @@ class TokenRoutes:
             raise ProblemError(409, f"a token named {grant.name} exists. Revoke it first, or choose another name")
         token = PREFIX + secrets.token_hex(SECRET_SIZE)
         entries = {**dict.fromkeys(expired, REVOKED), digest_of(token.encode()).hex(): grant.text}
-        action = Action(now, author, message, subject_of(grant.name), None, grant.permissions())
+        action = Action(now, client.author, client.message, subject_of(grant.name), None, grant.permissions())
         unreached = await self._commit(entries, [action], "The token was not returned; revoke its name")
         return respond_json(request, {**grant.to_json(), "token": token, "unreached": unreached})
 
     async def revoke_token(self, request: IRequest, token_name: str) -> bytes:
         """Revoke the tokens with this name, digest or text, and respond with the hosts that do not know yet."""
-        now, (author, message) = self._context.wall_clock(), credit_of(request, self._context.access)
+        now, client = self._context.wall_clock(), with_client(request, self._context.access)
         self._require_ready()
         is_digest = token_name.startswith(BY_DIGEST)
         digest = token_name.removeprefix(BY_DIGEST) if is_digest else digest_of(token_name.encode()).hex()
@@ -79,7 +79,10 @@ class TokenRoutes:
         grants = {digest: found} if found else self._registry.named(token_name)
         if not grants:
             raise ProblemError(404, await self._not_found(token_name, digest))
-        actions = [Action(now, author, message, subject_of(g.name), g.permissions(), None) for g in grants.values()]
+        actions = [
+            Action(now, client.author, client.message, subject_of(g.name), g.permissions(), None)
+            for g in grants.values()
+        ]
         unreached = await self._commit(dict.fromkeys(grants, REVOKED), actions, "")
         return respond_json(request, {"name": found.name if found else token_name, "unreached": unreached})
 

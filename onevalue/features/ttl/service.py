@@ -16,6 +16,7 @@ from onevalue.store.countdown import Countdown
 from onevalue.store.journal.journal import Journal
 from onevalue.store.state import context_of
 from onevalue.store.store import Store
+from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 
 SAVE_INTERVAL_S = 60.0
@@ -64,7 +65,7 @@ class Expirer(Service):
             self._next_tick = self._reactor.callLater(max(0.0, turn - now), self._tick)
         for timer in expired:
             author = context_of(state).timers[timer].author
-            expiring = self._writer.expire(timer, author=author, message="override expired")
+            expiring = self._writer.expire(timer, WriteOptions(author=author, message="override expired"))
             Deferred.fromCoroutine(expiring).addErrback(self._log_unexpected)
 
     def _log_unexpected(self, failure: Failure) -> None:

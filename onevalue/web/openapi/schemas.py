@@ -288,6 +288,7 @@ def _errors() -> Part:
         },
         {
             "error_id": {**TEXT, "description": "with 500: the id of the error in the log"},
+            "reason": {**TEXT, "description": "for status 422: `detail` without the advice to force the write"},
             "excerpt": {**TEXT, "description": "for invalid JSON: the line, with a caret under the error"},
             **dict.fromkeys(("current", "written", "winner"), ref("State")),
             "parts": {

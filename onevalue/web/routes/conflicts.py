@@ -1,5 +1,7 @@
 """POST /v1/dismiss: accept the outcome of conflicts, for the whole fleet."""
 
+from dataclasses import replace
+
 from klein import Klein
 from twisted.web.iweb import IRequest
 
@@ -12,7 +14,7 @@ from onevalue.web.access import Access
 from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, respond_json
 from onevalue.web.views.merges import serialize_conflicts
-from onevalue.web.write_request import credit_of
+from onevalue.web.write_request import with_client
 
 
 class ConflictRoutes:
@@ -30,14 +32,13 @@ class ConflictRoutes:
     async def dismiss(self, request: IRequest) -> bytes:
         """Dismiss the conflicts at or below a path, and respond with them. If there are none, write nothing."""
         path = Body(request, ("names",)).strings("names")
-        author, reason = credit_of(request, self._access)
+        options = with_client(request, self._access)
         before = self._store.current
         if any(_affected(before, path).values()):
             what = f"dismissed the conflicts of {path_text(path)}" if path else "dismissed all conflicts"
-            message = shortened(f"{what}: {reason}" if reason else what, MESSAGE_SIZE_MAX)
-            authorizer = self._access.authorizer_of(request)
+            message = shortened(f"{what}: {options.message}" if options.message else what, MESSAGE_SIZE_MAX)
             try:
-                before = await self._writer.dismiss(path, author=author, message=message, authorizer=authorizer)
+                before = await self._writer.dismiss(path, replace(options, message=message))
             except ConflictError as error:
                 raise ProblemError(409, str(error)) from None
         return respond_json(request, _affected(before, path))

@@ -20,7 +20,7 @@ from onevalue.web.requests import header, parse_integer
 from onevalue.web.responses import ProblemError, respond_json_bytes, respond_text, state_text
 from onevalue.web.security import log_refusal
 from onevalue.web.server.response_cache import mark_cacheable
-from onevalue.web.write_request import credit_of
+from onevalue.web.write_request import with_client
 
 PUSHED_GENERATION_MAX = GENERATION_MAX - 1
 """The largest generation that `/notify/VALUE/GENERATION` accepts. GENERATION_MAX would block all further writes."""
@@ -50,9 +50,7 @@ class OriginalRoutes:
     async def set_value(self, request: IRequest, new_value: str) -> bytes:
         """Write an integer, and echo it once it is on disk."""
         value = parse_integer(new_value, "the value", VALUE_MIN, VALUE_MAX)
-        author, message = credit_of(request, self._context.access)
-        authorizer = self._context.access.authorizer_of(request)
-        await self._context.writer.write(value, author=author, message=message, authorizer=authorizer)
+        await self._context.writer.write(value, with_client(request, self._context.access))
         return respond_text(request, b"%d" % value)
 
     def notify_original(self, request: IRequest, value: str, generation: str) -> bytes:

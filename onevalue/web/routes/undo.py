@@ -8,12 +8,12 @@ from twisted.web.iweb import IRequest
 from onevalue.common.errors import ConflictError, JournalError
 from onevalue.common.types import Generation
 from onevalue.replication.undo import CannotUndoError, Reversal, Undo, UnknownStateError
-from onevalue.store.authorization import Authorizer
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Condition, Store
 from onevalue.store.timer_changes import timer_changes
+from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 from onevalue.web.requests import Body, text
 from onevalue.web.responses import ProblemError, object_text, respond_json_bytes
@@ -54,21 +54,16 @@ class UndoRoutes:
         _require(condition, self._store.current)  # first, as after another write there may be nothing to undo
         found = await self._reversal(tag)
         _require(condition, found.current)
-        return await self._writes.carry_out(request, partial(self._write, found))
+        options = WriteOptions(Condition.of(found.current.tag), force=True)
+        return await self._writes.execute(request, partial(self._write, found), options)
 
-    async def _write(self, found: Reversal, *, author: str, message: str, authorizer: Authorizer | None) -> State:
-        writer, condition = self._writer, Condition.of(found.current.tag)
-        force = authorizer is None
+    async def _write(self, found: Reversal, options: WriteOptions) -> State:
         if found.layers is None:
-            return await writer.write(
-                found.value, condition, author=author, message=message, force=force, authorizer=authorizer
-            )
+            return await self._writer.write(found.value, options)
         # These keys decide whether a rollout ends, even if no visible value changes.
         named = [each.path for each in found.layers.overrides ^ context_of(found.current).overrides]
-        draft, intent = writer.drafts.of(found.value, force=force), Intent(named, restores=found.layers)
-        return await writer.derive(
-            lambda _: draft, condition, author, message, force=force, intent=intent, authorizer=authorizer
-        )
+        draft = self._writer.drafts.of(found.value, force=options.permitted.force)
+        return await self._writer.derive(lambda _: draft, options.permitted, Intent(named, restores=found.layers))
 
     async def _reversal(self, tag: str | None) -> Reversal:
         try:

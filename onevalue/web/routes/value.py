@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Sequence
 from functools import partial
-from typing import Any
 
 from klein import Klein
 from twisted.internet.defer import Deferred
@@ -24,6 +23,7 @@ from onevalue.store.crdt.registers import leaves
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HISTORY_READ_SIZE_MAX, HistoryEntry
 from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 from onevalue.web.context import Context
 from onevalue.web.extension import Extension
@@ -166,25 +166,27 @@ class ValueRoutes:
 
     def write_value(self, request: IRequest) -> Deferred[bytes]:
         """Write the value in the body if the preconditions hold, and respond when enough nodes have acknowledged it."""
-        return self._writes.carry_out(request, self._put(request, self._context.writer))
+        return self._writes.execute(request, *self._put(request, self._context.writer))
 
     async def patch_value(self, request: IRequest) -> bytes:
         """Apply the JSON merge patch in the body, and respond like `write_value`."""
-        return await self._writes.carry_out(request, self._patch(request, self._context.writer))
+        return await self._writes.execute(request, *self._patch(request, self._context.writer))
 
     async def dry_run(self, request: IRequest) -> bytes:
         """Validate a PUT or PATCH of /v1/value, and write nothing."""
         parse = self._put if request.method == b"PUT" else self._patch
-        return await self._writes.dry_run(request, parse(request, self._context.writer.dry_run()))
+        return await self._writes.dry_run(request, *parse(request, self._context.writer.dry_run()))
 
-    def _put(self, request: IRequest, writer: Writer) -> Write:
+    def _put(self, request: IRequest, writer: Writer) -> tuple[Write, WriteOptions]:
         require_json(request)
         refuse_mistaken_parameters(request)
         force = forced(request)
         draft = writer.drafts.read(request.content.read(), force=force)
-        return partial(writer.write, draft, condition_of(request), force=force, for_s=self._lasting_s(request))
+        return partial(writer.write, draft), WriteOptions(
+            condition_of(request), force=force, for_s=self._ttl_s(request)
+        )
 
-    def _patch(self, request: IRequest, writer: Writer) -> Write:
+    def _patch(self, request: IRequest, writer: Writer) -> tuple[Write, WriteOptions]:
         require_json(request, MERGE_PATCH)
         refuse_mistaken_parameters(request)
         force, condition = forced(request), condition_of(request)
@@ -192,7 +194,7 @@ class ValueRoutes:
         if is_json_patch(patch):
             raise ProblemError(409, NO_JSON_PATCH, extras={"current": self._context.store.current})
         self._require_object(patch, "the patch")
-        named, for_s = [path for path, _ in leaves(patch)], self._lasting_s(request)
+        named, for_s = [path for path, _ in leaves(patch)], self._ttl_s(request)
 
         def compute(value: Value) -> Value:
             current = self._context.store.current
@@ -201,17 +203,17 @@ class ValueRoutes:
                 self._require_object(value, "the value")
             return patched(value, patch)
 
-        async def write(**client: Any) -> State:
+        async def write(options: WriteOptions) -> State:
             try:
-                return await writer.change(compute, condition, force=force, for_s=for_s, named=named, **client)
+                return await writer.change(compute, options, named)
             except ConflictError as error:
                 if condition is not None:
                     raise
                 raise ProblemError(409, str(error), extras={"current": self._context.store.current}) from None
 
-        return write
+        return write, WriteOptions(condition, force=force, for_s=for_s)
 
-    def _lasting_s(self, request: IRequest) -> float:
+    def _ttl_s(self, request: IRequest) -> float:
         context = self._context
         strict = context.writer.voters is not None or context.store.current.is_strict
         return ttl_of(request, strict=strict)

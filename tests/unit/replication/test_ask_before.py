@@ -19,6 +19,7 @@ from onevalue.replication.signing import Signer
 from onevalue.replication.sync_messages import Exchange, SyncMessage, decode_sync_message, encode_sync_message
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
+from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 from tests.support.fakes import FakeMembership, at_once, make_member
 from tests.support.journals import MemoryJournal
@@ -78,7 +79,7 @@ class AskBeforeTests(SynchronousTestCase):
 
     def write(self, value: Value, message: str = "") -> State:
         """Write at n2."""
-        return self.successResultOf(self.writing.writer.write(value, author="ann", message=message))
+        return self.successResultOf(self.writing.writer.write(value, WriteOptions(author="ann", message=message)))
 
     def before(self, write: State) -> State | None:
         """Return what n1 learns."""

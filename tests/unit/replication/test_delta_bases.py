@@ -113,7 +113,7 @@ class EventTests(SynchronousTestCase):
     def test_a_value_without_context_is_merged_after_a_timeout(self) -> None:
         """Take the larger value whole, and say so."""
         told: list[State] = []
-        self.node.replicator.on_whole = told.append
+        self.node.replicator.whole_merges.connect(told.append)
         self.other.write(1)
         self.other.event()
         self.other.write(2)

@@ -14,6 +14,7 @@ from onevalue.document.values import VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, Value
 from onevalue.features.rollouts.stages import begin_stage
 from onevalue.store.drafts import Drafts
 from onevalue.store.stage import Stage
+from onevalue.store.write_options import WriteOptions
 from tests.support.replication_node import state
 from tests.support.web_node import WebNode
 from tests.unit.store.test_writer import WriterRig
@@ -60,7 +61,7 @@ class OversizedWriteTests(WriterRig):
             lambda: self.writer.write(ABOVE),
             lambda: self.writer.write(state(0, ABOVE)),
             lambda: self.writer.change(lambda _: ABOVE),
-            lambda: begin_stage(self.writer, stage, force=True),
+            lambda: begin_stage(self.writer, stage, WriteOptions(force=True)),
         ]
         for way in ways:
 

@@ -18,7 +18,7 @@ from onevalue.store.schema_files import SCHEMA_SIZE_MAX
 from onevalue.store.stage import Stage, staged
 from tests.support.golden import check_wording
 
-ADVICE = " (schema). To write it anyway, add --force"
+SUFFIX = " (schema)"
 
 RULE = {"$ref": "#/$defs/rule"}
 
@@ -32,8 +32,8 @@ def fault(document: object, value: Value) -> str:
     """Return what a schema finds wrong in a value, without the advice behind it."""
     refusal = schema(document).refusal(value)
     assert refusal is not None
-    assert refusal.endswith(ADVICE)
-    return refusal.removesuffix(ADVICE)
+    assert refusal.endswith(SUFFIX)
+    return refusal.removesuffix(SUFFIX)
 
 
 class RefusalTests(SynchronousTestCase):
@@ -106,8 +106,8 @@ class RefusalTests(SynchronousTestCase):
         limit = schema({"properties": {"percent": {"maximum": 100}}})
         for old, new, expected in [
             (10, 20, None),
-            (10, 250, f".percent must be at most 100, not 250{ADVICE}"),
-            (300, 20, f"the value before the rollout: .percent must be at most 100, not 300{ADVICE}"),
+            (10, 250, f".percent must be at most 100, not 250{SUFFIX}"),
+            (300, 20, f"the value before the rollout: .percent must be at most 100, not 300{SUFFIX}"),
         ]:
             assert limit.refusal(staged({"percent": old}, Stage(("web-1",), {"percent": new}))) == expected
 
@@ -231,7 +231,7 @@ class ReferenceTests(SynchronousTestCase):
         for more in ({}, {"$id": "root.json"}, {"$id": "https://shop.example/v0/root.json"}):
             found = self.load({**more, "properties": {"a": {"$ref": "./parts/a%20b.yaml#/$defs/b"}}}, files)
             assert found.refusal({"a": 100}) is None
-            assert found.refusal({"a": 101}) == f".a must be at most 100, not 101{ADVICE}"
+            assert found.refusal({"a": 101}) == f".a must be at most 100, not 101{SUFFIX}"
 
     def test_a_draft_7_schema_may_have_a_reference_beside_its_id(self) -> None:
         """The schema of flagd has this form."""

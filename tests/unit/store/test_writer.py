@@ -26,6 +26,7 @@ from onevalue.store.journal.sqlite_file import InDoubtCommitError
 from onevalue.store.journal.storage import MemoryStorage, Storage
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Condition, Source, Store
+from onevalue.store.write_options import WriteOptions
 from onevalue.store.write_queue import ACKNOWLEDGED, VALIDATION_TIME_MAX_S, WAITING_SIZE_MAX, WAITING_WRITES_MAX
 from onevalue.store.writer import (
     CHANGE_ATTEMPTS_MAX,
@@ -92,7 +93,7 @@ class WriterTests(WriterRig):
         self.disk.end()
         self.disk.end()
         for condition, value in ((Condition.of("1-" + "0" * 16), 80), (None, 90)):
-            self.writer.write(value, condition).addErrback(lambda _: None)
+            self.writer.write(value, WriteOptions(condition)).addErrback(lambda _: None)
         self.disk.end(FULL)
         self.writer.close()
         self.writer.write(100).addErrback(lambda _: None)
@@ -151,7 +152,7 @@ class WriterTests(WriterRig):
     def test_a_disk_failure_during_the_commit_leaves_its_writes_in_doubt(self) -> None:
         """Report the writes of the commit as in doubt, and those behind it as refused."""
         upon = Condition.of(state(5, 50).tag)
-        first, behind = self.writer.write(60, upon), [self.writer.write(70), self.writer.write(80)]
+        first, behind = self.writer.write(60, WriteOptions(upon)), [self.writer.write(70), self.writer.write(80)]
         self.disk.end()
         later = self.writer.write(90)
         self.successResultOf(first)
@@ -167,8 +168,8 @@ class WriterTests(WriterRig):
         """Only a refusal that precedes every write of the failed commit is about a real state."""
         self.writer.write(0)
         current = Condition.of(state(6, 0).tag)
-        stale = self.writer.write(1, Condition.of(state(5, 50).tag))
-        first, second = self.writer.write(60, current), self.writer.write(70, current)
+        stale = self.writer.write(1, WriteOptions(Condition.of(state(5, 50).tag)))
+        first, second = self.writer.write(60, WriteOptions(current)), self.writer.write(70, WriteOptions(current))
         self.disk.end()
         self.disk.end(FULL)
         self.refused(stale, ConflictError)
@@ -199,15 +200,15 @@ class WriterTests(WriterRig):
 
     def test_a_conditional_write_that_comes_too_late_is_refused(self) -> None:
         """Refuse the write at once, without the journal."""
-        self.refused(self.writer.write(60, Condition.of(state(5, 49).tag)), ConflictError)
+        self.refused(self.writer.write(60, WriteOptions(Condition.of(state(5, 49).tag))), ConflictError)
         assert self.disk.commits == []
-        done = self.writer.write(60, Condition.of(state(5, 50).tag))
+        done = self.writer.write(60, WriteOptions(Condition.of(state(5, 50).tag)))
         self.disk.end()
         assert self.successResultOf(done) == state(6, 60)
 
     def test_a_larger_state_of_another_node_does_not_disturb_the_commit(self) -> None:
         """Acknowledge the write, though readers see the larger state."""
-        done = self.writer.write(60, Condition.of(state(5, 50).tag))
+        done = self.writer.write(60, WriteOptions(Condition.of(state(5, 50).tag)))
         self.store.merge(state(9, 90), Source.NOTIFY)
         self.pending(done)
         self.disk.end()
@@ -240,20 +241,26 @@ class WriterTests(WriterRig):
         large = "x" * (VALUE_SIZE_MAX - 2)
         for error in (None, FULL):
             ended = [self.writer.write(0)]
-            ended += [self.writer.write(large, force=True) for _ in range(WAITING_SIZE_MAX // VALUE_SIZE_MAX)]
+            ended += [
+                self.writer.write(large, WriteOptions(force=True)) for _ in range(WAITING_SIZE_MAX // VALUE_SIZE_MAX)
+            ]
             self.refused(self.writer.write(1), NotDurableError)
             self.disk.end(error)
             for done in ended[:1] if error is None else ended:
                 done.addErrback(lambda _: None)
             if error is None:
                 self.disk.end()
-        self.pending(self.writer.write(large, force=True))
+        self.pending(self.writer.write(large, WriteOptions(force=True)))
 
     def test_of_two_conditional_writes_one_succeeds(self) -> None:
         """The other hears of it when readers see what was in its way."""
         upon = Condition.of(state(6, 0).tag)
         self.writer.write(0)
-        first, second, third = self.writer.write(60, upon), self.writer.write(70, upon), self.writer.write(80)
+        first, second, third = (
+            self.writer.write(60, WriteOptions(upon)),
+            self.writer.write(70, WriteOptions(upon)),
+            self.writer.write(80),
+        )
         seen = []
         second.addErrback(lambda _: seen.append(self.store.current))
         self.disk.end()
@@ -338,7 +345,9 @@ class ChangeTests(WriterRig):
 
     def change(self, more: int = 1, condition: Condition | None = None) -> "Deferred[State]":
         """Add a number to the value."""
-        return Deferred.fromCoroutine(self.writer.change(lambda value: int(str(value)) + more, condition, author="me"))
+        return Deferred.fromCoroutine(
+            self.writer.change(lambda value: int(str(value)) + more, WriteOptions(condition, author="me"))
+        )
 
     def test_local_changes_are_serialized(self) -> None:
         """Compute each from the write that waits before it."""

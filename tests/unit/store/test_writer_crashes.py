@@ -19,6 +19,7 @@ from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, Transaction
 from onevalue.store.journal.storage import MemoryStorage, Storage
 from onevalue.store.state import State
 from onevalue.store.store import Condition, Source, Store
+from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 from tests.support.fakes import FakeMembership, at_once
 from tests.support.replication_node import state
@@ -63,7 +64,7 @@ class Host:
         def hear(result: object) -> None:
             self.told = type(getattr(result, "value", None)).__name__ if not isinstance(result, State) else "made"
 
-        done = self.writer.write(value, None if upon is None else Condition.of(upon.tag))
+        done = self.writer.write(value, WriteOptions(None if upon is None else Condition.of(upon.tag)))
         done.addBoth(hear)
         return done
 
@@ -141,7 +142,7 @@ class HistoryTests(SynchronousTestCase):
                     host.store.merge(state(above, value), Source.EVENT)
                 else:
                     upon = host.store.current if rng.random() < 0.3 else None
-                    done = host.writer.write(value, None if upon is None else Condition.of(upon.tag))
+                    done = host.writer.write(value, WriteOptions(None if upon is None else Condition.of(upon.tag)))
                     done.addCallback(acknowledged.append).addErrback(note, refused, value)
                 host.run_for(rng.choice((0.0, 0.0, 0.003, 0.01)))
             host.run_for(1.0)

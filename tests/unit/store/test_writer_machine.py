@@ -22,6 +22,7 @@ from onevalue.store.journal.journal import STALL_S
 from onevalue.store.journal.sqlite_file import InDoubtCommitError
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Change, Condition, Source
+from onevalue.store.write_options import WriteOptions
 from tests.support.skips import takes_long
 from tests.support.strategies import LONG_LAW
 from tests.unit.store.test_writer import WriterRig
@@ -73,10 +74,10 @@ class Life(RuleBasedStateMachine):
         self.asks.append(ask)
         condition, writer = None if upon is None else Condition.of(upon.tag), self.rig.writer
         if kind == "PUT":
-            done = writer.write([ask.number], condition)
+            done = writer.write([ask.number], WriteOptions(condition))
         else:
             extend = lambda value: [*(value if isinstance(value, list) else ()), ask.number]  # noqa: E731
-            done = Deferred.fromCoroutine(writer.change(extend, condition))
+            done = Deferred.fromCoroutine(writer.change(extend, WriteOptions(condition)))
         done.addBoth(self._told, ask)
 
     def _told(self, outcome: State | Failure, ask: Ask) -> None:

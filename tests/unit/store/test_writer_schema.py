@@ -13,6 +13,7 @@ from onevalue.store.schema import Schema
 from onevalue.store.stage import Stage
 from onevalue.store.state import MESSAGE_SIZE_MAX, State
 from onevalue.store.store import Source
+from onevalue.store.write_options import WriteOptions
 from tests.support.replication_node import state
 from tests.unit.store.test_writer import WriterRig
 
@@ -44,22 +45,29 @@ class SchemaTests(WriterRig):
         assert (self.store.current.value, self.writer.results["schema"]) == (GOOD, 3)
 
     def test_force_writes_it_and_the_message_says_so(self) -> None:
-        assert self.made(self.writer.write(BAD, message="INC-412", force=True)).message == "INC-412 (schema ignored)"
-        assert self.made(self.writer.write(BAD, force=True)).message == "(schema ignored)"
-        assert self.made(self.writer.change(lambda value: value, force=True)).message == "(schema ignored)"
+        assert (
+            self.made(self.writer.write(BAD, WriteOptions(message="INC-412", force=True))).message
+            == "INC-412 (schema ignored)"
+        )
+        assert self.made(self.writer.write(BAD, WriteOptions(force=True))).message == "(schema ignored)"
+        assert (
+            self.made(self.writer.change(lambda value: value, WriteOptions(force=True))).message == "(schema ignored)"
+        )
 
     def test_the_note_fits_after_a_long_message(self) -> None:
-        message = self.made(self.writer.write(BAD, message="ü" * (MESSAGE_SIZE_MAX // 2), force=True)).message
+        message = self.made(
+            self.writer.write(BAD, WriteOptions(message="ü" * (MESSAGE_SIZE_MAX // 2), force=True))
+        ).message
         assert message.endswith("ü (schema ignored)")
         assert MESSAGE_SIZE_MAX - 1 <= len(message.encode()) <= MESSAGE_SIZE_MAX
 
     def test_force_adds_no_note_to_a_valid_value(self) -> None:
-        assert self.made(self.writer.write(GOOD, message="INC-412", force=True)).message == "INC-412"
+        assert self.made(self.writer.write(GOOD, WriteOptions(message="INC-412", force=True))).message == "INC-412"
 
     def test_the_end_of_a_rollout_is_never_refused(self) -> None:
-        self.made(self.writer.write(BAD, force=True))
-        self.made(begin_stage(self.writer, Stage(("web-1",), GOOD), force=True))
-        back = self.made(end_rollout(self.writer, message="web-1: failed"))
+        self.made(self.writer.write(BAD, WriteOptions(force=True)))
+        self.made(begin_stage(self.writer, Stage(("web-1",), GOOD), WriteOptions(force=True)))
+        back = self.made(end_rollout(self.writer, options=WriteOptions(message="web-1: failed")))
         assert (back.value, back.message) == (BAD, "web-1: failed (schema ignored)")
 
     def test_states_of_other_nodes_are_not_checked(self) -> None:

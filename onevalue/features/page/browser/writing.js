@@ -13,7 +13,7 @@ import { clock, duration } from "./words.js";
 const LOOK_TIME_MS = 800; // so that a double click cannot skip the review
 const ENDS = "A rollout is in progress. This write ends it, and applies to all hosts.";
 const MAY_END = "A rollout is in progress. This write ends it only if it changes one of the rollout's keys.";
-const FORCE_ADVICE = ". To write it anyway, add --force"; // here, the button does that
+
 const SET_IT = "Set the key in its row instead. Its name links to its earlier values.";
 const LOST = "The page is disconnected. Wait for it to reconnect.";
 
@@ -377,7 +377,7 @@ export class Writing {
     } else {
       say(
         "writing-problem",
-        status === 504 ? `${error.message}.` : `Not saved: ${error.message.replace(FORCE_ADVICE, "")}.`,
+        status === 504 ? `${error.message}.` : `Not saved: ${error.response?.reason ?? error.message}.`,
       );
       if (status === 422 && this.page.access.scope === undefined) {
         this.forced = true;

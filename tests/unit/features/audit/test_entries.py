@@ -19,6 +19,7 @@ from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import Action, OwnWrite
 from onevalue.store.state import State
 from onevalue.store.store import Source
+from onevalue.store.write_options import WriteOptions
 from tests.support.fakes import TurnClock
 from tests.support.journals import HeldStorage
 from tests.support.web_node import WALL_TIME_S, WebNode
@@ -84,7 +85,7 @@ class WriteTests(AuditTestCase):
         """Naming a key is a write, which can beat a concurrent change."""
         self.write({"release": "v1", "shop": {"open": False}})
         self.write({})
-        self.successResultOf(self.node.context.writer.dismiss(("shop",), author="", message=""))
+        self.successResultOf(self.node.context.writer.dismiss(("shop",), WriteOptions(author="", message="")))
         assert self.listed() == [
             ("set", ".shop.open", True, False),
             ("unchanged", ".release", "v1", "v1"),

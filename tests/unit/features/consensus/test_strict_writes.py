@@ -11,6 +11,7 @@ from onevalue.features.rollouts.stages import begin_stage, promote
 from onevalue.store.stage import Stage
 from onevalue.store.state import State
 from onevalue.store.store import Condition
+from onevalue.store.write_options import WriteOptions
 from tests.support.strict_cluster import StrictCluster
 
 
@@ -52,7 +53,7 @@ class StrictWriteTests(StrictCluster):
         """Add a member to the value, at the last node."""
         node = self.cluster.hosts[3].node
         assert node is not None
-        return Deferred.fromCoroutine(node.parts.writer.change(with_member(name), condition))
+        return Deferred.fromCoroutine(node.parts.writer.change(with_member(name), WriteOptions(condition)))
 
     def test_changes_on_one_node_do_not_conflict(self) -> None:
         """However many there are."""
@@ -111,7 +112,9 @@ class StrictWriteTests(StrictCluster):
         """They travel in the same call."""
         node = self.cluster.nodes[3]
         long = Condition(tuple("x" * 250 for _ in range(16)))
-        refused = [node.parts.writer.write(0, long).addErrback(lambda _: None) for _ in range(2 * OPERATIONS_MAX)]
+        refused = [
+            node.parts.writer.write(0, WriteOptions(long)).addErrback(lambda _: None) for _ in range(2 * OPERATIONS_MAX)
+        ]
         written = self.write(3, 7)
         self.run_for(2)
         assert self.successResultOf(written).value == 7

@@ -15,6 +15,7 @@ from onevalue.store.crdt.overrides import TIMERS_MAX, TIMERS_RESERVED
 from onevalue.store.schema import Schema
 from onevalue.store.state import context_of, state_from_json
 from onevalue.store.store import Source
+from onevalue.store.write_options import WriteOptions
 from onevalue.store.write_queue import WAITING_WRITES_MAX
 from tests.support.skips import takes_long
 from tests.unit.features.tokens.node import ADMIN, SecuredNode
@@ -288,8 +289,8 @@ class LimitTests(SynchronousTestCase):
     def test_a_full_write_queue_admits_another_author(self):
         writer = Fleet().node.context.writer
         writer._queue._soon = lambda _: None
-        flood = [writer.write(number, author="ads") for number in range(WAITING_WRITES_MAX)]
-        writes = [flood[-1], *(writer.write(0, author=name) for name in ("ads", "shop", "shop"))]
+        flood = [writer.write(number, WriteOptions(author="ads")) for number in range(WAITING_WRITES_MAX)]
+        writes = [flood[-1], *(writer.write(0, WriteOptions(author=name)) for name in ("ads", "shop", "shop"))]
         assert [each.called for each in writes] == [False, True, False, True]
         for each in writes:
             each.addErrback(lambda failure: failure.trap(NotDurableError))

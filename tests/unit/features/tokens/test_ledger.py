@@ -113,9 +113,9 @@ class SyncTests(SynchronousTestCase):
         calling = Deferred()
         self.one.call_member = lambda *_: calling
         self.exchange()
-        assert self.one.context.writer.blocked() is not None
+        assert any(each() for each in self.one.context.writer.blockers)
         calling.callback(json.dumps({"entries": grants([1]), "hashes": self.other.registry.ledger.hashes()}).encode())
-        assert self.one.context.writer.blocked() is None
+        assert not any(each() for each in self.one.context.writer.blockers)
 
     def test_a_push_of_known_entries_is_confirmed_only_once_they_are_on_disk(self):
         storage = HeldStorage()

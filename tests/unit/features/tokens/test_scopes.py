@@ -17,6 +17,7 @@ from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.schema import Schema
 from onevalue.store.state import State
 from onevalue.store.store import Source
+from onevalue.store.write_options import WriteOptions
 from tests.support.golden import check_wording
 from tests.support.redis_node import TurnReactor, connect, make_service
 from tests.unit.features.tokens.node import ADMIN, READER, VALUE, SecuredNode
@@ -256,7 +257,9 @@ class TableTests(ScopeTestCase):
 
     def test_a_token_that_is_revoked_during_its_request_writes_nothing(self):
         authorizer = self.node.context.access.authorizer_for(digest_of(self.tokens["revoked"].encode()))
-        writing = Deferred.fromCoroutine(self.node.context.writer.change(lambda _: 0, authorizer=authorizer))
+        writing = Deferred.fromCoroutine(
+            self.node.context.writer.change(lambda _: 0, WriteOptions(authorizer=authorizer))
+        )
         self.failureResultOf(writing, ForbiddenError)
 
 
