@@ -51,6 +51,8 @@ SUBCOMMANDS: dict[str, tuple[str, str, str]] = {
     "force-leave": ("onevalue.cli.cluster", "FORCE_LEAVE", "remove a failed member permanently"),
     "keys": ("onevalue.cli.cluster", "KEYS", "list or change the encryption keys"),
     "token": ("onevalue.features.tokens.command", "TOKEN", "create, list or revoke tokens for people and teams"),
+    "backup": ("onevalue.features.backup.command", "BACKUP", "save the value, tokens and audit trail in a file"),
+    "restore": ("onevalue.features.backup.command", "RESTORE", "fill a cluster from such a file"),
     "init": ("onevalue.cli.init", "INIT", "secure a cluster with a key and tokens"),
     "version": ("onevalue.cli.version", "VERSION", "print the installed version"),
     "completion": ("onevalue.cli.completion", "COMPLETION", "print a shell completion script"),
@@ -68,7 +70,7 @@ ABBREVIATIONS = {
 
 SYNONYMS = {
     **dict.fromkeys(("unset", "delete", "del", "remove", "rm"), "set .KEY=null"),
-    **dict.fromkeys(("rollback", "revert", "restore"), "undo` or `rollout --back"),
+    **dict.fromkeys(("rollback", "revert"), "undo` or `rollout --back"),
     **dict.fromkeys(("put", "write", "patch"), "set"),
     **dict.fromkeys(("enable", "disable", "toggle"), "flag"),
     **dict.fromkeys(("read", "show", "cat", "list", "ls"), "get"),

@@ -4,7 +4,7 @@ An option in config.py names a directory in features/. If the option is set, the
 calls `feature(config, world, parts)`. An optional `prepare(config, journal)` runs before the store is loaded.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from importlib import import_module
 from types import ModuleType
@@ -14,7 +14,7 @@ from twisted.application.service import Service
 from onevalue.node.config import OPTIONS, NodeConfig
 from onevalue.web.extension import Extension
 
-EVERY_NODE = ("ttl", "rollouts", "tokens", "metrics", "page", "audit")
+EVERY_NODE = ("ttl", "rollouts", "tokens", "metrics", "page", "audit", "backup")
 """The features that are always enabled."""
 
 
@@ -30,6 +30,8 @@ class Feature(Extension):
         reload: rereads the feature's files, after the tokens are reloaded. For an invalid file, it raises ConfigError
             and changes nothing.
         kept: the start of the log message for a failed reload. It says what stays in effect.
+        export_tokens: returns the tokens to back up, by digest.
+        restore_tokens: given some of those, an author and message, and whether it is a dry run, returns its effects.
     """
 
     services: Sequence[Service] = ()
@@ -38,6 +40,8 @@ class Feature(Extension):
     exposure: Callable[[], Sequence[str]] = tuple
     reload: Callable[[], None] = lambda: None
     kept: str = "keeping the old configuration"
+    export_tokens: Callable[[], Mapping[str, str]] = dict
+    restore_tokens: Callable[[Mapping[str, str], tuple[str, str], bool], Awaitable[Sequence[str]]] | None = None
 
 
 def feature_modules(config: NodeConfig) -> Iterator[ModuleType]:

@@ -21,7 +21,7 @@ REALM = 'Bearer realm="onevalue"'
 _OPEN = (b"/healthz", b"/readyz")
 _PAGE = re.compile(rb"/(?:page/[^/]+)?")  # static files, without any data
 _NODES = re.compile(rb"/strict(?:/[^/]+)?|/peer/[^/]+|/notify(?:/[^/]+/[^/]+)?")  # signed with the cluster key instead
-_PRIVATE = re.compile(rb"/v1/(?:keys|tokens)(?:/.*)?", re.DOTALL)  # only administrators may even read these
+_PRIVATE = re.compile(rb"/v1/(?:keys|tokens|backup)(?:/.*)?", re.DOTALL)  # only administrators may even read these
 _VALUE = re.compile(rb"/v1/(?:value|undo|dismiss|rollout(?:/[^/]+)?)|/set/[^/]+")  # the writer checks the scope
 _APPLIED = b"/v1/applied"  # a reader reports whether it could apply the value
 _HEARTBEAT = b"/v1/heartbeat"  # and whether it makes progress

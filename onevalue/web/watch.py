@@ -61,7 +61,6 @@ class Waiter:
         """Do nothing: a long poll has no heartbeat."""
 
     def end(self) -> None:
-        """End the wait."""
         self.ended.callback(None)
 
 
@@ -79,7 +78,11 @@ class NewestState:
 
     @property
     def version(self) -> bytes:
-        return self.state.tag.encode()
+        """A merge with a restored cluster can change `founded` alone, and clients may be waiting for that."""
+        return f"{self.state.tag} {context_of(self._store.current).founded}".encode()
+
+    def known_to(self, request: LimitedRequest) -> bytes | None:
+        return self.version if request.getHeader(b"Last-Event-ID") == self.state.tag.encode() else None
 
     @property
     def event(self) -> bytes:
@@ -87,7 +90,7 @@ class NewestState:
         if self._made[0] != (version := self.version):
             founded = context_of(self._store.current).founded
             more = {"node": self._store.host, **({"founded": founded} if founded else {})}
-            self._made = version, event(version.decode(), state_text(self.state, more))
+            self._made = version, event(self.state.tag, state_text(self.state, more))
         return self._made[1]
 
 
@@ -98,7 +101,7 @@ class FileStream(EventStream):
         written: returns a Deferred that fires when the files are up to date.
 
     Attributes:
-        version: the tag of the newest exported state; initially the tag that the client has.
+        version: that of the newest exported state; initially that of the client's.
         event: the event for that state.
     """
 
@@ -107,7 +110,7 @@ class FileStream(EventStream):
     def __init__(
         self, request: LimitedRequest, preamble: bytes, newest: NewestState, written: Callable[[], Deferred[Any]]
     ) -> None:
-        self.version: bytes | None = request.getHeader(b"Last-Event-ID")
+        self.version = newest.known_to(request)
         self.event = b""
         self._newest = newest
         self._written = written
@@ -170,6 +173,7 @@ class Watchers:
         self._heartbeat_loop = LoopingCall(self._heartbeats.notify)
         self._heartbeat_loop.clock = reactor
         store.observe(lambda _: self.notify())
+        store.observe_explanations(lambda _: self.notify())
 
     def add_to(self, app: Klein) -> None:
         app.route("/v1/watch", methods=["GET"])(self.watch)
@@ -184,7 +188,7 @@ class Watchers:
             preamble = PREAMBLE + (named_event("rebuilt", b"{}") if self._lacks_held(request) else b"")
             if is_true(request.args, "files"):
                 return self._stream(request, lambda: FileStream(request, preamble, newest, self._written))
-            return self.stream(request, preamble, [newest], [request.getHeader(b"Last-Event-ID")])
+            return self.stream(request, preamble, [newest], [newest.known_to(request)])
 
         if self._catch_up is not None and self._lacks_held(request):
             return maybeDeferred(self._catch_up).addCallback(begin)
@@ -241,7 +245,6 @@ class Watchers:
         return self._add(request, waiter, waiter.ended)
 
     def notify(self) -> None:
-        """Notify all watchers of a change."""
         if self._watchers:
             self._notifications.notify()
 

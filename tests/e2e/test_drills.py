@@ -75,6 +75,10 @@ def test_a_node_whose_data_directory_was_removed_acknowledges_nothing() -> None:
     assert broken_by("folder") == []
 
 
+def test_programs_keep_running_while_a_destroyed_cluster_is_restored() -> None:
+    assert broken_by("restore") == []
+
+
 def test_an_interrupted_drill_leaves_nothing_behind(tmp_path: Path) -> None:
     """Ctrl-C while a node stands still: its processes and files are gone."""
     environ = {**os.environ, "TMPDIR": str(tmp_path)}

@@ -62,6 +62,7 @@ PURE = (
     *(f"features.{name}" for name in ("ttl.schedule", "ttl.clock_skew", "tasks.register", "rollouts.plan")),
     "features.consensus.lineage",
     "features.apply.plan",
+    "features.backup.plan",
     *(f"features.flags.{name}" for name in ("freshness", "grpc_messages", "sync_protocol")),
     *(f"features.tokens.{name}" for name in ("grants", "ledger", "scopes")),
     "store.authorization",

@@ -1,14 +1,17 @@
 """The `audit` subcommand: who changed which key, on any host."""
 
 import argparse
+import json
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from itertools import islice
+from tempfile import TemporaryFile
 from typing import TextIO
 from urllib.parse import urlencode
 
+from onevalue.cli.backup_file import read_backup
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.subcommand import (
     CommandError,
@@ -31,7 +34,7 @@ from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.option_text import SECONDS
 from onevalue.document.paths import ABSENT, Path, find, path_text, similar_path
 from onevalue.features.audit.cursor_file import CursorFile, split_id
-from onevalue.features.audit.records import LIMIT_MAX, POSITIONS_PER_S, TIME_MAX_S, Event
+from onevalue.features.audit.records import LIMIT_MAX, POSITIONS_PER_S, TIME_MAX_S, Event, Query
 
 VALUE_SHOWN_MAX = 40
 """Maximum length of a value in the table, in characters. `--json` prints all that was logged."""
@@ -76,6 +79,7 @@ reported on standard error. With --json, print one JSON object per line.
         metavar="FILE",
         help="list only changes after those recorded in FILE, host by host and oldest first; then update FILE",
     )
+    parser.add_argument("--backup", type=path_in, metavar="FILE", help="read this file of `onevalue backup` instead")
     add_node_options(parser)
 
 
@@ -98,6 +102,8 @@ def audit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         raise UsageError("--since must be earlier than --until")
     if options.tokens and options.path:
         raise UsageError("--tokens takes no PATH")
+    if options.backup is not None:
+        return _audit_backup(options, out, err)
     filters = {
         "path": path_text(options.path),
         "since": options.since,
@@ -118,6 +124,22 @@ def audit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if not count and not options.json:
         err.write(f"onevalue: no matching changes{_hint(options.path, nodes)}\n")
     err.writelines(f"onevalue: {printable(line)}\n" for line in _gap_lines(reader.gaps.values()))
+    return Exit.DONE
+
+
+def _audit_backup(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    if options.cursor_file is not None:
+        raise UsageError("--cursor-file needs a node, so it cannot be combined with --backup")
+    since, until = options.since or 0.0, TIME_MAX_S if options.until is None else options.until
+    query = Query(options.path, options.author or "", since, until, event=Event.ACTION if options.tokens else "")
+    with TemporaryFile() as lines:  # print nothing before the whole file is verified
+        gaps = read_backup(options.backup, lines.write)[1]
+        lines.seek(0)
+        entries = (each for each in map(json.loads, lines) if "event" in each and query.selects(each))
+        if not _print(islice(entries, options.limit), out, as_json=options.json) and not options.json:
+            err.write("onevalue: no matching changes\n")
+    gaps = [gap for gap in gaps if (gap["until"] or TIME_MAX_S) >= since]
+    err.writelines(f"onevalue: {printable(line)}\n" for line in _gap_lines(gaps))
     return Exit.DONE
 
 

@@ -11,9 +11,9 @@ from contextlib import closing
 from itertools import chain
 from typing import NamedTuple
 
-from onevalue.document.paths import Path, path_of, path_text, text_at
+from onevalue.document.paths import path_text
 from onevalue.features.audit.changes import Change, change_of, changes_of
-from onevalue.features.audit.records import POSITIONS_PER_S, Entry, Event, Page, Query, Run
+from onevalue.features.audit.records import POSITIONS_PER_S, Entry, Event, Page, Query, Run, may_affect
 from onevalue.features.audit.retention import prune, pruned_until
 from onevalue.store.crdt.causal import WRITERS_MAX
 from onevalue.store.journal.records import OwnWrite, Transaction
@@ -175,18 +175,10 @@ def _select(connection: sqlite3.Connection, query: Query, found: Sequence[Entry]
     with closing(connection.execute(_OF_ONE_HOST if query.after else _NEWEST_FIRST, arguments)) as rows:
         for *fields, encloses, _, _ in rows:
             entry = Entry(*fields)
-            if encloses and len(entry.key) < len(key) and not _may_affect(entry, query.path):
+            if encloses and len(entry.key) < len(key) and not may_affect(entry.to_json(), query.path):
                 continue
             if len(entries) >= query.limit or size >= PAGE_SIZE_MAX:
                 return entries, True
             entries.append(entry)
             size += len(json.dumps(entry))
     return entries, False
-
-
-def _may_affect(entry: Entry, path: Path) -> bool:
-    """Return whether the entry of a list or object may have changed a key in it. An excerpt cannot rule that out."""
-    fields, rest = entry.to_json(), path[len(path_of(entry.key)) :]
-    if "old_size" in fields or "new_size" in fields or entry.old == entry.new or entry.event == Event.UNKNOWN:
-        return True
-    return text_at(rest, fields.get("old")) != text_at(rest, fields.get("new"))

@@ -2,10 +2,11 @@
 
 import json
 import re
+from collections.abc import Mapping
 from enum import StrEnum
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from onevalue.document.paths import Path
+from onevalue.document.paths import Path, path_of, path_text, text_at
 from onevalue.document.values import Value
 
 LIMIT_DEFAULT = 100
@@ -129,6 +130,26 @@ class Query(NamedTuple):
     before: tuple[float, str, int] | None = None
     after: tuple[str, int] | None = None
     event: str = ""
+
+    def selects(self, entry: Mapping[str, Any]) -> bool:
+        """Apply the filters to an entry's JSON, as log.py does in SQL."""
+        key, asked, event = f"{entry['key'].rstrip('.')}.", f"{path_text(self.path).rstrip('.')}.", entry["event"]
+        encloses = event in {Event.DISMISS, Event.UNKNOWN} or "old_size" in entry or "new_size" in entry
+        encloses |= any(isinstance(entry.get(side), list | dict) for side in ("old", "new"))
+        is_within = not self.path or key.startswith(asked)
+        is_affected = is_within or (encloses and asked.startswith(key) and may_affect(entry, self.path))
+        is_by_author = not self.author or f"{entry['author']}@".startswith(f"{self.author}@")
+        is_wanted = event == Event.LOST or (is_affected and is_by_author and self.event in {"", event})
+        return is_wanted and bool(self.since <= entry["time"] < self.until)
+
+
+def may_affect(entry: Mapping[str, Any], path: Path) -> bool:
+    """Return whether the entry of a list or object may have changed a key in it. An excerpt cannot rule that out."""
+    is_unclear = "old_size" in entry or "new_size" in entry or entry["event"] == Event.UNKNOWN
+    if is_unclear or entry.get("old_text") == entry.get("new_text"):
+        return True
+    rest = path[len(path_of(entry["key"])) :]
+    return text_at(rest, entry.get("old")) != text_at(rest, entry.get("new"))
 
 
 class Page(NamedTuple):

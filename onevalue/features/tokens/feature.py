@@ -42,6 +42,8 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
         routes=lambda context, _: [TokenRoutes(context, registry, sync)],
         calls={PATH: sync.receive},
         description=description,
+        export_tokens=registry.export,
+        restore_tokens=TokenRoutes(parts, registry, sync).restore,
     )
 
 

@@ -88,17 +88,19 @@ class Registry(Service):
         # Save even if nothing has changed: an earlier merge of the same entries may still be waiting for the disk.
         return self._journal.save_rows([Row(FEATURE, *entry) for entry in changed.items()], actions)
 
+    def export(self) -> Entries:
+        """Return the grants and revocations, without the history."""
+        return {key: text for key, text in self.ledger.entries.items() if text == REVOKED or key in self.grants}
+
     def named(self, name: str) -> dict[str, Grant]:
         """Return the grants with this name. There are several if they were created concurrently."""
         return {digest: grant for digest, grant in self.grants.items() if grant.name == name}
 
     def startService(self) -> None:
-        """Start expiring tokens."""
         super().startService()
         self._check_expiry()
 
     def stopService(self) -> None:
-        """Cancel the timer."""
         super().stopService()
         cancel(self._timer)
 

@@ -2,7 +2,7 @@
 
 import re
 import secrets
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from difflib import get_close_matches
 
 from klein import Klein
@@ -12,10 +12,10 @@ from onevalue.common.members import KEYS_TAG
 from onevalue.common.tokens import Right, digest_of
 from onevalue.document.paths import ABSENT, Path, PathError, find, path_of, path_text
 from onevalue.document.values import Value
-from onevalue.features.tokens.grants import BY_DIGEST, EXPIRES_MAX_S, NAME, PREFIX, SECRET_SIZE, Grant
+from onevalue.features.tokens.grants import BY_DIGEST, EXPIRES_MAX_S, NAME, PREFIX, SECRET_SIZE, Grant, parse_grant
 from onevalue.features.tokens.health import listed_hosts
 from onevalue.features.tokens.history import record_of, subject_of
-from onevalue.features.tokens.ledger import GRANT_SIZE_MAX, ISSUED_MAX, REVOKED, Entries
+from onevalue.features.tokens.ledger import GRANT_SIZE_MAX, ISSUED_MAX, REVOKED, Entries, parse_entries
 from onevalue.features.tokens.registry import Registry
 from onevalue.features.tokens.sync import NEEDS_KEY, LedgerSync
 from onevalue.store.journal.records import Action
@@ -37,7 +37,6 @@ class TokenRoutes:
         self._sync = sync
 
     def add_to(self, app: Klein) -> None:
-        """Register the routes on `app`."""
         app.route("/v1/tokens", methods=["GET"])(self.list_tokens)
         app.route("/v1/tokens", methods=["POST"])(self.create_token)
         app.route("/v1/tokens/<token_name>", methods=["DELETE"])(self.revoke_token)
@@ -85,6 +84,25 @@ class TokenRoutes:
         ]
         unreached = await self._commit(dict.fromkeys(grants, REVOKED), actions, "")
         return respond_json(request, {"name": found.name if found else token_name, "unreached": unreached})
+
+    async def restore(self, saved: Mapping[str, str], credit: tuple[str, str], dry_run: bool) -> list[str]:
+        """Merge a backup's grants and revocations into the ledger, in which a revocation always wins."""
+        registry, now, entries = self._registry, self._context.wall_clock(), parse_entries(saved)
+        if self._context.access.tokens is None or not registry.is_enabled:
+            return ["no token is restored: this node needs --key-file and --token-file. Add them, and restore again"]
+        await self._sync.catch_up(self._peers())
+        known = registry.ledger.entries
+        added = [grant for key, text in entries.items() if key not in known and (grant := parse_grant(text))]
+        valid = [grant for grant in added if not grant.has_expired(now)]
+        revoked = [registry.grants[key] for key, text in entries.items() if text == REVOKED and key in registry.grants]
+        notes = [f"the token {grant.name} becomes valid ({grant.scope_text})" for grant in valid]
+        notes += (f"the token {grant.name} is revoked" for grant in revoked)
+        actions = [Action(now, *credit, subject_of(grant.name), None, grant.permissions()) for grant in valid]
+        actions += (Action(now, *credit, subject_of(grant.name), grant.permissions(), None) for grant in revoked)
+        news = {key: text for key, text in entries.items() if known.get(key) not in {text, REVOKED}}
+        if news and not dry_run and (unreached := await self._commit(news, actions, "Repeat the restore")):
+            notes.append(f"the tokens have not reached {listed_hosts(unreached)} yet")
+        return notes
 
     async def _not_found(self, name: str, digest: str) -> str:
         """Explain why there is no token to revoke. Never repeat `name`, which may be a secret."""

@@ -78,6 +78,13 @@ class LedgerSync(Service):
         responses = await self._call_all(hosts, {"entries": {}, "hashes": hashes})
         return [host for host in hosts if responses.get(host) != hashes]
 
+    async def catch_up(self, hosts: Sequence[str]) -> None:
+        """Reconcile with each of these hosts that responds with another ledger."""
+        request = {"entries": {}, "hashes": self._registry.ledger.hashes()}
+        for host, hashes in (await self._call_all(hosts, request)).items():
+            if hashes != self._registry.ledger.hashes():
+                await Deferred.fromCoroutine(self._reconcile(host)).addErrback(self._failed, host)
+
     def compare(self, message: SyncMessage) -> None:
         """Reconcile with the sender of a sync message if its ledger differs. Releases before 0.3.0 have none."""
         peer = message.name

@@ -27,7 +27,8 @@ class SecuredNode(WebNode):
         self.peers = {}
         more.setdefault("envelope", Envelope(b"", Keyring((b"k" * 32,), os.urandom)))
         more.setdefault("access", Access(parse_tokens(f"write {ADMIN} root\nread {READER}")))
-        super().__init__(state=State(Generation(1), VALUE), **more)
+        more.setdefault("state", State(Generation(1), VALUE))
+        super().__init__(**more)
         self.set_members(
             *(make_member(f"n{n + 1}", http="http:8080", ov="0.3.0", **{KEYS_TAG: "1"}) for n in range(hosts))
         )

@@ -1,0 +1,1 @@
+"""Back up a cluster to one file, and restore it (docs/backup.md)."""

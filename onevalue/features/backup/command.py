@@ -1,0 +1,110 @@
+"""The `backup` and `restore` subcommands."""
+
+import argparse
+import json
+import sys
+import zlib
+from base64 import b64encode
+from collections.abc import Iterator
+from typing import TextIO
+from urllib.parse import urlencode
+
+from onevalue.cli.backup_file import read_backup, write_backup
+from onevalue.cli.changes import changes, diff
+from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.prompts import confirm
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, path_in, printable, utc
+from onevalue.cli.terminal import write_json
+from onevalue.cli.writing import add_message_option, author
+from onevalue.client.responses import Document, Response, document_of, reading_of
+
+TOKENS_PER_REQUEST = 50
+
+
+def add_backup_options(parser: argparse.ArgumentParser) -> None:
+    parser.description = """\
+Save the value, its overrides, the scoped tokens and the audit trail in one private file. Needs an administrator's \
+token. See also `onevalue restore` and `onevalue audit --backup FILE`."""
+    parser.add_argument("file", type=path_in, metavar="FILE", help="the backup to create or replace")
+    add_node_options(parser)
+
+
+def backup(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    nodes, gaps = nodes_of(options, writes=True), dict[tuple[str, str], Document]()
+    export = _document(nodes.read("/v1/backup"))
+
+    def records() -> Iterator[Document]:
+        cursor = ""
+        while cursor is not None:
+            page = document_of(nodes.read(f"/v1/audit?{urlencode({'limit': 1000, 'cursor': cursor})}"))
+            yield from page["entries"]
+            gaps.update(((gap["host"], gap["reason"]), gap) for gap in page["gaps"])
+            cursor = page["next"]
+        yield {"gaps": [*gaps.values()]}
+
+    try:
+        write_backup(options.file, export, records())
+    except OSError as error:
+        raise CommandError(f"cannot write {options.file}: {error.strerror}. An earlier backup is unchanged") from None
+    if options.json:
+        write_json({"generation": export["state"]["generation"], "gaps": [*gaps.values()]}, out)
+    else:
+        out.write(f"saved generation {export['state']['generation']} to {options.file}\n")
+    err.writelines(f"onevalue: the backup may lack writes: {printable(gap['text'])}\n" for gap in gaps.values())
+    return Exit.DONE
+
+
+def add_restore_options(parser: argparse.ArgumentParser) -> None:
+    parser.description = """\
+Restore the value, overrides and scoped tokens from a file of `onevalue backup`. If the cluster has a value, show the \
+plan and ask. Changes made after the backup are kept, unless you pass --overwrite. To revert one write, see \
+`onevalue undo`."""
+    parser.add_argument("file", type=path_in, metavar="FILE", help="the backup")
+    parser.add_argument("--overwrite", action="store_true", help="also revert the changes made after the backup")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
+    add_message_option(parser)
+    add_node_options(parser)
+
+
+def restore(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    nodes, export = nodes_of(options, writes=True), read_backup(options.file)[0]
+    name, tokens = f"the backup of {utc(export['time'])}", [*export["tokens"].items()]
+    path = f"/v1/backup?{urlencode({'author': author(), 'message': options.message or f'restored {name}'})}"
+    state = json.dumps({field: export[field] for field in ("state", "deadlines")}).encode()
+    requests: list[Document] = [{"state": b64encode(zlib.compress(state)).decode(), "overwrite": options.overwrite}]
+    requests += ({"tokens": dict(tokens[at:][:TOKENS_PER_REQUEST])} for at in range(0, len(tokens), TOKENS_PER_REQUEST))
+    cluster = {"cluster_name": export["cluster_name"]}
+    plans = [_document(nodes.ask(path, {**cluster, **each, "dry_run": True})) for each in requests]
+    plan, notes = plans[0], dict.fromkeys(note for each in plans for note in each["notes"])
+    current, has_effect = reading_of(plan["current"]), plan["writes"] or any(each["notes"] for each in plans[1:])
+    if current.state.count:
+        err.write(f"This cluster has a value. Restoring {name} changes it as follows:\n")
+        err.write(diff(current.value, plan["value"], err) or "(no change)\n")
+    if kept := changes(plan["saved"], plan["value"]):
+        err.write("These changes are kept. To revert them too, add --overwrite:\n")
+        err.writelines(f"  {line}\n" for line in kept)
+    err.writelines(f"{printable(note)}\n" for note in notes)
+    if current.state.count and has_effect and not options.yes:
+        if not sys.stdin.isatty():
+            raise CommandError("nothing was restored: confirmation needs a terminal. To skip it, add --yes")
+        confirm("Restore?", err)
+    for each in requests:
+        done = _document(nodes.post(path, {**cluster, **each, "tag": current.tag}, "the backup was restored"))
+        if "tokens" in each:
+            err.writelines(f"{printable(note)}\n" for note in done["notes"] if note not in notes)
+            notes |= dict.fromkeys(done["notes"])
+    if options.json:
+        write_json({"value": plan["value"], "notes": [*notes]}, out)
+    else:
+        out.write(f"restored {name}\n" if has_effect else "nothing to restore\n")
+    return Exit.DONE
+
+
+def _document(response: Response) -> Document:
+    if response.status == 404:
+        raise CommandError("this node runs a release before 0.4, which has no backups. Upgrade it, or use another node")
+    return document_of(response)
+
+
+BACKUP = Subcommand(add_backup_options, backup)
+RESTORE = Subcommand(add_restore_options, restore)

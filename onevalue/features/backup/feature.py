@@ -1,0 +1,130 @@
+"""GET and POST /v1/backup: export this node's state and tokens, and restore such an export."""
+
+import json
+import zlib
+from base64 import b64decode
+
+from klein import Klein
+from twisted.web.iweb import IRequest
+
+from onevalue.document.values import TEXT_SIZE_MAX
+from onevalue.features.backup.plan import notes_on, plan_restore
+from onevalue.node.assembly import Parts
+from onevalue.node.config import NodeConfig
+from onevalue.node.feature import Feature
+from onevalue.node.world import World
+from onevalue.replication.admission import refuse_pulled
+from onevalue.replication.sync_messages import SYNC_MESSAGE_SIZE_MAX, load_json
+from onevalue.store.countdown import remainders_from_json, timer_id
+from onevalue.store.crdt.causal import RULES
+from onevalue.store.state import State, context_of, state_from_json
+from onevalue.store.store import Condition
+from onevalue.web.openapi.components import CREDIT, answer
+from onevalue.web.openapi.document import operation
+from onevalue.web.openapi.schemas import FLAG, OBJECT, TEXT, Description, fields, listed, mapped, record
+from onevalue.web.requests import Body
+from onevalue.web.responses import ProblemError, respond_json
+from onevalue.web.write_request import credit_of
+
+_FIELDS = {"cluster_name": TEXT, "state": TEXT, "tag": TEXT, "tokens": mapped(TEXT), "overwrite": FLAG, "dry_run": FLAG}
+
+
+def feature(_config: NodeConfig, _world: World, parts: Parts) -> Feature:
+    return Feature(routes=lambda *_: [BackupRoutes(parts)], description=_description)
+
+
+class BackupRoutes:
+    def __init__(self, parts: Parts) -> None:
+        self._parts = parts
+
+    def add_to(self, app: Klein) -> None:
+        app.route("/v1/backup", methods=["GET"])(self.export_backup)
+        app.route("/v1/backup", methods=["POST"])(self.restore_backup)
+
+    def export_backup(self, request: IRequest) -> bytes:
+        parts, state = self._parts, self._parts.store.current
+        self._require_synced()
+        if not state.count:  # a scheduled backup must not replace a good file with this
+            raise ProblemError(409, "this node has only its initial value, so there is nothing to back up")
+        request.setHeader(b"Cache-Control", b"no-store")
+        export = {
+            "cluster_name": parts.cluster_name,
+            "time": parts.wall_clock(),
+            "permanent": state.view.permanent,
+            "state": json.loads(state.json_for(RULES)),
+            "deadlines": {timer_id(timer): parts.countdown.until(timer) for timer in context_of(state).timers},
+            "tokens": {digest: text for each in parts.features for digest, text in each.export_tokens().items()},
+        }
+        return respond_json(request, export)
+
+    async def restore_backup(self, request: IRequest) -> bytes:
+        """Restore a state, or else some tokens. A request has room for only a few hundred of those."""
+        body, parts = Body(request, (*_FIELDS,), TEXT_SIZE_MAX), self._parts
+        if (name := body.optional("cluster_name", (str,), "")) != parts.cluster_name:
+            ours, option = parts.cluster_name, f"with --cluster-name {name}" if name else "without --cluster-name"
+            raise ProblemError(
+                409, f"the backup is not of this cluster ({ours or 'unnamed'}). Start the nodes {option}"
+            )
+        self._require_synced()
+        credit, dry_run = credit_of(request, parts.access), body.optional("dry_run", (bool,), False)
+        if body.has("state"):
+            return respond_json(request, await self._restore_state(body, credit, dry_run=dry_run))
+        hooks = (each.restore_tokens for each in parts.features if each.restore_tokens)
+        notes = [note for hook in hooks for note in await hook(body.string_map("tokens"), credit, dry_run)]
+        return respond_json(request, {"notes": notes})
+
+    async def _restore_state(self, body: Body, credit: tuple[str, str], *, dry_run: bool) -> dict[str, object]:
+        parts, base, now = self._parts, self._parts.store.current, self._parts.wall_clock()
+        if body.optional("tag", (str,), base.tag) != base.tag:
+            raise ProblemError(412, "someone has just written, so nothing was restored. Repeat the command")
+        saved, left_s = _unpack(body.text("state"), now)
+        plan = plan_restore(base, saved, left_s, now, overwrite=body.optional("overwrite", (bool,), False))
+        result, writer = base, parts.writer.dry_run() if dry_run else parts.writer
+        if plan.writes:
+            condition = Condition.of(base.tag)
+            result = await writer.derive(lambda _: plan.draft, condition, *credit, force=True, intent=plan.intent)
+        if not dry_run:  # a new timer starts at its full TTL. Peers adopt the shorter time when they sync
+            known = {*map(timer_id, context_of(base).timers)}
+            parts.countdown.shorten({name: each for name, each in left_s.items() if name not in known})
+            parts.journal.save_countdown(parts.countdown.encoded())
+        notes = [*notes_on(base, saved, result, left_s)]
+        current = {**base.to_json(), "tag": base.tag}
+        return {"current": current, "value": result.value, "saved": plan.saved, "writes": plan.writes, "notes": notes}
+
+    def _require_synced(self) -> None:
+        if self._parts.replicator.learning:
+            raise ProblemError(503, "this node is still syncing with its cluster", {"Retry-After": "1"})
+
+
+def _unpack(text: str, now: float) -> tuple[State, dict[str, float]]:
+    """Return a state and the seconds left on its timers. They are compressed, since stamps can exceed a request."""
+    try:
+        found = load_json(zlib.decompressobj().decompress(b64decode(text), SYNC_MESSAGE_SIZE_MAX), "state")
+    except (ValueError, zlib.error):
+        found = None
+    if not isinstance(found, dict):
+        raise ProblemError(400, "state must be the base64 of a zlib-compressed object with state and deadlines")
+    state, deadlines = state_from_json(found.get("state")), remainders_from_json(found.get("deadlines"))
+    if refusal := refuse_pulled(state.generation):
+        raise ProblemError(400, refusal)
+    return state, {timer_id(t): deadlines.get(timer_id(t), t.until) - now for t in context_of(state).timers}
+
+
+def _description() -> Description:
+    summary, export = "Internal: {} for `onevalue {}`; only for administrators", answer("the export", OBJECT)
+    plan = answer("the effects of the restore", record({"notes": listed(TEXT)}))
+    return Description(
+        operations=[
+            operation("GET /v1/backup", "backUp", summary.format("export", "backup"), export, (403, 409, 503)),
+            operation(
+                "POST /v1/backup",
+                "restore",
+                summary.format("import", "restore"),
+                plan,
+                (409, 412, 422, 503, 504),
+                parameters=CREDIT,
+                body="RestoreRequest",
+            ),
+        ],
+        schemas={"RestoreRequest": fields({}, _FIELDS)},
+    )

@@ -1,0 +1,280 @@
+"""`onevalue backup`, `restore` and `audit --backup`, against in-memory nodes."""
+
+import json
+import random
+import stat
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from onevalue.client.event_stream import StateFollower
+from onevalue.common.members import Status
+from onevalue.common.types import Generation
+from onevalue.document.values import VALUE_SIZE_MAX
+from onevalue.features.backup import command
+from onevalue.store.crdt.causal import CausalContext
+from onevalue.store.crdt.stamp_table import StampTable
+from onevalue.store.crdt.stamps import Stamp
+from onevalue.store.state import State, context_of
+from onevalue.store.store import Source
+from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.fakes import make_member
+from tests.support.web_node import unchunked
+from tests.unit.client.test_rebuilt_cluster import connect
+from tests.unit.features.tokens.node import ADMIN, READER, SecuredNode
+
+VALUE = {"shop": {"checkout": True, "coupons": True, "banner": "Grüße", "regions": ["eu"]}, "rps": 10}
+FIXTURES = Path(__file__).parents[3] / "data" / "backups"
+
+
+def empty_node(writer, after_s=0, **more):
+    node = SecuredNode(**{"state": State(Generation(0), {"initial": 1}), "cluster_name": "prod", **more})
+    node.store.writer = f"n1~{writer}"
+    node.clock.pump([after_s, *[0.1] * 30])
+    return node
+
+
+def sync(*nodes):
+    for one, other in (nodes, nodes[::-1]):
+        one.store.merge(other.store.current, Source.NOTIFY)
+        one.registry.merge(other.registry.ledger.entries)
+
+
+class BackupTestCase(CommandTestCase):
+    def setUp(self):
+        super().setUp()
+        directory = TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.file = Path(directory.name) / "prod.backup"
+        self.environ["ONEVALUE_TOKEN"] = ADMIN
+        self.node = self.old = empty_node("old")
+        self.ok("set", json.dumps(VALUE))
+
+    def ok(self, *words):
+        status, out, err = self.run_(*map(str, words))
+        assert status == 0, err
+        return out + err
+
+    def fails(self, *words):
+        before = self.node.store.current, {**self.node.registry.ledger.entries}
+        status, out, err = self.run_(*map(str, words))
+        assert (status, out) == (1, ""), err
+        assert (self.node.store.current, self.node.registry.ledger.entries) == before
+        return err
+
+    def rebuild(self, after_s=100, **more):
+        self.node = empty_node("new", after_s, **more)
+
+    @property
+    def value(self):
+        return self.node.store.current.value
+
+
+class BackupTests(BackupTestCase):
+    def test_the_file_is_private_and_unreachable_hosts_are_named(self):
+        self.node.set_members(make_member("n1", http="http:1"), make_member("n2", status=Status.FAILED, http="http:1"))
+        assert "n2 is down" in self.ok("backup", self.file)
+        assert stat.S_IMODE(self.file.stat().st_mode) == 0o600
+        assert "n2 is down" in self.ok("audit", "--backup", self.file)
+
+    def test_only_administrators_back_up_and_restore(self):
+        self.ok("backup", self.file)
+        for token in (READER, self.node.create("all", write=["."])):
+            self.environ["ONEVALUE_TOKEN"] = token
+            assert "403" in self.fails("backup", self.file)
+            assert "403" in self.fails("restore", self.file)
+
+    def test_a_failed_backup_keeps_the_old_file(self):
+        self.ok("backup", self.file)
+        good = self.file.read_bytes()
+        self.script = {"GET /v1/audit": [answer(503, {})]}
+        self.fails("backup", self.file)
+        self.script = {"GET /v1/backup": [answer(404, {})]}
+        assert "before 0.4" in self.fails("backup", self.file)
+        self.rebuild()
+        assert "initial value" in self.fails("backup", self.file)
+        assert [(each, each.read_bytes()) for each in self.file.parent.iterdir()] == [(self.file, good)]
+
+    def test_no_other_file_is_replaced(self):
+        self.file.write_text("notes")
+        assert "not a backup" in self.fails("backup", self.file)
+        assert f"cannot write {self.file}.d/x" in self.fails("backup", f"{self.file}.d/x")
+
+    def test_the_saved_trail_is_filtered_like_the_live_one(self):
+        token = self.node.create("shop", write=[".shop"])
+        self.node.clock.advance(86400)
+        self.node.call(token, "PATCH /v1/value", {"shop": {"regions": ["eu", "us"], "checkout": False}})
+        self.ok("set", ".rps=10")
+        self.ok("backup", self.file)
+        paths = (".", ".shop", ".sho", ".shop.regions.0", ".shop.regions.1", ".rps", ".rps.x")
+        others = ("--tokens", "--author=shop", "--author=sho", "--since=2023-11-15", "--until=2023-11-15", "--limit=2")
+        live = [self.ok("audit", each, "--json") for each in (*paths, *others)]
+        self.node = None
+        assert [self.ok("audit", each, "--json", "--backup", self.file) for each in (*paths, *others)] == live
+        assert len({*live}) > 8
+
+
+class RestoreTests(BackupTestCase):
+    def test_a_watcher_follows_the_restore_of_an_older_generation(self):
+        self.ok("backup", self.file)
+        for number in range(3):
+            self.ok("set", f".rps={number}")
+        follower = StateFollower()
+        self.node.context.access.tokens = None
+        connect(follower, self.node)
+        self.rebuild()
+        self.ok("restore", self.file)
+        self.node.context.access.tokens = None
+        assert connect(follower, self.node) == VALUE
+
+    def test_a_watcher_of_a_survivor_gets_its_kill_switch_after_the_merge(self):
+        self.ok("backup", self.file)
+        self.ok("set", ".rps=0")
+        self.ok("set", ".shop.checkout=false")
+        self.rebuild()
+        self.ok("restore", self.file)
+        self.node.context.access.tokens = self.old.context.access.tokens = None
+        follower = StateFollower()
+        connect(follower, self.node)
+        wire = self.old.start_request("GET", "/v1/watch", headers=follower.begin())
+        assert follower.receive(unchunked(wire.take_bytes().split(b"\r\n\r\n", 1)[1])) == []
+        sync(self.node, self.old)
+        self.old.clock.advance(0.1)
+        assert [each.value["rps"] for each in follower.receive(unchunked(wire.take_bytes()))] == [0]
+
+    def test_a_later_kill_switch_wins_whenever_its_host_returns(self):
+        self.ok("backup", self.file)
+        self.ok("set", ".shop.checkout=false", ".shop.banner=null")
+        self.ok("set", ".shop.coupons=false", "--for", "1h")
+        switched = self.value
+        for returns_first in (False, True):
+            self.rebuild()
+            if returns_first:
+                sync(self.node, self.old)
+            self.ok("restore", self.file, "--yes")
+            assert self.value == (switched if returns_first else VALUE)
+            self.node.store.merge(self.old.store.current, Source.NOTIFY)
+            context = context_of(self.node.store.current)
+            assert (self.value, len(context.timers), context.conflicts) == (switched, 1, frozenset())
+
+    def test_a_cluster_with_a_value_gets_what_the_plan_showed(self):
+        self.ok("backup", self.file)
+        self.rebuild()
+        self.ok("set", '{"shop": {"checkout": false}}')
+        plan = self.fails("restore", self.file)
+        assert '+  "rps": 10' in plan
+        assert ".shop.checkout: true -> false" in plan
+        assert self.at_terminal("restore", str(self.file), types="n\n")[0] == 1
+        assert self.at_terminal("restore", str(self.file), types="y\n")[0] == 0
+        assert self.value == {**VALUE, "shop": {**VALUE["shop"], "checkout": False}}
+        self.ok("set", ".rps=1", "--for", "1h")
+        assert "the override of .rps ends" in self.ok("restore", self.file, "--overwrite", "--yes")
+        sync(self.node, self.old)
+        assert self.value == VALUE
+
+    def test_a_write_during_the_confirmation_stops_the_restore(self):
+        self.ok("backup", self.file)
+        self.ok("set", ".rps=1")
+        self.patch(command, "confirm", lambda *_: self.node.call(ADMIN, "PATCH /v1/value", {"rps": 2}))
+        assert self.at_terminal("restore", str(self.file), "--overwrite")[0] == 3
+        assert self.value["rps"] == 2
+
+    def test_overrides_keep_their_deadlines(self):
+        self.ok("set", ".shop.checkout=false", "--for", "300s")
+        self.ok("set", ".rps=1", "--for", "50s")
+        self.ok("backup", self.file)
+        for options in ((), ("--overwrite", "--yes")):
+            self.rebuild()
+            if options:
+                self.ok("restore", self.file)
+                self.ok("set", ".shop.checkout=true")
+            assert ".rps has expired" in self.ok("restore", self.file, *options)
+            assert (self.value["rps"], self.value["shop"]["checkout"]) == (10, False)
+            self.node.clock.advance(195)
+            assert self.value["shop"]["checkout"] is False
+            self.node.clock.pump([1] * 10)
+            assert self.value == VALUE
+
+    def test_a_pending_rollout_is_dropped_but_a_running_one_continues(self):
+        stage = {"id": "r1", "on": ["n1"], "next": {**VALUE, "rps": 20}}
+        assert self.node.call(ADMIN, "PUT /v1/rollout", stage).status == 200
+        self.ok("backup", self.file)
+        assert self.ok("restore", self.file).startswith("nothing to restore")
+        assert self.node.store.here.value["rps"] == 20
+        self.rebuild()
+        assert "rollout is dropped" in self.ok("restore", self.file)
+        sync(self.node, self.old)
+        assert self.node.store.current.whole == self.old.store.current.whole == VALUE
+
+    def test_no_known_revocation_is_lost(self):
+        self.patch(command, "TOKENS_PER_REQUEST", 2)
+        tokens = {name: self.node.create(name) for name in ("valid", "before", "peer", "returning")}
+        self.ok("token", "revoke", "before")
+        self.ok("backup", self.file)
+        self.ok("token", "revoke", "peer")
+        self.rebuild(hosts=2)
+        self.node.peers["n2"] = peer = empty_node("peer")
+        peer.registry.merge({key: text for key, text in self.old.registry.export().items() if text == "revoked"})
+        self.old.call(ADMIN, "DELETE /v1/tokens/returning")
+        listed = [line.split()[2] for line in self.ok("restore", self.file).splitlines() if "becomes valid" in line]
+        assert sorted(listed) == ["returning", "valid"]
+        sync(self.node, self.old)
+        assert "becomes valid" not in self.ok("restore", self.file, "--overwrite", "--yes")
+        working = [name for name, token in tokens.items() if self.node.call(token, "GET /v1/value").status == 200]
+        assert working == ["valid"]
+
+    def test_a_damaged_file_or_another_cluster_changes_nothing(self):
+        self.node.create("shop")
+        self.ok("backup", self.file)
+        good = self.file.read_bytes()
+        self.rebuild(cluster_name="staging")
+        assert "--cluster-name prod" in self.fails("restore", self.file)
+        self.rebuild()
+        lines = good.splitlines(keepends=True)
+        damaged = [b"".join(lines[:count]) for count in range(len(lines))]
+        for data in (*damaged, good[:-5], good + good, good.replace(b'"rps": 10', b'"rps": 11'), b'{"value": 1}'):
+            self.file.write_bytes(data)
+            self.fails("restore", self.file)
+            self.fails("audit", "--backup", self.file)
+        self.file.write_bytes(good.replace(b'backup": 1', b'backup": 2'))
+        assert "newer release" in self.fails("restore", self.file)
+        self.file.write_bytes(b"\xef\xbb\xbf" + good.replace(b"\n", b"\r\n"))
+        self.ok("restore", self.file)
+
+    def test_strict_clusters(self):
+        self.ok("set", ".rps=1", "--for", "200s")
+        self.ok("backup", self.file)
+        self.rebuild(voters=("n1",))
+        assert "strict cluster" in self.fails("restore", self.file)
+        self.rebuild(300, voters=("n1",))
+        self.ok("restore", self.file)
+        assert (self.value, self.node.store.current.is_strict) == (VALUE, True)
+        self.ok("backup", self.file)
+        self.ok("set", ".rps=2")
+        assert "--overwrite" in self.ok("restore", self.file, "--yes")
+        self.ok("restore", self.file, "--overwrite", "--yes")
+        assert self.value == VALUE
+        for voters in (("n1",), ()):
+            self.rebuild(voters=voters)
+            self.ok("restore", self.file)
+            assert (self.value, self.node.store.current.is_strict) == (VALUE, bool(voters))
+
+    def test_the_largest_document_fits_even_if_each_key_has_its_own_stamp(self):
+        rng, value = random.Random(1), {f"{number:x}": 0 for number in range(VALUE_SIZE_MAX // 9)}
+        stamps = {(key,): Stamp(1.6e9 + rng.uniform(0, 1e8), rng.randrange(1, 10**6), "n1~a") for key in value}
+        context = CausalContext({"n1~a": 10**6}, stamps=StampTable(stamps))
+        self.rebuild(state=State(Generation(10**6), value, context=context))
+        self.ok("backup", self.file)
+        self.rebuild()
+        self.ok("restore", self.file)
+        assert self.value == value
+
+    def test_the_backup_of_each_release_opens(self):
+        """Each file has VALUE, an override with a day left, a valid token and a revoked one. Never regenerate them."""
+        files = [*FIXTURES.glob("*.backup")]
+        assert files
+        for file in files:
+            self.rebuild()
+            assert "the token shop becomes valid (--write .shop)" in self.ok("restore", file)
+            assert (self.value["shop"]["checkout"], self.node.store.current.view.permanent) == (False, VALUE)
+            assert [*self.node.registry.export().values()].count("revoked") == 1
+            assert "INC-412" in self.ok("audit", ".shop.checkout", "--backup", file)
