@@ -201,11 +201,8 @@ def states(
     """Yield the current state and each newer one, failing over to the next node on a disconnect.
 
     Args:
-        rng: jitters the delay between attempts.
-        sleep: sleeps for a number of seconds.
         log: receives a message when the connection is lost or restored, and when a node's state stays ignored.
         connected: called with a node's URL on the first connection, and after each reconnection.
-        path: the route of the event stream.
 
     Raises:
         ClientError: every node rejected the request.
@@ -314,7 +311,6 @@ class Runner:
         environ: the base environment, to which the state's variables are added.
         report: called with each run's state, and its failure reason or None. Not called for runs ended by `stop`.
         all_writes: also run when the value is unchanged.
-        progress: records each run.
     """
 
     def __init__(

@@ -177,7 +177,6 @@ class Client:
             return result
 
     async def _exchange(self, url: str, request: Request, time_s: float) -> Outcome:
-        """Send a request to one node, and return the outcome."""
         deadline = self._reactor.seconds() + time_s
         try:
             response = await self._send(url, request, time_s)
@@ -227,7 +226,6 @@ def _classify_timeout(result: IResponse | Failure, _timeout_s: float) -> IRespon
 
 
 def _reason(error: Exception) -> str:
-    """Describe why no complete response arrived."""
     if isinstance(error, TimeoutError):
         return "timed out"
     reasons = getattr(error, "reasons", None)  # set by twisted.web.client

@@ -113,13 +113,7 @@ class JitteredBackoff(Backoff):
 
 @dataclass(frozen=True)
 class ServerSentEvent:
-    """A server-sent event.
-
-    Attributes:
-        kind: the `event` field, or "message".
-        data: the `data` fields, joined by newlines.
-        last_id: the stream's latest `id` field, or "".
-    """
+    """`kind` is the `event` field or "message", and `last_id` the stream's latest `id` field or empty."""
 
     kind: str
     data: str

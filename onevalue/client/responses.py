@@ -85,13 +85,10 @@ class HostIdentity:
     """Remembers which host the client reads as: the first node that responded.
 
     During a rollout, hosts see different values. Keeping one identity keeps the value stable across failovers.
-
-    Attributes:
-        host: that host's name; "" before the first response.
     """
 
     def __init__(self) -> None:
-        self.host = ""
+        self.host = ""  # until the first response
 
     def read(self, reading: Reading) -> Reading:
         """Return the state as programs on this host see it, which depends on the host during a rollout."""

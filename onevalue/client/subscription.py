@@ -34,10 +34,7 @@ class Streams(Protocol):
 
 @dataclass(frozen=True)
 class Received:
-    """A node sent data. `readings` are the newer states in it; a heartbeat has none.
-
-    `trouble` says why the node's state is ignored, if it is.
-    """
+    """A node sent data. `readings` are the newer states in it, and `trouble` says why its state is ignored."""
 
     url: str
     readings: list[Reading]

@@ -32,7 +32,6 @@ class Watched(FlagReader):
     Reads are monotonic, even after failover to a lagging node, but follow a rebuilt cluster from its first write.
 
     Args:
-        reactor: the clock.
         urls: one or more nodes, used in turn when a connection fails.
         open_stream: opens a URL's event stream with the given headers, and returns a 200 response.
         rng: jitters the delay between attempts.

@@ -22,9 +22,7 @@ class Unauthorized:
     """The authorizer of a client whose token became invalid while its request was in progress."""
 
     def check(self, _base: State, _state: State, _intent: Intent) -> None:
-        """Refuse every write."""
         raise ForbiddenError("the token is not valid any more")
 
     def describe(self) -> Mapping[str, object]:
-        """Return an empty scope."""
         return {}

@@ -33,7 +33,6 @@ class Report:
     binds_later_rollouts: bool = True
 
     def to_json(self) -> dict[str, Value]:
-        """Return the report as a JSON object."""
         return {"etag": self.etag, "ok": self.ok, "reason": self.reason}
 
 

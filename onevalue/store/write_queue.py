@@ -122,7 +122,6 @@ class WriteQueue:
             self._soon(self._begin_commit)
 
     def when_idle(self) -> Deferred[None]:
-        """Return a Deferred that fires when no write is in progress."""
         return self._idle.wait() if self._busy else succeed(None)
 
     def fail(self, write: WaitingWrite, error: Exception) -> None:

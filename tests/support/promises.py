@@ -33,11 +33,12 @@ INTERNAL_ROUTES = (
     "/strict",
     "/peer/audit",
     "/peer/tokens",
+    "/v1/backup",
     "/page/{name}",
     "/v1/page/keys",
     "/v1/page/preview",
 )
-"""Routes that only nodes and their page use."""
+"""Routes that only nodes, their page and the command use."""
 
 FUNCTIONS = ("get", "set", "patch", "watch")
 """Functions of `onevalue` and `onevalue.aio`."""

@@ -102,8 +102,15 @@ def audit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         raise UsageError("--since must be earlier than --until")
     if options.tokens and options.path:
         raise UsageError("--tokens takes no PATH")
-    if options.backup is not None:
-        return _audit_backup(options, out, err)
+    count, gaps, hint = (_from_nodes if options.backup is None else _from_backup)(options, out)
+    if not count and not options.json:
+        err.write(f"onevalue: no matching changes{hint}\n")
+    err.writelines(f"onevalue: {printable(line)}\n" for line in _gap_lines(gaps))
+    return Exit.DONE
+
+
+def _from_nodes(options: argparse.Namespace, out: TextIO) -> tuple[int, Iterable[Document], str]:
+    """Print the entries. Return their number, the gaps, and a hint if there are no entries."""
     filters = {
         "path": path_text(options.path),
         "since": options.since,
@@ -121,13 +128,10 @@ def audit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
             entries = [*islice(reader.entries_after(cursor), options.limit)]
             count = _print(entries, out, as_json=options.json)
             cursor.advance((entry["id"] for entry in entries), out)
-    if not count and not options.json:
-        err.write(f"onevalue: no matching changes{_hint(options.path, nodes)}\n")
-    err.writelines(f"onevalue: {printable(line)}\n" for line in _gap_lines(reader.gaps.values()))
-    return Exit.DONE
+    return count, reader.gaps.values(), "" if count or options.json else _hint(options.path, nodes)
 
 
-def _audit_backup(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+def _from_backup(options: argparse.Namespace, out: TextIO) -> tuple[int, Iterable[Document], str]:
     if options.cursor_file is not None:
         raise UsageError("--cursor-file needs a node, so it cannot be combined with --backup")
     since, until = options.since or 0.0, TIME_MAX_S if options.until is None else options.until
@@ -136,11 +140,8 @@ def _audit_backup(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         gaps = read_backup(options.backup, lines.write)[1]
         lines.seek(0)
         entries = (each for each in map(json.loads, lines) if "event" in each and query.selects(each))
-        if not _print(islice(entries, options.limit), out, as_json=options.json) and not options.json:
-            err.write("onevalue: no matching changes\n")
-    gaps = [gap for gap in gaps if (gap["until"] or TIME_MAX_S) >= since]
-    err.writelines(f"onevalue: {printable(line)}\n" for line in _gap_lines(gaps))
-    return Exit.DONE
+        count = _print(islice(entries, options.limit), out, as_json=options.json)
+    return count, [gap for gap in gaps if (gap["until"] or TIME_MAX_S) >= since], ""
 
 
 def _gap_lines(gaps: Iterable[Document]) -> Iterator[str]:

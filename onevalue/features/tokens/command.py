@@ -42,7 +42,6 @@ _TOKEN = re.compile(f"{PREFIX}[0-9a-f]{{{2 * SECRET_SIZE}}}")
 
 
 def add_token_options(parser: argparse.ArgumentParser) -> None:
-    """Add the description and the options of `token`."""
     parser.usage = "%(prog)s {create NAME,list,revoke NAME} [options]"
     parser.description = """\
 Manage tokens that may change only some keys. They work on every host, and their names are the authors of their writes.
@@ -75,7 +74,6 @@ command to check: it then exits with 1, as the token is gone, and says whether a
 
 
 def token(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Create, list or revoke tokens."""
     if (options.name is None) != (options.action == "list"):
         raise UsageError(f"`token {options.action}` " + ("takes no name" if options.name else "needs a name"))
     if options.action != "create" and (options.write or options.rollout or options.expires):

@@ -9,7 +9,6 @@ from onevalue.web.openapi.schemas import COUNT, FLAG, OBJECT, TEXT, Description,
 
 
 def description() -> Description:
-    """Return the routes, with their request and response schemas."""
     name: Part = {**TEXT, "pattern": f"^{NAME.pattern}$"}
     paths = listed({**TEXT, "pattern": r"^(\.|(\.[A-Za-z0-9_-]+)+)$", "description": "such as .shop.banner"})
     grant: Part = {

@@ -43,7 +43,6 @@ class Grant:
     created_by: str = ""
 
     def has_expired(self, now: float) -> bool:
-        """Return whether the token has expired at this wall-clock time."""
         return self.expires is not None and self.expires <= now
 
     @property
@@ -61,7 +60,6 @@ class Grant:
         }
 
     def to_json(self) -> dict[str, Value]:
-        """Serialize the grant."""
         return {"name": self.name, **self.permissions(), "created": self.created, "created_by": self.created_by}
 
     @property

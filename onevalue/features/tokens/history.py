@@ -12,7 +12,6 @@ from onevalue.store.journal.records import Action
 
 
 def subject_of(name: str) -> str:
-    """Return the subject of the actions on a token."""
     return f"token {name}"
 
 

@@ -37,11 +37,7 @@ _BUCKET_LENGTH = 2  # hex digits of the digest
 
 
 class Ledger:
-    """One node's replica.
-
-    Attributes:
-        entries: the entries. Change them only through `merge`.
-    """
+    """One node's replica. Change `entries` only through `merge`."""
 
     def __init__(self) -> None:
         self.entries: Entries = {}

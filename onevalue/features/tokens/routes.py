@@ -42,7 +42,6 @@ class TokenRoutes:
         app.route("/v1/tokens/<token_name>", methods=["DELETE"])(self.revoke_token)
 
     def list_tokens(self, request: IRequest) -> bytes:
-        """List the tokens that are not revoked, by name."""
         now = self._context.wall_clock()
         grants = sorted(self._registry.grants.values(), key=lambda grant: (grant.name, grant.created))
         return respond_json(request, {"tokens": [g.to_json() | {"expired": g.has_expired(now)} for g in grants]})

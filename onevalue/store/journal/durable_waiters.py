@@ -46,7 +46,6 @@ class DurableWaiters:
                 waiter.callback(None)
 
     def fail_all(self, problem: str) -> None:
-        """Fail all waiters with JournalError."""
         for waiter in list(self._states):
             if self._states.pop(waiter, None) is not None:  # a callback may have cancelled another waiter
                 waiter.errback(JournalError(problem))

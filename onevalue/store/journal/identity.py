@@ -30,7 +30,6 @@ class DirectoryIdentity:
 
     @property
     def text(self) -> str:
-        """The identity, serialized as JSON."""
         return json.dumps(asdict(self))
 
     def differences(self, stored: str) -> str:

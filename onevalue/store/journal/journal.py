@@ -197,7 +197,6 @@ class Journal:
         self._add(Backlog(peers=tuple(peers[:PEERS_MAX])))
 
     def save_clocks(self, clocks: LamportClocks) -> None:
-        """Schedule saving the Lamport clocks."""
         self._add(Backlog(clocks=clocks))
 
     def save_home(self, home: str) -> None:
@@ -205,7 +204,6 @@ class Journal:
         self._backlog = Backlog(home=home).over(self._backlog)
 
     def save_countdown(self, countdown: str) -> None:
-        """Schedule saving the remaining time of each TTL."""
         self._add(Backlog(countdown=countdown))
 
     def save_enforced(self, name: str) -> None:
@@ -268,7 +266,6 @@ class Journal:
         }
 
     def observe_problem(self, observer: Callable[[], None]) -> None:
-        """Call `observer` after each change of `problem`."""
         self._problem_changed.connect(observer)
 
     def close(self) -> Deferred[None]:
@@ -387,12 +384,10 @@ class Journal:
         return JournalError(problem, in_doubt=isinstance(error, InDoubtCommitError))
 
     def _end_commit(self, error: JournalError | None) -> None:
-        """Report the end of the transaction to the writer."""
         committed, self._in_progress = self._in_progress, None
         _end(committed, error)  # None: there were no local writes, or `_abandon` came first
 
     def _refuse_waiting(self, problem: str) -> None:
-        """Fail all callers that are waiting for the next transaction."""
         self._waiters.fail_all(problem)
         committed, self._next_commit, self._states = self._next_commit, None, ()
         voted, self._vote_waiter = self._vote_waiter, None

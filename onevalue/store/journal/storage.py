@@ -76,15 +76,12 @@ class FileStorage:
         reactor.callWhenRunning(self._start)
 
     def write(self, transaction: Transaction) -> Deferred[None]:
-        """See Storage."""
         return self.read(partial(self._write, transaction))
 
     def read(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
-        """See Storage."""
         return deferToThreadPool(self._reactor, self._pool, self._run, reading)
 
     def close(self) -> Deferred[None]:
-        """See Storage."""
         # In the thread, because SQLite checkpoints its write-ahead log when the connection closes.
         closed = deferToThreadPool(self._reactor, self._pool, self._disconnect) if self._pool.started else succeed(None)
         return closed.addBoth(self._stop)
@@ -126,15 +123,12 @@ class MemoryStorage:
         self._connection = sqlite_file.connect_to_memory()
 
     def write(self, transaction: Transaction) -> Deferred[None]:
-        """See Storage."""
         return execute(self._write, transaction)
 
     def read(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
-        """See Storage."""
         return execute(reading, self._connection)
 
     def close(self) -> Deferred[None]:
-        """See Storage."""
         return execute(self._connection.close)
 
     def _write(self, transaction: Transaction) -> None:
