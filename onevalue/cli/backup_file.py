@@ -17,7 +17,6 @@ from tempfile import mkstemp
 
 from onevalue.cli.subcommand import CommandError
 from onevalue.client.responses import RESPONSE_SIZE_MAX, Document
-from onevalue.common.data_directory import sync_directory
 
 VERSION = 1
 
@@ -45,7 +44,8 @@ def write_backup(path: Path, export: Document, records: Iterable[Document]) -> N
     finally:
         Path(temporary).unlink(missing_ok=True)
     with suppress(OSError):  # not every system can sync a directory
-        sync_directory(path.parent)
+        os.fsync(directory := os.open(path.parent, os.O_RDONLY))
+        os.close(directory)
 
 
 def read_backup(path: Path, receive: Callable[[bytes], object] = len) -> tuple[Document, list[Document]]:

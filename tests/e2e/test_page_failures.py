@@ -269,3 +269,18 @@ async def test_an_unhealthy_host_is_listed_first_with_its_reason(sandbox: Sandbo
     )
     assert names == [missing, "n2", "n1"]
     assert browser.console_errors() == []
+
+
+@pytest.mark.extended
+@ensure_deferred
+async def test_the_page_follows_a_rebuilt_cluster(sandbox: Sandbox, browser: Browser) -> None:
+    node = await sandbox.node("n1").start()
+    for number in range(3):
+        await node.call("PUT", "/v1/value", json={"old": number})
+    browser.open(node.url + JSON_VIEW)
+    await browser.says("value", '"old": 2')
+    await node.kill()
+    shutil.rmtree(sandbox.folder / node.name)
+    await node.start()
+    await node.call("PUT", "/v1/value", json={"new": 1})
+    await browser.says("value", '"new": 1')

@@ -34,6 +34,8 @@ NEEDS: dict[tuple[str, str], Need] = {
     ("POST", "/v1/rollout/promote"): Need.WRITE,
     ("POST", "/v1/rollout/hosts"): Need.WRITE,
     ("GET", "/v1/tokens"): Need.WRITE,
+    ("GET", "/v1/backup"): Need.WRITE,
+    ("POST", "/v1/backup"): Need.WRITE,
     ("POST", "/v1/tokens"): Need.WRITE,
     ("DELETE", "/v1/tokens/<token_name>"): Need.WRITE,
     ("POST", "/peer/tokens"): Need.NOTHING,
