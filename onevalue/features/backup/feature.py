@@ -19,12 +19,13 @@ from onevalue.store.countdown import remainders_from_json, timer_id
 from onevalue.store.crdt.causal import RULES
 from onevalue.store.state import State, context_of, state_from_json
 from onevalue.store.store import Condition
+from onevalue.store.write_options import WriteOptions
 from onevalue.web.openapi.components import CREDIT, answer
 from onevalue.web.openapi.document import operation
 from onevalue.web.openapi.schemas import FLAG, OBJECT, TEXT, Description, fields, listed, mapped, record
 from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, respond_json
-from onevalue.web.write_request import credit_of
+from onevalue.web.write_request import with_client
 
 _FIELDS = {"cluster_name": TEXT, "state": TEXT, "tag": TEXT, "tokens": mapped(TEXT), "overwrite": FLAG, "dry_run": FLAG}
 
@@ -66,14 +67,15 @@ class BackupRoutes:
                 409, f"the backup is not of this cluster ({ours or 'unnamed'}). Start the nodes {option}"
             )
         self._require_synced()
-        credit, dry_run = credit_of(request, parts.access), body.optional("dry_run", (bool,), False)
+        client, dry_run = with_client(request, parts.access), body.optional("dry_run", (bool,), False)
         if body.has("state"):
-            return respond_json(request, await self._restore_state(body, credit, dry_run=dry_run))
+            return respond_json(request, await self._restore_state(body, client, dry_run=dry_run))
+        credit = client.author, client.message
         hooks = (each.restore_tokens for each in parts.features if each.restore_tokens)
         notes = [note for hook in hooks for note in await hook(body.string_map("tokens"), credit, dry_run)]
         return respond_json(request, {"notes": notes})
 
-    async def _restore_state(self, body: Body, credit: tuple[str, str], *, dry_run: bool) -> dict[str, object]:
+    async def _restore_state(self, body: Body, client: WriteOptions, *, dry_run: bool) -> dict[str, object]:
         parts, base, now = self._parts, self._parts.store.current, self._parts.wall_clock()
         if body.optional("tag", (str,), base.tag) != base.tag:
             raise ProblemError(412, "someone has just written, so nothing was restored. Repeat the command")
@@ -81,8 +83,8 @@ class BackupRoutes:
         plan = plan_restore(base, saved, left_s, now, overwrite=body.optional("overwrite", (bool,), False))
         result, writer = base, parts.writer.dry_run() if dry_run else parts.writer
         if plan.writes:
-            condition = Condition.of(base.tag)
-            result = await writer.derive(lambda _: plan.draft, condition, *credit, force=True, intent=plan.intent)
+            options = WriteOptions(Condition.of(base.tag), client.author, client.message, force=True)
+            result = await writer.derive(lambda _: plan.draft, options, plan.intent)
         if not dry_run:  # a new timer starts at its full TTL. Peers adopt the shorter time when they sync
             known = {*map(timer_id, context_of(base).timers)}
             parts.countdown.shorten({name: each for name, each in left_s.items() if name not in known})
