@@ -43,10 +43,10 @@ from onevalue.replication.sync_messages import (
     encode_sync_message,
     state_fields,
 )
-from onevalue.replication.undo import layered_line, state_before
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HistoryEntry
 from onevalue.store.state import State
+from onevalue.store.undo import layered_line, state_before
 
 
 def quiet_client(

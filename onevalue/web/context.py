@@ -15,10 +15,10 @@ from onevalue.health.poller import FleetPoller
 from onevalue.health.report import HealthReport
 from onevalue.replication import Replicator
 from onevalue.replication.signing import Signer
-from onevalue.replication.undo import Undo
 from onevalue.store.countdown import Countdown
 from onevalue.store.journal.journal import Journal
 from onevalue.store.store import Store
+from onevalue.store.undo import Undo
 from onevalue.store.writer import Writer
 from onevalue.web.access import Access
 

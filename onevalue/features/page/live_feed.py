@@ -20,11 +20,11 @@ from onevalue.common.scheduler import cancel
 from onevalue.features.page.poll_schedule import PollSchedule
 from onevalue.features.page.topics import HISTORY_SENT_MAX, LiveTopics, RecentEvents, RecentStates, serialize_node
 from onevalue.health.fleet import ALL_ASKED_MAX
-from onevalue.replication.undo import layered_line
 from onevalue.store.crdt.attribution import as_news, changes_of_others
 from onevalue.store.journal.records import HistoryEntry
 from onevalue.store.state import State
 from onevalue.store.store import Change
+from onevalue.store.undo import layered_line
 from onevalue.web.context import Context
 from onevalue.web.event_stream import HEARTBEAT, named_event
 from onevalue.web.server.request import LimitedRequest

@@ -7,12 +7,12 @@ from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import ConflictError, JournalError
 from onevalue.common.types import Generation
-from onevalue.replication.undo import CannotUndoError, Reversal, Undo, UnknownStateError
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Condition, Store
 from onevalue.store.timer_changes import timer_changes
+from onevalue.store.undo import CannotUndoError, Reversal, Undo, UnknownStateError
 from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 from onevalue.web.requests import Body, text

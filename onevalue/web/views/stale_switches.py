@@ -8,9 +8,9 @@ from twisted.internet.interfaces import IReactorTime
 
 from onevalue.common.errors import JournalError
 from onevalue.document.paths import path_text
+from onevalue.health.stale_switches import TurnedOff, long_false, turned_off
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.journal.journal import Journal
-from onevalue.store.stale_switches import TurnedOff, long_false, turned_off
 from onevalue.store.store import Store
 from onevalue.web.views.merges import serialize_stamp
 

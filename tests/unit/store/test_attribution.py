@@ -4,12 +4,12 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
-from onevalue.replication.undo import Undo
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.state import State, with_context
 from onevalue.store.store import Source, Store
+from onevalue.store.undo import Undo
 from tests.support.journals import MemoryJournal
 
 HOSTS = {"ann": "n1", "bob": "n2", "carl": "n3"}

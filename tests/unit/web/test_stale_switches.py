@@ -6,7 +6,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, ensureDeferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.store.stale_switches import LEFT_OFF_S, MEANT_S
+from onevalue.health.stale_switches import LEFT_OFF_S, MEANT_S
 from onevalue.store.state import context_of
 from onevalue.web.views.stale_switches import READ_TIME_MAX_S, WRITES_READ_MAX
 from tests.support.journals import MemoryJournal

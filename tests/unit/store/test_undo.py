@@ -5,7 +5,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
-from onevalue.replication.undo import (
+from onevalue.store.countdown import Countdown
+from onevalue.store.crdt.local_writes import apply_write
+from onevalue.store.crdt.merging import merge
+from onevalue.store.state import ERA_SIZE, State, with_context
+from onevalue.store.store import Source, Store
+from onevalue.store.undo import (
     ANY_VALUE,
     CANDIDATES_MAX,
     QUERIES_MAX,
@@ -15,11 +20,6 @@ from onevalue.replication.undo import (
     UnknownStateError,
     state_before,
 )
-from onevalue.store.countdown import Countdown
-from onevalue.store.crdt.local_writes import apply_write
-from onevalue.store.crdt.merging import merge
-from onevalue.store.state import ERA_SIZE, State, with_context
-from onevalue.store.store import Source, Store
 from tests.support.golden import check_wording
 from tests.support.journals import MemoryJournal
 
