@@ -29,36 +29,39 @@ RUN = "run"
 """The subcommand that starts a node. It shares the options of `twistd onevalue`, so Twisted parses them."""
 
 SUBCOMMANDS: dict[str, tuple[str, str, str]] = {
-    RUN: ("onevalue.run", "run", "start a node on this host"),
     "get": ("onevalue.cli.get", "GET", "print the value, or one key"),
     "set": ("onevalue.cli.set", "SET", "write the value, or some keys"),
     "flag": ("onevalue.features.flags.command", "FLAG", "show, evaluate or change a feature flag"),
+    "edit": ("onevalue.cli.edit", "EDIT", "change the value in your editor"),
+    "undo": ("onevalue.cli.undo", "UNDO", "revert a write"),
+    "status": ("onevalue.cli.status", "STATUS", "show the cluster's health, and which hosts are in sync"),
     "history": ("onevalue.cli.history", "HISTORY", "show who changed what, when and why"),
     "audit": ("onevalue.features.audit.command", "AUDIT", "list the changes of each key on all hosts"),
-    "edit": ("onevalue.cli.edit", "EDIT", "change the value in your editor"),
     "rollout": ("onevalue.features.rollouts.command", "ROLLOUT", "roll out a change to some hosts first"),
     "diff": ("onevalue.features.apply.diff", "DIFF", "compare the cluster with a file or another cluster"),
     "apply": ("onevalue.features.apply.command", "APPLY", "write a file's changes, and keep changes made by hand"),
     "check": ("onevalue.cli.check", "CHECK", "validate the value in a file"),
-    "undo": ("onevalue.cli.undo", "UNDO", "revert a write"),
     "dismiss": ("onevalue.cli.dismiss", "DISMISS", "accept the outcome of conflicting writes"),
     "watch": ("onevalue.cli.watch", "WATCH", "print each change, or run a program for each"),
     "once": ("onevalue.cli.once", "ONCE", "run a command on exactly one host"),
-    "members": ("onevalue.cli.cluster", "MEMBERS", "list the hosts of the cluster"),
-    "status": ("onevalue.cli.status", "STATUS", "show the cluster's health, and which hosts are in sync"),
-    "query": ("onevalue.cli.cluster", "QUERY", "send a query to all members"),
-    "event": ("onevalue.cli.cluster", "EVENT", "send an event to all members"),
-    "force-leave": ("onevalue.cli.cluster", "FORCE_LEAVE", "remove a failed member permanently"),
-    "keys": ("onevalue.cli.cluster", "KEYS", "list or change the encryption keys"),
+    RUN: ("onevalue.run", "run", "start a node on this host"),
+    "init": ("onevalue.cli.init", "INIT", "secure a cluster with a key and tokens"),
     "token": ("onevalue.features.tokens.command", "TOKEN", "create, list or revoke tokens for people and teams"),
+    "keys": ("onevalue.cli.cluster", "KEYS", "list or change the encryption keys"),
     "backup": ("onevalue.features.backup.command", "BACKUP", "save the value, tokens and audit trail in a file"),
     "restore": ("onevalue.features.backup.command", "RESTORE", "fill a cluster from such a file"),
-    "init": ("onevalue.cli.init", "INIT", "secure a cluster with a key and tokens"),
+    "members": ("onevalue.cli.cluster", "MEMBERS", "list the hosts of the cluster"),
+    "force-leave": ("onevalue.cli.cluster", "FORCE_LEAVE", "remove a failed member permanently"),
     "version": ("onevalue.cli.version", "VERSION", "print the installed version"),
     "completion": ("onevalue.cli.completion", "COMPLETION", "print a shell completion script"),
+    "query": ("onevalue.cli.cluster", "QUERY", "send a query to all members"),
+    "event": ("onevalue.cli.cluster", "EVENT", "send an event to all members"),
     "simulate": ("onevalue.simulation.command", "SIMULATE", "simulate a cluster of a given size"),
 }
 """Module, attribute and summary of each subcommand. Only the chosen module is imported."""
+
+HEADINGS = {"get": "Daily work", RUN: "Administration", "query": "Serf's commands, and the simulator"}
+"""The groups in the help, each by its first subcommand."""
 
 ABBREVIATIONS = {
     ("set", "--fo"): "--force",
@@ -93,17 +96,15 @@ UNIX_MODULES = ("fcntl", "resource")
 HELP = """\
 OneValue: one JSON value, the same on every host.
 
-  onevalue run          start a node; then open http://127.0.0.1:8080/
-  onevalue set 43       write the value
-  onevalue get          read it, on any host of the cluster
+  onevalue run                       start a node; then open http://127.0.0.1:8080/
+  onevalue set .shop.checkout=true   write a key
+  onevalue get .shop.checkout        read it, on any host of the cluster
 
 To form a cluster, run the same command on every host:
 
   onevalue run --join 10.0.0.1,10.0.0.2,10.0.0.3
 
 Anyone who can reach these hosts can then write. Use `onevalue init` to restrict access.
-
-Commands:
 {verbs}
 See `onevalue COMMAND --help` for details.
 
@@ -290,7 +291,10 @@ def _discard_output() -> None:
 
 def _subcommand_list() -> str:
     width = max(map(len, SUBCOMMANDS)) + 2
-    return "".join(f"  {name:{width}}{what}\n" for name, (_, _, what) in SUBCOMMANDS.items())
+    return "".join(
+        (f"\n{HEADINGS[name]}:\n" if name in HEADINGS else "") + f"  {name:{width}}{what}\n"
+        for name, (_, _, what) in SUBCOMMANDS.items()
+    )
 
 
 if __name__ == "__main__":
