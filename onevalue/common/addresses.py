@@ -93,7 +93,6 @@ def choose_addresses(bind: Address, advertise: Address, join: Sequence[str]) -> 
     Args:
         bind: --bind, with "" for a missing host and 0 for a missing port.
         advertise: --advertise, in the same form as `bind`. An unresolved name counts as missing.
-        join: the --join addresses.
 
     Raises:
         ConfigError: an option is wrong or missing.

@@ -94,11 +94,7 @@ class WriteRefusedError(OneValueError):
 
 
 class NotReadyError(WriteRefusedError):
-    """The node is in its initial sync, or is stopping.
-
-    Attributes:
-        retry_after_s: when to retry.
-    """
+    """The node is in its initial sync, or is stopping."""
 
     def __init__(self, message: str, retry_after_s: float) -> None:
         super().__init__(message)

@@ -53,7 +53,6 @@ class Member:
     """A member as this node currently sees it.
 
     Attributes:
-        name: unique in the cluster.
         address: a numeric IPv4 or IPv6 host, without brackets.
         port: the gossip port, UDP and TCP.
         suspect: the member is alive, but suspected to have failed.
@@ -152,7 +151,6 @@ class QueryRequest:
     Attributes:
         nodes: query only these members; empty for all.
         tags: query only members whose tags match these RE2 expressions.
-        ack: whether members acknowledge receipt.
         relay_factor: how many other members also relay each response.
         timeout_s: None for a timeout that suits the cluster's size.
         expected: the number of responses that ends the query. With None, it ends when all queried members have
@@ -174,7 +172,6 @@ class QueryResult:
     """The responses to a query, in order of arrival.
 
     Attributes:
-        acks: the members that acknowledged the query.
         answers: the member's name and the payload of each response.
         times: the reactor time at which each response arrived.
     """
@@ -190,9 +187,7 @@ class KeyResult:
 
     Attributes:
         nodes: how many members were alive when the request started.
-        answers: how many responded.
         errors: how many refused.
-        messages: the members' messages, by name.
         keys: how many members have each key; empty unless keys were listed.
         primary_keys: how many members encrypt with each key.
     """

@@ -28,8 +28,6 @@ class EngineFigures:
 
     Attributes:
         health_score: Lifeguard's local health; 0 is best.
-        counters: the value of each counter, by name.
-        queues: the length of each queue.
         packets: direction (in, out), kind, packet count and UDP payload bytes.
         round_trips: seconds from a direct ping to its ack.
         agent_connected: whether the Serf agent is connected; None for the built-in engine.

@@ -14,9 +14,6 @@ class Histogram:
 
     Args:
         bounds: the buckets' upper bounds, in ascending order. Values above the last bound are counted too.
-
-    Attributes:
-        sum: sum of all values.
     """
 
     __slots__ = ("_counts", "bounds", "sum")
@@ -47,7 +44,6 @@ class LagFigures:
     """The reactor's lag: how late it runs its timers.
 
     Attributes:
-        lag_s: the newest measurement.
         lag_max_s: the largest lag in the last minute.
         stalls: how many measurements counted as a stall.
         lags: all measurements.
@@ -71,10 +67,6 @@ class ClientFigures:
     Attributes:
         server: its name in /v1/status and in metrics.
         meaning: its name in messages, such as "the agent RPC".
-        address: where it listens.
-        clients: connected clients.
-        clients_max: the limit on connected clients.
-        requests: request counts, by command.
         events: other counts, keyed by the names in the server's EVENTS.
     """
 

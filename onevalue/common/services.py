@@ -120,8 +120,6 @@ class ClientsService(ListeningService, ServerFactory):
     Attributes:
         connections: the open connections. Each has the methods `finish_up` (close gracefully) and `cut_off` (abort).
         hosts: connections per remote host.
-        requests: counters by command.
-        events: other counters, by name.
     """
 
     noisy = False

@@ -54,10 +54,7 @@ class ExportedFlag:
 
     Attributes:
         name: the name that programs use. An entry of `flags` is served both with and without that prefix.
-        source: the value at `path`.
         value: what programs get for a PLAIN or GROUP flag. A group omits flags with an audience, and their segments.
-        enabled, audience: the switch and the audience of an AUDIENCE flag.
-        rules: the document's shared rules, for a FLAGD flag.
         fault: why a FLAGD flag is invalid, or "".
     """
 
@@ -112,9 +109,7 @@ class Export:
     """The flags of one document.
 
     Attributes:
-        flags: the valid flags, by name.
         invalid: why each other flag is left out, by name.
-        named: both kinds.
         shadowed: the flags whose name resolves to another key, each with that name.
         metadata: the metadata of the flag set, which only a document with `flags` has.
     """

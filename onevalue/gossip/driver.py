@@ -34,11 +34,6 @@ class Driver:
     """Connects a `Serf` to its transport and the clock. After calling the core directly, call `drain`.
 
     Args:
-        reactor: the clock.
-        serf: the core.
-        transport: carries packets and streams.
-        log: the logger for exceptions.
-        on_event: called with each event of the core.
         on_pass: called in each pass of a drain, before packets are sent. Returns True to request another pass.
         deadline: returns when `on_pass` has work next, or None.
     """

@@ -46,7 +46,6 @@ class Joiner:
     """Runs all of a node's join attempts.
 
     Args:
-        dialler: has the join addresses, and decides when each is due.
         lines: logs when a join address starts or stops responding.
         begin: starts a push/pull with an address, and returns the id with which `ended` will be called. If it is also
             given a node name, the push/pull happens only if the node at that address has that name.

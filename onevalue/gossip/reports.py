@@ -126,8 +126,6 @@ def unreached(serf: Serf, own: Sequence[Address], lacks: str | None = None) -> s
     """Return a warning if this node and its peers cannot reach each other at their advertised addresses.
 
     Args:
-        serf: the core.
-        own: this node's addresses.
         lacks: this node's bind address, if the host does not currently have that address.
     """
     if lacks is not None:

@@ -54,10 +54,7 @@ class GossipService(Observable, Service):
     """One node of a Serf cluster.
 
     Args:
-        reactor: clock, resolver and threads.
-        name: name of this node.
         serf: the core. Only this service and its components may call the core, and must then call `Driver.drain`.
-        dialler: decides when each join address is dialled.
         transport: carries packets and streams. Only this service may use it.
         envelope: label and keys; the core has the same object.
         keep_keys: writes a changed keyring to disk; None if keyrings are not kept.

@@ -42,8 +42,6 @@ class StreamContext:
     """The objects that all gossip streams of a node share.
 
     Attributes:
-        reactor: clock.
-        envelope: label and keys.
         worker: runs long computations in a thread, one after the other.
     """
 
@@ -62,7 +60,6 @@ class MessageReader(Protocol):
         open_streams: a collection to which this stream adds itself while the connection is open.
 
     Attributes:
-        size: bytes received.
         gone: fires when the connection has closed.
     """
 

@@ -96,9 +96,7 @@ class Sockets:
     """The transport of a real node: one UDP and one TCP port of the same number.
 
     Args:
-        reactor: sockets, threads and clock.
         bind: numeric host, and port.
-        envelope: label and keys.
         stream_time_max_s: seconds that a stream opened by another node may take.
 
     Attributes:
@@ -165,7 +163,6 @@ class Udp(DatagramProtocol):
     """The UDP socket.
 
     Args:
-        reactor: clock and delayed calls.
         received: called with each packet, and the numeric host and port of its sender.
         ipv6: whether it is an IPv6 socket. It reaches IPv4 hosts by their mapped addresses, like ::ffff:10.0.0.2.
     """
@@ -214,14 +211,8 @@ class Connections:
     """The TCP connections of one node, in both directions.
 
     Args:
-        reactor: sockets, threads and clock.
-        envelope: label and keys.
         time_max_s: seconds that a stream opened by another node may take.
-        receiver: gets messages and results.
         take_call: builds the protocol for HTTP calls from other nodes.
-
-    Attributes:
-        factory: makes the protocols of connections that others open.
     """
 
     def __init__(

@@ -82,7 +82,6 @@ class NodeConfig:
             defaults.
         data_dir: the data directory; None if the node keeps no journal.
         agent: the Serf agent's address; None if the node uses the built-in engine.
-        swim, serf: the gossip settings, derived from --profile and --setting.
         spread: replication settings that no option changes.
         finds_address: whether the node tracks its host's address, because no address to advertise was given.
         advertised_name: the host name in --advertise, if that name did not resolve at startup; otherwise "".

@@ -60,7 +60,6 @@ def check(unit: str, directory: Path, unit_text: str, *, is_refreshed: bool) -> 
     """Return why the reload must fail; None if it may continue.
 
     Args:
-        unit: the name of the service.
         directory: the directory with systemd's copies of the credentials, as seen in the node's mount namespace.
         unit_text: the unit and its drop-ins.
         is_refreshed: whether systemd should have refreshed the copies by now.

@@ -46,7 +46,6 @@ class Option:
     Attributes:
         usage: such as `--history-max N`, or `--no-journal` for a flag.
         meaning: the description in docs/options.md, in Markdown.
-        read: the parser.
         default: the default and range, as shown in docs/options.md.
         many: the maximum number of values. Above 1, the option may be repeated or comma-separated.
         also: an alternative environment variable, if any.
@@ -151,11 +150,8 @@ def option(text: str, read: Callable[[str], T], default: T, *, words: str = "", 
 
     Args:
         text: usage and description, in Markdown: `--history-max N: the number of states kept`.
-        read: the parser.
-        default: the default value.
         words: a description of the default, if the value does not speak for itself.
         also: an alternative environment variable.
-        more: further attributes of the `Option`.
     """
     usage, _, meaning = text.partition(": ")
     meaning += f". Also `{also}`" if also else ""

@@ -38,8 +38,6 @@ class OwnAddress(RepeatingService):
 
     Args:
         config: the node's options. An explicit address is never changed.
-        reactor: the reactor.
-        engine: the built-in gossip engine.
     """
 
     name = "address tracker"

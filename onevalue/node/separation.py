@@ -20,11 +20,7 @@ class Separation:
     """Rejects nodes with a different cluster name, and reports merges of unrelated histories.
 
     Args:
-        home: this node's identity, including its cluster name.
-        journal: records whether the name is enforced.
         engine: the gossip engine, in which a filter for new members is installed.
-        store: this node's store.
-        seconds: the reactor's clock.
 
     Attributes:
         name: the cluster name check that replication applies to sync messages and events.

@@ -47,7 +47,6 @@ class Node(MultiService):
     Attributes:
         stop_order: the children to stop first, and functions to call between them. The other children stop after
             these, in the order in which they were added. A child's `stop_time_s` extends its deadline.
-        parts: the store, the writer and the other components.
     """
 
     log = Logger()

@@ -74,14 +74,7 @@ def take_notify_socket(environ: MutableMapping[str, str], pid: int | None = None
 
 
 class SystemdNotifier(RepeatingService):
-    """Reports the node's state to systemd, from startup to shutdown.
-
-    Args:
-        reactor: runs the watchdog timer.
-        manager: systemd's notification socket.
-        parts: the node's components.
-        monotonic: returns CLOCK_MONOTONIC in seconds.
-    """
+    """Reports the node's state to systemd, from startup to shutdown."""
 
     name = "systemd notifier"
 

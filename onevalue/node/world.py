@@ -23,15 +23,9 @@ class World:
     Attributes:
         rng: randomness for choosing members and delays; never for keys or nonces.
         new_id: returns 16 random hex digits.
-        wall_clock: returns Unix time.
         home: the identity that this node records in its data directory.
         transport: carries gossip. Unused with a Serf agent.
-        exchange_states: synchronizes with one member over HTTP.
-        call_member: calls a feature on another node.
-        envelope: the label and encryption keys of gossip.
         save_keys: persists a changed keyring; None if it is not persisted.
-        signer: signs and verifies HTTP messages between nodes.
-        access: checks the tokens of clients.
         host_names: the names by which browsers may reach this host.
         connections_max: the maximum number of client connections, across all protocols.
     """

@@ -79,11 +79,8 @@ class PendingAcks:
         """Wait until enough nodes have a state on disk, another value wins, or the deadline passes.
 
         Args:
-            state: the state that this node wrote.
             needed: how many nodes must acknowledge it, including this one; at least 1.
             names: the members that count; None for all.
-            until: the deadline.
-            current: this node's current state.
             done: called once with the result. It must not raise.
             here: 1 if this node has the state on disk, else 0.
 

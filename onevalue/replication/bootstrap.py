@@ -31,14 +31,7 @@ A single lost response must not hide the member that has the value.
 
 
 class Learning:
-    """Runs the initial sync ("learning"): decides which members to ask for the value, and when to stop.
-
-    Args:
-        ended: called when learning has ended.
-
-    Attributes:
-        ended_because: why the initial sync ended, for the log.
-    """
+    """Runs the initial sync ("learning"): decides which members to ask for the value, and when to stop."""
 
     def __init__(self, settings: SpreadSettings, ended: Callable[[], None]) -> None:
         self._timeout_s = settings.join_timeout_s

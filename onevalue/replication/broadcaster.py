@@ -45,9 +45,7 @@ class Broadcaster(Service):
     """The service that keeps this node in sync with the other members.
 
     Args:
-        exchange_states: exchanges sync messages with one member.
         writer: rewrites a value to break a tie with the original Go program.
-        interval_s: the time between anti-entropy rounds.
         has_peers: whether the node must learn the value before it accepts writes.
     """
 

@@ -50,7 +50,6 @@ class ClusterName:
     """Decides which members, sync messages and events belong to this node's cluster.
 
     Args:
-        node: name of this node.
         name: the cluster's name; "" if it has none.
         is_new: the node has never been part of this cluster. A new node becomes lenient if it joins a lenient cluster.
         is_lenient: the node was part of the cluster before names were enforced.

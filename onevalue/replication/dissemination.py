@@ -31,7 +31,6 @@ class Dissemination:
     Attributes:
         members: all members, sorted by name.
         fetching: states that were announced but not yet received.
-        outgoing: events to send or relay.
         patches: patches that are waiting for the state to which they apply.
     """
 

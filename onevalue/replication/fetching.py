@@ -63,7 +63,6 @@ class _Wanted:
         source: how the state was announced.
         holders: the members to query first.
         next_at: the time of the next query.
-        attempts: the number of members queried so far.
         value: the state without its causal context, if known.
         until: when to merge `value` without the context.
     """
@@ -139,12 +138,7 @@ class Fetcher:
         """Schedule a fetch of the state `tag`. Return False if it is already known, or superseded.
 
         Args:
-            tag: the state's tag.
-            holders: members that have the state.
             source: how the state was announced.
-            current: this node's state.
-            members: the size of the cluster.
-            now: the current time.
             value: the state without its causal context, if only the context is missing.
             at_once: skip the jitter, because few nodes lack the state.
             has_patch: whether this node holds a patch that produces the state. If the patch's base arrives, no fetch is

@@ -111,10 +111,7 @@ def call(
     """POST to a member. The Deferred fails without a complete response, and cancelling it closes the connection.
 
     Args:
-        client: the HTTP client.
         envelope: wraps request and response on the gossip port.
-        contact: the member.
-        path: the URL path, including the query string.
         body: JSON, if any.
         signed: the signature headers.
         size_max: the largest response, in bytes.

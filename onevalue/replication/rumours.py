@@ -77,7 +77,6 @@ class OutgoingRumour:
     """The value events that this node has to send.
 
     Args:
-        name: this node's name.
         bases: supplies the delta base.
         cluster: provides the token that marks the events of this cluster.
 
@@ -226,8 +225,6 @@ def encode_event(
     4. The announcement {"tag", "origin", "time"}.
 
     Args:
-        state: the state to send.
-        sender: name of this node.
         basis: determines the causal context.
         patch: canonical JSON of the patch from the base to `state`; empty if there is none.
         base_tag: names the base in a strict cluster, which has no `basis`.

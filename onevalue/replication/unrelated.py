@@ -19,8 +19,6 @@ class UnrelatedHistories:
     """Detects a merge of two states with unrelated histories, and reports it as a problem until the next write.
 
     Args:
-        store: this node's store.
-        members: returns the known members.
         warn: called with each new problem.
     """
 

@@ -47,7 +47,6 @@ class Clock:
 
     Attributes:
         now: virtual seconds since the start.
-        steps: the number of calls so far.
     """
 
     def __init__(self) -> None:

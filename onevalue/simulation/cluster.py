@@ -64,10 +64,7 @@ class Settings:
     """The options that all nodes of a cluster share.
 
     Attributes:
-        swim, serf, spread: the settings of the protocol layers.
         keys: the gossip keys; empty without encryption.
-        with_journal: whether nodes use their disks.
-        broadcast_interval_s: the time between anti-entropy rounds.
         voters: the nodes that decide writes; empty in an open cluster.
     """
 
@@ -103,8 +100,6 @@ class Host:
     """A machine with a disk.
 
     Attributes:
-        index: the host's number, starting at 0.
-        node: the running node, if any.
         moves: how often its address has changed.
         runs: how many node processes have run on it.
         wall_offset_s: the skew of its wall clock.
@@ -133,9 +128,7 @@ class Cluster:
     """A simulated cluster: a set of hosts on one network.
 
     Args:
-        seed: determines all randomness.
         size: the number of hosts. No node is running at first.
-        link: the quality of the link between any two hosts.
         on_start: called with each node that is about to start, and its host.
     """
 

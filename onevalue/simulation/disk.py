@@ -21,7 +21,6 @@ class Disk:
     """One host's disk and its faults.
 
     Attributes:
-        contents: the data that is durably stored.
         write_s: the usual maximum duration of a transaction.
         broken: the error with which all transactions fail; None while the disk works.
         hangs: transactions block until `repair`.

@@ -66,7 +66,6 @@ class Link:
     """The link between any two hosts.
 
     Attributes:
-        latency: the distribution of one-way delays.
         loss: the fraction of packets that are lost, in each direction.
         copies: the fraction of packets that are duplicated.
         spikes: the fraction of packets that get an extra delay of up to `spike_s`.
@@ -95,11 +94,9 @@ class Endpoint:
     """A node's attachment to the network, and its gossip Transport.
 
     Attributes:
-        address: its gossip address.
         envelope: encrypts and decrypts its streams.
         http: serves HTTP calls to its host.
         packets, packet_bytes, stream_bytes, http_bytes: totals sent; packets include IP and UDP headers.
-        receiver: handles incoming packets and streams.
         buffered: the packets that have arrived since the process stalled.
         on_packet: called with each packet that it sends.
     """

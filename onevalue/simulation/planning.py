@@ -41,16 +41,12 @@ class Plan:
     """What to simulate.
 
     Attributes:
-        loss: the packet loss rate.
         latency: a name in LATENCIES.
-        duration_s: the length of the run, in virtual seconds.
         cold: all nodes start with empty member lists.
         plain: send the write as a plain user event, like a Serf agent, so that only gossip spreads it.
-        crash: whether a node crashes.
         power: whether the crashed node's host goes down too, and no longer refuses connections.
         stalling: the fraction of nodes that stall repeatedly, each time for up to `stall_s`.
         writes_per_s: background writes during the whole run.
-        write: whether to make the measured write.
     """
 
     nodes: int
@@ -84,7 +80,6 @@ class SimulationResult:
         traffic_s: the measured time, summed over all nodes.
         traffic: the mean bytes sent per node, for each second.
         wall_s: the real duration of the simulation.
-        steps: the number of simulated calls.
     """
 
     plan: Plan

@@ -57,7 +57,6 @@ class Access:
     """Checks the bearer token of a request (RFC 6750).
 
     Attributes:
-        changed: sent after each change of `tokens`.
         history: the creations and revocations of issued tokens, each with the host at which it was made.
     """
 
@@ -171,7 +170,6 @@ def need_of(method: bytes, path: bytes) -> Need:
     """Return the kind of token that a request requires. Routes not listed here require a write token.
 
     Args:
-        method: the request's method.
         path: the path as the routes see it (`routed_path`).
     """
     if path in _OPEN or _NODES.fullmatch(path):
@@ -221,7 +219,6 @@ def http_exposure(http: HttpAddress, tokens: Tokens | None, *, nodes_sign: bool)
     """Return a warning for each way in which the HTTP service is unprotected.
 
     Args:
-        http: the service's address.
         tokens: the valid tokens; None if there is no token file.
         nodes_sign: the cluster has a key, so requests to /notify are signed.
     """

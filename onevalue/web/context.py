@@ -28,29 +28,10 @@ class Context:
     """The dependencies of the HTTP routes.
 
     Attributes:
-        store: holds the current state.
-        writer: validates a write and commits it to the journal, then to the store.
         replicator: exchanges states with other nodes, and knows whether this node is still catching up.
-        membership: the cluster's members.
-        fleet: tracks the condition of each host.
-        inquiry: polls the hosts for their state.
-        health: reports the health of the node and the fleet.
-        journal: the state and its history on disk.
-        countdown: knows when each TTL is due.
-        undo: computes the inverse of a write.
         applied: collects the reports of local programs on whether they could apply the value.
-        signer: signs and verifies messages between nodes.
-        clock: the reactor, for timeouts.
-        wall_clock: seconds since the epoch, for times that people read.
-        name: this node's name.
-        version: this package's version.
         started_s: `clock.seconds()` when the node started.
-        lag: returns the reactor's lag.
-        value_size_max: the largest value that this node accepts, in bytes of JSON.
-        cluster_name: `--cluster-name`, or "".
         exposure: returns a warning for each interface that is currently unauthenticated or unencrypted.
-        access: checks tokens.
-        host_names: the names of this host that browsers may use.
         expects_others: whether the node was started to join others. If so, having no peer indicates a partition.
         cors_origins: the sites whose pages may read from this node (`--cors-origin`).
     """

@@ -13,17 +13,13 @@ class Traffic:
     """Counters of connections and requests since startup, and gauges of those now open.
 
     Attributes:
-        connections: the number of open connections.
         connections_refused: connections closed immediately, because too many were open.
         requests_refused: requests rejected before routing as malformed, too large or too slow.
         requests_expired: requests that did not arrive completely in time. They also count in `requests_refused`.
         requests_denied: requests rejected before routing with 401, 403 or 421.
         requests_remembered: requests served from the response cache.
-        errors: unexpected errors.
         watchers: streams and long polls currently open.
         watchers_refused: streams and long polls rejected because there were too many.
-        connections_max: the limit on `connections`.
-        watchers_max: the limit on `watchers`.
     """
 
     connections: int = 0
@@ -64,7 +60,6 @@ class LastChangingWrite:
     """Tracks the last write that changed the value, ignoring later writes of the same value.
 
     Args:
-        store: the store to observe.
         kept: the last write that changed the value, as read from the journal at startup; None if unknown.
 
     Attributes:

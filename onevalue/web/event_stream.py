@@ -66,7 +66,6 @@ class EventStream:
     """A stream that sends one client the newest event of each topic.
 
     Args:
-        request: the request to respond to.
         preamble: a comment line that describes the events to a human reader.
         topics: the topics, in the order in which their events are sent.
         known: for each topic, the version that the client already has.

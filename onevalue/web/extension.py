@@ -45,8 +45,6 @@ class Extension:
     """The routes and hooks of one feature. All fields are optional.
 
     Attributes:
-        routes: builds the feature's routes.
-        description: returns the OpenAPI description of those routes.
         warnings: returns the problems that a value would cause the feature's clients, without full stops. Never raises.
         calls: the handlers of signed calls from other nodes, by path.
         newest: waits until this node has the cluster's newest write, or raises NotReadyError.

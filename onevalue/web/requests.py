@@ -181,7 +181,6 @@ class Body:
     """Reads the fields of a POST request's JSON object. Methods raise ProblemError (400) for an invalid field.
 
     Args:
-        request: the request.
         admitted: the allowed field names.
         size_max: the largest object, in bytes of JSON.
     """
@@ -262,7 +261,6 @@ def parse_integer(text: str, name: str, low: int, high: int) -> int:
     An optional sign and ASCII digits: no space, no underscore, no digits of other scripts.
 
     Args:
-        text: a segment of the path.
         name: what the error message calls the integer.
         low: smallest value, at least -2**63.
         high: largest value, below 2**63.

@@ -118,9 +118,6 @@ class ProblemError(Exception):
     """Raised to send an error response.
 
     Args:
-        status: the HTTP status, 400 to 599.
-        detail: what was wrong, and what to do.
-        headers: additional response headers, such as Allow.
         extras: additional fields of the problem document, for `object_text`.
     """
 

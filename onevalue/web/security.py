@@ -35,11 +35,7 @@ Check = Callable[[IRequest], None]
 
 
 class Guard(Resource):
-    """Runs all checks on a request, then passes it to the wrapped resource.
-
-    Attributes:
-        resource: the wrapped resource, which has the routes.
-    """
+    """Runs all checks on a request, then passes it to the wrapped resource."""
 
     isLeaf = True
     _log = Logger(namespace="onevalue.web")
@@ -230,7 +226,6 @@ class CorsResource(Resource):
     It wraps `Guard`, so that those pages can also read its errors. `Guard` still rejects their writes.
 
     Args:
-        resource: the wrapped resource.
         origins: the sites, such as https://shop.example.
     """
 

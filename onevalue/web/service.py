@@ -50,9 +50,6 @@ METHODS = frozenset(("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"))
 class WebService(ListeningService):
     """Serves HTTP on an endpoint.
 
-    Args:
-        extensions: the features' routes and hooks.
-
     Attributes:
         url: the page's URL for a local browser, once the service is listening.
         calls: the server for calls from other nodes, on the gossip port.

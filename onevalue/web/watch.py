@@ -40,13 +40,7 @@ T = TypeVar("T")
 
 @dataclass(eq=False, slots=True)
 class Waiter:
-    """A long poll: a read that waits for a matching state or a timeout.
-
-    Attributes:
-        wanted: returns whether the current state matches.
-        ended: fires when the wait is over.
-        time_up: the timeout.
-    """
+    """A long poll: a read that waits for a matching state or a timeout."""
 
     wanted: Callable[[], bool]
     ended: Deferred[None] = field(default_factory=Deferred)
@@ -142,7 +136,6 @@ class Watchers:
     """All streams and long polls, behind one observer of the store. No timer runs while there are no watchers.
 
     Args:
-        traffic: counts and limits the watchers.
         written: returns a Deferred that fires when the exported files are up to date.
         is_outdated: returns whether the node's value may be older than what programs already have.
         catch_up: in a strict cluster, waits until this node has the newest write, or raises NotReadyError.
@@ -232,9 +225,7 @@ class Watchers:
         """Return a Deferred that fires when the current state matches, on timeout, or when the node stops.
 
         Args:
-            request: the long poll.
             wanted: returns whether a state matches; must not raise.
-            wait_s: the timeout.
 
         Raises:
             ProblemError: 503 if there are too many watchers or the node is stopping.

@@ -37,12 +37,10 @@ class VoterAdmission(Service):
     A vote from another cluster is discarded, as if the disk had been lost.
 
     Args:
-        voters: the names of all voters.
         new_id: returns a new disk id.
         copied: whether the data directory was last used elsewhere.
         admitted: called once, when the voter can take part. The argument says whether the stored vote was kept.
             `journal.contents` then has the vote to use.
-        words: terms used in messages about these voters.
         can_discard: returns whether a foreign vote may be discarded yet.
 
     Attributes:

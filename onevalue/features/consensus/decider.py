@@ -81,11 +81,7 @@ class Decider(Service):
     """Runs this node's operations through consensus, and serves calls from other nodes.
 
     Args:
-        names: the names in `--voters`.
-        store: receives each chosen state.
-        rng: for backoff jitter.
         new_id: returns 16 random hex digits.
-        words: terms used in messages about these voters.
 
     Attributes:
         voting: this node's acceptor, and its calls to the voters.

@@ -38,7 +38,6 @@ class Readiness:
     Args:
         voting: this node's Paxos acceptor, which also makes the calls to the voters.
         is_present: returns whether a node is alive according to gossip.
-        words: terms used in messages.
 
     Attributes:
         emptied: the voters that had a new disk at the last poll.

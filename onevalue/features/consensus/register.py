@@ -51,7 +51,6 @@ class Proposal:
     """The value that voters accept.
 
     Attributes:
-        state: the new state.
         last: for each proposer, the id of the latest round whose writes are included in the state.
         closes: the voters of the next epoch, if this proposal ends the current epoch; otherwise empty. No write can
             follow such a proposal in the same epoch.
@@ -125,8 +124,6 @@ class VoterReply:
 
     Attributes:
         yes: whether the voter promised or accepted.
-        disk: the voter's disk id.
-        vote: the voter's vote after the call.
         state: the state in the voter's store; sent only in an epoch without voters.
         why: the reason for a rejection.
     """
@@ -144,12 +141,8 @@ def handle_call(
     """Return the vote after a call, and the reply to send once that vote is on disk.
 
     Args:
-        vote: the current vote.
-        me: this voter.
-        names: the names in `--voters`.
         held: the state in this node's store.
         era: the caller's epoch number.
-        call: the request.
     """
     if isinstance(call, EnterEpoch):
         vote = Vote(call.era) if call.era.number > vote.era.number else vote

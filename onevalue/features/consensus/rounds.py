@@ -25,9 +25,7 @@ class Operation:
 
     Attributes:
         value: the value to write; unused if `reads`.
-        reads: whether this is a read.
         condition: a precondition on the state that the write replaces.
-        origin, time, author, message: metadata for the new state.
         sent: whether the write has been proposed. If so, it might be applied even if the round fails.
         withdrawn: whether the client has timed out or disconnected. If so, new proposals must omit the operation.
     """
@@ -83,8 +81,6 @@ class Chosen:
     """What a majority has accepted. Only a chosen state may enter a store.
 
     Attributes:
-        state: the latest state.
-        outcomes: the results of the completed operations.
         era: the new consensus epoch (*era* on the wire and on disk), if this round starts one.
     """
 
@@ -97,9 +93,6 @@ class Proposer:
     """Runs one voter's rounds within one epoch, one at a time.
 
     Args:
-        names: the names in `--voters`.
-        era: the epoch.
-        new_id: returns a new random id.
         ballot: the highest known ballot.
     """
 
@@ -120,7 +113,6 @@ class Proposer:
         """Run a round that applies these operations in order.
 
         Args:
-            operations: the batch of client operations.
             voters: the voters of the next epoch, if this round is to close the current epoch; otherwise empty.
             held: the state in this node's store. It can be newer than the voters' state, if a write bypassed consensus
                 or all voters lost their disks. The round builds on this state, because readers have already seen it.

@@ -49,9 +49,7 @@ class Voting:
     """Serves calls as an acceptor, and broadcasts calls to all voters.
 
     Args:
-        names: the names in `--voters`.
         store: receives the base state of each epoch.
-        new_id: returns 16 random hex digits.
         entered: called with each new epoch.
         accepted: called when this voter has accepted a proposal that is ahead of its store.
 

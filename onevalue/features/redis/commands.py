@@ -34,11 +34,9 @@ class RedisSession(Listener):
     """One client's session.
 
     Args:
-        database: the value and its access rules.
         on_reset: called when RESET drops the client's authentication.
 
     Attributes:
-        ended: whether the connection should be closed.
         token: the digest of the client's token, or b"".
     """
 
@@ -342,8 +340,6 @@ class Command:
 
     Attributes:
         label: its name in errors and metrics.
-        run: takes the arguments and returns the reply.
-        least, most: the minimum and maximum number of arguments.
         needs: the required permission, or None if any client may send it.
     """
 

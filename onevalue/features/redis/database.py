@@ -29,15 +29,10 @@ class Database:
     """The state that all Redis sessions share.
 
     Attributes:
-        store: holds the value.
-        writer: makes writes durable, then visible.
         turns: limits the parsing of large values to half of the reactor's time.
         tokens: returns the valid tokens, or None if access is unrestricted.
         authorizer_for: returns the authorizer of the token with a given digest, if any.
-        version: the version of OneValue.
         listeners: the sessions that are notified of changes.
-        requests: number of requests since startup, by command.
-        sessions: number of sessions since startup.
         last_change: the last change of the value.
     """
 

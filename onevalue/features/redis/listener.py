@@ -15,11 +15,7 @@ _SYNTAX = "ERR syntax error: CLIENT TRACKING ON|OFF [NOLOOP] [OPTIN|OPTOUT|BCAST
 
 
 class Listener:
-    """The part of a session that handles change notifications.
-
-    Attributes:
-        resp3: whether the client has negotiated RESP 3.
-    """
+    """The part of a session that handles change notifications."""
 
     def __init__(self, database: Database) -> None:
         self.resp3 = False

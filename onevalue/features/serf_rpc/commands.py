@@ -60,8 +60,6 @@ class Reply:
     """The response to a command.
 
     Attributes:
-        error: the error message, or "" on success.
-        body: the encoded body.
         then: called after the response has been written.
     """
 
@@ -82,13 +80,8 @@ class Commands:
     """Executes commands for all clients.
 
     Args:
-        reactor: for delayed calls.
-        side: the gossip engine's Serf interface.
-        monitor: the source of log lines.
         turns: spreads long work over several reactor iterations.
         leave: leaves the cluster and stops the process; fires once the node has left.
-        stats: returns the sections of `stats`.
-        lines: a rate-limited log.
     """
 
     def __init__(
@@ -312,11 +305,6 @@ def sections(side: SerfSide, *, encrypted: bool, version: str) -> dict[str, dict
     """Return the sections of `serf info`, with the same keys as a Serf agent.
 
     `goroutines` counts threads, and there are no event handlers.
-
-    Args:
-        side: the gossip engine's Serf interface.
-        encrypted: whether gossip is encrypted.
-        version: the version of OneValue.
     """
     machine = platform.machine()
     return {

@@ -67,14 +67,10 @@ class RpcService(ClientsService):
     """The agent RPC server.
 
     Args:
-        side: the gossip engine's Serf interface.
-        stats: returns the sections of `stats`.
         leave: leaves the cluster and stops the process.
         key: the auth key that clients must present, or "" for none.
 
     Attributes:
-        turns: schedules requests across reactor iterations.
-        commands: executes the requests.
         key: the auth key, as bytes.
     """
 

@@ -38,7 +38,6 @@ class RpcSession:
 
     Args:
         send_record: sends an encoded record for the request with the given seq.
-        seconds: the reactor's clock.
     """
 
     def __init__(self, send_record: Callable[[int, bytes], None], seconds: Callable[[], float]) -> None:
@@ -130,11 +129,7 @@ class RpcSession:
 
 
 class Subscriptions:
-    """The event streams of all clients. Each session enforces its own limit.
-
-    Args:
-        side: the gossip engine's Serf interface.
-    """
+    """The event streams of all clients. Each session enforces its own limit."""
 
     def __init__(self, side: SerfSide) -> None:
         self._side = side
@@ -246,7 +241,6 @@ def rpc_member(member: SerfMember, versions: bytes) -> rpc.RpcMember:
     """Convert a member to its RPC form.
 
     Args:
-        member: the gossip engine's record.
         versions: six bytes: the minimum, maximum and current protocol version, first for memberlist and then for Serf.
     """
     return rpc.RpcMember(member.name, member.addr, member.port, member.tags, member.status.name.lower(), *versions)

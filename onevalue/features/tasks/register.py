@@ -48,7 +48,6 @@ class Run(NamedTuple):
 
     Attributes:
         host: the node that owns the run.
-        run: the run id.
         began: the Unix time at which the run began, by the owning node's clock.
         heard: time of the last heartbeat or of the end, by the same clock.
         status: the exit status, or None if no end was reported.
@@ -82,7 +81,6 @@ class TaskRequest:
     Attributes:
         do: the action: `begin` a run, send a heartbeat (`live`), `end` the run, `forget` the task, or query it
             (`look`).
-        name: the task's name.
         run: the id of this host's run. With `look`, the id of the run that the host is waiting for.
         over: the id of a finished or abandoned run. `begin` and `forget` may replace only that run.
         status: exit status, with `end`.
@@ -105,9 +103,6 @@ def decide(document: Document, request: TaskRequest, host: str, now: int) -> Doc
     """Apply a request to the task list. Return the same object if nothing changes.
 
     Args:
-        document: the current task list.
-        request: the client's request.
-        host: the name of the client's node.
         now: Unix time on that node.
 
     Raises:

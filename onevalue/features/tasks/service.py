@@ -70,21 +70,11 @@ class Tasks(Service):
     """Runs task requests through consensus, and serves calls from other nodes.
 
     Args:
-        reactor: clock and delayed calls.
-        wall_clock: returns Unix time.
-        name: this node's name.
-        voters: the names in `--task-voters`.
-        journal: persists the vote.
-        calls: transport to other nodes.
-        rng: for backoff jitter.
         new_id: returns 16 random hex digits.
         sleeps: whether to delay polling the other voters until the first task request in the cluster.
         copied: whether the data directory was last used elsewhere.
         admitted: called when the stored vote has been verified or discarded.
         peers: returns the other hosts that are up.
-
-    Attributes:
-        decider: the consensus service.
     """
 
     name = "tasks"

@@ -235,7 +235,6 @@ class AgentConnection(Protocol):
     """The client's side of one connection.
 
     Args:
-        reactor: for deadlines.
         worker: decodes large bodies.
 
     Attributes:
@@ -268,8 +267,6 @@ class AgentConnection(Protocol):
         Cancel the Deferred to ignore the response.
 
         Args:
-            command: see `rpc.REQUESTS`.
-            body: the command's body, if it has one.
             on_record: called with each record that follows the response. A RemoteProtocolError closes the connection.
             time_max_s: the timeout, after which the connection is closed.
 

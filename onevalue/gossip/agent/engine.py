@@ -60,11 +60,8 @@ class AgentEngine(AgentRequests, Observable, Service):
 
     Args:
         name: this node's name, which must equal the agent's name.
-        endpoint: the endpoint of the agent's RPC.
         at: the agent's RPC address, as shown in messages.
-        auth_file: the file with the RPC key, if there is one.
         http_tag: returns the `http` tag for a node at a given address.
-        rng: chooses members to join.
         peers: the members known in this node's previous run. They are used until the agent sends its member list.
         clocks: the initial member, event and query Lamport times.
     """

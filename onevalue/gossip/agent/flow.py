@@ -26,12 +26,7 @@ BEHIND_TIME_MAX_S = 30.0
 
 
 class Incoming:
-    """A queue of the msgpack objects received from a peer. Reading from the socket pauses until the queue is empty.
-
-    Args:
-        transport: the connection to the peer.
-        size_max: largest size of one object in bytes.
-    """
+    """A queue of the msgpack objects received from a peer. Reading from the socket pauses until the queue is empty."""
 
     def __init__(self, transport: Any, size_max: int) -> None:
         self._transport = transport

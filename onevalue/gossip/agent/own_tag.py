@@ -51,7 +51,6 @@ class OwnTag:
         """Set this node's tags on the agent if they are wrong or missing. Raise AwayError if the connection is lost.
 
         Args:
-            connection: the connection to the agent.
             own: this node's entry in the agent's member list.
             cluster: the value of CLUSTER_TAG; "" for none.
         """

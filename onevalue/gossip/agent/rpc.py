@@ -269,8 +269,6 @@ class KeyReply:
     """The members' responses to a key command.
 
     Attributes:
-        messages: each member's message, by name.
-        num_nodes: members queried.
         num_resp: members that responded.
         num_err: members that refused.
         keys: how many members have each key, indexed by the base64 key; None unless keys were listed.

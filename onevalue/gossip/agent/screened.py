@@ -6,13 +6,7 @@ from onevalue.common.members import HTTP_TAG, Candidate, Member, MemberFilter
 
 
 class ScreenedMembers:
-    """The agent's members that belong to this node's cluster.
-
-    Attributes:
-        filter: decides which members to accept. With None, all are accepted.
-        members: the accepted members, including this node.
-        refused: the reason why each refused member was refused, by name.
-    """
+    """The agent's members that belong to this node's cluster."""
 
     def __init__(self, local_name: str, members: Sequence[Member]) -> None:
         self.filter: MemberFilter | None = None

@@ -168,13 +168,8 @@ class AgentStats:
     """An agent's response to `stats`. Missing values are 0 or None, and invalid numbers are 0.
 
     Attributes:
-        sections: the raw response.
-        name: the agent's name.
         clocks: the member, event and query Lamport times.
         counts: the numbers of all known members, of failed members, and of members that left.
-        health_score: the agent's Lifeguard health score; 0 is best.
-        encrypted: whether gossip is encrypted.
-        queues: the length of each queue.
     """
 
     def __init__(self, sections: Mapping[str, Mapping[str, str]]) -> None:

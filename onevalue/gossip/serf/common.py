@@ -110,15 +110,7 @@ class SerfShared:
     """The members, queues and timers that all components of one Serf node share.
 
     Attributes:
-        name: this node's name.
-        settings: Serf's settings.
-        swim: the underlying SWIM member.
-        roster: the members.
-        broadcasts: Serf messages to gossip.
-        timers: deadlines; each component uses keys of its own.
-        rng: the random source.
         emit: appends an event for the caller.
-        counters: event counts, keyed by the names in COUNTER_NAMES.
     """
 
     name: str

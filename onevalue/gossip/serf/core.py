@@ -66,8 +66,6 @@ class Serf:
 
     Attributes:
         swim: the underlying SWIM member. Callers may read its state, but must pass messages to `Serf` instead.
-        coordinates: the network coordinates of this node and of other members.
-        names: tracks name conflicts.
         held: returns the digest of this node's state. The digest is sent after the coordinate in each ack.
         heard_held: called with a member's name and the digest in its ack.
     """
@@ -90,17 +88,11 @@ class Serf:
         """Make a node that has not started.
 
         Args:
-            name: this node's name, unique in the cluster.
             addr: the IP address at which others reach this node, as 4 or 16 raw bytes.
-            port: the gossip port, for UDP and TCP.
             tags: the tags that this node advertises to all members; at most 512 bytes when encoded.
-            swim_settings: memberlist's settings.
-            settings: Serf's settings.
-            rng: the random source.
             clocks: the Lamport clocks before a restart; events older than that are not delivered again.
             held_events: names of user events that this core does not re-gossip. The caller gets them with
                 `relay_wanted` and decides.
-            envelope: label and keys of the cluster.
             lost: lost members to dial from the start, the most recently lost first.
         """
         self.name = name
@@ -285,12 +277,9 @@ class Serf:
         """Gossip a new user event, and return its message. This node itself gets no event for it.
 
         Args:
-            name: the event's name.
-            payload: any bytes.
             coalesce: receivers may deliver only the newest event of this name.
             is_urgent: the event replaces the previous urgent event, and is sent before all other gossip.
             direct: addresses to which the event is sent at once.
-            now: the current time in seconds.
 
         Raises:
             LocalProtocolError: the event is longer than user_event_size_max; nothing changed.

@@ -121,9 +121,6 @@ class KeyOutcome:
 
     Attributes:
         nodes: how many members were alive when the request started.
-        answers: how many responded.
-        errors: how many refused.
-        messages: the members' messages, by name.
         keys: how many members have each key, indexed by the base64 key; empty unless keys were listed.
         primary_keys: how many members use each key as their primary key.
     """

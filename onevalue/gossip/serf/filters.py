@@ -55,7 +55,6 @@ class Expression:
     """A compiled RE2 expression.
 
     Args:
-        text: the expression.
         whole: whether to anchor the expression as `^text$`. As in Serf, `a|b` then matches strings that start with a or
             end with b.
 

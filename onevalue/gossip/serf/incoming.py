@@ -97,7 +97,6 @@ class Intake:
 
     Attributes:
         refutes_leaving: whether this node refutes leave intents about itself; False once it is really leaving.
-        event_log: the recent user events.
     """
 
     def __init__(self, common: SerfShared, queries: Queries, saved: Clocks, held_events: Sequence[str]) -> None:

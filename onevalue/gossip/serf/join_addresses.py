@@ -103,8 +103,6 @@ class Dialler:
         """Create one target for each distinct join address.
 
         Args:
-            targets: join addresses.
-            settings: Serf's settings.
             own: this node's addresses, the advertised address first.
             peers: members of the last run with their addresses; any beyond TARGETS_MAX are ignored.
             rng: samples addresses, and decides whether this node refreshes a name.

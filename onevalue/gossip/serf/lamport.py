@@ -104,7 +104,6 @@ class LamportRing(Generic[_Key]):
         """Record an entry if it is new, and return the verdict. The clock witnesses the time in any case.
 
         Args:
-            ltime: the entry's Lamport time.
             key: distinguishes entries that have the same Lamport time.
             size: bytes that count towards RING_SIZE_MAX.
 

@@ -35,12 +35,7 @@ class Leaving:
     """Takes this node through the stages of a graceful leave.
 
     Args:
-        common: the node's shared state.
         intake: gossips the leave intent, and stops refuting leave intents about this node.
-        healing: redials failed members. Leaving stops it.
-
-    Attributes:
-        stage: the current stage.
     """
 
     def __init__(self, common: SerfShared, intake: Intake, healing: Healing) -> None:

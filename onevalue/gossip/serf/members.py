@@ -202,9 +202,6 @@ class Roster:
         """Mark a member as leaving, or as left if it had failed. If the member is unknown, buffer the leave intent.
 
         Args:
-            name: the name of the leaving member.
-            ltime: the intent's Lamport time.
-            now: the current time in seconds.
             disputed: the intent is about this node, which is not leaving; then nothing changes.
             prune: forget the member as soon as it is gone.
         """
@@ -231,7 +228,6 @@ class Roster:
         """Forget members that have been gone for long, and old intents; return the forgotten members.
 
         Args:
-            now: the current time in seconds.
             keep_failed: keep all failed members, because this node may have to dial them.
         """
         cutoff = now - self._settings.recent_intent_timeout_s

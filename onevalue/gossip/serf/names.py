@@ -87,11 +87,7 @@ class _Claim:
 
 
 class Names:
-    """Handles name conflicts, and emits the new ones.
-
-    Attributes:
-        dispute: the dispute about the name of this node, if there is one.
-    """
+    """Handles name conflicts, and emits the new ones."""
 
     def __init__(self, common: SerfShared, healing: Healing) -> None:
         self.dispute: Dispute | None = None

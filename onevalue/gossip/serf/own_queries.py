@@ -51,7 +51,6 @@ class OutgoingQuery:
 
     Attributes:
         filters: the filters that a member must all match in order to respond.
-        ack: whether matching members send an ack.
         relay_factor: how many members relay a copy of each response.
         timeout_s: None for a timeout that suits the cluster's size.
         expected: the number of responses that ends the query. With None, it ends when all matching members have
@@ -96,10 +95,8 @@ class Asking:
         """Start a query, and return its event id and message. The caller processes the message as if received.
 
         Args:
-            question: the query to ask.
             expected: number of members that will respond; the query ends when they have.
             timeout_s: used if the question has no timeout.
-            now: the current time in seconds.
 
         Raises:
             LocalProtocolError: the query is too long, a number is out of range or an expression is invalid.

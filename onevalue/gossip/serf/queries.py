@@ -67,13 +67,8 @@ class Queries:
     """Sends, serves and gossips queries.
 
     Args:
-        envelope: holds the keyring.
         gossip_interval_s: the default timeout of a query is a multiple of this.
         saved: the query clock before a restart. Older queries are ignored.
-
-    Attributes:
-        clock: the Lamport clock of queries.
-        keys: serves key queries.
     """
 
     def __init__(self, common: SerfShared, envelope: Envelope, gossip_interval_s: float, saved: LamportTime) -> None:

@@ -148,9 +148,7 @@ class Joins:
     """The pending joins.
 
     Args:
-        healing: dials the addresses.
         announce: gossips the join intent of this node; called after each successful join, before the JoinDone.
-        emit: appends an event for the caller.
     """
 
     def __init__(

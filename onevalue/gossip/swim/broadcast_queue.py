@@ -48,7 +48,6 @@ class BroadcastQueue:
         """Queue a message. Above `entries_max` the messages that were sent most often are dropped.
 
         Args:
-            message: the encoded message.
             slot: a key for replacement. The message replaces any queued message with the same slot, unless the slot is
                 None.
             token: returned by `take_finished` once the message has left the queue.

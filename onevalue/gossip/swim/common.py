@@ -76,15 +76,8 @@ class SwimShared:
     """The settings, timers and counters that all components of one SWIM member share.
 
     Attributes:
-        settings: memberlist's settings.
-        rng: the random source.
-        emit: appends an event for the caller.
-        envelope: label and encryption of packets and streams.
         timers: deadlines; each component uses keys of its own.
         counters: event counts, keyed by the names in COUNTER_NAMES.
-        unreadable: the addresses whose messages this node cannot read.
-        screening: refuses the members of other clusters.
-        received, sent: packet counts, by kind.
         round_trips: seconds from a direct ping to its ack.
     """
 

@@ -77,9 +77,6 @@ class Swim:
 
     Attributes:
         last_heard: the time of the last contact with another member; None if there was none.
-        unreadable: the addresses whose messages this node cannot read.
-        screening: refuses the members of other clusters.
-        moving: changes this node's address.
         refuted_before: the value of the refutation counter when a peer last pinged this node.
     """
 

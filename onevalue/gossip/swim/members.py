@@ -62,13 +62,10 @@ class MemberRecord:
     """An immutable record of what this node knows about one member.
 
     Attributes:
-        name: the member's name, unique in the cluster.
         addr: the IP address as 4 or 16 raw bytes, exactly as received.
-        port: the gossip port.
         meta: Serf's encoded tags.
         vsn: six bytes of protocol versions, or b"" if unknown.
         incarnation: the highest incarnation number accepted for this member.
-        status: memberlist's state: alive, suspect, dead or left.
         changed: when `status` last changed, in the seconds of `now`.
     """
 

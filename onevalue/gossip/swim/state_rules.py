@@ -84,7 +84,6 @@ def transition_for_suspect(known: MemberRecord | None, update: Suspect, *, local
 
     Args:
         known: the current record of the name, or None.
-        update: the message.
         local: the message is about this node.
         suspected: the member's suspicion timer is running.
     """

@@ -88,8 +88,6 @@ class MemberStates:
         """Handle an alive message.
 
         Args:
-            update: the message.
-            now: the current time in seconds.
             own: this node created the message itself, at startup or when its metadata changed.
             is_old: the other members already know this update, so it is not re-gossiped.
         """

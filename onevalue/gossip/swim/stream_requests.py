@@ -76,10 +76,7 @@ class Streams:
         """Request an exchange of messages; return its id.
 
         Args:
-            address: the other member's address.
             make: returns the message to send; called later, perhaps in another thread.
-            deadline: when the request times out.
-            now: the current time in seconds.
             done: `done(request_id, outcome, now)` is called once, perhaps before this method returns.
             is_long: the message takes long to encode.
         """

@@ -115,7 +115,6 @@ class WorkBacklog:
         Args:
             entries: the job's size, which counts towards BACKLOG_ENTRIES_MAX.
             begin: returns the job. It is called with the current time when the job reaches the front of the queue.
-            now: the current time.
         """
         if not self.has_room(entries):
             return False

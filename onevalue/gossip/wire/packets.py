@@ -104,7 +104,6 @@ def encode_packet(parts: Sequence[bytes], *, compress: bool, crc: bool) -> bytes
 
     Args:
         parts: 1 to COMPOUND_PARTS_MAX encoded messages.
-        compress: compress the datagram if that makes it smaller.
         crc: put a checksum in front, which adds CRC_HEADER_SIZE bytes.
 
     Raises:

@@ -47,7 +47,6 @@ class Kind(Generic[_T]):
         plain: converts a value for `msgpack_dialect.pack`. Raises LocalProtocolError if the value cannot be encoded.
         zero: the default for a missing value.
         omit: whether the field is left out of the map when it is zero.
-        required: whether the field must be present and not zero.
     """
 
     read: Callable[[Reader], _T]

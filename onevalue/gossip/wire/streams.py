@@ -80,9 +80,7 @@ class Outgoing:
     A message for several nodes is encoded once, but encrypted separately for each node.
 
     Attributes:
-        make: returns the message.
         seal: encrypts and labels the bytes.
-        compress: whether to compress the message; see `encode_stream`.
         is_long: encoding takes long, so a thread should do it.
     """
 
@@ -135,7 +133,6 @@ class StreamDecoder:
     the decoder after an error.
 
     Args:
-        envelope: label and keys that the stream must have.
         is_request: True for the side that opened the connection: only that side sends the label.
         size_max: the maximum size of the message, both before and after decompression.
     """

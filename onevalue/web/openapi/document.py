@@ -99,9 +99,7 @@ def operation(
     """Return an operation, adding the responses that its method, path and parameters imply.
 
     Args:
-        route: method and path, such as "GET /get".
         name: the operationId.
-        summary: what the operation does, in one line.
         done: the response for status 200.
         failures: the error statuses specific to this operation.
         parameters: the names of non-path parameters. With If-None-Match, responses have an ETag.

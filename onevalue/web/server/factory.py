@@ -53,13 +53,7 @@ class LimitedSite(Site):
     """Serves HTTP/1.1 on any number of ports, and holds the state that its connections share.
 
     Args:
-        resource: renders the requests.
-        reactor: clock and delayed calls.
-        protocol: the class of the connections.
         wall_clock: seconds since the epoch, for the Date header.
-        traffic: counters of connections and requests.
-        served: counters of responses.
-        error_log: reports errors that the resource did not handle.
         response_cache: used by `CachingChannel`.
         end_waiting: ends streams and long polls on shutdown (`Watchers.end_all`).
         headers_for_sites: returns the CORS headers for an `Origin`.
