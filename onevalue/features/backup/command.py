@@ -23,8 +23,9 @@ TOKENS_PER_REQUEST = 50
 
 def add_backup_options(parser: argparse.ArgumentParser) -> None:
     parser.description = """\
-Save the value, its overrides, the scoped tokens and the audit trail in one private file. Needs an administrator's \
-token. See also `onevalue restore` and `onevalue audit --backup FILE`."""
+Save the value, its overrides, the scoped tokens and the audit trail in one private file. For administrators.
+
+  onevalue backup prod.backup     then see `onevalue restore` and `onevalue audit --backup`"""
     parser.add_argument("file", type=path_in, metavar="FILE", help="the backup to create or replace")
     add_node_options(parser)
 
@@ -56,9 +57,9 @@ def backup(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 
 def add_restore_options(parser: argparse.ArgumentParser) -> None:
     parser.description = """\
-Restore the value, overrides and scoped tokens from a file of `onevalue backup`. If the cluster has a value, show the \
-plan and ask. Changes made after the backup are kept, unless you pass --overwrite. To revert one write, see \
-`onevalue undo`."""
+Restore the value, overrides and scoped tokens from a backup. If the cluster has a value, show the plan and ask.
+
+  onevalue restore prod.backup    keep the changes made after the backup, unless you add --overwrite"""
     parser.add_argument("file", type=path_in, metavar="FILE", help="the backup")
     parser.add_argument("--overwrite", action="store_true", help="also revert the changes made after the backup")
     parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")

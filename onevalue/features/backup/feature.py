@@ -70,10 +70,9 @@ class BackupRoutes:
         client, dry_run = with_client(request, parts.access), body.optional("dry_run", (bool,), False)
         if body.has("state"):
             return respond_json(request, await self._restore_state(body, client, dry_run=dry_run))
-        credit = client.author, client.message
+        credit, tokens = (client.author, client.message), body.string_map("tokens")
         hooks = (each.restore_tokens for each in parts.features if each.restore_tokens)
-        notes = [note for hook in hooks for note in await hook(body.string_map("tokens"), credit, dry_run)]
-        return respond_json(request, {"notes": notes})
+        return respond_json(request, {"notes": [n for hook in hooks for n in await hook(tokens, credit, dry_run)]})
 
     async def _restore_state(self, body: Body, client: WriteOptions, *, dry_run: bool) -> dict[str, object]:
         parts, base, now = self._parts, self._parts.store.current, self._parts.wall_clock()

@@ -41,7 +41,7 @@ def plan_restore(base: State, saved: State, left_s: Mapping[str, float], now: fl
     if can_merge:
         is_running = base.stage and saved.stage and base.stage.key == saved.stage.key
         start = merge(base, saved if is_running else saved.without_stage)
-    held = context_of(start).overrides
+    old, held = context_of(base).overrides, context_of(start).overrides
     if overwrite or not (can_merge or base.count):
         layers = wanted._replace(overrides=frozenset(each if each in held else _renewed(each, left_s) for each in live))
     else:
@@ -53,8 +53,7 @@ def plan_restore(base: State, saved: State, left_s: Mapping[str, float], now: fl
         State(Generation(0), start.whole if is_unchanged else layers.visible),
         Intent(restores=layers, sets_stage=is_unchanged, onto=start, founded=founded),
         wanted.visible,
-        not (base.count and is_same(layers.permanent, base.view.permanent))
-        or layers.overrides != context_of(base).overrides,
+        not (base.count and is_same(layers.permanent, base.view.permanent) and layers.overrides == old),
     )
 
 
