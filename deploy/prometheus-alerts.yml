@@ -71,6 +71,14 @@ groups:
           summary: "A program on {{ $labels.instance }} failed to apply the value"
           description: "It may still be using a stale value. `onevalue members` on any host says why it failed."
 
+      - alert: OneValueProgramBehind
+        expr: onevalue_programs_overdue > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "A program of {{ $labels.instance }} has not confirmed a change"
+          description: "It is connected, but may be using a stale value. `onevalue status` on any host names it."
+
       - alert: OneValueHostUnhealthy
         # Whatever makes `onevalue status --check` exit with 1, unless a more specific alert pages for this host.
         expr: |

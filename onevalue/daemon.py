@@ -8,7 +8,7 @@ from onevalue.node import process
 from onevalue.node.options import Options
 from onevalue.node.service import Node
 from onevalue.node.systemd import SystemdNotifier, take_notify_socket
-from onevalue.web.server.factory import CALLERS_MAX, CONNECTIONS_MAX, FILES_RESERVED
+from onevalue.web.server.factory import CALLERS_MAX, CONNECTIONS_MAX, FILES_RESERVED, SPARE_FILES_MAX
 
 __all__ = ["Options", "makeService"]
 
@@ -23,7 +23,7 @@ def makeService(options: Options) -> Node:
 
     # A node reads the clock and the file limit while it is built, so these cannot wait for startService.
     process.use_monotonic_clock(reactor)
-    process.allow_open_files(CONNECTIONS_MAX + CALLERS_MAX + FILES_RESERVED)
+    process.allow_open_files(CONNECTIONS_MAX + CALLERS_MAX + FILES_RESERVED + SPARE_FILES_MAX)
     systemd = take_notify_socket(os.environ)
     try:
         node = tap.makeService(options, reactor)

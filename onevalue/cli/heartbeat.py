@@ -7,9 +7,9 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import PurePath
 
-from onevalue.client.nodes import Nodes
+from onevalue.client.nodes import Nodes, variable
 from onevalue.common.errors import UnreachableError
-from onevalue.store.heartbeats import INTERVAL_S, Progress
+from onevalue.health.progress import INTERVAL_S, Progress
 
 TICK_S = 1.0
 
@@ -19,7 +19,8 @@ SIGN_OFF_TIME_MAX_S = 1.0
 class Heartbeat:
     def __init__(self, nodes: Nodes, program: str, progress: Progress) -> None:
         self._nodes = nodes
-        self._identity = {"id": secrets.token_hex(8), "program": PurePath(program).name}
+        self.name = variable("ONEVALUE_PROGRAM") or PurePath(program).name
+        self._identity = {"id": secrets.token_hex(8), "program": self.name}
         self._progress = progress
         self._stopped = threading.Event()
         self._thread: threading.Thread | None = None
@@ -32,7 +33,6 @@ class Heartbeat:
             self._thread = thread
 
     def sign_off(self) -> None:
-        """Report that the watcher was stopped on purpose."""
         self._stopped.set()
         if self._thread is not None:
             self._thread.join(SIGN_OFF_TIME_MAX_S)

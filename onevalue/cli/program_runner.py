@@ -11,7 +11,7 @@ from typing import Any
 from onevalue.cli.exec_errors import why_failed, why_not_started
 from onevalue.client.responses import Reading
 from onevalue.common.escaping import escape_controls
-from onevalue.store.heartbeats import Progress
+from onevalue.health.progress import Progress
 
 STOP_TIME_MAX_S = 10
 """Grace period between SIGTERM and SIGKILL."""

@@ -26,10 +26,8 @@ CHECK_TIME_S = 5.0
 """How long `--check` waits for all hosts to be in sync, so that a slow host does not page anyone."""
 
 STALE_SWITCHES_SHOWN_MAX = 3
-"""Stale switches to list. The rest are counted."""
 
 DEPARTED_SHOWN_MAX = 5
-"""The maximum number of down hosts to list, and of departed hosts. The rest are only counted."""
 
 LABEL_WIDTH = 9
 
@@ -52,10 +50,10 @@ only other hosts have problems, or a conflict is unresolved (see `onevalue dismi
 def status(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     nodes = nodes_of(options)
     document = document_of(nodes.read("/v1/status"))
-    fleet = fleet_of(nodes, CHECK_TIME_S if options.check else SETTLE_TIME_S)
+    fleet = fleet_of(nodes, CHECK_TIME_S if options.check else SETTLE_TIME_S, programs=not options.check)
     document = {**document, "health": fleet.document["health"]}
     if options.json:
-        write_json(document, out)
+        write_json({**document, "programs": fleet.document.get("programs")}, out)
     elif options.all:
         out.write(_details(document))
     elif options.check:
@@ -86,6 +84,7 @@ def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, s
     first = [problem for problem in fleet.problems if problem.here and problem.remedy] or fleet.problems
     remedies = "; ".join(dict.fromkeys(problem.remedy for problem in first if problem.remedy))
     overrides = override_lines(document.get("temporary") or [], time.time())
+    programs = {"programs": fleet.programs} if fleet.programs else {}
     return {
         "health": _health(fleet, out),
         **({"fix" if out.isatty() else "mend": remedies} if remedies else {}),
@@ -96,9 +95,11 @@ def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, s
         **_labelled("lost", conflict_lines(document.get("lost") or [], time.time())),
         **_stale_switches(document.get("left_off") or [], time.time()),
         "hosts": _hosts(document, fleet),
+        **(programs if out.isatty() else {}),
         "node": f"{me}, up for {span(document.get('uptime_s'))}",
         "open": _exposure(document.get("exposure") or []),
         **({"cluster": fleet.cluster} if fleet.cluster else {}),  # last, so that the other lines keep their positions
+        **programs,
     }
 
 

@@ -38,7 +38,7 @@ from onevalue.client.responses import Reading
 from onevalue.client.subscription import AFTER_FILES, EVENTS, Disconnected, Received, subscribe
 from onevalue.common.errors import UnreachableError
 from onevalue.common.types import Rng
-from onevalue.store.heartbeats import STUCK_AFTER_S, Progress
+from onevalue.health.progress import STUCK_AFTER_S, Progress
 from onevalue.store.state import State
 
 REPORT_PAUSE_S = 1.0
@@ -129,7 +129,7 @@ def watch(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
                 reports.connected(url)
                 heartbeat.connected(url)
 
-            _run_program(nodes, runner, connected, log)
+            _run_program(nodes, runner, connected, log, heartbeat.name)
         heartbeat.sign_off()
     return Exit.DONE
 
@@ -163,14 +163,18 @@ def paragraph(reading: Reading, before: State | None) -> str:
 
 
 def _run_program(
-    nodes: Nodes, runner: "Runner", connected: Callable[[str], object], log: Callable[[str], None]
+    nodes: Nodes,
+    runner: "Runner",
+    connected: Callable[[str], object],
+    log: Callable[[str], None],
+    name: str | None = None,
 ) -> None:
     """Run the program for each new value until a signal arrives. Then stop the current run, by SIGKILL if needed."""
     latest = Latest()
 
     def receive() -> None:
         try:
-            for reading in states(nodes, secrets.SystemRandom(), time.sleep, log, connected, AFTER_FILES):
+            for reading in states(nodes, secrets.SystemRandom(), time.sleep, log, connected, AFTER_FILES, name):
                 latest.put(nodes.place.read(reading))
         except BaseException as error:  # noqa: BLE001  # `latest.take` raises it in the main thread
             latest.end(error)
@@ -197,19 +201,21 @@ def states(
     log: Callable[[str], None],
     connected: Callable[[str], object] = lambda _: None,
     path: str = EVENTS,
+    name: str | None = None,
 ) -> Iterator[Reading]:
     """Yield the current state and each newer one, failing over to the next node on a disconnect.
 
     Args:
         log: receives a message when the connection is lost or restored, and when a node's state stays ignored.
         connected: called with a node's URL on the first connection, and after each reconnection.
+        name: the program for which to send receipts.
 
     Raises:
         ClientError: every node rejected the request.
     """
     refusals = ignored = 0
     lost = was_connected = False
-    for event in subscribe(nodes, StateFollower(), rng, sleep, path):
+    for event in subscribe(nodes, StateFollower(program=name), rng, sleep, path):
         match event:
             case Received():
                 refusals = 0

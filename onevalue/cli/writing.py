@@ -162,12 +162,15 @@ def send_and_report(
         warn_about_flags(write.makes, "written", err, before=old)
         raise UnconfirmedError(f"{error}{_problems_suffix(nodes)}", error.status, error.document) from None
     depends_on_state = before is not None and (write.method == "PATCH" or write.if_match is not None)
-    waits = (out.isatty() and not as_json) or depends_on_state or _may_be_partitioned(written)
-    fleet, notice = _wait_for_fleet(write, written, before, nodes) if waits else (None, "")
+    is_interactive = out.isatty() and not as_json
+    waits = is_interactive or depends_on_state or _may_be_partitioned(written)
+    fleet, notice = _wait_for_fleet(write, written, before, nodes, programs=is_interactive) if waits else (None, "")
     if as_json:
         write_json(written.document, out)
     elif out.isatty():
         out.write(_summary(written, before, fleet))
+        if fleet is not None and fleet.programs:
+            out.write(f"programs  {fleet.programs}\n")
         if fleet is not None and fleet.have != fleet.expected:
             print_problems(fleet.problems, out)
     else:
@@ -229,12 +232,12 @@ def _ttl_notices(write: Write, written: Reading, before: Reading | None) -> list
 
 
 def _wait_for_fleet(
-    write: Write, written: Reading, before: Reading | None, nodes: Nodes
+    write: Write, written: Reading, before: Reading | None, nodes: Nodes, *, programs: bool
 ) -> tuple[FleetReport | None, str]:
     """Wait until the write has spread. Return the fleet's health, if known, and the notice of `check_overwritten`."""
     fleet = None
     with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
-        fleet = fleet_of(nodes).counting(written)
+        fleet = fleet_of(nodes, programs=programs).counting(written)
     is_newest = fleet is not None and (fleet.document.get("state") or {}).get("tag") == written.tag
     return fleet, "" if is_newest else check_overwritten(written, before, nodes, write.named)
 

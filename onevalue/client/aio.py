@@ -35,8 +35,8 @@ set = _in_thread(Nodes.set)  # noqa: A001  # as in the other clients
 patch = _in_thread(Nodes.patch)
 
 
-async def watch(default: Value = None) -> Watched:
+async def watch(default: Value = None, *, name: str | None = None) -> Watched:
     """Like `Nodes.watch`, but wait for the first state without blocking the event loop."""
-    watched = here().watch(default)
+    watched = here().watch(default, name=name)
     await asyncio.to_thread(lambda: watched.value)
     return watched

@@ -11,6 +11,7 @@ Errors are subclasses of ClientError, and can be imported from `onevalue.client`
 
 import secrets
 from collections.abc import Coroutine, Mapping, Sequence
+from functools import partial
 from io import BytesIO
 from typing import Any, TypeVar
 
@@ -33,6 +34,7 @@ from twisted.web.iweb import IPolicyForHTTPS, IResponse
 
 from onevalue.client import failover
 from onevalue.client.failover import Lost, NotSent, Outcome, Plan, Request
+from onevalue.client.nodes import program_name
 from onevalue.client.responses import RESPONSE_SIZE_MAX, HostIdentity, Reading, Response, reading, refusal
 from onevalue.client.tls import Endpoints
 from onevalue.client.watched_value import Watched
@@ -136,11 +138,12 @@ class Client:
         """
         return self._track(self._write("PATCH", dict(changes), if_match, ack, timeout_s, author, message))
 
-    def watch(self) -> Watched:
+    def watch(self, *, name: str | None = None) -> Watched:
         """Return an in-memory copy of the value, which is updated until the copy or this client is stopped."""
         if self._stopped:
             raise UnreachableError("the client was stopped")
-        watched = Watched(self._reactor, self._urls, self._open_stream, self._rng, self._identity)
+        program = name or program_name(), partial(self._exchange, time_s=self._timeout_s)
+        watched = Watched(self._reactor, self._urls, self._open_stream, self._rng, self._identity, *program)
         self._watched.append(watched)
         return watched
 

@@ -8,6 +8,7 @@ both classes. `EventParser` implements server-sent events
 import re
 from dataclasses import dataclass
 
+from onevalue.client.receipts import Receipts
 from onevalue.client.responses import Reading, decode, reading_of
 from onevalue.common.backoff import Backoff
 from onevalue.common.errors import RemoteProtocolError
@@ -56,20 +57,23 @@ class StateFollower:
         reading: the newest state; None before the first. Its initial value may come from before a fork.
         trouble: why the last state of the current stream was dropped; None if it was not.
         has_received: whether any stream has had a state.
+        receipts: those of the current stream; None unless there is a `program` name, and the node asks for them.
     """
 
-    def __init__(self, reading: Reading | None = None) -> None:
+    def __init__(self, reading: Reading | None = None, program: str | None = None) -> None:
         self.reading = reading
+        self.receipts: Receipts | None = None
+        self._program = {} if program is None else {"OneValue-Program": _quoted(program[:64])}
         self.trouble: str | None = None
         self.has_received = self._is_rebuilt = False
         self._parser = EventParser()
 
     def begin(self) -> dict[str, str]:
         """Start a new stream, and return the headers for its request."""
-        self._parser, self.trouble, self._is_rebuilt = EventParser(), None, False
+        self._parser, self.trouble, self._is_rebuilt, self.receipts = EventParser(), None, False, None
         names = ("OneValue-Held", "Last-Event-ID") if self.has_received else ("OneValue-Held",)
         known = {} if self.reading is None else dict.fromkeys(names, self.reading.tag)
-        return {"Accept": "text/event-stream", "Cache-Control": "no-cache", **known}
+        return {"Accept": "text/event-stream", "Cache-Control": "no-cache", **self._program, **known}
 
     def receive(self, data: bytes) -> list[Reading]:
         """Parse `data`, and return the states that supersede all earlier ones, in order.
@@ -80,6 +84,8 @@ class StateFollower:
         newer: list[Reading] = []
         for event in self._parser.receive(data):
             self._is_rebuilt |= event.kind == "rebuilt"
+            if event.kind == "receipts" and self.receipts is None:
+                self.receipts = Receipts(event.data)
             if event.kind == "message":
                 reading, held = reading_of(decode(event.data), event.last_id), self.reading
                 self.has_received, self.trouble = True, None
@@ -89,12 +95,18 @@ class StateFollower:
                 elif reading.state != held.state:
                     what = f"an older state, {reading.tag}" if reading.state.count else "only its initial value"
                     self.trouble = f"the node has {what}; keeping {held.tag}"
+            if self.receipts is not None and self.reading is not None:
+                self.receipts.hold(self.reading.tag)
         return newer
 
     @property
     def retry_s(self) -> float:
         """The reconnection delay that the last stream requested, or 0."""
         return (self._parser.retry_ms or 0) / 1000
+
+
+def _quoted(name: str) -> str:
+    return re.sub(rb"[^\w.-]", lambda found: b"%%%02X" % found[0][0], name.encode(errors="replace")).decode()
 
 
 class JitteredBackoff(Backoff):

@@ -12,6 +12,7 @@ import selectors
 import socket
 import ssl
 import time
+import weakref
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager
 from http.client import BadStatusLine, HTTPConnection, HTTPException, HTTPResponse, IncompleteRead, RemoteDisconnected
@@ -30,6 +31,8 @@ ATTEMPT_PAUSE_S = 0.25
 
 CA_BUNDLE_SIZE_MAX = 16 << 20
 """Maximum size of a client's CA file, in bytes. A system's whole bundle has about 200 KiB."""
+
+STREAMING: weakref.WeakSet[socket.socket] = weakref.WeakSet()
 
 _CONNECTING = (errno.EINPROGRESS, errno.EWOULDBLOCK)
 TRUNCATED = "the connection was closed in the middle of the response"
@@ -82,6 +85,7 @@ def streaming(
     """
     deadline = Deadline(timeout_s)
     with connect(url, deadline, ca_file) as sock:
+        STREAMING.add(sock)
         response = send_request(sock, deadline, url, request)
         if response.status == 200:
             yield _chunks(response, silence_max_s)

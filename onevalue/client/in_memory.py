@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Callable, Generator, Iterator
 
 from onevalue.client.event_stream import StateFollower
 from onevalue.client.flags import FlagReader
+from onevalue.client.http import STREAMING
 from onevalue.client.responses import Reading
 from onevalue.client.subscription import Disconnected, Received, Streams, subscribe
 from onevalue.common.errors import UnreachableError
@@ -37,10 +38,10 @@ class Watched(FlagReader):
         trouble: why there is no connection, or why the node's state is ignored. None during the first attempt.
     """
 
-    def __init__(self, nodes: Streams, default: Value = None) -> None:
+    def __init__(self, nodes: Streams, default: Value = None, name: str | None = None) -> None:
         super().__init__()
         self.trouble: str | None = None
-        self._nodes = nodes
+        self._nodes, self._name = nodes, name
         self._default = default
         self._whole: Reading | None = None  # including any rollout
         self._reading: Reading | None = None  # as this host sees it
@@ -155,7 +156,7 @@ class Watched(FlagReader):
                 self._thread.start()
 
     def _follow(self) -> None:
-        failures, is_streaming, follower = 0, False, StateFollower(self._whole)
+        failures, is_streaming, follower = 0, False, StateFollower(self._whole, self._name)
         for event in subscribe(self._nodes, follower, secrets.SystemRandom(), self._stopping.wait):
             if self._stopping.is_set():
                 return
@@ -198,6 +199,8 @@ _ALL: weakref.WeakSet[Watched] = weakref.WeakSet()
 
 
 def _after_fork() -> None:
+    for sock in list(STREAMING):  # or the parent's stream would outlive the parent, and look like a frozen program
+        sock.close()
     for watched in list(_ALL):
         if not watched._stopping.is_set():  # noqa: SLF001  # same module
             watched._reset_thread_state()  # noqa: SLF001  # same module

@@ -15,6 +15,7 @@ from twisted.web.http import PotentialDataLoss
 from twisted.web.iweb import IResponse
 
 from onevalue.client.event_stream import SILENCE_MAX_S, JitteredBackoff, StateFollower
+from onevalue.client.failover import Outcome, Request
 from onevalue.client.flags import FlagReader
 from onevalue.client.responses import HostIdentity, Reading
 from onevalue.common.deferreds import Waiters
@@ -36,6 +37,7 @@ class Watched(FlagReader):
         open_stream: opens a URL's event stream with the given headers, and returns a 200 response.
         rng: jitters the delay between attempts.
         place: the host whose view of the value the program reads.
+        name: the program's name for `onevalue status`. It needs `send`, which sends a receipt to one node.
 
     Attributes:
         value: the value; None until the first state arrives (see `ready`).
@@ -54,6 +56,8 @@ class Watched(FlagReader):
         open_stream: Callable[[str, dict[str, str]], Awaitable[IResponse]],
         rng: Rng,
         place: HostIdentity,
+        name: str | None = None,
+        send: Callable[[str, Request], Awaitable[Outcome]] | None = None,
     ) -> None:
         super().__init__()
         self.value: Value = None
@@ -66,7 +70,9 @@ class Watched(FlagReader):
         self._open_stream = open_stream
         self._identity = place
         self._backoff = JitteredBackoff(rng)
-        self._follower = StateFollower()
+        self._follower = StateFollower(program=name)
+        self._send = send
+        self._confirming: Deferred[None] = succeed(None)
         self._observers: Signal[[Reading]] = Signal(lambda _: self._log.failure("an observer of the value failed"))
         self._waiting: Waiters[Reading] = Waiters()
         self._received_at = -math.inf
@@ -136,6 +142,11 @@ class Watched(FlagReader):
             await self._stream.ended
         finally:
             self._stream = None
+            self._confirming.cancel()
+
+    async def _confirm(self, url: str) -> None:
+        while self._send and (receipts := self._follower.receipts) and (request := receipts.pending):
+            await deferLater(self._reactor, receipts.pause_s(request, await self._send(url, request)))
 
     def _receive(self, url: str, data: bytes) -> None:
         self._received_at = self._reactor.seconds()
@@ -149,6 +160,8 @@ class Watched(FlagReader):
             if before is None or before.state.text != reading.state.text:
                 self._observers.send(reading)
                 self._waiting.fire(reading)
+        if self._confirming.called and not self._stopping:  # after an error, the next data starts another attempt
+            self._confirming = Deferred.fromCoroutine(self._confirm(url)).addErrback(lambda _: None)
 
 
 class _Stream(Protocol):

@@ -15,12 +15,12 @@ class HostCounts:
 
     def admit(self, peer: object, connections_max: int) -> bool:
         """Return whether this host may open another connection to a server that allows `connections_max` in total."""
-        host = _counted_host(peer)
+        host = remote_host(peer)
         return host is None or self._counts[host] < connections_max * CONNECTIONS_PER_ADDRESS_PERCENT_MAX // 100
 
     def add(self, peer: object) -> str | None:
         """Count a connection, and return the key to pass to `remove`."""
-        host = _counted_host(peer)
+        host = remote_host(peer)
         if host is not None:
             self._counts[host] += 1
         return host
@@ -32,8 +32,8 @@ class HostCounts:
                 del self._counts[host]
 
 
-def _counted_host(addr: object) -> str | None:
-    """Return the host to count a connection against; None for loopback and UNIX sockets."""
+def remote_host(addr: object) -> str | None:
+    """Return a peer's address; None for loopback and UNIX sockets."""
     host = getattr(addr, "host", None)
     if not isinstance(host, str):
         return None

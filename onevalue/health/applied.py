@@ -6,7 +6,7 @@
 from collections.abc import Callable
 
 from onevalue.common.signals import Signal
-from onevalue.store.heartbeats import STUCK_AFTER_S
+from onevalue.health.progress import STUCK_AFTER_S
 from onevalue.store.reports import Report
 from onevalue.store.store import Change, Store
 
@@ -50,11 +50,9 @@ class Applied:
         return self.verdict if self._stage_key and self.verdict is not None and not self.verdict.ok else None
 
     def observe(self, observer: Callable[[], object]) -> None:
-        """Call `observer` whenever a program reports whether it has applied the value."""
         self._reported.connect(observer)
 
     def take(self, report: Report) -> None:
-        """Store a program's new report, replacing the previous one."""
         self.report, self._unreported_since_s = report, None
         self._update_verdict()
         self._reported.send()

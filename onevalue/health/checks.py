@@ -14,9 +14,7 @@ RESTART_TIME_MAX_S = 60.0
 """A host that left less than this long ago may just be restarting. After that it counts as missing."""
 
 _UNITS = (("days", 86400, 2 * 86400), ("h", 3600, 3600), ("min", 60, 60), ("s", 1, 10))
-"""The units for formatting durations: each one's name, its length in seconds, and the shortest duration that uses it.
-"""
-
+"""Each unit's name, its length in seconds, and the shortest duration that uses it."""
 
 _ABSENT = {HAS_LEFT, NOT_JOINED, NOT_FOUND}
 """The reasons that mean a host is simply absent. Any other reason is a mismatch of key, label or cluster name."""
@@ -33,7 +31,7 @@ class LocalHealth:
         unreached: a clause that says which advertised address is unreachable, and for whom; None if there is none.
         missed: a clause that names a newer state that the node cannot fetch, and its source; None if there is none.
         disk: why the journal cannot write; None if it can.
-        problems: the findings of other components (`HealthReport.checks`).
+        problems: the findings of `HealthReport.checks`.
         up_s: the uptime after a recent restart; else None.
         voters: the voters of a strict cluster; empty in an open one.
     """
@@ -62,7 +60,6 @@ class Health(NamedTuple):
         text: the headline.
         more: further sentences.
         problems: the problems found, the worst first; empty if the level is "good".
-        hosts: the hosts that were evaluated.
     """
 
     level: str
@@ -109,7 +106,6 @@ def _local_problems(here: LocalHealth, *, mismatches: bool) -> Iterator[Problem]
 
 
 def _host_problems(name: str, hosts: Hosts) -> Iterator[Problem]:
-    """Yield the problems of hosts that are up."""
     for shared, addresses in hosts.namesakes.items():
         who = f"{len(addresses)} machines are named {shared}: {', '.join(addresses[:NAMED_MAX])}"
         yield Problem(who, "give each its own --name and --data-dir", here=shared == name)
@@ -142,7 +138,6 @@ def _staleness(here: LocalHealth, hosts: Hosts) -> Iterator[Problem]:
 
 
 def _missing(hosts: Hosts, *, asked: bool) -> Iterator[Problem]:
-    """Yield a problem for hosts that are down, absent or out of sync."""
     replaced = hosts.cluster_size is not None and hosts.up >= hosts.cluster_size  # then absent hosts were replaced
     if not replaced:
         down = [
@@ -169,7 +164,6 @@ def _missing(hosts: Hosts, *, asked: bool) -> Iterator[Problem]:
 
 
 def _summarized(problems: Sequence[Problem], many: str, remedy: str = "") -> Iterator[Problem]:
-    """Yield problems of one kind, or a single summary if there are many."""
     if len(problems) <= NAMED_MAX:
         yield from problems
     else:
@@ -189,7 +183,6 @@ def _check(host: str) -> str:
 
 
 def _fix_mismatch(why: str) -> str:
-    """Return the fix for a host that has another key, label or cluster name."""
     if why.startswith(OTHER_CLUSTER):
         return "correct --join or --cluster-name on the host that is in the wrong cluster"
     if why == OTHER_LABEL:
@@ -207,7 +200,6 @@ def _or_forget(host: str) -> str:
 
 
 def _absent_problem(host: str, why: str, for_s: float | None) -> Problem:
-    """Return the problem for a `--join` host that is not a member. `for_s` is the time since the host left, if any."""
     if why == HAS_LEFT:
         waits = for_s is not None and for_s < RESTART_TIME_MAX_S
         return Problem(_has_left(host, for_s), f"start {host} again, {_or_forget(host)}", waits=waits)
@@ -222,7 +214,6 @@ def _absent_problem(host: str, why: str, for_s: float | None) -> Problem:
 
 
 def _headline(here: LocalHealth, hosts: Hosts, faults: Sequence[Problem], mismatches: Sequence[str]) -> tuple[str, str]:
-    """Return the headline of the health report, and the sentences that follow it."""
     if here.learning:
         wait = "Until one responds, it rejects writes, and its value may be stale."
         return "This host is fetching the value from the other hosts.", wait
@@ -241,7 +232,6 @@ def _headline(here: LocalHealth, hosts: Hosts, faults: Sequence[Problem], mismat
 
 
 def _in_sync(hosts: Hosts) -> str:
-    """Return a sentence that counts the hosts in sync."""
     have, count = hosts.have, hosts.count
     if hosts.in_stage:  # "in sync" would suggest that all hosts read the same value
         know = f"{have} of {count} hosts {_has(have)} received the rollout."
@@ -252,7 +242,6 @@ def _in_sync(hosts: Hosts) -> str:
 
 
 def _more(hosts: Hosts) -> list[str]:
-    """Return a sentence for each kind of host that is absent or out of sync."""
     sentences = []
     if hosts.down:
         sentences.append(_down(hosts.down))
@@ -275,7 +264,6 @@ def _more(hosts: Hosts) -> list[str]:
 
 
 def _down(down: Mapping[str, float | None]) -> str:
-    """Return a message that names the hosts that went down most recently."""
     back = "It will catch up when it returns." if len(down) == 1 else "They will catch up when they return."
     last = _latest_first(down)
     if len(last) == 1:
@@ -289,7 +277,6 @@ def _down(down: Mapping[str, float | None]) -> str:
 
 
 def _latest_first(down: Mapping[str, float | None]) -> list[str]:
-    """Return the names of these hosts, the most recent failure first."""
     return sorted(down, key=lambda name: (inf if (for_s := down[name]) is None else for_s, name))
 
 
@@ -328,7 +315,6 @@ def _sentence(clause: str, names: Sequence[str]) -> str:
 
 
 def _clause(text: str) -> str:
-    """Strip a sentence's final period."""
     return text.rstrip(". ")
 
 

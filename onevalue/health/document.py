@@ -9,7 +9,6 @@ from onevalue.store.schema import Schema
 from onevalue.store.state import State
 
 FULL_SHARE = 0.9
-"""The share of the size limit from which the document is reported."""
 
 
 @lru_cache(maxsize=1)

@@ -5,7 +5,7 @@ program, such as a Serf agent, have no value and do not count as hosts.
 """
 
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf
 from typing import TYPE_CHECKING
 
@@ -14,6 +14,7 @@ from onevalue.common.members import Member, Status
 from onevalue.common.types import Generation
 from onevalue.health.hosts import Absences, Hosts, is_ours
 from onevalue.health.node_status import HostStatus
+from onevalue.health.programs import Tally
 from onevalue.store.reports import Report, fails_on
 from onevalue.store.state import State, generation_of
 from onevalue.store.store import Change, Store
@@ -26,7 +27,6 @@ ALL_ASKED_MAX = 100
 """Up to this many hosts, all are queried for their state. A larger fleet is sampled."""
 
 RESPONSES_KEPT_MAX = 1000
-"""The maximum number of hosts whose last status response is kept."""
 
 RESPONSE_AGE_MAX_S = 60.0
 """How long a host's problem report stays valid. While a client watches, hosts are polled within this time."""
@@ -40,7 +40,6 @@ class LastResponse:
     """A host's last response.
 
     Attributes:
-        generation: the generation of the host's state.
         at: when the response arrived, in reactor time.
         since: when the host received that state; None if the host did not report this.
     """
@@ -51,7 +50,6 @@ class LastResponse:
     since: float | None
 
     def holds(self, state: State) -> bool:
-        """Return whether the host reported this state, or one with a higher generation."""
         return self.status.tag == state.tag or self.generation > state.generation
 
 
@@ -60,7 +58,6 @@ class Fleet:
 
     Args:
         report: returns the last report of a local program, if any.
-        cluster_size: `--cluster-size`, if given.
 
     Attributes:
         sample: the subset of hosts that is queried in a large fleet.
@@ -74,6 +71,7 @@ class Fleet:
         replicator: "Replicator",
         membership: "IMembership",
         report: Callable[[], Report | None],
+        programs: Callable[[], Tally] = Tally,
         cluster_size: int | None = None,
     ) -> None:
         self.cluster_size = cluster_size
@@ -82,7 +80,7 @@ class Fleet:
         self._store = store
         self._replicator = replicator
         self._membership = membership
-        self._report = report
+        self._report, self.local_programs = report, programs
         self._absences = Absences()
         self._responses: dict[str, LastResponse] = {}
         self._since_s = -inf  # when the current state arrived
@@ -119,7 +117,6 @@ class Fleet:
             self._responses[name] = LastResponse(status, generation, at, since)
 
     def last_response(self, name: str) -> LastResponse | None:
-        """Return a host's last response, if any."""
         return self._responses.get(name)
 
     def holds(self, member: Member) -> bool | None:
@@ -142,7 +139,6 @@ class Fleet:
         return True if member.name == current.origin and not current.is_merged else None
 
     def condition(self, member: Member) -> str:
-        """Return a member's condition, a key of CONDITIONS."""
         match member.status:
             case Status.FAILED:
                 return "down"
@@ -158,7 +154,6 @@ class Fleet:
     # Membership -------------------------------------------------------------------------------------------------------
 
     def up(self) -> list[Member]:
-        """Return the hosts that are up, including this one."""
         return [member for member in self._membership.members() if member.is_present and self._is_host(member)]
 
     def _is_host(self, member: Member) -> bool:
@@ -170,11 +165,9 @@ class Fleet:
         return [*self._membership.members(), *(member for member in self._membership.lost() if member.name in down)]
 
     def away_s(self, name: str) -> float | None:
-        """Return how long ago a member failed or left; None if that is unknown."""
         return self._absences.away_s(name, self._seconds())
 
     def hosts(self) -> Hosts:
-        """Return a summary of all hosts."""
         now, up = self._seconds(), self.up()
         asked = up if len(up) <= ALL_ASKED_MAX else [member for member in up if self._is_sampled(member.name)]
         held: dict[bool | None, list[str]] = {True: [], False: [], None: []}
@@ -204,6 +197,17 @@ class Fleet:
             cluster_size=self.cluster_size,
             unasked=len(up) - len(asked),
         )
+
+    def programs(self) -> Tally:
+        """Count the programs of all hosts that are up, or of the sample. Those of a lagging host lack the value."""
+        now, up, total = self._seconds(), self.up(), self.local_programs()
+        for name in {member.name for member in up} & self._responses.keys() - {self._membership.local_name}:
+            response = self._responses[name]
+            is_asked = len(up) <= ALL_ASKED_MAX or name in self.sample or response.status.programs.overdue
+            if is_asked and now - response.at < RESPONSE_AGE_MAX_S:
+                tally = response.status.programs
+                total += tally if response.holds(self._store.current) else replace(tally, have=0)
+        return total
 
     def _is_ahead(self, name: str, now: float) -> bool:
         """Return whether a host reported a newer state than this node's, unless its writes are still arriving."""

@@ -63,7 +63,6 @@ class Absences:
         }
 
     def away_s(self, name: str, now: float) -> float | None:
-        """Return how many seconds a member has been absent; None if that is unknown."""
         absence = self._absent.get(name)
         return now - absence.noticed_s if absence is not None and absence.was_alive else None
 
@@ -75,7 +74,6 @@ class Hosts:
     `ahead`, `suspect`, `failing`, `stuck` and `warnings` overlap with `have`, `behind` and `silent`.
 
     Attributes:
-        have: the number of hosts in sync.
         behind: hosts that are up and have an older value.
         silent: hosts that are up, and whose state is unknown.
         ahead: hosts that have a newer value than this one.
@@ -110,17 +108,14 @@ class Hosts:
 
     @property
     def asked(self) -> int:
-        """The number of hosts that are up and in the sample."""
         return self.have + len(self.behind) + len(self.silent)
 
     @property
     def up(self) -> int:
-        """The number of hosts that are up."""
         return self.asked + self.unasked
 
     @property
     def count(self) -> int:
-        """The number of expected hosts."""
         known = self.up + len(self._away)
         return known if self.cluster_size is None else max(self.up, self.cluster_size)
 

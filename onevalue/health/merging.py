@@ -21,7 +21,6 @@ def flag_problems(state: State) -> Iterator[Problem]:
 
 
 def release_problems(members: Iterable[Member]) -> Iterator[Problem]:
-    """Yield a problem for members that are too old to merge with this node."""
     if names := [each.name for each in members if HTTP_TAG in each.tags and KEYS_TAG not in each.tags]:
         text = f"a release before 0.3 runs on {_listed(names)}, so concurrent writes can be lost"
         yield Problem(text, "upgrade or stop the node there")

@@ -6,21 +6,21 @@ the query's. That scales to thousands of nodes.
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import astuple, dataclass, field
 from math import inf
 
+from onevalue.common.escaping import escape_controls
 from onevalue.document.values import Value, canonical
+from onevalue.health.programs import Tally
 from onevalue.store.reports import Report, report_from_json
 from onevalue.store.state import State, shortened
 
 PROBLEM_QUERY_NAME = "onevalue-trouble"
-"""The name of the query to which only nodes that have a problem or are out of sync respond."""
 
 ANSWER_SIZE_MAX = 768
 """The maximum size of a status response, in bytes. With its envelope, it must fit in one packet even when relayed."""
 
 PROBLEM_SIZE_MAX = 120
-"""The longest problem description in a response, in bytes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,9 +46,10 @@ class HostStatus:
     rollout: str = ""
     works: bool | None = None
     digests: Mapping[str, str] = field(default_factory=dict)
+    programs: Tally = field(default_factory=Tally)
 
 
-def encode_host_status(
+def encode_host_status(  # noqa: PLR0913  # the fields of the response
     state: State,
     *,
     learning: bool,
@@ -59,6 +60,7 @@ def encode_host_status(
     rollout: str = "",
     works: bool | None = None,
     digests: Mapping[str, str] | None = None,
+    programs: Tally | None = None,
 ) -> bytes:
     """Return this node's status as JSON of at most ANSWER_SIZE_MAX bytes.
 
@@ -79,7 +81,11 @@ def encode_host_status(
     for name, text in (("trouble", problem), ("worry", warning)):
         if text:
             response[name] = shortened(text, PROBLEM_SIZE_MAX)
-    extras: list[dict[str, Value]] = [{"origin": state.origin, "time": state.time}]
+    extras: list[dict[str, Value]] = []
+    if programs is not None and programs != Tally():
+        *counts, behind_s, slowest = astuple(programs)
+        extras += [{"programs": [*counts, round(1000 * behind_s)]}, {"slowest": slowest}]
+    extras.append({"origin": state.origin, "time": state.time})
     if len(state.text) <= ANSWER_SIZE_MAX:
         extras.append({"value": state.whole})
     for more in extras:
@@ -108,7 +114,14 @@ def decode_host_status(payload: bytes | str) -> HostStatus | None:
         _short_string(obj.get("rollout")),
         works if isinstance(works := obj.get("works"), bool) else None,
         {name: _short_string(each) for name, each in digests.items()} if isinstance(digests, dict) else {},
+        _tally(obj.get("programs"), escape_controls(_short_string(obj.get("slowest")))),
     )
+
+
+def _tally(counts: object, slowest: str) -> Tally:
+    if not isinstance(counts, list) or [type(n) is int and 0 <= n < 2**53 for n in counts[:5]] != [True] * 5:
+        return Tally()
+    return Tally(counts[0], counts[1], counts[2], counts[3], counts[4] / 1000, slowest)
 
 
 def _short_string(obj: object) -> str:

@@ -20,7 +20,6 @@ from onevalue.health.node_status import PROBLEM_QUERY_NAME, decode_host_status
 from onevalue.store.store import Store
 
 ANSWER_TIME_MAX_S = 1.0
-"""How long to wait for the responses to one query."""
 
 PAUSE_MIN_S = 0.02
 """The first pause before lagging hosts are polled again, enough for a healthy fleet to converge. Each pause doubles."""
@@ -51,13 +50,15 @@ class FleetPoller:
             self._polling.addCallback(self._finished)
         return waiter
 
-    async def settle(self, time_max_s: float) -> None:
-        """Poll until all hosts are in sync, for at most `time_max_s`."""
-        until, backoff = self._clock.seconds() + time_max_s, Backoff(PAUSE_MIN_S, time_max_s)
+    async def settle(self, time_max_s: float, *, programs: bool = False) -> None:
+        """Poll until all hosts are in sync, and optionally their programs, for at most `time_max_s`."""
+        until = self._clock.seconds() + time_max_s
+        backoff = Backoff(PAUSE_MIN_S, time_max_s / 8 if programs else time_max_s)
         while True:
             await self.ask(min(ANSWER_TIME_MAX_S, until - self._clock.seconds()))
             hosts, pause_s = self._fleet.hosts(), backoff.failed()
-            if not (hosts.behind or hosts.silent or hosts.ahead) or self._clock.seconds() + pause_s >= until:
+            waits = hosts.behind or hosts.silent or hosts.ahead or (programs and not self._fleet.programs().is_settled)
+            if not waits or self._clock.seconds() + pause_s >= until:
                 return
             await deferLater(self._clock, pause_s)
 
@@ -85,7 +86,6 @@ class FleetPoller:
         ]
 
     def _sample(self, names: Sequence[str]) -> list[str]:
-        """Return as many random host names as fit in a query's filter."""
         sample: list[str] = []
         size = 0
         for name in self._rng.sample(names, ALL_ASKED_MAX):

@@ -1,6 +1,7 @@
 """Respond to status queries, in the format of `node_status.py`."""
 
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import EVENT_NAME
@@ -16,59 +17,50 @@ from onevalue.store.state import generation_of
 from onevalue.store.store import Change, Store
 
 
+@dataclass(kw_only=True, eq=False)
 class StatusResponder:
-    """Reports this node's state and its age, the host's problems, and the last report of a local program."""
+    seconds: Callable[[], float]
+    membership: IMembership
+    store: Store
+    replicator: Replicator
+    applied: Applied
+    journal: Journal
+    health: HealthReport
 
-    def __init__(
-        self,
-        *,
-        seconds: Callable[[], float],
-        membership: IMembership,
-        store: Store,
-        replicator: Replicator,
-        applied: Applied,
-        journal: Journal,
-        health: HealthReport,
-    ) -> None:
-        self._seconds = seconds
-        self._store = store
-        self._replicator = replicator
-        self._applied = applied
-        self._journal = journal
-        self._health = health
-        self._since_s = seconds()
-        store.observe(self._changed)
-        membership.answer_query(EVENT_NAME, self.answer)
-        membership.answer_query(PROBLEM_QUERY_NAME, self.answer_problem_query)
+    def __post_init__(self) -> None:
+        self._since_s = self.seconds()
+        self.store.observe(self._changed)
+        self.membership.answer_query(EVENT_NAME, self.answer)
+        self.membership.answer_query(PROBLEM_QUERY_NAME, self.answer_problem_query)
 
     def _changed(self, _change: Change) -> None:
-        self._since_s = self._seconds()
+        self._since_s = self.seconds()
 
     def answer(self, _payload: bytes) -> bytes:
-        """Return this node's status."""
         return encode_host_status(
-            self._store.current,
-            learning=self._replicator.learning,
-            held_s=self._seconds() - self._since_s,
-            report=self._applied.report,
-            problem=self._journal.problem,
-            warning=self._health.warning(),
-            rollout=self._applied.rollout_id,
-            works=None if self._applied.verdict is None else self._applied.verdict.ok,
-            digests={name: digest for each in self._health.digests for name, digest in each().items()},
+            self.store.current,
+            learning=self.replicator.learning,
+            held_s=self.seconds() - self._since_s,
+            report=self.applied.report,
+            problem=self.journal.problem,
+            warning=self.health.warning(),
+            rollout=self.applied.rollout_id,
+            works=None if self.applied.verdict is None else self.applied.verdict.ok,
+            digests={name: digest for each in self.health.digests for name, digest in each().items()},
+            programs=self.health.fleet.local_programs(),
         )
 
     def answer_problem_query(self, payload: bytes) -> bytes:
         """Return this node's status if it has a problem or its state's tag differs from `payload`; otherwise b""."""
-        current, report = self._store.current, self._applied.report
-        has_problem = self._journal.problem or self._health.warning() or fails_on(current, self._store.host, report)
+        current, report = self.store.current, self.applied.report
+        has_problem = self.journal.problem or self.health.warning() or fails_on(current, self.store.host, report)
         return self.answer(payload) if has_problem or self._differs(payload.decode("ascii", "replace")) else b""
 
     def _differs(self, tag: str) -> bool:
-        current = self._store.current
+        current = self.store.current
         try:
             is_ahead = generation_of(tag) < current.generation
         except RemoteProtocolError:
             return False
         # A write may have overtaken the query, which briefly puts all hosts ahead. That is not a problem.
-        return self._seconds() - self._since_s >= FOLLOWING_S if is_ahead else tag != current.tag
+        return self.seconds() - self._since_s >= FOLLOWING_S if is_ahead else tag != current.tag

@@ -33,7 +33,7 @@ from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.opening import memory_journal, open_journal
 from onevalue.web.access import Access
 from onevalue.web.security import names_of_this_host
-from onevalue.web.server.factory import connections_admitted
+from onevalue.web.server.factory import connections_admitted, spare_files
 from onevalue.web.service import WebService
 
 KEYRING_NAME = "keyring.json"
@@ -78,6 +78,7 @@ def open_world(config: NodeConfig, reactor: Reactor = None) -> World:
         host_names=names_of_this_host(),
         lag=LagProbe(reactor),
         connections_max=connections_admitted(open_files_max()),
+        spare_files=spare_files(open_files_max()),
     )
 
 

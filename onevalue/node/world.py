@@ -28,6 +28,7 @@ class World:
         save_keys: persists a changed keyring; None if it is not persisted.
         host_names: the names by which browsers may reach this host.
         connections_max: the maximum number of client connections, across all protocols.
+        spare_files: further connections that the file limit allows, for streams to programs.
     """
 
     reactor: Reactor
@@ -46,3 +47,4 @@ class World:
     lag: LagProbe
     host_names: Sequence[str] = ()
     connections_max: int = 0
+    spare_files: int = 0

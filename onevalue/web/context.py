@@ -12,6 +12,7 @@ from onevalue.document.values import VALUE_SIZE_DEFAULT
 from onevalue.health.applied import Applied
 from onevalue.health.fleet import Fleet
 from onevalue.health.poller import FleetPoller
+from onevalue.health.programs import Programs
 from onevalue.health.report import HealthReport
 from onevalue.replication import Replicator
 from onevalue.replication.signing import Signer
@@ -47,6 +48,7 @@ class Context:
     countdown: Countdown
     undo: Undo
     applied: Applied
+    programs: Programs
     signer: Signer
     clock: IReactorTime
     wall_clock: Callable[[], float]

@@ -107,6 +107,7 @@ def make_site(
     watchers = Watchers(
         reactor,
         context.store,
+        context.programs,
         traffic,
         lambda: gatherResults([each.written() for each in extensions], consumeErrors=True),
         lambda: context.replicator.learning or (context.expects_others and not context.store.current.count),

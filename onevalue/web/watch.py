@@ -4,9 +4,11 @@ Notifications fan out over several turns of the reactor, and each watcher receiv
 turn comes. A watcher therefore never sees an older state after a newer one, and rapid changes may be coalesced.
 """
 
+import secrets
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
+from urllib.parse import unquote
 
 from klein import Klein
 from twisted.internet.defer import Deferred, maybeDeferred
@@ -15,7 +17,9 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from onevalue.common.host_counts import remote_host
 from onevalue.common.scheduler import FanOut, cancel
+from onevalue.health.programs import Programs
 from onevalue.store.state import State, context_of, generation_of
 from onevalue.store.store import Store
 from onevalue.web.counters import Traffic
@@ -145,13 +149,14 @@ class Watchers:
         self,
         reactor: IReactorTime,
         store: Store,
+        programs: Programs,
         traffic: Traffic,
         written: Callable[[], Deferred[Any]],
         is_outdated: Callable[[], bool],
         catch_up: Callable[[], Awaitable[object]] | None = None,
     ) -> None:
         self._reactor = reactor
-        self._store = store
+        self._store, self._programs = store, programs
         self._traffic = traffic
         self._written = written
         self._is_outdated, self._catch_up = is_outdated, catch_up
@@ -179,9 +184,16 @@ class Watchers:
 
         def begin(_: object = None) -> bytes | Deferred[bytes]:
             preamble = PREAMBLE + (named_event("rebuilt", b"{}") if self._lacks_held(request) else b"")
+            if (name := request.getHeader(b"OneValue-Program")) is not None:
+                preamble += named_event("receipts", (stream_id := secrets.token_hex(8)).encode())
             if is_true(request.args, "files"):
-                return self._stream(request, lambda: FileStream(request, preamble, newest, self._written))
-            return self.stream(request, preamble, [newest], [newest.known_to(request)])
+                ended = self._stream(request, lambda: FileStream(request, preamble, newest, self._written))
+            else:
+                ended = self.stream(request, preamble, [newest], [newest.known_to(request)])
+            if name is not None and isinstance(ended, Deferred):
+                self._programs.connect(stream_id, unquote(name), remote_host(request.getClientAddress()) or "")
+                request.notifyFinish().addBoth(lambda _: self._programs.disconnect(stream_id))
+            return ended
 
         if self._catch_up is not None and self._lacks_held(request):
             return maybeDeferred(self._catch_up).addCallback(begin)

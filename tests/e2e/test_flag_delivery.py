@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import sys
 
@@ -51,6 +52,18 @@ async function check() {
 client.addHandler(ProviderEvents.ConfigurationChanged, check);
 setInterval(check, 20);
 """
+# The child of a fork must not keep its parent's stream open.
+CLIENT = """
+import os, sys, time, onevalue
+flags = onevalue.Nodes(sys.argv[1:2]).watch(name="billing")
+flags.value
+if not os.fork():
+    os.closerange(0, 3)
+    while os.path.exists("keep"):
+        time.sleep(0.1)
+    os._exit(0)
+time.sleep(600)
+"""
 INVALID = {"state": "ENABLED", "variants": {"on": True}, "defaultVariant": "missing", "targeting": {"nonsense": []}}
 
 
@@ -81,6 +94,34 @@ class Fleet:
         await self.write("/v1/value?force=true", {"shop": {"step": name}, **other_keys})
         await self.prints(f"{name} off")
 
+    async def counts(self, **expected):
+        """Wait for these counts at the peer, which serves no program itself. Return its report."""
+
+        async def report():
+            fleet = (await self.peer.call("GET", "/v1/fleet?within=0.3")).json()
+            assert fleet["programs"].items() >= expected.items(), fleet["programs"]
+            return fleet
+
+        return await eventually(report, SEEN_WITHIN_S, f"the programs are counted as {expected}")
+
+    async def stop_and_resume(self, client):
+        """Stop all programs during a write. Each is named in turn, until it resumes or exits."""
+        python, javascript = self.programs
+        await self.counts(connected=3, have=3)
+        for program in (python, javascript, client):
+            program.signal("STOP")
+        await self.write("/v1/value", {"shop": {"step": "resumed"}})
+        stopped = {"checkout-api": python, "grpc-node-js": javascript, "billing": client}
+        while stopped:
+            fleet = await self.counts(overdue=len(stopped))
+            name = re.search(r"; (\S+) on \S+ is \d+ s behind", fleet["programs"]["text"])[1]
+            assert any(name in problem["text"] for problem in fleet["health"]["troubles"])
+            program = stopped.pop(name)
+            program.signal("KILL" if program is client else "CONT")
+        fleet = await self.counts(connected=2, have=2, disconnected=1)
+        assert not [each for each in fleet["health"]["troubles"] if "behind" in each["text"]]
+        await self.prints("resumed off")
+
     async def start_while_the_peer_is_paused(self, node):
         """Let the programs connect before the node can synchronize."""
         file = node.folder / f"{node.name}.flags"
@@ -105,6 +146,7 @@ def settings(folder, *, tls):
     """Return the value of --flagd, and the environment of the programs."""
     host = free_address()
     environ = {"PATH": os.environ["PATH"], "FLAGD_RESOLVER": "in-process", "FLAGD_HOST": host}
+    environ["FLAGD_PROVIDER_ID"] = "checkout-api"
     environ |= {"FLAGD_RETRY_BACKOFF_MS": "100", "FLAGD_RETRY_BACKOFF_MAX_MS": "200", "FLAGD_DEADLINE_MS": "30000"}
     if not tls:
         return host, environ
@@ -136,6 +178,14 @@ async def test_running_programs_never_get_a_wrong_answer(sandbox, tls):
         await fleet.prints("start on")
         await fleet.write("/v1/value", {"shop": {"checkout": False}})
         await fleet.prints("start off")
+
+        (keep := sandbox.folder / "keep").touch()
+        client = Process("client", [sys.executable, "-c", CLIENT, first.url], dict(os.environ), sandbox.folder)
+        try:
+            await fleet.stop_and_resume(client)
+        finally:
+            keep.unlink()
+            await client.kill()
 
         await first.kill()
         await fleet.start_while_the_peer_is_paused(second)

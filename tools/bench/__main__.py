@@ -12,7 +12,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
-from tools.bench import checks, flag_delivery, footprint, latency, peers, throughput
+from tools.bench import checks, flag_delivery, footprint, latency, peers, receipts, throughput
 from tools.bench.tables import with_tables
 
 PAGE = Path(__file__).parents[2] / "docs" / "benchmarks.md"
@@ -27,6 +27,7 @@ BENCHMARKS: dict[str, Callable[..., str]] = {
     "delivery": latency.delivery,
     "programs": flag_delivery.programs,
     "fanout": flag_delivery.fanout,
+    "receipts": receipts.receipts,
     "footprint": footprint.footprint,
 }
 """By option name. Each takes a scratch directory and `quick`, and returns a Markdown table."""

@@ -86,7 +86,7 @@ def fanout(directory: Path, *, quick: bool) -> str:
     with cluster(1, directory) as [plain], cluster(1, directory, flagd_port=FLAGD_PORT) as [node]:
         for each in (plain, node):
             each.request("PUT", "/v1/value", SMALL)
-        with watchers(plain, STREAMS) as watching, streams(node, FLAGD_PORT, _request(), STREAMS, size) as syncing:
+        with watchers(plain, STREAMS) as watching, streams(node, FLAGD_PORT, sync_request(), STREAMS, size) as syncing:
             rounds = [  # alternate, so that other load on the machine affects both
                 (fan_out_ms(plain, watching, value, len(SMALL)), fan_out_ms(node, syncing, value, size))
                 for value in range(1, 4 if quick else 16)
@@ -135,7 +135,7 @@ def _arrivals_s(selector: selectors.BaseSelector, value: int) -> dict[str, float
     return arrivals_s
 
 
-def _request() -> bytes:
+def sync_request() -> bytes:
     """Return a SyncFlags call whose flow control windows never need an update."""
     client = H2Connection()
     client.initiate_connection()

@@ -96,7 +96,7 @@ def watchers(node: Server, count: int) -> AbstractContextManager[selectors.BaseS
 
 @contextmanager
 def streams(node: Server, port: int, request: bytes, count: int, size: int) -> Iterator[selectors.BaseSelector]:
-    """Send a request on `count` connections, and read a document of `size` bytes from each."""
+    """Send a request on `count` connections, and read a document of `size` bytes from each, unless that is 0."""
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     with selectors.DefaultSelector() as selector, ExitStack() as stack:
@@ -104,7 +104,8 @@ def streams(node: Server, port: int, request: bytes, count: int, size: int) -> I
             watcher = stack.enter_context(socket.create_connection((node.host, port), timeout=TIMEOUT_S))
             watcher.sendall(request)
             selector.register(watcher, selectors.EVENT_READ, watcher)
-        _receive_event(selector, size)
+        if size:
+            _receive_event(selector, size)
         yield selector
 
 

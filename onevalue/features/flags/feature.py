@@ -36,7 +36,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     if config.flagd is not None:
         from onevalue.features.flags.sync_server import SyncService
 
-        server = SyncService(config, world, parts.store, health, gate.freshness)
-        built = replace(built, services=[server], connections_max=server.connections_max, clients=server.figures)
-        built = replace(built, exposure=server.exposure)
+        server = SyncService(config, world, parts, health, gate.freshness)
+        built = replace(built, services=[server], clients=server.figures, exposure=server.exposure)
+        built = replace(built, connections_max=server.connections_max - world.spare_files)
     return replace(built, copies=[gate], gauges=lambda: {name: read() for name, read in gauges.items()})

@@ -2,6 +2,8 @@
 
 A `SyncFlags` stream never ends with the status OK, after which the Node.js provider would not reconnect. A call that
 cannot be served yet waits without a response, because providers pause for seconds after any error.
+
+A PING follows each document. Clients process frames in order, so its acknowledgement is a receipt for that document.
 """
 
 from collections.abc import Sequence
@@ -19,6 +21,7 @@ from h2.settings import SettingCodes, Settings
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.features.flags.grpc_messages import parse_request
+from onevalue.health.programs import Programs, Version
 
 METHODS: Final = ("SyncFlags", "FetchAllFlags")
 
@@ -38,7 +41,6 @@ WAIT_TIME_MAX_S: Final = 5.0
 """Time for a call to send its request and get flags, and for a connection without an authorized call to make one."""
 
 READ_TIME_MAX_S: Final = 30.0
-"""Time for a client to read one document."""
 
 _NOTHING: Final = memoryview(b"")
 _PATHS: Final = {f"/flagd.sync.v1.FlagSyncService/{method}".encode(): method for method in METHODS}
@@ -64,22 +66,27 @@ class Call:
     Attributes:
         request: the request so far; None once it is complete and authorized.
         document: the response message that was begun last, of which `unsent` is the rest.
+        version: the newest version whose export is `document`.
+        pinged: the version that the call's only unacknowledged PING confirms.
     """
 
     stream_id: int
-    peer: str
+    name: str
     method: str
     selector: str
     authorization: Sequence[bytes] = field(repr=False)
     deadline_s: float
-    provider_id: str = ""
     request: bytes | None = b""
     document: bytes = b""
     unsent: memoryview = _NOTHING
+    version: Version | None = None
+    pinged: Version | None = None
+    needs_ping: bool = False
 
 
 class Server(Protocol):
     requests: dict[str, int]
+    programs: Programs
 
     def document(self, selector: str) -> bytes | None:
         """Return the response message with the newest flags; None while the node must not export any."""
@@ -102,10 +109,10 @@ class SyncConnection:
         is_closed: whether to close the socket after the remaining data.
     """
 
-    def __init__(self, server: Server, peer: str, now: float) -> None:
+    def __init__(self, server: Server, peer: str, now: float, host: str = "") -> None:
         self.calls: dict[int, Call] = {}
         self.is_closed = False
-        self._server, self._peer = server, peer
+        self._server, self._peer, self._host = server, peer, host
         self._allowance_size, self._received_s, self._active_s = float(INPUT_BURST_SIZE), now, now
         self._h2 = _H2Connection(H2Configuration(client_side=False))
         limits = {SettingCodes.MAX_CONCURRENT_STREAMS: CALLS_MAX, SettingCodes.MAX_HEADER_LIST_SIZE: HEADERS_SIZE_MAX}
@@ -161,13 +168,19 @@ class SyncConnection:
             self._end(call, Status.UNAVAILABLE, "the node is closing this connection")
         self._go_away(ErrorCodes.NO_ERROR)
 
+    def connection_lost(self) -> None:
+        self.is_closed = True
+        while self.calls:
+            self._server.programs.disconnect(self.calls.popitem()[1])
+
     def _handle_events(self, received: Sequence[events.Event], now: float) -> None:
         # h2 has already processed all of these events, so nothing may be sent on a stream that a later one closes.
         reset = {event.stream_id for event in received if isinstance(event, events.StreamReset)}
         if any(isinstance(event, events.ConnectionTerminated) for event in received):
             self._go_away(ErrorCodes.NO_ERROR)
             return
-        self.calls = {stream_id: call for stream_id, call in self.calls.items() if stream_id not in reset}
+        for stream_id in reset & self.calls.keys():
+            self._server.programs.disconnect(self.calls.pop(stream_id))
         for event in received:
             match event:
                 case events.RequestReceived() if event.stream_id not in reset:
@@ -180,13 +193,17 @@ class SyncConnection:
                             self._refuse(call, Status.INVALID_ARGUMENT, f"the request exceeds {REQUEST_SIZE_MAX} bytes")
                 case events.StreamEnded() if event.stream_id in self.calls:
                     self._admit(self.calls[event.stream_id], now)
+                case events.PingAckReceived() if (call := self.calls.get(int.from_bytes(event.ping_data))) is not None:
+                    self._server.programs.confirm(call, call.pinged)
+                    call.pinged = None
 
     def _begin_call(self, event: events.RequestReceived, now: float) -> None:
         headers = dict(event.headers)
         method = _PATHS.get(headers.get(b":path", b""), "")
         selector = headers.get(b"flagd-selector", b"").decode(errors="replace")
         authorization = [value for name, value in event.headers if name == b"authorization"]
-        call = Call(event.stream_id, self._peer, method, selector, authorization, now + WAIT_TIME_MAX_S)
+        name = headers.get(b"user-agent", b"").partition(b"/")[0].decode(errors="replace")  # Node.js has no provider_id
+        call = Call(event.stream_id, name, method, selector, authorization, now + WAIT_TIME_MAX_S)
         self.calls[call.stream_id] = call
 
     def _admit(self, call: Call, now: float) -> None:
@@ -196,21 +213,31 @@ class SyncConnection:
             self._refuse(call, Status.UNAUTHENTICATED, _TOKEN_REQUIRED)
         else:
             try:
-                call.provider_id, selector = parse_request(call.request or b"")
+                provider_id, selector = parse_request(call.request or b"")
             except RemoteProtocolError as error:
                 self._refuse(call, Status.INVALID_ARGUMENT, str(error))
                 return
             call.selector, call.request, self._active_s = call.selector or selector, None, now
+            call.name = provider_id or call.name
             self._server.requests[call.method] += 1
 
     def _begin_document(self, call: Call, now: float) -> None:
         document = self._server.document(call.selector)
         if document is None:
             return
+        programs = self._server.programs
         if not call.document:
             self._h2.send_headers(call.stream_id, _RESPONSE_HEADERS)
+            if call.method == "SyncFlags":
+                programs.connect(call, call.name, self._host)
+                programs.confirm(call)
+        if call.needs_ping and call.pinged is None:
+            self._ping(call)
+        call.version = programs.version
         if document != call.document:
             call.unsent, call.deadline_s = memoryview(document), now + READ_TIME_MAX_S
+        elif call.pinged is None:
+            programs.confirm(call, call.version)
         call.document = document  # even if equal, so that all streams share one copy
 
     def _continue_document(self, call: Call, now: float) -> None:
@@ -226,13 +253,21 @@ class SyncConnection:
         call.unsent, call.deadline_s, self._active_s = _NOTHING, inf, now
         if call.method == "FetchAllFlags":
             self._end(call, Status.OK, "")
+        elif call.pinged is None:
+            self._ping(call)
+        else:
+            call.needs_ping = True
+
+    def _ping(self, call: Call) -> None:
+        self._h2.ping(call.stream_id.to_bytes(8))
+        call.pinged, call.needs_ping = call.version, False
 
     def _refuse(self, call: Call, status: Status, why: str, event: str = "refused") -> None:
         self._server.report(event, self._peer, why)
         self._end(call, status, why)
 
     def _end(self, call: Call, status: Status, why: str) -> None:
-        del self.calls[call.stream_id]
+        self._server.programs.disconnect(self.calls.pop(call.stream_id))
         if call.unsent:  # trailers must not follow half a message
             self._h2.reset_stream(call.stream_id, ErrorCodes.CANCEL)
         else:
@@ -242,6 +277,5 @@ class SyncConnection:
 
     def _go_away(self, code: int) -> None:
         if not self.is_closed:
-            self.is_closed = True
-            self.calls.clear()
+            self.connection_lost()
             self._h2.close_connection(code)

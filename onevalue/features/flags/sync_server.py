@@ -11,6 +11,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from onevalue.common.early_ports import EarlyPorts
+from onevalue.common.host_counts import remote_host
 from onevalue.common.scheduler import FanOut, cancel
 from onevalue.common.services import ClientConnection, ClientsService, readable_address, share_of
 from onevalue.document.flag_export import Export
@@ -21,35 +22,33 @@ from onevalue.features.flags.sync_protocol import METHODS, READ_TIME_MAX_S, Sync
 from onevalue.node.config import NodeConfig
 from onevalue.node.http_endpoint import endpoint_of
 from onevalue.node.world import World
-from onevalue.store.store import Store
+from onevalue.web.context import Context
 
 SELECTORS_MAX: Final = 256
 """Selectors whose documents are cached. Each holds a subtree of one export."""
 
 TICK_S: Final = 1.0
-"""The interval at which the deadlines of all connections are checked."""
 
 EVENTS: Final = ("refused", "withheld", "malformed", "clients_refused", "clients_too_slow")
 
 
 @implementer(IProtocolNegotiationFactory)
 class SyncService(ClientsService):
-    """Pushes this host's flags to flagd's in-process providers."""
-
     name = "flagd"
     meaning = "flagd sync protocol"
 
-    def __init__(self, config: NodeConfig, world: World, store: Store, health: FlagHealth, gate: Freshness) -> None:
+    def __init__(self, config: NodeConfig, world: World, parts: Context, health: FlagHealth, gate: Freshness) -> None:
         assert config.flagd is not None, "the option is set"
         endpoint = endpoint_of(EarlyPorts(world.reactor), config.flagd.description)
-        super().__init__(world.reactor, endpoint, share_of(world.connections_max), EVENTS)
+        super().__init__(world.reactor, endpoint, share_of(world.connections_max) + world.spare_files, EVENTS)
+        self.programs = parts.programs
         self.requests = dict.fromkeys(METHODS, 0)
         self._address, self._health, self._freshness = config.flagd, health, gate
         self._access, self._anonymous = world.access, config.flagd_anonymous
         self._export: Export | None = None  # the source of `_documents`
         self._next_tick: IDelayedCall | None = None
         self._fan_out: FanOut[Connection] = FanOut(world.reactor, self.connections.values, Connection.flush)
-        store.observe(lambda _: self._fan_out.notify() if self.connections else None)
+        parts.store.observe(lambda _: self._fan_out.notify() if self.connections else None)
         gate.became_fresh.connect(self._fan_out.notify)
         world.access.changed.connect(self._tokens_changed)
 
@@ -113,7 +112,7 @@ class Connection(ClientConnection):
 
     def connectionMade(self) -> None:
         service, peer = self._service, self.transport.getPeer()
-        self._sync = SyncConnection(service, readable_address(peer), service.reactor.seconds())
+        self._sync = SyncConnection(service, readable_address(peer), service.reactor.seconds(), remote_host(peer) or "")
         if service.admits(peer):
             self._register(service, self._sync)
             self.flush()
@@ -128,6 +127,7 @@ class Connection(ClientConnection):
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:  # noqa: ARG002  # Protocol's signature
         self._blocked_s = -inf
+        self._sync.connection_lost()
         self._unregister(self._service, self._sync)
 
     def pauseProducing(self) -> None:

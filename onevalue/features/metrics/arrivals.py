@@ -12,11 +12,7 @@ _FRESH = (Source.EVENT, Source.NOTIFY, Source.ANTI_ENTROPY)
 
 
 class Arrivals:
-    """Counts accepted states and measures their propagation delay.
-
-    Args:
-        store: holds the value.
-        wall_clock: returns Unix time.
+    """Counts accepted states, and measures their propagation delay.
 
     Attributes:
         merges: the number of accepted states by source; local writes have `Source.SET`.

@@ -4,7 +4,7 @@
 """
 
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
@@ -43,8 +43,6 @@ Family = GaugeMetricFamily | CounterMetricFamily
 
 
 class Exposition(Collector):
-    """Renders the metrics of a node and its process."""
-
     def __init__(self, context: Context, http: HttpParts, arrivals: Arrivals) -> None:
         self._context = context
         self._http = http
@@ -98,23 +96,15 @@ class OwnProcess(ProcessCollector):
 
 def _value(context: Context, changed: State) -> Iterator[Metric]:
     state = context.store.current
-    info = {"name": context.name, "version": context.version}
-    yield _rows(
-        GaugeMetricFamily("onevalue_info", "Name and version of this node.", labels=list(info)), [([*info.values()], 1)]
-    )
+    info = GaugeMetricFamily("onevalue_info", "Name and version of this node.", labels=["name", "version"])
+    yield _rows(info, [([context.name, context.version], 1)])
     yield _gauge("onevalue_value_generation", "The generation of the value that this node holds.", state.generation)
     if state.time:  # 0 for the initial value, and for the original Go program, which sends no time
-        yield _gauge(
-            "onevalue_value_written_timestamp_seconds",
-            "When the value was written, by the clock of the node that wrote it.",
-            state.time,
-        )
+        meaning = "When the value was written, by the clock of the node that wrote it."
+        yield _gauge("onevalue_value_written_timestamp_seconds", meaning, state.time)
     if changed.time:
-        yield _gauge(
-            "onevalue_value_changed_timestamp_seconds",
-            "When a write last changed the value, by the clock of the node that accepted it.",
-            changed.time,
-        )
+        meaning = "When a write last changed the value, by the clock of the node that accepted it."
+        yield _gauge("onevalue_value_changed_timestamp_seconds", meaning, changed.time)
     yield _gauge("onevalue_value_size_bytes", "Size of the value as JSON.", len(state.text))
     if isinstance(state.value, int | float):
         yield _gauge("onevalue_value_number", "The value, if it is a number, true or false.", state.value)
@@ -131,16 +121,11 @@ def _value(context: Context, changed: State) -> Iterator[Metric]:
 
 
 def _writes(context: Context, arrivals: Arrivals) -> Iterator[Metric]:
-    writes = CounterMetricFamily("onevalue_writes", "Writes at this node, by result.", labels=["result"])
-    yield _rows(writes, (([result], count) for result, count in context.writer.results.items()))
-    merges = CounterMetricFamily("onevalue_merges", "States accepted from other nodes, by source.", labels=["source"])
-    others = [source for source in Source if source is not Source.SET]
-    yield _rows(merges, (([source.value], arrivals.merges[source]) for source in others))
-    yield _histogram(
-        "onevalue_spread_seconds",
-        "Time from a write at another node to its arrival here, by the wall clocks of the two hosts.",
-        arrivals.delays,
-    )
+    yield _counters("onevalue_writes", "Writes at this node, by result.", "result", context.writer.results)
+    merges = {source.value: count for source, count in arrivals.merges.items() if source is not Source.SET}
+    yield _counters("onevalue_merges", "States accepted from other nodes, by source.", "source", merges)
+    meaning = "Time from a write at another node to its arrival here, by the wall clocks of the two hosts."
+    yield _histogram("onevalue_spread_seconds", meaning, arrivals.delays)
 
 
 def _members(context: Context, figures: EngineFigures) -> Iterator[Metric]:
@@ -156,13 +141,14 @@ def _members(context: Context, figures: EngineFigures) -> Iterator[Metric]:
     )
     here = sum(problem.here for problem in health.problems)
     yield _rows(problems, [(["here"], here), (["elsewhere"], len(health.problems) - here)])
+    tally = context.programs.tally()
+    yield _gauge("onevalue_programs", "Programs that confirm the values that this node streams.", tally.connected)
+    yield _gauge("onevalue_programs_overdue", "Programs that have not confirmed a change for 5 s.", tally.overdue)
+    yield _gauge("onevalue_programs_disconnected", "Programs that left in the last 5 minutes.", tally.disconnected)
     suspects = sum(m.suspect for m in members)
     yield _gauge("onevalue_members_suspect", "Members that are alive, but suspected to have failed.", suspects)
-    yield _gauge(
-        "onevalue_members_lost",
-        "Members that failed long ago, and that this node still tries to reach.",
-        len(membership.lost()),
-    )
+    lost = len(membership.lost())
+    yield _gauge("onevalue_members_lost", "Members that failed long ago, which this node still tries to reach.", lost)
     isolated = context.health.isolated() is not None
     yield _gauge("onevalue_isolated", "1 if this node has lost contact with all of its peers.", isolated)
     contact_s = membership.last_contact_s()
@@ -195,14 +181,11 @@ def _packets(figures: EngineFigures) -> Iterator[Metric]:
 def _events(context: Context, figures: EngineFigures) -> Iterator[Metric]:
     replicator = context.replicator.counters
     counters = {**figures.counters, **replicator}
-    malformed = CounterMetricFamily("onevalue_malformed", "Messages that could not be read, by kind.", labels=["kind"])
-    yield _rows(malformed, (([kind], counters[kind]) for kind in MALFORMED if kind in counters))
-    for name, meaning, events in (
-        ("onevalue_gossip_events", "Other gossip events.", figures.counters),
-        ("onevalue_exchange_events", "Other replication events.", replicator),
-    ):
-        family = CounterMetricFamily(name, meaning, labels=["event"])
-        yield _rows(family, (([event], count) for event, count in events.items() if event not in DEDICATED))
+    malformed = {kind: counters[kind] for kind in MALFORMED if kind in counters}
+    yield _counters("onevalue_malformed", "Messages that could not be read, by kind.", "kind", malformed)
+    for name, kind, events in (("gossip", "gossip", figures.counters), ("exchange", "replication", replicator)):
+        others = {event: count for event, count in events.items() if event not in DEDICATED}
+        yield _counters(f"onevalue_{name}_events", f"Other {kind} events.", "event", others)
 
 
 def _journal(context: Context) -> Iterator[Metric]:
@@ -210,9 +193,8 @@ def _journal(context: Context) -> Iterator[Metric]:
     if status["kind"] == "none":
         return
     yield _gauge("onevalue_journal_healthy", "1 if the last transaction succeeded.", context.journal.problem is None)
-    yield _gauge(
-        "onevalue_journal_behind", "1 if some states from other nodes are not on disk yet.", bool(status["behind"])
-    )
+    behind = bool(status["behind"])
+    yield _gauge("onevalue_journal_behind", "1 if some states from other nodes are not on disk yet.", behind)
     yield _gauge("onevalue_journal_waiting", "Writes waiting for a transaction.", _number(status["waiting"]))
     yield CounterMetricFamily("onevalue_journal_failures", "Transactions that failed.", _number(status["failures"]))
     times = context.journal.commit_times
@@ -231,19 +213,11 @@ def _http(traffic: Traffic, served: Served) -> Iterator[Metric]:
     yield _rows(responses, (([method, route, str(code)], count) for method, route, code, count in served.rows()))
     for name, count, meaning in (
         ("requests_remembered", traffic.requests_remembered, "Reads served from the response cache."),
-        (
-            "requests_refused",
-            traffic.requests_refused,
-            "Requests rejected as malformed, too large or too slow.",
-        ),
+        ("requests_refused", traffic.requests_refused, "Requests rejected as malformed, too large or too slow."),
         ("requests_expired", traffic.requests_expired, "Requests rejected for not completing in time."),
         ("requests_denied", traffic.requests_denied, "Requests denied with 401, 403 or 421 before routing."),
         ("errors", traffic.errors, "Unexpected errors; see the log."),
-        (
-            "connections_refused",
-            traffic.connections_refused,
-            "Connections rejected at the connection limit.",
-        ),
+        ("connections_refused", traffic.connections_refused, "Connections rejected at the connection limit."),
         ("watchers_refused", traffic.watchers_refused, "Rejected streams and long polls."),
     ):
         yield CounterMetricFamily(f"onevalue_http_{name}", meaning, count)
@@ -267,10 +241,12 @@ def _clients(figures: ClientFigures) -> Iterator[Metric]:
     server, meaning = figures.server, figures.meaning
     yield _gauge(f"onevalue_{server}_clients", f"Connected {meaning} clients.", figures.clients)
     yield _gauge(f"onevalue_{server}_clients_max", f"Maximum number of {meaning} clients.", figures.clients_max)
-    requests = CounterMetricFamily(f"onevalue_{server}_requests", "Requests by command.", labels=["command"])
-    yield _rows(requests, (([command], count) for command, count in figures.requests.items()))
-    events = CounterMetricFamily(f"onevalue_{server}_events", f"Other {meaning} events.", labels=["event"])
-    yield _rows(events, (([event], count) for event, count in figures.events.items()))
+    yield _counters(f"onevalue_{server}_requests", "Requests by command.", "command", figures.requests)
+    yield _counters(f"onevalue_{server}_events", f"Other {meaning} events.", "event", figures.events)
+
+
+def _counters(name: str, meaning: str, label: str, counts: Mapping[str, int]) -> Metric:
+    return _rows(CounterMetricFamily(name, meaning, labels=[label]), (([key], count) for key, count in counts.items()))
 
 
 def _gauge(name: str, meaning: str, value: float) -> Metric:
@@ -278,7 +254,6 @@ def _gauge(name: str, meaning: str, value: float) -> Metric:
 
 
 def _rows(family: Family, rows: Iterable[tuple[Sequence[str], float]]) -> Metric:
-    """Add a sample to a metric family for each row of label values, and return the family."""
     for labels, count in rows:
         family.add_metric(labels, count)
     return family

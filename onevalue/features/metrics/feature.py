@@ -11,11 +11,9 @@ from onevalue.web.openapi.schemas import Description
 
 
 def feature(_config: NodeConfig, _world: World, _parts: Parts) -> Feature:
-    """Add the /metrics route."""
     return Feature(routes=lambda context, http: [MetricsRoutes(context, http)], description=description)
 
 
 def description() -> Description:
-    """Return the OpenAPI description of the route."""
     read = operation("GET /metrics", "readMetrics", "Read the Prometheus metrics", text_answer("the metrics"))
     return Description(operations=[read])

@@ -25,19 +25,15 @@ EXPOSITION = "onevalue.features.metrics.exposition"
 
 
 class MetricsRoutes:
-    """GET /metrics."""
-
     def __init__(self, context: Context, http: HttpParts) -> None:
         self._context = context
         self._http = http
         self._arrivals = Arrivals(context.store, context.wall_clock)
 
     def add_to(self, app: Klein) -> None:
-        """Register the route on `app`."""
         app.route("/metrics", methods=["GET"])(self.metrics)
 
     async def metrics(self, request: IRequest) -> bytes:
-        """Respond with all metrics, in the text format that the client prefers."""
         if EXPOSITION not in sys.modules:
             await self._in_thread(partial(import_module, EXPOSITION))
         accept = request.requestHeaders.getRawHeaders(b"Accept", [b""])[-1].decode("latin-1")
@@ -48,7 +44,6 @@ class MetricsRoutes:
         return body
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
-        """Run `work` in a thread, and return its result."""
         clock = self._context.clock
         if not IReactorThreads.providedBy(clock):  # a fake clock in tests
             return work()

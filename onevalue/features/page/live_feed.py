@@ -20,6 +20,7 @@ from onevalue.common.scheduler import cancel
 from onevalue.features.page.poll_schedule import PollSchedule
 from onevalue.features.page.topics import HISTORY_SENT_MAX, LiveTopics, RecentEvents, RecentStates, serialize_node
 from onevalue.health.fleet import ALL_ASKED_MAX
+from onevalue.health.poller import ANSWER_TIME_MAX_S
 from onevalue.store.crdt.attribution import as_news, changes_of_others
 from onevalue.store.journal.records import HistoryEntry
 from onevalue.store.state import State
@@ -175,6 +176,8 @@ class LiveFeed:
         await deferLater(self._context.clock, 0, lambda: None)
         while self._touched:
             topics, self._touched = self._touched, {}
+            if self._hosts in topics and not self._context.programs.tally().is_settled:
+                self._touched[self._hosts] = None  # receipts have no observer
             for topic in topics:
                 event = await Deferred.fromCoroutine(self._event_of(topic)).addErrback(self._log_failure, topic)
                 if event not in (None, topic.event):
@@ -228,8 +231,7 @@ class LiveFeed:
         else:
             self._add_event("disk", f"the disk is not writable: {problem}")
 
-    # Polling the hosts
-    # -------------------------------------------------------------------------------------------------
+    # Polling the hosts ----------------------------------------------------------------------------------------------
 
     def _settle(self) -> None:
         if not self._recent.pending:
@@ -248,13 +250,20 @@ class LiveFeed:
     def _poll(self) -> None:
         self._next_poll = None
         self._schedule.asked(self._context.now)
-        self._polling = self._context.inquiry.ask()
+        self._polling = Deferred.fromCoroutine(self._ask())
         self._polling.addErrback(lambda failure: failure.trap(CancelledError)).addCallback(self._poll_ended)
+
+    async def _ask(self) -> None:
+        await self._context.inquiry.ask()
+        if not self._context.fleet.programs().is_settled:
+            self._touch(self._hosts)
+            await self._context.inquiry.settle(ANSWER_TIME_MAX_S, programs=True)
 
     def _poll_ended(self, _: object) -> None:
         self._polling = None
         self._settle()
-        self._schedule.ended(self._context.now, all_in_sync=not self._recent.pending)
+        is_settled = not self._recent.pending and self._context.fleet.programs().is_settled
+        self._schedule.ended(self._context.now, all_in_sync=is_settled)
         if self._pages:
             self._arm()
             self._touch(self._hosts)

@@ -1,4 +1,4 @@
-"""Decide when the page polls the hosts for their state."""
+"""Decide when the page polls the hosts: soon after a change, and again while some are behind."""
 
 from math import inf
 
@@ -13,8 +13,6 @@ ASK_INTERVAL_S = 10.0
 
 
 class PollSchedule:
-    """Schedules a poll soon after a change, and again while some hosts are behind."""
-
     def __init__(self) -> None:
         self._asked_at = -inf
         self._wanted_at = inf

@@ -134,14 +134,11 @@ class RecentStates:
 
 
 EVENTS_MAX = 20
-"""The number of events kept; the oldest is dropped."""
 
 TEXT_SHOWN_MAX = 300
 
 
 class RecentEvents:
-    """A ring buffer of recent events, each with its time, kind, text, and number of consecutive repeats."""
-
     def __init__(self) -> None:
         self._ring: deque[dict[str, object]] = deque(maxlen=EVENTS_MAX)
 

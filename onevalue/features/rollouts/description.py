@@ -1,7 +1,6 @@
 """The OpenAPI description of rollouts."""
 
 from onevalue.features.rollouts.routes import ETAG, ID
-from onevalue.store.heartbeats import STATES
 from onevalue.web.openapi.components import CREDIT, answer
 from onevalue.web.openapi.document import operation
 from onevalue.web.openapi.schemas import (
@@ -15,7 +14,6 @@ from onevalue.web.openapi.schemas import (
     listed,
     record,
     ref,
-    words,
 )
 
 
@@ -87,16 +85,8 @@ def description() -> Description:
                 answer("the report as stored", ref("Report")),
                 body="Report",
             ),
-            operation(
-                "POST /v1/heartbeat",
-                "reportHeartbeat",
-                "Report every 10 s whether a program that watches the value is making progress",
-                answer("an empty object", OBJECT),
-                body="Heartbeat",
-            ),
         ],
         schemas={
-            "Heartbeat": fields({"id": NAME, "program": NAME, "state": words(STATES)}, {}),
             "Stage": fields(
                 {"on": hosts, "next": OBJECT},
                 {"id": rollout_id, "old": {**OBJECT, "description": "the value that `next` is based on; needs `id`"}},

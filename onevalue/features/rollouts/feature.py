@@ -3,7 +3,6 @@
 from functools import partial
 
 from onevalue.features.rollouts.description import description
-from onevalue.features.rollouts.heartbeats import Heartbeats
 from onevalue.features.rollouts.routes import RolloutRoutes
 from onevalue.features.rollouts.service import AutoRollback
 from onevalue.node.assembly import Parts
@@ -20,7 +19,7 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
     rollback = AutoRollback(reactor=world.reactor, store=parts.store, writer=parts.writer, applied=parts.applied)
     return Feature(
         services=[rollback],
-        routes=lambda context, http: [RolloutRoutes(context, http.writes, world.wall_clock), Heartbeats(context)],
+        routes=lambda context, http: [RolloutRoutes(context, http.writes, world.wall_clock)],
         status=partial(status, parts.store),
         gauges=lambda: {"onevalue_rollout_hosts": (HOSTS, len(hosts_of(parts.store) or ()))},
         description=description,

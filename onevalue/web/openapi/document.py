@@ -276,7 +276,15 @@ def _operations() -> list[Operation]:
             "tellFleet",
             "Poll all hosts, and report the fleet's health",
             answer("the hosts, unhealthy ones first", ref("Fleet")),
-            parameters=("within",),
+            parameters=("within", "programs"),
+        ),
+        operation(
+            "POST /v1/heartbeat",
+            "reportHeartbeat",
+            "Confirm the state that a stream delivered (`tag`), or report a watcher's progress (`program`, `state`)",
+            answer("an object; after a receipt, `pause_s` is the time to wait before the next", OBJECT),
+            (409,),
+            body="Heartbeat",
         ),
         operation(
             "GET /v1/targets",

@@ -10,6 +10,7 @@ from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_MAX, VALUE_MIN
 from onevalue.gossip.serf.filters import FILTERS_MAX
 from onevalue.gossip.serf.own_queries import RELAY_FACTOR_MAX
 from onevalue.health.hosts import CONDITIONS
+from onevalue.health.progress import STATES
 from onevalue.replication.sync_messages import STATE_SENT_SIZE_MAX
 from onevalue.store.state import AUTHOR_SIZE_MAX, GENERATION_MAX, MESSAGE_SIZE_MAX, ORIGIN_LENGTH_MAX
 from onevalue.store.store import Source
@@ -383,6 +384,7 @@ def _cluster(feature_fields: Part) -> Part:
 
 
 def _bodies() -> Part:
+    progress = fields({"id": NAME, "program": NAME, "state": words(STATES)}, {})
     payload: Part = {"payload": TEXT, "payload_base64": BASE64}
     both_payloads = record({"payload": TEXT, "payload_base64": TEXT})
     relays: Part = {"relay_factor": number(0, RELAY_FACTOR_MAX)}
@@ -398,6 +400,7 @@ def _bodies() -> Part:
     }
     event_name: Part = {**NAME, "not": {"const": EVENT_NAME}, "description": f"{EVENT_NAME} is reserved"}
     return {
+        "Heartbeat": {"anyOf": [progress, fields({"id": NAME, "tag": TEXT}, {})]},
         "Query": {**fields({"name": NAME}, question), "not": both_payloads},
         "Patch": {**OBJECT, "description": "RFC 7396: the keys to change; null removes one"},
         "Event": {**fields({"name": event_name}, {**payload, "coalesce": FLAG}), "not": both_payloads},
@@ -487,6 +490,7 @@ def hosts() -> Part:
         "expected": {**COUNT, "description": "the expected number of hosts"},
         "asked": {**COUNT, "description": "hosts that are up; in a fleet of more than 100 only some of them"},
         "have": {**COUNT, "description": "those of them that are in sync with this node, or ahead of it"},
+        "programs": record({**dict.fromkeys(("connected", "have", "overdue", "disconnected"), COUNT), "text": TEXT}),
         "count": {**COUNT, "description": "the number of members; the list may be shorter"},
         "members": listed(record(member, few), description="unhealthy members first, then this node"),
     }

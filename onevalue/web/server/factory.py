@@ -31,6 +31,9 @@ CALLERS_SHARE = 8
 FILES_RESERVED = 224
 """File descriptors reserved for uses other than HTTP connections: gossip, outgoing calls, journal and log."""
 
+SPARE_FILES_MAX = 18_000
+"""Files beyond all of these, which let a member serve 20,000 flagd streams if its file limit permits."""
+
 SWEEP_INTERVAL_S = 1.0
 """Interval at which deadlines are checked."""
 
@@ -177,6 +180,10 @@ def connections_admitted(files_max: int) -> int:
     """Return the limit on client connections in a process that can open `files_max` files; at least 1."""
     left = files_max - FILES_RESERVED
     return max(1, min(CONNECTIONS_MAX, left - min(CALLERS_MAX, left // CALLERS_SHARE)))
+
+
+def spare_files(files_max: int) -> int:
+    return max(0, min(SPARE_FILES_MAX, files_max - CONNECTIONS_MAX - CALLERS_MAX - FILES_RESERVED))
 
 
 def callers_admitted(connections_max: int) -> int:

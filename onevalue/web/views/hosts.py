@@ -15,17 +15,16 @@ from onevalue.common.members import (
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, host_port
 from onevalue.health.checks import Health
 from onevalue.health.hosts import Hosts
+from onevalue.health.programs import Tally
 from onevalue.replication.peers import http_url
 from onevalue.web.context import Context
 
 MEMBERS_LISTED_MAX = 400
-"""The number of members listed; unhealthy ones come first."""
 
 MEMBERS_PER_TURN = 50
 """Members encoded per turn of the reactor, which takes about 2 ms."""
 
 URGENT = ("down", "suspect", "behind", "leaving")
-"""The conditions that put a member at the top of the list."""
 
 
 async def serialize_hosts(context: Context) -> dict[str, object]:
@@ -61,6 +60,7 @@ async def serialize_hosts(context: Context) -> dict[str, object]:
         "expected": hosts.count,
         "have": hosts.have,
         "asked": hosts.asked,
+        "programs": _programs(fleet.programs(), is_sample=bool(hosts.unasked)),
         "count": len(members) + len(absent),
         "members": [*urgent, *here, *others][:MEMBERS_LISTED_MAX],
     }
@@ -71,6 +71,16 @@ def serialize_health(health: Health) -> dict[str, object]:
         {"text": each.text, "mend": each.remedy, "here": each.here, "waits": each.waits} for each in health.problems
     ]
     return {"level": health.level, "troubles": problems}
+
+
+def _programs(tally: Tally, *, is_sample: bool) -> dict[str, object]:
+    clauses = (
+        f"{tally.have} of {tally.connected}{' sampled' * is_sample} have the value",
+        tally.slowest and tally.lag,
+        f"{tally.disconnected} recently disconnected" if tally.disconnected else "",
+    )
+    counts = {name: getattr(tally, name) for name in ("connected", "have", "overdue", "disconnected")}
+    return {**counts, "text": "; ".join(filter(None, clauses)) if any(counts.values()) else ""}
 
 
 def _problem(context: Context, hosts: Hosts, name: str) -> str | None:
@@ -102,7 +112,6 @@ def _member(context: Context, member: Member, condition: str) -> dict[str, objec
 
 
 def _absent(name: str, why: str) -> dict[str, object]:
-    """Serialize an expected host that is not a member."""
     nothing: dict[str, object] = {"address": "", "http": None, "tags": {}, "since": None, "rtt_s": None}
     return {"name": name, "condition": "absent", "trouble": why, **nothing}
 

@@ -51,6 +51,27 @@ class WatchedTests(SynchronousTestCase):
         for each in [ready, self.watched.ready()]:
             assert self.successResultOf(each) is self.watched.reading
 
+    def test_receipts_go_to_the_streaming_node_and_a_failed_one_is_retried_with_the_newest_tag(self) -> None:
+        self.net.refuse()
+        self.net.advance(RETRY_MIN_S)
+        stream = self.net.accept()
+        assert b"Onevalue-Program: " in stream.request
+        stream.stream(b"event: receipts\ndata: s1\n\n", event(5, 1))
+        for generation, status, pause_s in ((5, 409, 0.05), (6, 503, 2), (7, 200, 0.5), (8, 403, 30)):
+            receipt = self.net.accept()
+            assert self.net.tcpClients[-1][1] == 82
+            assert state_json(generation, generation - 4)["tag"].encode() in receipt.request
+            stream.send("", event(generation + 1, generation - 3))
+            assert self.watched.generation == generation + 1
+            receipt.answer(status, {"pause_s": 0.5})
+            self.net.advance(pause_s)
+        assert (len(self.net.tcpClients), self.watched.trouble) == (6, None)
+
+    def test_a_node_that_asks_for_no_receipts_gets_none(self) -> None:
+        self.net.accept().stream(event(5, 1))
+        self.net.advance(1)
+        assert len(self.net.tcpClients) == 1
+
     def test_staleness_is_the_time_since_the_last_data(self) -> None:
         """Count a heartbeat."""
         peer = self.net.accept()

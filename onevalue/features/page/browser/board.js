@@ -113,7 +113,9 @@ export class Board {
       if (Date.now() - receipt.at > RECEIPT_MS) this.receipts.delete(path);
       receipt.isSample = hosts.asked < hosts.expected && hosts.expected > ALL_POLLED_MAX;
       receipt.expected = receipt.isSample ? hosts.asked : hosts.expected;
-      if (hosts.generation >= receipt.generation) receipt.have = Math.max(receipt.have, hosts.have);
+      if (hosts.generation < receipt.generation) continue;
+      receipt.have = Math.max(receipt.have, hosts.have);
+      receipt.programs = hosts.programs;
     }
   }
 

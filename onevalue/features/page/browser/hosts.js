@@ -41,7 +41,9 @@ export class HostsView {
     this.page = page;
     if (page.hosts === null || page.hosts === this.rendered) return;
     this.rendered = page.hosts;
-    const { members, name, count } = this.rendered;
+    const { members, name, count, programs } = this.rendered;
+    say("programs", programs?.text ? `Programs: ${programs.text}` : "");
+    byId("programs").classList.toggle("fault", programs?.overdue > 0);
     const urgent = (host) => URGENT.includes(markOf(host));
     const rank = (host) =>
       urgent(host) ? URGENT.indexOf(markOf(host)) : host.name === name ? URGENT.length : OTHERS;

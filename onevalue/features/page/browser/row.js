@@ -183,11 +183,14 @@ export class Row {
     }
     this.written = receipt;
     const [mark, words, undo] = this.receipt.children;
-    const { have, expected, isSample } = receipt;
+    const { have, expected, isSample, programs } = receipt;
     const spread =
       expected === 1 ? "Saved" : `Saved on ${have} of ${counted(expected, isSample ? "sampled host" : "host")}`;
-    put(mark, "class", have >= expected ? "mark has-it" : "mark suspect");
-    put(words, "text", receipt.note || spread);
+    const { connected = 0, have: confirmed = 0 } = programs ?? {};
+    const noun = isSample ? "sampled program" : "program";
+    const reach = connected > 0 ? `, received by ${confirmed} of ${counted(connected, noun)}` : "";
+    put(mark, "class", have >= expected && confirmed >= connected ? "mark has-it" : "mark suspect");
+    put(words, "text", receipt.note || spread + reach);
     enable(undo, page.writable);
   }
 }

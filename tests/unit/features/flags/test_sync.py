@@ -132,6 +132,42 @@ class SyncTestCase(SynchronousTestCase):
         self.reactor.pump([0.001] * 3)
 
 
+class ReceiptTests(SyncTestCase):
+    def setUp(self):
+        self.start()
+        self.tally = self.service.programs.tally
+
+    def acknowledge(self, client):
+        client.receive()
+        client.send()
+
+    def test_only_the_acknowledgement_of_the_newest_document_confirms_it(self):
+        client = self.stream(request=message(provider_id="api"))
+        self.write({"search": False})
+        self.wait(6)
+        assert (self.tally().have, self.tally().overdue, self.tally().slowest) == (0, 1, "api on n1")
+        self.acknowledge(client)
+        assert self.tally().have == 0
+        self.acknowledge(client)
+        assert (self.tally().have, self.tally().overdue) == (1, 0)
+
+    def test_a_write_outside_the_selector_counts_as_confirmed(self):
+        for selector in ("shop", "search"):
+            self.acknowledge(self.stream(flagd_selector=selector, user_agent=f"{selector}/1.0"))
+        self.write({**VALUE, "search": False})
+        assert (self.tally().have, self.tally().slowest) == (1, "search on n1")
+
+    def test_a_stream_leaves_the_count_however_it_ends(self):
+        reset, lost, invalid, fetch = self.stream(), self.stream(), self.stream(), self.stream(method="FetchAllFlags")
+        self.acknowledge(fetch)
+        assert self.tally().connected == 3
+        reset.h2.reset_stream(1)
+        reset.send()
+        lost.socket.lose()
+        invalid.send(frame(CONTINUATION))
+        assert (self.tally().connected, self.tally().disconnected) == (0, 3)
+
+
 class DocumentTests(SyncTestCase):
     def setUp(self):
         self.start()
@@ -160,11 +196,6 @@ class DocumentTests(SyncTestCase):
         self.write({**VALUE, "search": False, "shopping": True})
         for client in clients:
             assert client.documents() == [{"shop": {"checkout": False}, "shop.checkout": False}]
-
-    def test_a_call_records_its_provider_and_address(self):
-        self.stream(request=message(provider_id="cart"))
-        [[call]] = [each.calls.values() for each in self.service.connections]
-        assert (call.provider_id, call.peer) == ("cart", "127.0.0.1:40000")
 
     def test_only_the_hosts_of_a_stage_get_its_value(self):
         client = self.stream()

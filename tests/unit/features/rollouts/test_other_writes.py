@@ -8,7 +8,7 @@ from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_DEFAULT, canonical, tag_of
 from onevalue.health import applied
 from onevalue.health.applied import SILENT_S
-from onevalue.store.heartbeats import STUCK_AFTER_S
+from onevalue.health.progress import STUCK_AFTER_S
 from onevalue.store.reports import Report, step_between
 from onevalue.store.schema import Schema
 from onevalue.store.stage import ROLLOUT

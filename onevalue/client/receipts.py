@@ -1,0 +1,41 @@
+"""Confirm the states of one stream to its node, without I/O. A node asks for that by giving the stream an id."""
+
+import json
+
+from onevalue.client.failover import Outcome, Request
+from onevalue.client.responses import Response
+
+RETRY_S = 2.0
+REFUSED_RETRY_S = 60.0
+MISDIRECTED_RETRY_S, MISDIRECTED_MAX = 0.05, 50  # a load balancer may pick another member, which responds with 409
+
+
+class Receipts:
+    """One sender posts `pending`, passes the outcome to `pause_s`, and waits that long. Another thread may `hold`."""
+
+    def __init__(self, stream_id: str) -> None:
+        self._stream_id = stream_id
+        self._newest: Request | None = None
+        self._confirmed: Request | None = None
+        self._failures = 0
+
+    @property
+    def pending(self) -> Request | None:
+        return None if self._newest is self._confirmed else self._newest
+
+    def hold(self, tag: str) -> None:
+        body = json.dumps({"id": self._stream_id, "tag": tag}).encode()
+        self._newest = Request("POST", "/v1/heartbeat", body, {"Content-Type": "application/json"})
+
+    def pause_s(self, request: Request, outcome: Outcome) -> float:
+        if isinstance(outcome, Response) and outcome.status == 200:
+            self._confirmed, self._failures = request, 0
+            try:
+                return max(0.0, min(RETRY_S, float(json.loads(outcome.body)["pause_s"])))
+            except (ValueError, LookupError, TypeError):
+                return RETRY_S
+        self._failures += 1
+        status = outcome.status if isinstance(outcome, Response) else 503
+        if status == 409 and self._failures < MISDIRECTED_MAX:
+            return MISDIRECTED_RETRY_S
+        return RETRY_S if status >= 500 or status in {409, 429} else REFUSED_RETRY_S

@@ -1,0 +1,211 @@
+"""How receipts and heartbeats reach the health report. test_sync.py covers the PING."""
+
+import json
+from queue import SimpleQueue
+from unittest.mock import patch
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.cli.heartbeat import Heartbeat
+from onevalue.client import http as wire
+from onevalue.client.event_stream import StateFollower
+from onevalue.client.failover import Request
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Response
+from onevalue.health import programs
+from onevalue.health.node_status import ANSWER_SIZE_MAX, decode_host_status, encode_host_status
+from onevalue.health.programs import (
+    DISCONNECTED_SHOWN_S,
+    FORGOTTEN_AFTER_S,
+    OVERDUE_AFTER_S,
+    SILENT_AFTER_S,
+    Tally,
+)
+from onevalue.health.progress import STUCK_AFTER_S, Progress
+from onevalue.store.reports import Report
+from tests.support.web_node import WatchTestCase, WebNode, unchunked
+from tests.unit.health.test_fleet import FleetTestCase
+
+
+class ReceiptTests(WatchTestCase):
+    def connect(self, name="api", peer="10.2.0.7"):
+        follower = StateFollower(program=name)
+        stream = self.node.start_request("GET", "/v1/watch", headers=follower.begin(), peer=peer)
+        self.settle()
+        follower.receive(unchunked(stream.take_bytes().partition(b"\r\n\r\n")[2]))
+        return stream, follower
+
+    def confirm(self, stream, follower):
+        self.settle()
+        follower.receive(unchunked(stream.take_bytes()))
+        request = follower.receipts.pending
+        sent = self.node.start_request("POST", request.path, request.body, request.headers)
+        self.settle()
+        return sent.take_responses()[0].status
+
+    def tally(self):
+        return self.node.context.programs.tally()
+
+    def problems(self):
+        return [each.text for each in self.node.health.here().problems]
+
+    def test_a_program_is_a_problem_from_5_s_after_a_change_until_it_confirms(self):
+        program = self.connect()
+        self.confirm(*program)
+        self.clock.advance(60)
+        self.change(1)
+        self.clock.advance(OVERDUE_AFTER_S - 1)
+        self.change(2)
+        assert (self.tally().have, self.tally().is_settled, self.problems()) == (0, False, [])
+        self.clock.advance(44)
+        assert self.problems() == ["program api on 10.2.0.7 is 48 s behind"]
+        self.confirm(*program)
+        assert (self.tally(), self.problems()) == (Tally(1, 1), [])
+
+    def test_a_program_that_is_always_one_write_behind_is_not_overdue(self):
+        stream, follower = self.connect()
+        for value in range(10):
+            self.change(value)
+            self.settle()
+            follower.receive(unchunked(stream.take_bytes()))
+            self.change(value + 100)
+            body = json.loads(follower.receipts.pending.body)
+            assert self.node.context.programs.confirm(body["id"], body["tag"])
+            self.clock.advance(1)
+        assert (self.tally().have, self.tally().overdue) == (0, 0)
+
+    def test_rewriting_the_value_needs_no_receipt(self):
+        self.change(1)
+        self.confirm(*self.connect())
+        self.change(1)
+        assert self.tally() == Tally(1, 1)
+
+    def test_a_client_whose_receipts_never_arrive_is_not_counted(self):
+        stream, _ = self.connect()
+        self.change(1)
+        self.clock.advance(OVERDUE_AFTER_S)
+        assert self.tally() == Tally()
+        stream.lose()
+        assert self.tally() == Tally()
+
+    def test_a_closed_stream_counts_as_disconnected_until_it_returns_or_is_forgotten(self):
+        twins = [self.connect(), self.connect()]
+        for each in twins:
+            self.confirm(*each)
+        self.change(1)
+        self.clock.advance(OVERDUE_AFTER_S)
+        for stream, _ in twins:
+            stream.lose()
+        assert self.confirm(*twins[0]) == 409
+        assert (self.tally(), self.problems()) == (Tally(disconnected=2), [])
+        self.confirm(*self.connect())
+        assert self.tally() == Tally(1, 1, disconnected=1)
+        self.clock.advance(DISCONNECTED_SHOWN_S)
+        assert self.tally() == Tally(1, 1)
+
+    def test_names_are_escaped_and_truncated_and_local_programs_have_the_name_of_the_host(self):
+        self.confirm(*self.connect("é\x1b[2J\r\n" + "x" * 999, "127.0.0.1"))
+        self.change(1)
+        assert self.tally().slowest == "é\\u001b[2J\\r\\n" + "x" * 33 + " on n1"
+
+    def test_one_address_cannot_fill_the_table(self):
+        self.patch(programs, "PROGRAMS_MAX", 4)
+        assert [self.confirm(*self.connect()) for _ in range(3)] == [200, 200, 409]
+        assert self.confirm(*self.connect(peer="10.2.0.8")) == 200
+
+
+class FleetCountTests(FleetTestCase):
+    def test_hosts_are_summed_and_the_programs_of_a_lagging_host_lack_the_value(self):
+        self.meet("n1", "n2", "n3", "n4")
+        old, new = self.store.current, self.write()
+        self.receive("n2", new, programs=Tally(5, 4, 1, 2, 48.0, "api on 10.2.0.7"))
+        self.receive("n3", old, programs=Tally(3, 3))
+        self.receive("n4", new)  # release 0.3
+        assert self.fleet.programs() == Tally(8, 4, 1, 2, 48.0, "api on 10.2.0.7")
+        self.meet("n1", "n3")
+        assert self.fleet.programs() == Tally(3)
+
+    def test_the_counts_fit_in_a_response_that_is_otherwise_full(self):
+        tally, long = Tally(60_000, 59_999, 1, 60_000, 99_999.5, "p" * 48 + " on " + "h" * 64), "x" * 999
+        state, more = self.write(), {"learning": False, "held_s": 1.0, "programs": tally}
+        assert decode_host_status(encode_host_status(state, **more)).programs == tally
+        report = Report(state.value_tag, ok=False, reason=long[:120])
+        full = encode_host_status(state, report=report, problem=long, warning=long, rollout="r" * 64, **more)
+        assert len(full) <= ANSWER_SIZE_MAX
+        assert decode_host_status(full).programs.have == 59_999
+
+    def test_invalid_counts_are_ignored(self):
+        for counts in ("12345", [1], [1, 1, 1, 1, -1], [1, 1, 1, True, 1], [1, 1, 1, 1, 10**400]):
+            assert decode_host_status(json.dumps({"tag": "1-0", "programs": counts})).programs == Tally()
+
+
+class WatcherTableTests(FleetTestCase):
+    def stuck(self):
+        return [each.text for each in self.node.health.here().problems if "watch --exec" in each.text]
+
+    def test_a_silent_watcher_is_stuck_once_it_misses_a_value_until_it_is_restarted_or_forgotten(self):
+        report = self.node.context.programs.report
+        report("1", "a", "", "idle")
+        report("2", "b", "", "idle")
+        self.clock.advance(SILENT_AFTER_S + 1)
+        assert not self.stuck()
+        self.write()
+        report("3", "b", "", "idle")
+        assert self.stuck() == ["`watch --exec a` on n1 is frozen or was killed"]
+        self.clock.advance(FORGOTTEN_AFTER_S)
+        assert not self.stuck()
+
+    def test_a_noisy_client_evicts_no_other_watcher(self):
+        self.patch(programs, "WATCHERS_MAX", 8)
+        report = self.node.context.programs.report
+        report("1", "a", "", "hung")
+        for number in range(20):
+            report(f"x{number}", f"random-{number}", "", "idle")
+        report("2", "b", "10.0.0.5", "hung")
+        assert self.stuck() == ["`watch --exec a` on n1 hangs", "`watch --exec b` on 10.0.0.5 hangs"]
+
+
+class HeartbeatTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.now = 0.0
+        self.progress = Progress(lambda: self.now)
+
+    def test_a_run_hangs_after_the_limit_unless_one_as_slow_has_succeeded(self) -> None:
+        """The default limit adapts."""
+        for state in ("hung", "busy"):
+            self.progress.begin()
+            self.now += STUCK_AFTER_S + 1
+            assert self.progress.state == state
+            self.progress.end(ok=True)
+            assert self.progress.state == "idle"
+
+    def test_retries_do_not_hide_a_failure(self) -> None:
+        """The time counts from the first one."""
+        for _ in range(3):
+            self.progress.begin()
+            self.progress.end(ok=False)
+            self.now += STUCK_AFTER_S / 2
+        assert self.progress.state == "failing"
+
+    def test_the_health_report_follows_the_heartbeats(self) -> None:
+        """An invalid one changes nothing."""
+        node = WebNode()
+        for state, status, problems in (("busy", 200, 0), ("hung", 200, 1), ("x", 400, 1), ("stopped", 200, 0)):
+            body = json.dumps({"id": "1", "program": "apply.sh", "state": state}).encode()
+            assert node.request("POST", "/v1/heartbeat", body, {"Content-Type": "application/json"}).status == status
+            assert len(node.get("/v1/status").json["health"]["troubles"]) == problems
+
+    def test_a_watcher_reports_its_state_and_signs_off(self) -> None:
+        """From its own thread."""
+        sent = SimpleQueue[str]()
+
+        def exchange(_url: str, request: Request, *_: object) -> Response:
+            sent.put(json.loads(request.body or b"")["state"])
+            return Response(200, None, b"{}")
+
+        with patch.object(wire, "exchange", exchange):
+            heartbeat = Heartbeat(Nodes(), "./apply.sh", self.progress)
+            heartbeat.connected("http://127.0.0.1:8080")
+            assert sent.get(timeout=10) == "idle"
+            heartbeat.sign_off()
+            assert sent.get(timeout=10) == "stopped"
