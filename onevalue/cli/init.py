@@ -11,6 +11,7 @@ from pathlib import Path
 from shlex import join, quote
 from typing import TextIO
 
+from onevalue.cli.nodes import read_token_file, token_in
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, path_in
 from onevalue.common.key_text import encode_key
 from onevalue.common.option_text import items
@@ -28,10 +29,8 @@ TOKENS = """\
 # This token allows writing the value, sending events and removing members. A name after it, as in "write TOKEN ann",
 # is recorded as the author of each write.
 write {write}
-# Anonymous reads are allowed. To require a token for reading, uncomment the next line.
-#read {read}
+# Anonymous reads are allowed. To require a token for reading, {read}
 """
-"""Template of a new token file."""
 
 _PLAIN_NAME = re.compile(r"\w[\w. -]{0,63}")  # needs no escaping in /etc/default/onevalue
 
@@ -41,8 +40,13 @@ def add_init_options(parser: argparse.ArgumentParser) -> None:
 Secure a cluster: create a key file, which hosts need in order to join, and a token file, which clients need in \
 order to write. Run this on one host, and follow the printed steps. Existing files are never changed.
 
-  onevalue init --join 10.0.0.1,10.0.0.2,10.0.0.3     for a cluster: list all its hosts
-  onevalue init                                       for a single node"""
+  onevalue init --digests --join 10.0.0.1,10.0.0.2,10.0.0.3     for a cluster: list all its hosts
+  onevalue init                                                 for a single node"""
+    parser.add_argument(
+        "--digests",
+        action="store_true",
+        help="put only the token's digest into the token file, and the token into a file that nodes do not need",
+    )
     parser.add_argument(
         "--join", action="append", default=[], metavar="HOST[,HOST...]", help="the hosts, as for `onevalue run --join`"
     )
@@ -60,7 +64,7 @@ order to write. Run this on one host, and follow the printed steps. Existing fil
     )
 
 
-def init(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
+def init(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     from onevalue.common.secret_files import key_file  # noqa: PLC0415  # it loads Twisted
     from onevalue.common.tokens import token_file  # noqa: PLC0415  # it loads Twisted
 
@@ -74,16 +78,34 @@ def init(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     is_root = hasattr(os, "geteuid") and os.geteuid() == 0  # Windows has no root
     directory = (options.dir or (SERVICE_DIRECTORY if is_root else Path.home())).absolute()
     key, tokens = directory / "onevalue.key", directory / "onevalue.tokens"
-    made = [
-        _create(key, encode_key(secrets.token_bytes(KEY_SIZE)) + "\n"),
-        _create(tokens, TOKENS.format(write=secrets.token_hex(TOKEN_SIZE), read=secrets.token_hex(TOKEN_SIZE))),
-    ]
+    own = directory / "onevalue-admin.token"
+    made = {key: _create(key, encode_key(secrets.token_bytes(KEY_SIZE)) + "\n")}
+    write, read = secrets.token_hex(TOKEN_SIZE), f"uncomment the next line.\n#read {secrets.token_hex(TOKEN_SIZE)}"
+    if options.digests and not os.path.exists(tokens):  # noqa: PTH110  # Path.exists raises if access is denied
+        made[own] = _create(own, f"{write}\n")  # first, so that an interruption leaves no digest without its token
+        write, read = _digest_entry(own), 'add a line "read sha256:DIGEST".'
+    made[tokens] = _create(tokens, TOKENS.format(write=write, read=read))
     keys = key_file(key).read()  # validates a file that already existed
     name = name or f"cluster-{sha256(b'cluster name' + keys[0]).hexdigest()[:6]}"
     token_file(tokens).read()
-    out.writelines(f"{'made' if new else 'kept'}  {path}\n" for path, new in zip((key, tokens), made, strict=True))
-    out.write(_next_steps(key, tokens, name, hosts, elsewhere))
+    if token_in(read_token_file(tokens), writes=True):
+        own = tokens
+        if options.digests:
+            err.write(
+                f"warning: {tokens} was kept, and has a token in clear text. docs/access.md shows how to hash it\n"
+            )
+    out.writelines(f"{'made' if new else 'kept'}  {path}\n" for path, new in made.items())
+    out.write(_next_steps(key, tokens, own, name, hosts, elsewhere))
     return Exit.DONE
+
+
+def _digest_entry(path: Path) -> str:
+    from onevalue.common.secret_files import named  # noqa: PLC0415  # it loads Twisted
+    from onevalue.common.tokens import DIGEST_PREFIX, parse_tokens  # noqa: PLC0415
+
+    with named(str(path), ". Or move the file away"):
+        [digest] = parse_tokens(f"write {token_in(read_token_file(path), writes=True) or ''}").rights
+    return DIGEST_PREFIX + digest.hex()
 
 
 def _create(path: Path, text: str) -> bool:
@@ -101,7 +123,7 @@ def _create(path: Path, text: str) -> bool:
     return True
 
 
-def _next_steps(key: Path, tokens: Path, name: str, hosts: Iterable[str], elsewhere: Iterable[str]) -> str:
+def _next_steps(key: Path, tokens: Path, own: Path, name: str, hosts: Iterable[str], elsewhere: Iterable[str]) -> str:
     directory = f"{key.parent}/".replace("//", "/")
     copies = [join(["scp", "-p", str(key), str(tokens), f"{host}:{directory}"]) for host in elsewhere]
     joined = ["--join", ",".join(hosts)] if hosts else []
@@ -112,18 +134,21 @@ def _next_steps(key: Path, tokens: Path, name: str, hosts: Iterable[str], elsewh
     settings.append(f"echo {quote(f'ONEVALUE_CLUSTER_NAME={name}')} >> /etc/default/onevalue")
     finds_both = key.parent == SERVICE_DIRECTORY
     steps = {
-        "Copy both files to the other hosts:": copies,
+        f"Copy {'both files' if own == tokens else 'only these two files'} to the other hosts:": copies,
         "Start the node on every host with this command. First stop any nodes that run without the key:": [run],
         "Or restart the service (docs/systemd.md) on every host. It picks up both files:": (
             [*settings, "systemctl restart onevalue"] if finds_both else []
         ),
         "Writing needs the token. Anyone can read, unless you change that in the token file:": [
-            f"onevalue set 43 --token-file {quote(str(tokens))}"
+            f"onevalue set 43 --token-file {quote(str(own))}"
         ],
         "Keep that token for administrators. To record who uses it, add a name after it in the file: write TOKEN ann\n"
         "Give each person, team and pipeline its own (docs/tokens.md):": [
-            f"onevalue token create ann --write .shop --token-file {quote(str(tokens))}"
+            f"onevalue token create ann --write .shop --token-file {quote(str(own))}"
         ],
+        "Nodes do not need the token itself. Move it to an administrator's machine or a password manager:": (
+            [] if own == tokens else [quote(str(own))]
+        ),
     }
     return "".join("\n    ".join([f"\n{what}\n", *lines]) + "\n" for what, lines in steps.items() if lines)
 

@@ -8,8 +8,6 @@ from onevalue.cli.subcommand import UsageError, path_in, seconds
 from onevalue.client.http import trusted_in
 from onevalue.client.nodes import DEFAULT_URL, TIMEOUT_S, Nodes, split, url_of, variable
 
-TOKEN_FILE_SIZE_MAX = 65536
-
 
 def add_node_options(parser: argparse.ArgumentParser) -> None:
     """Add `--json` and the connection options, which all subcommands that contact a node share."""
@@ -57,9 +55,10 @@ def nodes_of(options: argparse.Namespace, *, writes: bool = False) -> Nodes:
         ca_file = str(path_in(ca_file))
         _check_ca_file(ca_file)
     if options.token_file is not None:
-        token: str | None = token_in(_read_token_file(options.token_file), writes=writes)
+        token: str | None = token_in(read_token_file(options.token_file), writes=writes)
         if token is None:
-            raise UsageError(f"--token-file {options.token_file} contains no suitable token. Add a line `write TOKEN`")
+            remedy = "A digest is not a token: name a file with the token itself, or with a line `write TOKEN`"
+            raise UsageError(f"--token-file {options.token_file} contains no suitable token. {remedy}")
     else:
         token = variable("ONEVALUE_TOKEN")
     try:
@@ -71,11 +70,13 @@ def nodes_of(options: argparse.Namespace, *, writes: bool = False) -> Nodes:
 def token_in(text: str, *, writes: bool) -> str | None:
     """Return the first token in a token file that grants the required access, or None.
 
-    A line is `write TOKEN`, `read TOKEN`, or a bare TOKEN, which counts as both.
+    A line is `write TOKEN`, `read TOKEN`, or a bare TOKEN, which counts as both. Digests are skipped.
     """
+    from onevalue.common.tokens import is_digest  # noqa: PLC0415  # it loads Twisted
+
     for line in text.splitlines():
         words = line.split()
-        if not words or words[0].startswith("#"):
+        if not words or words[0].startswith("#") or any(map(is_digest, words[:2])):
             continue
         if len(words) == 1:
             return words[0]
@@ -93,9 +94,10 @@ def _check_ca_file(path: str) -> None:
         raise UsageError(f"--ca-file {path} cannot be read: {error.strerror}") from None
 
 
-def _read_token_file(path: Path) -> str:
+def read_token_file(path: Path) -> str:
     """Read a token file. As on a node, it must be readable only by its owner."""
     from onevalue.common.secret_files import named, read_secrets  # noqa: PLC0415  # it loads Twisted
+    from onevalue.common.tokens import TOKEN_FILE_SIZE_MAX  # noqa: PLC0415
 
     with named(f"--token-file {path}"):
         try:

@@ -22,6 +22,9 @@ TOKEN_LENGTH_MAX = 256
 TOKEN_FILE_SIZE_MAX = 65536
 """The maximum size of a token file: enough for TOKENS_MAX of the longest tokens, plus comments."""
 
+DIGEST_PREFIX = "sha256:"
+"""No release allows a colon in a token, so an older node rejects the file instead of misreading it."""
+
 _TOKEN = re.compile(r"[A-Za-z0-9._~+/-]+=*")  # b64token of RFC 6750, 2.1
 
 _RANDOM = re.compile(
@@ -30,7 +33,7 @@ _RANDOM = re.compile(
 )
 """Matches text that looks like a randomly generated token, but not a long name."""
 
-_ENTRY = rf"(?:read|write)\s++(?=[A-Za-z0-9._~+/=-]{{{TOKEN_LENGTH_MIN}}})"
+_ENTRY = rf"(?:read|write)\s++(?:{DIGEST_PREFIX})?(?=[A-Za-z0-9._~+/=-]{{{TOKEN_LENGTH_MIN}}})"
 _SECOND_ENTRY = re.compile(rf"\S{_ENTRY}|^\S+\s+{_ENTRY}|{_ENTRY}\S*[0-9]")
 """Matches a second token entry in a token's comment, but not prose such as "may write release-configuration"."""
 
@@ -46,7 +49,6 @@ class Right(Enum):
 
 
 def digest_of(token: bytes) -> bytes:
-    """Return the digest that a node stores instead of the token."""
     return sha256(token).digest()
 
 
@@ -67,7 +69,6 @@ class Tokens:
     warnings: tuple[str, ...] = ()
 
     def right_of(self, token: bytes) -> Right | None:
-        """Return the right of a token; None if the token is unknown."""
         return self._entry(self._known(token))[0]
 
     def permits(self, right: Right | None, needed: Right) -> bool:
@@ -99,6 +100,10 @@ class Tokens:
         The token is compared with every token of the file in constant time, so timing reveals neither a partial match
         nor which token matched. Issued tokens are long and random, so a hash lookup of their digests is safe.
         """
+        if _problem_of(
+            token.decode("latin-1")
+        ):  # the file may have the digest of a string that is too short to be safe
+            return b""
         digest = digest_of(token)
         found = digest if digest in self.issued else b""
         for known in self.rights:
@@ -107,7 +112,7 @@ class Tokens:
         return found
 
     def count(self, right: Right) -> int:
-        """Return the number of tokens in the file with exactly this right."""
+        """Count the tokens in the file with exactly this right."""
         return sum(each is right for each in self.rights.values())
 
     def __str__(self) -> str:
@@ -120,7 +125,7 @@ def agree(before: Tokens | None, now: Tokens | None, digest: bytes) -> bool:
 
 
 def parse_tokens(text: str) -> Tokens:
-    """Parse a token file, with lines such as `write TOKEN ann from the shop team`, blank lines and # comments.
+    """Parse a token file, with lines such as `write TOKEN ann` or `read sha256:HEX`, blank lines and # comments.
 
     A comment that only looks like a token is dropped with a warning, because comments are published as authors.
 
@@ -130,7 +135,7 @@ def parse_tokens(text: str) -> Tokens:
     """
     rights: dict[bytes, Right] = {}
     comments: dict[bytes, str] = {}
-    entries: dict[str, tuple[str, str]] = {}
+    entries: dict[bytes, tuple[str, str, str]] = {}
     warnings = [
         f"line {number} of the token file is a comment, but seems to run into an entry. Put the entry on its own line"
         for number, line in enumerate(text.split("\n"), 1)
@@ -138,45 +143,66 @@ def parse_tokens(text: str) -> Tokens:
     ]
     for where, line in content_lines(text):
         try:
-            right, token, comment = _parse_token(line)
+            right, token, digest, comment = _parse_entry(line)
         except ValueError as error:
             raise ValueError(f"is invalid in {where}: {error}") from None
-        if token in entries:
-            raise ValueError(f"is invalid in {where}: it repeats the token of {entries[token][0]}. Generate a new one")
-        entries[token] = where, comment
+        if digest in entries:
+            raise ValueError(f"is invalid in {where}: it repeats the token of {entries[digest][0]}. Remove one of them")
+        entries[digest] = where, token, comment
         if len(entries) > TOKENS_MAX:
             raise ValueError(f"contains more than {TOKENS_MAX} tokens. Remove the unused ones")
-        if token in comment or _SECOND_ENTRY.search(f"{token} {comment}") or _RANDOM.search(comment):
+        if _reveals(comment, token, digest) or _SECOND_ENTRY.search(f"{token} {comment}") or _RANDOM.search(comment):
             comment = ""
             warnings.append(
                 f"the comment in {where} of the token file may contain a token, so it is not used as the author."
                 " Put each token on its own line (a newline may be missing), or change the comment"
             )
-        digest = digest_of(token.encode())
         rights[digest], comments[digest] = right, shown(comment)
     if not rights:
         raise ValueError("contains no token. Add a line `write TOKEN`; `openssl rand -hex 32` generates one")
-    for token, (where, comment) in entries.items():
-        if any(other in comment for other in entries.keys() - {token}):
+    for digest, (where, _, comment) in entries.items():
+        if any(_reveals(comment, token, other) for other, (_, token, _) in entries.items() if other != digest):
             raise ValueError(f"is invalid in {where}: its comment, which is public, has another token. Remove it there")
     return Tokens(rights, comments, warnings=tuple(warnings))
 
 
-def _parse_token(line: str) -> tuple[Right, str, str]:
-    """Return the right, the token and the comment in a line."""
+def _parse_entry(line: str) -> tuple[Right, str, bytes, str]:
+    """Return the right, the token or digest as written, the digest, and the comment."""
     first, token, comment, *_ = [*line.split(maxsplit=2), "", ""]
     if first not in {right.value for right in Right}:
         raise ValueError("expected `write TOKEN` or `read TOKEN`")
+    if not is_digest(token):
+        if problem := _problem_of(token):
+            raise ValueError(problem)
+        digest = digest_of(token.encode())
+    elif not re.fullmatch("[0-9a-fA-F]{64}", digits := token.partition(":")[2]):
+        raise ValueError(f"expected 64 hexadecimal digits after {DIGEST_PREFIX}, from `printf %s TOKEN | sha256sum`")
+    elif (digest := bytes.fromhex(digits)) in {digest_of(b""), digest_of(b"\n")}:
+        raise ValueError("this is the digest of an empty string. Was the variable with the token unset?")
+    elif comment in {"-", "*-"}:  # sha256sum prints this name for standard input
+        comment = ""
+    return Right(first), token, digest, " ".join(comment.removeprefix("#").split())
+
+
+def is_digest(entry: str) -> bool:
+    return entry.lower().startswith(DIGEST_PREFIX)
+
+
+def _problem_of(token: str) -> str | None:
     if not TOKEN_LENGTH_MIN <= len(token) <= TOKEN_LENGTH_MAX:
-        raise ValueError(f"a token must have {TOKEN_LENGTH_MIN} to {TOKEN_LENGTH_MAX} characters, not {len(token)}")
+        return f"a token must have {TOKEN_LENGTH_MIN} to {TOKEN_LENGTH_MAX} characters, not {len(token)}"
     if not _TOKEN.fullmatch(token):
-        raise ValueError("a token may contain only ASCII letters, digits, - . _ ~ + / and trailing = (RFC 6750)")
-    return Right(first), token, " ".join(comment.removeprefix("#").split())
+        return "a token may contain only ASCII letters, digits, - . _ ~ + / and trailing = (RFC 6750)"
+    return None
+
+
+def _reveals(comment: str, token: str, digest: bytes) -> bool:
+    """Return whether a comment has an entry's token. Given only its digest, it is found only as a whole word."""
+    return token in comment or any(digest_of(word.encode()) == digest for word in _TOKEN.findall(comment))
 
 
 TokenFile = SecretFile[Tokens]
 
 
 def token_file(path: Path) -> TokenFile:
-    """Return the SecretFile for `--token-file`, whose format `parse_tokens` describes."""
     return SecretFile("token-file", "tokens", TOKEN_FILE_SIZE_MAX, parse_tokens, path.absolute())

@@ -191,7 +191,7 @@ class NodeConfig:
         words=f"{HTTP_PORT_DEFAULT}, on the gossip addresses",
     )
     token_file: TokenFile | None = option(
-        "--token-file FILE: client tokens, one `write TOKEN` or `read TOKEN` per line"
+        "--token-file FILE: client tokens, one `write TOKEN` or `read TOKEN` per line, preferably as digests"
         " ([access.md](access.md#tokens)). Reloaded on SIGHUP",
         file_unless_none(token_file),
         None,

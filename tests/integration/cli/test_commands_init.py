@@ -38,6 +38,34 @@ class InitTests(CommandTestCase):
         self.tokens.write_text(self.tokens.read_text().replace("#read", "read"))
         assert [tokens.read().count(right) for right in (Right.WRITE, Right.READ)] == [1, 1]
 
+    def test_with_digests_the_token_is_only_in_a_file_that_is_not_copied(self):
+        out = self.init("--digests", "--join", "192.0.2.77")
+        own = self.folder / "onevalue-admin.token"
+        token = own.read_text().strip()
+        assert (own.stat().st_mode & 0o777, token in self.tokens.read_text() + out) == (0o600, False)
+        assert token_file(self.tokens).read().right_of(token.encode()) is Right.WRITE
+        assert f"scp -p {self.key} {self.tokens} 192" in out
+        assert all(f"onevalue set 43 --token-file {own}\n" in each for each in (out, self.init()))
+        assert "digest" in self.usage("get", "--token-file", str(self.tokens))
+
+    def test_digests_uses_the_token_that_an_interrupted_run_left(self):
+        self.init("--digests")
+        before = self.tokens.read_text()
+        self.tokens.unlink()
+        self.init("--digests")
+        assert self.tokens.read_text() == before
+        self.tokens.unlink()
+        (self.folder / "onevalue-admin.token").write_text("")
+        assert "onevalue-admin.token" in self.usage("init", "--digests", "--dir", str(self.folder))
+        assert not self.tokens.exists()
+
+    def test_digests_keeps_an_existing_token_file_and_warns(self):
+        self.init()
+        before = {path: path.read_text() for path in self.folder.iterdir()}
+        status, _, err = self.run_("init", "--digests", "--dir", str(self.folder))
+        assert (status, "clear text" in err) == (0, True)
+        assert {path: path.read_text() for path in self.folder.iterdir()} == before
+
     def test_existing_files_are_kept(self) -> None:
         """Print the same advice again. Refuse files that no node would take."""
         first = self.init()
@@ -77,7 +105,7 @@ class InitTests(CommandTestCase):
         """It finds them there, and nowhere else."""
         hosts = ["10.0.0.1", "10.0.0.2"]
         etc, elsewhere = (
-            init._next_steps(Path(folder, "onevalue.key"), Path(folder, "onevalue.tokens"), "shop", hosts, [])
+            init._next_steps(Path(folder, "onevalue.key"), *[Path(folder, "onevalue.tokens")] * 2, "shop", hosts, [])
             for folder in ("/etc", "/srv")
         )
         settings = "    echo ONEVALUE_JOIN=10.0.0.1,10.0.0.2 >> /etc/default/onevalue\n"

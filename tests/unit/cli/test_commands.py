@@ -158,6 +158,7 @@ class ConnectionOptionTests(CommandTestCase):
         self.environ["ONEVALUE_TOKEN"] = "a\nb"
         self.usage("get")
         assert token_in("bare\nwrite w", writes=True) == "bare"
+        assert token_in("sha256:00\nwrite sha256:00 ann\nwrite w", writes=True) == "w"
 
     def test_a_401_says_how_to_pass_a_token(self) -> None:
         """Name the option and the variable, because the node's text names a header."""

@@ -126,6 +126,59 @@ class ParseTests(SynchronousTestCase):
                 parse_tokens(text)
 
 
+def hashed(token):
+    return f"sha256:{sha256(token.encode()).hexdigest()}"
+
+
+class DigestTests(SynchronousTestCase):
+    def test_a_digest_is_equivalent_to_its_token(self):
+        """Hosts compare these objects, and a reload keeps the streams of a token whose entry is equal."""
+        clear = parse_tokens(f"write {WRITE} ann\nread {READ}")
+        for write, read in (
+            (hashed(WRITE), READ),
+            (hashed(WRITE).upper(), hashed(READ)),
+            (WRITE, f"{hashed(READ)}  -"),  # as sha256sum prints it
+        ):
+            assert parse_tokens(f"write {write} ann\nread {read}") == clear
+
+    def test_a_digest_is_not_a_token(self):
+        entry = hashed(WRITE)
+        tokens = parse_tokens(f"write {entry}\nwrite {hashed(entry)}")
+        assert tokens.right_of(WRITE.encode()) is Right.WRITE
+        for sent in (entry.encode(), entry[7:].encode(), bytes.fromhex(entry[7:])):
+            assert tokens.right_of(sent) is None
+
+    def test_hexadecimal_digits_without_the_prefix_are_still_a_token(self):
+        digits = hashed(WRITE)[7:]
+        tokens = parse_tokens(f"write {digits}")
+        assert [tokens.right_of(sent.encode()) for sent in (digits, WRITE)] == [Right.WRITE, None]
+
+    def test_a_digest_does_not_make_a_short_token_valid(self):
+        assert parse_tokens(f"write {hashed('admin')}").right_of(b"admin") is None
+
+    def test_invalid_digests_are_refused(self):
+        entry = hashed(READ)
+        for wrong in (entry[:-1], f"{entry}0", f"{entry[:-1]}g", f"sha256: {entry[7:]}", hashed(""), hashed("\n")):
+            with pytest.raises(ValueError, match=r"in line 2: .*(hexadecimal|empty)") as caught:
+                parse_tokens(f"write {WRITE}\nread {wrong}")
+            check_wording(caught.value)
+
+    def test_a_token_and_its_digest_are_a_repetition(self):
+        with pytest.raises(ValueError, match="line 2: it repeats the token of line 1"):
+            parse_tokens(f"read {WRITE}\nwrite {hashed(WRITE)}")
+
+    def test_comments_do_not_publish_a_hashed_token(self):
+        with pytest.raises(ValueError, match="another token"):
+            parse_tokens(f"write {WRITE} (same as {OTHER})\nread {hashed(OTHER)}")
+        for text in (
+            f"write {hashed(WRITE)} {WRITE}",
+            f"write {hashed(WRITE)} annread {hashed(READ)}",
+            f"# oursread {hashed(READ)}\nwrite {WRITE}",
+        ):
+            tokens = parse_tokens(text)
+            assert ([*tokens.comments.values()], len(tokens.warnings)) == ([""], 1)
+
+
 class SecrecyTests(SynchronousTestCase):
     """Nobody learns a token from this process."""
 
@@ -153,7 +206,7 @@ class SecrecyTests(SynchronousTestCase):
 
         self.patch(tokenfile, "hmac", Noted)
         tokens = parse_tokens(f"write {WRITE}\nread {READ}\nread {OTHER}")
-        for sent, right in [(WRITE, Right.WRITE), (READ, Right.READ), (OTHER, Right.READ), ("none", None), ("", None)]:
+        for sent, right in [(WRITE, Right.WRITE), (READ, Right.READ), (OTHER, Right.READ), ("none" * 4, None)]:
             compared.clear()
             assert tokens.right_of(sent.encode()) is right
             assert [known for _, known in compared] == list(tokens.rights)
