@@ -82,8 +82,8 @@ spec:
             - {name: ONEVALUE_DATA_DIR, value: /var/lib/onevalue/data}
             - {name: ONEVALUE_KEY_FILE, value: /etc/onevalue/keys}
             - {name: ONEVALUE_TOKEN_FILE, value: /etc/onevalue/tokens}
-            # For `kubectl exec daemonset/onevalue -- onevalue set ...`
-            - {name: ONEVALUE_TOKEN, valueFrom: {secretKeyRef: {name: onevalue, key: token}}}
+            # For `kubectl exec daemonset/onevalue -- onevalue set ...`, if the secret has a token in clear text
+            - {name: ONEVALUE_TOKEN, valueFrom: {secretKeyRef: {name: onevalue, key: token, optional: true}}}
           ports:
             - {name: http, containerPort: 8080}
             - {name: gossip-tcp, containerPort: 7946}

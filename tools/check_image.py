@@ -1,6 +1,6 @@
 """Build the image of deploy/Dockerfile and run a node in it, without Docker or an image registry.
 
-It first validates deploy/kubernetes.yaml against the Kubernetes schemas. A base image made by debootstrap replaces the
+It first validates the manifests against the Kubernetes schemas. A base image made by debootstrap replaces the
 official Python image. Needs Linux, root, and the commands `debootstrap`, `buildah`, `ip` and `unshare` (Debian packages
 debootstrap, buildah, iproute2 and util-linux).
 """
@@ -20,7 +20,7 @@ COMMANDS = ("debootstrap", "buildah", "ip", "unshare")
 PIP = (sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet")
 
 KUBERNETES = "1.26"
-"""The oldest version that deploy/kubernetes.yaml supports."""
+"""The oldest version that the manifests support."""
 
 DEBIAN, PYTHON = "bookworm", "3.11"
 """A Debian release whose Python version matches deploy/Dockerfile."""
@@ -44,10 +44,10 @@ def run(*command: str | Path, cwd: Path = CLONE) -> bytes:
 
 
 def check_manifest(packages: Path) -> None:
-    """Check deploy/kubernetes.yaml for unknown or missing fields."""
+    """Check the manifests for unknown or missing fields."""
     run(*PIP, "install", "--target", packages, "kubernetes-validate")
     check = (sys.executable, "-m", "kubernetes_validate", "--strict", "--kubernetes-version", KUBERNETES)
-    run("env", f"PYTHONPATH={packages}", *check, "deploy/kubernetes.yaml")
+    run("env", f"PYTHONPATH={packages}", *check, *sorted(CLONE.glob("deploy/kubernetes*.yaml")))
 
 
 def unpack_clone(workspace: Path) -> None:

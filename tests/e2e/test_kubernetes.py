@@ -1,108 +1,240 @@
-"""The pods of deploy/kubernetes.yaml as processes: with its variables, and a name that leads to all of them."""
+"""The pods of the Kubernetes manifests as processes, with the command lines and variables of their containers."""
 
 import os
 import shutil
-from collections.abc import Sequence
+import sys
 from pathlib import Path
-from typing import Any
 
 import pytest
-import yaml
 
-from tests.support.every_option import KEY
-from tests.support.harness import START_WITHIN_S, TWISTD, Node, Sandbox, free_address
+from onevalue.node.config import OPTIONS
+from tests.support.command_process import NOBODY, printed
+from tests.support.harness import NAMESPACE_OPTION, SEEN_WITHIN_S, START_WITHIN_S, Node, free_address
+from tests.support.manifests import DAEMON_SET, STATEFUL_SET, command_of, container_of, environment_of, object_in
+from tests.support.namespaces import HostNode
+from tests.support.processes import Process
 from tests.support.skips import demand
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
-ROOT = Path(__file__).parents[2]
-DAEMON_SET = next(
-    each
-    for each in yaml.safe_load_all((ROOT / "deploy" / "kubernetes.yaml").read_text())
-    if each["kind"] == "DaemonSet"
-)
-POD = DAEMON_SET["spec"]["template"]["spec"]
-TOKEN = "a-token-of-the-cluster"
-SECRET = {"keys": KEY, "tokens": f"write {TOKEN}", "token": TOKEN}
-WITH_ITS_OWN_NAMES = ("unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"')
-"""A network has one name server for all pods; here it is a file, in a namespace that ends with the process."""
+ONLY_THE_MANIFEST = [each.name for each in OPTIONS.values()]
+UNRESOLVED = "its name does not resolve"
+SERVICE_ADDRESS = "10.77.200.1"
+
+PROGRAM = """
+import threading
+from openfeature import api
+from openfeature.contrib.provider.flagd import FlagdProvider
+from openfeature.event import ProviderEvent
+
+changed, last = threading.Event(), None
+api.add_handler(ProviderEvent.PROVIDER_CONFIGURATION_CHANGED, lambda _: changed.set())
+api.set_provider_and_wait(FlagdProvider())
+while True:
+    if (step := api.get_client().get_string_value("step", "default")) != last:
+        print(last := step)
+    changed.wait(0.05)
+    changed.clear()
+"""
+
+
+class NameServer:
+    """The cluster's DNS: a hosts file, which a process sees in a mount namespace. No lookup goes further."""
+
+    def __init__(self, directory):
+        self._hosts, switch = directory / "hosts", directory / "nsswitch.conf"
+        self._hosts.touch()
+        switch.write_text("hosts: files\n")
+        mounts = 'mount --bind "$0" /etc/hosts && mount --bind "$1" /etc/nsswitch.conf && shift && exec "$@"'
+        self.prefix = ("unshare", "--mount", "sh", "-c", mounts, str(self._hosts), str(switch))
+
+    def publish(self, records):
+        self._hosts.write_text("".join(f"{address} {name}\n" for name, address in records))
 
 
 class Pod(Node):
-    """One of them. It has its host's name and folder, and another address after each restart."""
+    def schedule(self, container, address, prefix):
+        """Prepare the next run, which keeps the pod's name and volume."""
+        self.container, self.host, self.prefix, self.without = container, address, prefix, ONLY_THE_MANIFEST
+        fields = {"metadata.name": self.name, "spec.nodeName": self.name, "status.podIP": address}
+        self.volume = self.folder / self.name
+        self.volume.mkdir(exist_ok=True)
+        volumes = {"secret": self.folder / "secret", "data": self.volume, "folder": self.volume}
+        self.environ = environment_of(container, fields, volumes)
 
-    def command(self) -> list[str]:
-        """Return what the image starts."""
-        return [*self.prefix, TWISTD, "--nodaemon", "--pidfile=", "onevalue"]
+    def command(self):
+        program, *arguments = command_of(self.container)
+        return [*self.prefix, str(Path(sys.executable).with_name(program)), *arguments]
 
-    def move(self) -> None:
-        """Give the next run an address, and the variables that Kubernetes sets."""
-        self.host = free_address()
-        facts = {"spec.nodeName": self.name, "status.podIP": self.host}
-        [container] = POD["containers"]
-        self.environ = {each["name"]: self._text(each, facts) for each in container["env"]}
+    async def fails_to_resolve(self):
+        async def has_logged():
+            self.process.demand_running()
+            return UNRESOLVED in self.process.output
 
-    def _text(self, variable: dict[str, Any], facts: dict[str, str]) -> str:
-        """Return the value of a variable, with folders of this test for those of the container."""
-        source = variable.get("valueFrom")
-        if source:
-            return (
-                facts[source["fieldRef"]["fieldPath"]]
-                if "fieldRef" in source
-                else SECRET[source["secretKeyRef"]["key"]]
-            )
-        text: str = variable["value"]
-        mounts = {"/var/lib/onevalue": self.folder / self.name, "/etc/onevalue": self.folder / "secret"}
-        return next((text.replace(path, str(here)) for path, here in mounts.items() if text.startswith(path)), text)
+        await eventually(has_logged, START_WITHIN_S, f"{self.name} has looked for its peers")
 
 
-def tell_names(file: Path, pods: Sequence[Pod]) -> None:
-    """Let the name of the headless service lead to these."""
-    file.write_text("".join(f"{pod.host} onevalue-members\n" for pod in pods))
+async def create_secret(sandbox):
+    """Create the secret as docs/kubernetes.md does, and return the path of the administrator's token."""
+    await printed(NOBODY, sandbox, "init", "--digests", "--dir", str(sandbox.folder))
+    (secret := sandbox.folder / "secret").mkdir()
+    (sandbox.folder / "onevalue.key").rename(secret / "keys")
+    (sandbox.folder / "onevalue.tokens").rename(secret / "tokens")
+    return sandbox.folder / "onevalue-admin.token"
 
 
-@pytest.mark.without("key-file")  # the manifest names one
 @ensure_deferred
-async def test_pods_find_each_other_and_keep_the_value(sandbox: Sandbox) -> None:
-    """At the first start, in an update of one after the other, and when all hosts start again at once."""
+async def test_daemon_set_pods_find_each_other_and_keep_the_value(sandbox):
+    """At the first start, in a rolling update, and when all hosts restart at once."""
     if os.geteuid() != 0 or shutil.which("unshare") is None:
         demand("a name server of its own needs root and unshare")
-    (secret := sandbox.folder / "secret").mkdir()
-    for name, text in SECRET.items():
-        (secret / name).touch(0o400)
-        (secret / name).write_text(text)
-    names = sandbox.folder / "names"
-    names.touch()  # a new service has no address yet
-    prefix = (*WITH_ITS_OWN_NAMES, str(names))
-    pods = [Pod(f"host-{i}", "", sandbox.folder, prefix=prefix, without=sandbox.without) for i in range(2)]
+    token, dns = (await create_secret(sandbox)).read_text().strip(), NameServer(sandbox.folder)
+    pods = [Pod(f"host-{i}", "", sandbox.folder) for i in range(2)]
     sandbox.nodes += pods
     everybody = {pod.name: "alive" for pod in pods}
+
+    def move(*moved):
+        for pod in moved:
+            pod.schedule(container_of(object_in(DAEMON_SET, "DaemonSet")), free_address(), dns.prefix)
+
+    def publish():
+        dns.publish(("onevalue-members", pod.host) for pod in pods)
+
+    move(*pods)
     for pod in pods:
-        pod.move()
         pod.spawn()
-
-    async def alone() -> bool:
-        return all("its name does not resolve" in pod.output for pod in pods)
-
-    await eventually(alone, START_WITHIN_S, "all have looked for the name")
-    tell_names(names, pods)
+    await at_once(*(pod.fails_to_resolve() for pod in pods))
+    publish()
     await at_once(*(pod.sees(everybody) for pod in pods))
-    await eventually(pods[0].is_ready, START_WITHIN_S, "the first takes writes")
-    assert (await pods[0].set(7)).status == 401, "the tokens do not count"
-    answer = await pods[0].call("GET", "/set/7", headers={"Authorization": f"Bearer {TOKEN}"})
-    assert answer.status == 200
+    await eventually(pods[0].is_ready, START_WITHIN_S, "the first pod accepts writes")
+    assert (await pods[0].set(7)).status == 401
+    assert (await pods[0].call("GET", "/set/7", headers={"Authorization": f"Bearer {token}"})).status == 200
     await at_once(*(pod.holds(7) for pod in pods))
 
     for pod in pods:
         await pod.stop()
-        pod.move()
-        tell_names(names, pods)
+        move(pod)
+        publish()
         await pod.start()
         assert await pod.get() == "7"
     await at_once(*(pod.sees(everybody) for pod in pods))
 
     await at_once(*(pod.kill() for pod in pods))
-    for pod in pods:
-        pod.move()
-    tell_names(names, pods)
+    move(*pods)
+    publish()
     await at_once(*(pod.start() for pod in pods))
     await at_once(*(pod.sees(everybody) for pod in pods), *(pod.holds(7) for pod in pods))
+
+
+class Member(Pod, HostNode):
+    @property
+    def namespace(self):
+        return self.prefix[1].removeprefix(NAMESPACE_OPTION)
+
+    async def has_a_program(self):
+        return (await self.call("GET", "/v1/status")).json()["flagd"]["requests"] > 0
+
+
+class StatefulSet:
+    """Plays the controller, the kubelet, DNS and the Service. Each run of a pod has a new namespace and address."""
+
+    def __init__(self, sandbox, network, token_file):
+        self.sandbox, self.network, self.token_file = sandbox, network, token_file
+        self.manifest = object_in(STATEFUL_SET, "StatefulSet")
+        self.dns = NameServer(sandbox.folder)
+        self.pods = [Member(f"onevalue-{i}", "", sandbox.folder) for i in range(self.manifest["spec"]["replicas"])]
+        sandbox.nodes += self.pods
+        self.hosts, self.steps, self.program = {}, [], None
+
+    async def create(self, pod):
+        self.hosts[pod.name] = host = await self.network.host()
+        await host.ip(f"address add {SERVICE_ADDRESS}/32 dev lo")
+        pod.schedule(container_of(self.manifest), host.address, (*host.enter, *self.dns.prefix))
+        pod.spawn()
+
+    def publish(self, pods):
+        domain = self.manifest["spec"]["serviceName"]
+        self.dns.publish([("onevalue", SERVICE_ADDRESS), *((f"{pod.name}.{domain}", pod.host) for pod in pods)])
+
+    async def route_to(self, pod):
+        await self.network.route(SERVICE_ADDRESS, self.hosts[pod.name])
+
+    async def start_program(self):
+        host, environ = await self.network.host(), object_in(STATEFUL_SET, "ConfigMap", "onevalue-client")["data"]
+        environ |= {"PATH": os.environ["PATH"], "GRPC_DNS_RESOLVER": "native", "FLAGD_DEADLINE_MS": "30000"}
+        command = [*host.enter, *self.dns.prefix, sys.executable, "-u", "-c", PROGRAM]
+        self.program = Process("program", command, environ, self.sandbox.folder)
+
+    async def write(self, pod, step):
+        await printed(pod, self.sandbox, "set", f'.step="{step}"', "--ack=all", f"--token-file={self.token_file}")
+        self.steps.append(step)
+
+    async def becomes_ready(self, pod):
+        """Wait as the readiness probe does. From then on programs read over HTTP, so the value must be current."""
+        await eventually(pod.is_ready, SEEN_WITHIN_S, f"{pod.name} is ready")
+        if self.steps:
+            assert (await pod.call("GET", "/v1/value.json")).json() == {"step": self.steps[-1]}
+
+    async def is_one_cluster(self):
+        await at_once(*(pod.sees({each.name: "alive" for each in self.pods}) for pod in self.pods))
+
+    async def program_has_seen_only_the_writes(self):
+        async def has_the_last():
+            self.program.demand_running()
+            return self.program.output.endswith(f"{self.steps[-1]}\n")
+
+        await eventually(has_the_last, SEEN_WITHIN_S, f"the program prints {self.steps[-1]}")
+        assert self.program.output.splitlines() == self.steps
+
+
+@pytest.mark.clients
+@ensure_deferred
+async def test_a_stateful_set_forms_and_survives_an_update_and_a_lost_volume(sandbox, network):
+    """The Service sends the program to pod 0 even before that is ready, which is the worst case."""
+    cluster = StatefulSet(sandbox, network, await create_secret(sandbox))
+    first, second, third = pods = cluster.pods
+
+    # Two pods start before DNS has them, and pod 0 is late.
+    for pod in (second, third):
+        await cluster.create(pod)
+    await at_once(second.fails_to_resolve(), third.fails_to_resolve())
+    cluster.publish([second, third])
+    await at_once(cluster.becomes_ready(second), cluster.becomes_ready(third))
+    await cluster.write(second, "new")
+    await cluster.create(first)
+    cluster.publish(pods)
+    await cluster.route_to(first)
+    await cluster.start_program()
+    try:
+        await cluster.becomes_ready(first)
+        await cluster.is_one_cluster()
+        await cluster.program_has_seen_only_the_writes()
+
+        # Pod 0 crashes and loses its volume. At first DNS has no other pod.
+        await first.kill()
+        shutil.rmtree(first.volume)
+        cluster.publish([])
+        await cluster.create(first)
+        await cluster.route_to(first)
+        await first.fails_to_resolve()
+        await eventually(first.has_a_program, SEEN_WITHIN_S, "the program has called the empty pod")
+        assert not await first.is_ready()
+        cluster.publish(pods)
+        await cluster.becomes_ready(first)
+        await cluster.is_one_cluster()
+        await cluster.write(first, "restored")
+        await cluster.program_has_seen_only_the_writes()
+
+        # A rolling update, in which each pod misses a write.
+        for pod, survivor in ((third, first), (second, first), (first, third)):
+            await pod.stop()
+            await cluster.route_to(survivor)
+            await cluster.write(survivor, f"without {pod.name}")
+            await cluster.program_has_seen_only_the_writes()
+            await cluster.create(pod)
+            cluster.publish(pods)
+            await cluster.becomes_ready(pod)
+            await cluster.is_one_cluster()
+
+        assert [pod.name for pod in pods if "Traceback" in pod.output] == []
+    finally:
+        await cluster.program.kill()

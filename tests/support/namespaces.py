@@ -112,6 +112,11 @@ class Network:
         await host.ip(f"route add default via {gateway6}")
         return host
 
+    async def route(self, address: str, host: Host) -> None:
+        """Send the packets for a virtual address to this host, which must have it on its loopback interface."""
+        assert self._router is not None
+        await self._router.ip(f"route replace {address}/32 via {host.address}")
+
     async def drop(self, one: Host, other: Host) -> None:
         """Let the router drop all packets between two hosts, without a word."""
         assert self._router is not None

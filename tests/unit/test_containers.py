@@ -1,4 +1,4 @@
-"""deploy/kubernetes.yaml and deploy/Dockerfile name options, ports and routes that there are, and the same user."""
+"""The manifests and the Dockerfile use existing options, ports and routes, and agree with each other."""
 
 import re
 from pathlib import Path
@@ -9,14 +9,14 @@ from klein.resource import KleinResource
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT
-from onevalue.node.config import OPTIONS
+from onevalue.node.config import FLAGD_PORT_DEFAULT, OPTIONS
 from onevalue.node.options import OF_THE_COMMAND
 from onevalue.web.security import Guard
+from tests.support.manifests import DAEMON_SET, DOCKERFILE, STATEFUL_SET, container_of, object_in
 from tests.support.web_node import WebNode
 
 ROOT = Path(__file__).parents[2]
-DOCKERFILE = (ROOT / "deploy" / "Dockerfile").read_text("utf-8")
-MANIFEST = (ROOT / "deploy" / "kubernetes.yaml").read_text("utf-8")
+MANIFEST = DAEMON_SET.read_text("utf-8")
 PAGE = (ROOT / "docs" / "kubernetes.md").read_text("utf-8")
 PORTS = {
     ("http", HTTP_PORT_DEFAULT, "TCP"),
@@ -42,7 +42,8 @@ class ContainerTests(SynchronousTestCase):
     def test_each_variable_is_an_option(self) -> None:
         """Or one that the command reads."""
         known = {*OF_THE_COMMAND, *(option.variable for option in OPTIONS.values())}
-        found = set(re.findall(r"\bONEVALUE_\w+", DOCKERFILE + MANIFEST + PAGE)) - {"ONEVALUE_PORT"}  # Kubernetes' own
+        text = DOCKERFILE + MANIFEST + STATEFUL_SET.read_text("utf-8") + PAGE
+        found = set(re.findall(r"\bONEVALUE_\w+", text)) - {"ONEVALUE_PORT"}  # Kubernetes' own
         assert len(found) > 7
         assert found <= known
 
@@ -81,3 +82,51 @@ class ContainerTests(SynchronousTestCase):
         [join] = [each["value"] for each in self.container["env"] if each["name"] == "ONEVALUE_JOIN"]
         assert join == self.members["metadata"]["name"]
         assert self.members["spec"]["clusterIP"] == "None"
+
+
+class StatefulSetTests(SynchronousTestCase):
+    """What only Kubernetes itself would act on. tests/e2e/test_kubernetes.py runs the pods."""
+
+    def setUp(self):
+        workload = object_in(STATEFUL_SET, "StatefulSet")
+        self.spec, self.container = workload["spec"], container_of(workload)
+        self.variables = {each["name"]: each.get("value") for each in self.container["env"]}
+        self.programs = object_in(STATEFUL_SET, "Service")["spec"]
+        self.members = object_in(STATEFUL_SET, "Service", self.spec["serviceName"])["spec"]
+        self.policy = object_in(STATEFUL_SET, "NetworkPolicy")["spec"]
+
+    def test_everything_selects_the_pods(self):
+        budget = object_in(STATEFUL_SET, "PodDisruptionBudget")["spec"]
+        selectors = [each["matchLabels"] for each in (budget["selector"], self.policy["podSelector"])]
+        selectors += [self.programs["selector"], self.members["selector"]]
+        assert selectors == [self.spec["template"]["metadata"]["labels"]] * 4
+
+    def test_the_policy_admits_programs_to_their_ports_and_only_members_to_gossip(self):
+        gossip, clients = self.policy["ingress"]
+        assert gossip["from"] == [{"podSelector": self.spec["selector"]}]
+        for rule, service in ((gossip, self.members), (clients, self.programs)):
+            assert rule["ports"] == [
+                {k: each[k] for k in each.keys() & {"port", "protocol"}} for each in service["ports"]
+            ]
+        served = ports(self.programs["ports"] + self.members["ports"], "port")
+        assert (
+            served == ports(self.container["ports"], "containerPort") == {*PORTS, ("flagd", FLAGD_PORT_DEFAULT, "TCP")}
+        )
+
+    def test_readiness_does_not_deadlock_a_new_cluster(self):
+        assert self.spec["podManagementPolicy"] == "Parallel"
+        assert (self.members["clusterIP"], self.members["publishNotReadyAddresses"]) == ("None", True)
+
+    def test_an_isolated_pod_gets_no_programs_while_dns_caches_a_failure(self):
+        assert not self.programs.get("publishNotReadyAddresses")
+        assert self.container["readinessProbe"]["httpGet"]["path"] == "/readyz"
+        assert float(self.variables["ONEVALUE_JOIN_TIMEOUT"]) > 2 * 30  # CoreDNS caches for 30 s
+
+    def test_the_cluster_size_is_the_number_of_replicas(self):
+        assert int(self.variables["ONEVALUE_CLUSTER_SIZE"]) == self.spec["replicas"]
+
+    def test_the_image_user_can_use_the_volume_and_its_keyring_stays_private(self):
+        [user] = re.findall(r"^USER (\d+):\1$", DOCKERFILE, re.MULTILINE)
+        context = self.spec["template"]["spec"]["securityContext"]
+        assert (context["runAsUser"], context["fsGroup"]) == (int(user), int(user))
+        assert context["fsGroupChangePolicy"] == "OnRootMismatch"
