@@ -16,11 +16,8 @@ from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, 
 from onevalue.common.key_text import encode_key
 from onevalue.common.option_text import items
 
-KEY_SIZE = 32
-"""Bytes of a new key, for AES-256."""
-
+KEY_SIZE = 32  # AES-256
 TOKEN_SIZE = 32
-"""Random bytes of a new token."""
 
 SERVICE_DIRECTORY = Path("/etc")
 """Where deploy/onevalue.service looks for both files."""
@@ -133,6 +130,9 @@ def _next_steps(key: Path, tokens: Path, own: Path, name: str, hosts: Iterable[s
     settings = [f"echo ONEVALUE_JOIN={quote(','.join(hosts))} >> /etc/default/onevalue"] if hosts else []
     settings.append(f"echo {quote(f'ONEVALUE_CLUSTER_NAME={name}')} >> /etc/default/onevalue")
     finds_both = key.parent == SERVICE_DIRECTORY
+    keep = "Keep that token for administrators. To record who uses it, add a name after it in the file: write TOKEN ann"
+    if own != tokens:
+        keep = f"Nodes do not need {own.name}: move it to an administrator's machine or a password manager."
     steps = {
         f"Copy {'both files' if own == tokens else 'only these two files'} to the other hosts:": copies,
         "Start the node on every host with this command. First stop any nodes that run without the key:": [run],
@@ -142,13 +142,9 @@ def _next_steps(key: Path, tokens: Path, own: Path, name: str, hosts: Iterable[s
         "Writing needs the token. Anyone can read, unless you change that in the token file:": [
             f"onevalue set 43 --token-file {quote(str(own))}"
         ],
-        "Keep that token for administrators. To record who uses it, add a name after it in the file: write TOKEN ann\n"
-        "Give each person, team and pipeline its own (docs/tokens.md):": [
+        f"{keep}\nGive each person, team and pipeline its own (docs/tokens.md):": [
             f"onevalue token create ann --write .shop --token-file {quote(str(own))}"
         ],
-        "Nodes do not need the token itself. Move it to an administrator's machine or a password manager:": (
-            [] if own == tokens else [quote(str(own))]
-        ),
     }
     return "".join("\n    ".join([f"\n{what}\n", *lines]) + "\n" for what, lines in steps.items() if lines)
 

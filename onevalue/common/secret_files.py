@@ -39,7 +39,6 @@ class SecretFile(Generic[T]):
     Attributes:
         option: the option's name, for errors.
         what: a word for the file's contents in error messages, such as "keys".
-        size_max: the maximum file size in bytes.
         parse: parses the content. The message of its ValueError is shown after the path.
         path: the file's path. It is absolute, because a daemon changes its working directory.
     """
@@ -106,8 +105,7 @@ def _check(path: Path, status: os.stat_result, what: str) -> None:
         raise ValueError(f"is accessible by other users. Run chmod 600 {path}")
 
 
-KEY_FILE_SIZE_MAX = 16384
-"""The maximum size of a key file: enough for KEYS_MAX of the longest keys, plus comments."""
+KEY_FILE_SIZE_MAX = 16384  # enough for KEYS_MAX of the longest keys, plus comments
 
 KeyFile = SecretFile[tuple[bytes, ...]]
 
@@ -215,14 +213,10 @@ def _json_items(text: str) -> Iterator[tuple[str, str]]:
         where = f" (line {error.lineno}, column {error.colno})" if isinstance(error, json.JSONDecodeError) else ""
         raise ValueError(f'is not a valid JSON array{where}. Use ["KEY", "KEY"], or one base64 key per line') from None
     for number, item in enumerate(items, 1):
-        yield (
-            f"key {number} of the array",
-            item if isinstance(item, str) else "-",
-        )  # "-" is rejected as invalid base64
+        yield f"key {number} of the array", item if isinstance(item, str) else "-"  # "-" is rejected as invalid base64
 
 
 AUTH_KEY_SIZE_MAX: Final = 1024
-"""The largest file with an RPC key, in bytes."""
 
 AuthFile = SecretFile[str]
 

@@ -14,13 +14,9 @@ from onevalue.common.secret_files import SecretFile, content_lines
 TOKENS_MAX = 64
 """The most tokens in a file. Each request is compared with all of them."""
 
-TOKEN_LENGTH_MIN = 16
-"""The minimum length of a token. 16 random base64 characters have 96 bits of entropy."""
-
+TOKEN_LENGTH_MIN = 16  # 96 bits of entropy, in random base64
 TOKEN_LENGTH_MAX = 256
-
-TOKEN_FILE_SIZE_MAX = 65536
-"""The maximum size of a token file: enough for TOKENS_MAX of the longest tokens, plus comments."""
+TOKEN_FILE_SIZE_MAX = 65536  # enough for TOKENS_MAX of the longest tokens, plus comments
 
 DIGEST_PREFIX = "sha256:"
 """No release allows a colon in a token, so an older node rejects the file instead of misreading it."""
@@ -72,10 +68,7 @@ class Tokens:
         return self._entry(self._known(token))[0]
 
     def permits(self, right: Right | None, needed: Right) -> bool:
-        """Return whether a client with `right` (None without a token) has the `needed` access.
-
-        If there is no read token, anonymous reads are allowed.
-        """
+        """Check a client's right, which is None without a token. With no read token in the file, anyone may read."""
         if needed is Right.READ:
             return right is not None or not self.count(Right.READ)
         return right is Right.WRITE
@@ -112,7 +105,6 @@ class Tokens:
         return found
 
     def count(self, right: Right) -> int:
-        """Count the tokens in the file with exactly this right."""
         return sum(each is right for each in self.rights.values())
 
     def __str__(self) -> str:
