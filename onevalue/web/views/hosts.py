@@ -76,7 +76,7 @@ def serialize_health(health: Health) -> dict[str, object]:
 def _programs(tally: Tally, *, is_sample: bool) -> dict[str, object]:
     clauses = (
         f"{tally.have} of {tally.connected}{' sampled' * is_sample} have the value",
-        tally.slowest and tally.lag,
+        tally.lag if tally.behind_s >= 0.5 else "",  # a shorter lag is normal
         f"{tally.disconnected} recently disconnected" if tally.disconnected else "",
     )
     counts = {name: getattr(tally, name) for name in ("connected", "have", "overdue", "disconnected")}

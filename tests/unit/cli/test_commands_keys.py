@@ -146,6 +146,19 @@ class SummaryTests(KeysTestCase):
         assert self.run_("set", ".percent=5")[1:] == (f"{self.node.store.current.tag}\n", "")
         assert "25, on 3 of 3 hosts in cluster prod\\u001b (was " in self.at_terminal("set", "25")[1]
 
+    def test_a_terminal_waits_for_programs_and_shows_their_count_but_a_script_does_neither(self) -> None:
+        programs = self.node.context.programs
+        programs.connect("stream", "api", "10.2.0.7")
+        programs.confirm("stream", programs.version)
+        self.run_("set", '{"percent": 1}')
+        started_s = self.node.clock.seconds()
+        assert self.run_("set", ".percent=5")[1:] == (f"{self.node.store.current.tag}\n", "")
+        assert self.node.clock.seconds() - started_s < 0.5
+        assert "\nprograms  0 of 1 have the value; api on 10.2.0.7 is " in self.at_terminal("set", ".percent=6")[1]
+        assert "\nprograms 0 of 1 have the value; api on 10.2.0.7 is " in self.run_("status")[1]
+        self.node.clock.advance(5)
+        assert self.run_("status", "--check")[0] == 1
+
     def test_an_object_shows_its_changed_keys(self) -> None:
         """Do not count hosts if there is only one."""
         assert self.at_terminal("set", ".percent=25", ".name=null") == (

@@ -26,6 +26,7 @@ from onevalue.web.server.factory import (
     SWEEP_INTERVAL_S,
     callers_admitted,
     connections_admitted,
+    spare_files,
 )
 from onevalue.web.server.request import BODY_SIZE_MAX
 from tests.support.fakes import TurnClock
@@ -439,6 +440,7 @@ class ConnectionTests(SynchronousTestCase):
         admitted = [connections_admitted(files) for files in (1024, enough, 10**9, 64)]
         assert admitted == [700, CONNECTIONS_MAX, CONNECTIONS_MAX, 1]
         assert [callers_admitted(connections) for connections in admitted] == [100, CALLERS_MAX, CALLERS_MAX, 1]
+        assert [spare_files(files) for files in (1024, enough, enough + 5, 10**9)] == [0, 0, 5, 18_000]
 
     def test_the_limits_are_shown(self) -> None:
         """Show the limits in /v1/status, under http."""
