@@ -175,7 +175,16 @@ class StatefulSet:
             assert (await pod.call("GET", "/v1/value.json")).json() == {"step": self.steps[-1]}
 
     async def is_one_cluster(self):
-        await at_once(*(pod.sees({each.name: "alive" for each in self.pods}) for pod in self.pods))
+        """Compare addresses too: after a crash, peers list the old one as alive until their probes fail."""
+        expected = {pod.name: ("alive", pod.host) for pod in self.pods}
+
+        async def all_agree():
+            for pod in self.pods:
+                seen = {name: (m["status"], m["address"]) for name, m in (await pod.members()).items()}
+                assert seen == expected, (pod.name, seen)
+            return True
+
+        await eventually(all_agree, SEEN_WITHIN_S, "all pods know each other's addresses")
 
     async def program_has_seen_only_the_writes(self):
         async def has_the_last():
@@ -228,6 +237,7 @@ async def test_a_stateful_set_forms_and_survives_an_update_and_a_lost_volume(san
         for pod, survivor in ((third, first), (second, first), (first, third)):
             await pod.stop()
             await cluster.route_to(survivor)
+            await survivor.sees({pod.name: "left"})  # or --ack=all would wait for it
             await cluster.write(survivor, f"without {pod.name}")
             await cluster.program_has_seen_only_the_writes()
             await cluster.create(pod)
