@@ -57,7 +57,7 @@ format: $(VENV)/installed-lint
 promises: $(VENV)/installed-test ## record the current public interface as promised (docs/promises.md)
 	RECORD=yes $(BIN)/python -m pytest tests/e2e/test_promises.py
 
-figures: $(VENV)/installed-plot ## figures of docs/simulation.md; ARGS="spread detect" for some of them; takes an hour
+figures: $(VENV)/installed-plot ## the experiments of docs/simulation.md; ARGS="spread detect" for some of them; takes an hour
 	$(BIN)/python -m tools.simulation_figures $(ARGS)
 
 bench: $(VENV)/installed ## the tables of docs/benchmarks.md; needs wrk

@@ -18,11 +18,7 @@ from tests.support.web_node import WebNode
 ROOT = Path(__file__).parents[2]
 GOSSIP = (ROOT / "docs" / "gossip-wire.md").read_text(encoding="utf-8")
 HTTP = (ROOT / "docs" / "http.md").read_text(encoding="utf-8")
-REFERENCE = (
-    GOSSIP
-    + HTTP
-    + "".join((ROOT / "docs" / name).read_text(encoding="utf-8") for name in ("feature-flags.md", "redis.md"))
-)
+REFERENCE = GOSSIP + HTTP + (ROOT / "docs" / "limits.md").read_text(encoding="utf-8")
 
 _CELL = r"\|\s*([^|\n]*?)\s*"
 _ROW = re.compile(rf"^{_CELL}{_CELL}\|", re.MULTILINE)

@@ -1,7 +1,7 @@
-"""`make figures`: measure replication, failure detection, false positives, traffic and scaling for docs/simulation.md.
+"""`make figures`: measure replication, failure detection, false positives, traffic and scaling.
 
-Runs each simulation in its own process. Results go to docs/simulation/NAME.json, plots next to them, and tables into
-the page.
+Runs each simulation in its own process. Results go to build/simulation/NAME.json, plots next to them, and tables into
+build/simulation.md.
 """
 
 import argparse
@@ -17,8 +17,8 @@ from tools.simulation_figures import detect, growth, spread, stalls, traffic
 from tools.simulation_figures.runs import Point, Section, load, run, save, seeds_of
 
 ROOT = Path(__file__).resolve().parents[2]
-DIRECTORY = ROOT / "docs" / "simulation"
-PAGE = ROOT / "docs" / "simulation.md"
+DIRECTORY = ROOT / "build" / "simulation"
+PAGE = ROOT / "build" / "simulation.md"
 
 SECTIONS = {each.SECTION.title: each.SECTION for each in (spread, detect, stalls, traffic, growth)}
 
@@ -68,7 +68,7 @@ def main() -> None:
     parser.add_argument("--nodes-max", type=int, default=sys.maxsize, help="skip larger clusters")
     parser.add_argument("--loss-max", type=float, default=1.0, help="skip points with higher packet loss")
     parser.add_argument(
-        "--page", type=Path, default=PAGE, metavar="FILE", help="page to update (default: docs/simulation.md)"
+        "--page", type=Path, default=PAGE, metavar="FILE", help="page to update (default: build/simulation.md)"
     )
     parser.add_argument("--keep", action="store_true", help="run only what is missing from the JSON")
     parser.add_argument("--draw", action="store_true", help="redraw from the JSON without running anything")
