@@ -36,7 +36,7 @@ class Report:
         """Report what happened to the value or to reads."""
         self._line("value", what)
 
-    def demand(self, holds: object, otherwise: str) -> None:
+    def require(self, holds: object, otherwise: str) -> None:
         """If it does not hold, that is a fault of the drill, in these words."""
         if not holds:
             self.fault(otherwise)

@@ -9,7 +9,7 @@ from tests.drills.nodes import Node
 from tests.drills.records import Written
 
 PAUSE_S = 0.05
-PAUSE_AFTER_TROUBLE_S = 0.2
+PAUSE_AFTER_ERROR_S = 0.2
 WRITES_MAX = 5000
 """A writer stops after this many writes, because the checks rely on the history, which holds 10,000 states."""
 
@@ -75,4 +75,4 @@ class Writer(Thread):
             if self._ended.wait(pause_s):
                 return
             with self.in_request:
-                pause_s = PAUSE_S if self.writes.write(self.node, next(self._values)) else PAUSE_AFTER_TROUBLE_S
+                pause_s = PAUSE_S if self.writes.write(self.node, next(self._values)) else PAUSE_AFTER_ERROR_S

@@ -11,7 +11,7 @@ import pytest_twisted
 from tests.support.every_option import OF_AGENTS
 from tests.support.harness import SERF, Sandbox
 from tests.support.namespaces import Network, why_not
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 from tests.support.waiting import started
 
 
@@ -66,7 +66,7 @@ def network(sandbox: Sandbox) -> Generator[Network, None, None]:
         reason = f"root can make no network namespaces here: {error}"
     if reason is not None:
         pytest_twisted.blockon(started(place.close()))
-        demand(reason)
+        skip_if_missing(reason)
     yield place
     pytest_twisted.blockon(started(sandbox.close()))
     pytest_twisted.blockon(started(place.close()))

@@ -123,8 +123,8 @@ async function colours() {
 
 async function refusals() {
   const { detailOf, unexpected } = await import("/page/requests.js");
-  const told = async (body) => detailOf(new Response(body, { status: 503 }));
-  same([await told('{"detail": "it stops"}'), await told("<html>"), await told("null"), await told('{"detail": 7}')],
+  const errorOf = async (body) => detailOf(new Response(body, { status: 503 }));
+  same([await errorOf('{"detail": "it stops"}'), await errorOf("<html>"), await errorOf("null"), await errorOf('{"detail": 7}')],
     ["it stops", null, null, null], "what the node says");
   same([unexpected({ status: 502 }), unexpected({ status: 200 })],
     ["the response is not from a node: HTTP status 502, bad gateway",
@@ -138,11 +138,11 @@ async function streams() {
   const real = window.fetch;
   for (const [body, status] of answers) {
     window.fetch = async () => new Response(body, { status, headers: { "Content-Type": "text/html" } });
-    const told = [];
-    const one = new Stream("/v1/live", { headers: () => ({}) }, { event: () => {}, state: (...each) => told.push(each) });
+    const statuses = [];
+    const one = new Stream("/v1/live", { headers: () => ({}) }, { event: () => {}, state: (...each) => statuses.push(each) });
     await one.connect();
     clearTimeout(one.timer);
-    states.push(told.at(-1));
+    states.push(statuses.at(-1));
   }
   window.fetch = real;
   const other = "the response is not from a node: HTTP status";
@@ -152,10 +152,10 @@ async function streams() {
 
 async function suspension() {
   const { Stream } = await import("/page/stream.js");
-  const told = [];
+  const statuses = [];
   let heard = () => {};
   const comes = (word) => new Promise((resolve) => { heard = (each) => each === word && resolve(); });
-  const on = { event: () => {}, state: (word) => { told.push(word); heard(word); } };
+  const on = { event: () => {}, state: (word) => { statuses.push(word); heard(word); } };
   const turn = (hidden) => {
     Object.defineProperty(document, "hidden", { value: hidden, configurable: true });
     document.dispatchEvent(new Event("visibilitychange"));
@@ -172,7 +172,7 @@ async function suspension() {
   live = comes("live");
   turn(false);
   await live;
-  same([told, one.failures], [["connecting", "live", "connecting", "connecting", "live"], 0], "a tab that was hidden");
+  same([statuses, one.failures], [["connecting", "live", "connecting", "connecting", "live"], 0], "a tab that was hidden");
   turn(true); // it tries nothing any more
 }
 

@@ -83,9 +83,9 @@ async def test_a_duplicate_name_is_reported_by_both_hosts(begin: Begin) -> None:
     hosts = sorted([free_address(), free_address(), free_address()])
     machines = [begin("raspberrypi", host, hosts) for host in hosts]
 
-    async def told() -> bool:
+    async def all_report_absent() -> bool:
         said = [dict(machine.engine.namesakes()) for machine in machines]
         assert said == [{"raspberrypi": hosts}] * 3, said
         return True
 
-    await eventually(told, 20.0, "each names all three")
+    await eventually(all_report_absent, 20.0, "each names all three")

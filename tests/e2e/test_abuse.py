@@ -1,4 +1,4 @@
-"""What strangers send over HTTP: absurd states, nonsense, half a request. The value stays, and others are answered."""
+"""What outsiders send over HTTP: absurd states, nonsense, half a request. The value stays, and others are answered."""
 
 from typing import Any
 
@@ -60,11 +60,11 @@ async def test_an_unauthenticated_client_cannot_freeze_the_value(sandbox: Sandbo
 
     assert (await one.call("GET", f"/notify/666/{GENERATION_MAX}")).status == 400
     for generation in (GENERATION_MAX - 1, 2**62, 1 + LEAP + 1):
-        answer = (await one.call("GET", f"/notify/666/{generation}?notifier=stranger")).json()
+        answer = (await one.call("GET", f"/notify/666/{generation}?notifier=outsider")).json()
         assert (answer["changed"], answer["value"]) == (False, 5)
         assert "ahead of ours" in answer["refused"]
-    state = {"value": 666, "generation": 2**62, "origin": "stranger", "time": 0.0}
-    sync_message = {"name": "stranger", "learning": False, "state": state}
+    state = {"value": 666, "generation": 2**62, "origin": "outsider", "time": 0.0}
+    sync_message = {"name": "outsider", "learning": False, "state": state}
     answer = (await one.call("POST", "/notify", json=sync_message)).json()
     assert (answer["changed"], answer["state"]["value"]) == (False, 5)
     state["generation"] = GENERATION_MAX + 1
@@ -102,7 +102,7 @@ async def test_states_far_ahead_are_learnt_when_they_are_pulled(sandbox: Sandbox
 
     for step in (4, 5):
         assert (await ahead.call("GET", f"/notify/{step}0/{step * LEAP}")).json()["changed"]
-    assert await fresh.get() == "4"  # nobody has told it
+    assert await fresh.get() == "4"  # no peer has sent it the value
     await pause(PULL_PAUSE_S + 0.1)  # refused pushes, as that of the first exchange, make a node ask once in a while
     answer = (await fresh.call("GET", f"/notify/666/{2**62}")).json()
     assert (answer["changed"], answer["value"]) == (False, 4)

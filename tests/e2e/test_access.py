@@ -237,11 +237,11 @@ async def test_nodes_exchange_states_over_tls(sandbox: Sandbox) -> None:
 
 
 @pytest.mark.without("key-file")  # as above
-@pytest.mark.parametrize("fault", ["stranger", "address", "platform"])
+@pytest.mark.parametrize("fault", ["untrusted", "address", "platform"])
 @ensure_deferred
 async def test_a_certificate_that_does_not_verify_is_refused(sandbox: Sandbox, fault: str) -> None:
     """Another authority, another address, or no --ca-file: the log says why, and what it answers does not count."""
-    authority, stranger = (Authority.new(sandbox.folder / name, name) for name in ("ours", "strangers"))
+    authority, untrusted = (Authority.new(sandbox.folder / name, name) for name in ("ours", "untrusted"))
     good = tls_node(
         sandbox,
         authority,
@@ -251,7 +251,7 @@ async def test_a_certificate_that_does_not_verify_is_refused(sandbox: Sandbox, f
     )
     bad = tls_node(
         sandbox,
-        stranger if fault == "stranger" else authority,
+        untrusted if fault == "untrusted" else authority,
         "bad",
         pair_for="127.0.0.1" if fault == "address" else None,
         join=[good.host],

@@ -12,7 +12,7 @@ from tests.support.command_process import printed, run
 from tests.support.harness import Node, Sandbox, free_address, request
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
 
 WRITES = 1000
@@ -69,7 +69,7 @@ async def test_every_host_lists_every_write_once(sandbox: Sandbox) -> None:
 @ensure_deferred
 async def test_the_user_of_a_login_proxy_is_the_author(sandbox: Sandbox) -> None:
     """With the configuration in docs/audit.md. A user without a token of their own can only read."""
-    demand(None if NGINX else "install Debian's package nginx")
+    skip_if_missing(None if NGINX else "install Debian's package nginx")
     tokens = sandbox.folder / "proxy-tokens"
     tokens.touch(0o600)
     tokens.write_text(f"write {'a' * 32} ann\nread {'r' * 32}\n")

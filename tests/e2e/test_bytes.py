@@ -102,7 +102,7 @@ async def watched(sandbox: Sandbox, *, members: int = 1) -> Watched:
 def query(name: str, payload: bytes, filters: tuple[bytes, ...] = ()) -> bytes:
     """Return the body of a user message."""
     time_ns = 10**9
-    fields = (LamportTime(5), 77, NOWHERE + b"\x01", 7946, "stranger", filters, 0, 0, time_ns, name, payload)
+    fields = (LamportTime(5), 77, NOWHERE + b"\x01", 7946, "outsider", filters, 0, 0, time_ns, name, payload)
     return encode_serf(Query(*fields))
 
 

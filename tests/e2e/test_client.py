@@ -39,8 +39,8 @@ async def test_get_and_set_at_a_node(sandbox: Sandbox) -> None:
     assert (await run(node, sandbox, "get"))[:2] == (0, "42\n")
     status, tag, err = await run(node, sandbox, "set", "43")
     assert (status, err) == (0, "")
-    told = json.loads((await run(node, sandbox, "get", "--json"))[1])
-    assert (told["value"], told["tag"], told["origin"]) == (43, tag.strip(), "n")
+    printed = json.loads((await run(node, sandbox, "get", "--json"))[1])
+    assert (printed["value"], printed["tag"], printed["origin"]) == (43, tag.strip(), "n")
     assert (await run(node, sandbox, "set", "44", "--if-match", tag.strip()))[0] == 0
     status, out, err = await run(node, sandbox, "set", "45", "--if-match", tag.strip())
     assert (status, out) == (3, "")
@@ -248,8 +248,8 @@ async def test_an_exchange_is_bounded(sandbox: Sandbox) -> None:  # noqa: ARG001
 
 def test_each_address_of_a_name_is_tried(monkeypatch: pytest.MonkeyPatch) -> None:
     """A host that drops packets or refuses does not keep the next one from being asked."""
-    request, told = Request("GET", "/v1/value"), answer(200, state_json(5, 1))
-    with silent_port() as silent, scripted_node(lambda connection, _: connection.sendall(told)) as node:
+    request, response = Request("GET", "/v1/value"), answer(200, state_json(5, 1))
+    with silent_port() as silent, scripted_node(lambda connection, _: connection.sendall(response)) as node:
         for ports, answers in [
             ([silent, node.port], True),
             ([refusing_port(), silent, node.port], True),
@@ -289,8 +289,8 @@ async def in_thread(url: str, request: Request, timeout_s: float) -> Any:
 async def test_https_is_for_nodes_that_are_trusted(sandbox: Sandbox) -> None:
     """Nothing is sent to another; --ca-file names whom to trust, for the client as a policy."""
     tls, ca_file = certified(sandbox.folder)
-    told = answer(200, state_json(5, 1))
-    with scripted_node(lambda connection, _: connection.sendall(told), tls) as node:
+    response = answer(200, state_json(5, 1))
+    with scripted_node(lambda connection, _: connection.sendall(response), tls) as node:
         status, _, err = await run(node.url, sandbox, "set", "7")
         assert (status, node.requests) == (1, [])
         assert "its certificate is not trusted: " in err

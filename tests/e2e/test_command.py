@@ -117,9 +117,9 @@ async def test_the_log_is_for_people(sandbox: Sandbox) -> None:
     """From start to stop: who this node is, whom it cannot reach yet, whom it found; no names of Python objects."""
     late = sandbox.node("late")
     node = await sandbox.node("n", options=["--join", late.host, "--initial", "7"]).start()
-    await eventually(lambda: seen(node, f"nobody to join at {late.host} yet"), 5, "silence is told")
+    await eventually(lambda: seen(node, f"nobody to join at {late.host} yet"), 5, "the failed join is logged")
     await late.start()
-    await eventually(lambda: seen(node, f"joined at {late.host}"), 10, "the join is told")
+    await eventually(lambda: seen(node, f"joined at {late.host}"), 10, "the join is logged")
     await eventually(lambda: seen(node, f"Open http://{node.host}:8080/"), 10, "the log names the page")
     await node.stop()
     first = f"n, reachable at {node.host}:7946, holds 7 at generation 0, stored in {sandbox.folder / 'n'}"

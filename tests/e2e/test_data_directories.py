@@ -18,23 +18,23 @@ FOLDERS = Path(__file__).parents[1] / "data" / "folders"
 @pytest.mark.smoke
 async def test_a_data_directory_of_an_earlier_version_opens_intact(sandbox: Sandbox, name: str) -> None:
     """Find the value, history, TTLs and keys that the earlier node had, and join the members that it knew."""
-    told = json.loads((FOLDERS / f"{name}.json").read_text(encoding="utf-8"))
+    recorded = json.loads((FOLDERS / f"{name}.json").read_text(encoding="utf-8"))
     folder = shutil.copytree(FOLDERS / name, sandbox.folder / "n1")
     (folder / "keyring.json").chmod(0o600)  # git does not keep that others may not read it
-    node = await sandbox.node("n1", options=told["options"]).start(ready=False)
-    assert told["value"].items() <= (await node.value()).items()
+    node = await sandbox.node("n1", options=recorded["options"]).start(ready=False)
+    assert recorded["value"].items() <= (await node.value()).items()
     history = (await node.call("GET", "/v1/history")).json()["history"]
-    assert len(history) == len(told["history"])
-    assert all(then.items() <= now.items() for then, now in zip(told["history"], history, strict=True))
+    assert len(history) == len(recorded["history"])
+    assert all(then.items() <= now.items() for then, now in zip(recorded["history"], history, strict=True))
     keys = (await node.call("GET", "/v1/keys")).json()
-    assert (sorted(keys["keys"]), sorted(keys["primary_keys"])) == (told["keys"], told["primary_keys"])
+    assert (sorted(keys["keys"]), sorted(keys["primary_keys"])) == (recorded["keys"], recorded["primary_keys"])
     status = (await node.call("GET", "/v1/status")).json()
-    assert (status["strict"] and status["strict"]["era"]) == told["era"]
-    for then, now in zip(told.get("temporary", []), status["temporary"], strict=True):
+    assert (status["strict"] and status["strict"]["era"]) == recorded["era"]
+    for then, now in zip(recorded.get("temporary", []), status["temporary"], strict=True):
         assert all(then[field] == now[field] for field in ("for_s", "author", "origin"))
         depth = len(then["names"])  # release 0.2 listed the whole second-level key
         assert (then["names"], value_at_path(then["back"], now["names"][depth:])) == (now["names"][:depth], now["back"])
-    assert f"joining {', '.join(told['peers'])}\n" in node.output
+    assert f"joining {', '.join(recorded['peers'])}\n" in node.output
 
 
 @ensure_deferred

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.releases import NO_HISTORY, PREVIOUS, TWO_LEVEL
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 from tools.build_debian import CLONE, add_scripts, output, put
 
 SETTINGS = "etc/default/onevalue"
@@ -23,7 +23,7 @@ EDITED = "ONEVALUE_JOIN=10.0.0.1\n"
 @pytest.fixture
 def root(tmp_path: Path) -> Path:
     """A root with an empty dpkg database, and the programs that the scripts run."""
-    demand("needs root" if os.geteuid() else None if shutil.which("dpkg") else "needs dpkg")
+    skip_if_missing("needs root" if os.geteuid() else None if shutil.which("dpkg") else "needs dpkg")
     root = tmp_path / "root"
     put(root, "var/lib/dpkg/status", "")
     put(root, "bin/deb-systemd-helper", "#!/bin/sh\n", 0o755)

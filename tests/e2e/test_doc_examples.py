@@ -12,7 +12,7 @@ from tests.support import namespaces, page_runner
 from tests.support.every_option import every_option_of_pages
 from tests.support.npm import node_modules
 from tests.support.page_blocks import ROOT, PageError, blocks, blocks_of, marks_of
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 
 pytestmark = pytest.mark.clients
 
@@ -38,13 +38,13 @@ TIME_MAX_S = 600
 @pytest.mark.parametrize("page", FOLLOWED)
 def test_the_commands_of_a_page_do_what_it_says(page: str, tmp_path: Path) -> None:
     """From the first to the last, in a clone of the repository whose environment is made."""
-    demand(namespaces.why_not())
+    skip_if_missing(namespaces.why_not())
     missing = [each for each in NEEDED.get(page, ()) if shutil.which(each, path=namespaces.ENVIRON["PATH"]) is None]
-    demand(f"install Debian's packages {' '.join(missing)}" if missing else None)
+    skip_if_missing(f"install Debian's packages {' '.join(missing)}" if missing else None)
     clone(tmp_path)
     if "```js\nimport" in (ROOT / page).read_text(encoding="utf-8"):
         (tmp_path / "node_modules").symlink_to(node_modules())
-    # An answer that tells of an error is an error, though readers see it without.
+    # An error response fails the example, although the page shows the command without this check.
     (tmp_path / ".curlrc").write_text("fail-with-body\nsilent\nshow-error\n")
     runner = [sys.executable, "-m", "tests.support.page_runner", page]
     done = subprocess.run(

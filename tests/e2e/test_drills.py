@@ -15,7 +15,7 @@ import pytest
 
 from tests.drills.catalogue import DRILLS, run
 from tests.drills.exercise import QUICK
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 
 pytestmark = pytest.mark.clients
 
@@ -26,7 +26,7 @@ ENDS_WITHIN_S = 30.0
 def broken_by(name: str) -> list[str]:
     """Return what does not hold in the drill. Skip where it cannot run; in CI fail."""
     [drill] = [each for each in DRILLS if each.name == name]
-    demand(drill.why_not())
+    skip_if_missing(drill.why_not())
     return run(drill, QUICK, print)
 
 

@@ -106,8 +106,8 @@ async def test_keys_rotate_from_either_side_with_nothing_lost(sandbox: Sandbox) 
             await a_value_passes()
             await agent_does(agents[0], "remove", old)
         await a_value_passes()
-        told = await keys_of(n1)
-        assert (told["keys"], told["primary_keys"]) == ({print_of(new): 4}, {print_of(new): 4})
+        listing = await keys_of(n1)
+        assert (listing["keys"], listing["primary_keys"]) == ({print_of(new): 4}, {print_of(new): 4})
         text, code = await agents[0].run("keys", "-list")
         assert code == 0
         assert new in text
@@ -205,9 +205,9 @@ async def test_a_cluster_moves_from_plain_to_encrypted_without_a_failed_member(s
         status = (await node.call("GET", "/v1/status")).json()
         assert status["engine"]["encryption"]["verify_incoming"] is True
         assert status["spread"]["answers_unauthenticated"] == 0
-    stranger = await sandbox.node("stranger", join=[nodes[0]]).start(ready=False)
-    assert len(await stranger.members()) == 1
-    pushed = await nodes[0].call("GET", "/notify/666/99?notifier=stranger")
+    keyless = await sandbox.node("keyless", join=[nodes[0]]).start(ready=False)
+    assert len(await keyless.members()) == 1
+    pushed = await nodes[0].call("GET", "/notify/666/99?notifier=keyless")
     assert pushed.status == 403
     assert await nodes[0].get() == str(value)
 

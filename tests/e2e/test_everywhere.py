@@ -12,14 +12,14 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.test_access import tls_node, token_file
-from tests.e2e.test_feature_flags import demand_package
+from tests.e2e.test_feature_flags import require_package
 from tests.support.certificates import Authority
 from tests.support.command_process import ROOT, run
 from tests.support.harness import Node, Sandbox
 from tests.support.npm import node_modules
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 pytestmark = [pytest.mark.alone, pytest.mark.clients]
@@ -89,7 +89,7 @@ async def sees(program: Process, word: str) -> float:
     """Wait until a program prints this word. Return the time behind it."""
 
     async def seen() -> "re.Match[str] | None":
-        program.demand_running()
+        program.assert_running()
         return re.search(rf"^{word} ([0-9.]+)$", program.output, re.MULTILINE)
 
     found = await eventually(seen, STARTED_WITHIN_S, f"{program.name} sees {word}")
@@ -117,8 +117,8 @@ async def all_see_the_switch(sandbox: Sandbox, node: Node, programs: Sequence[Pr
 async def test_a_switch_reaches_every_kind_of_program(sandbox: Sandbox) -> None:
     """On three nodes with all options."""
     missing = [each for each in ("redis-cli", "haproxy", "socat", "node") if shutil.which(each) is None]
-    demand(f"install Debian's packages for {' '.join(missing)}" if missing else None)
-    demand_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
+    skip_if_missing(f"install Debian's packages for {' '.join(missing)}" if missing else None)
+    require_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
     (sandbox.folder / "node_modules").symlink_to(node_modules())
     n1, n2, n3 = await sandbox.cluster(3)
     assert (await run(n1, sandbox, "set", '{"checkout": true}', "--ack", "all"))[0] == 0
@@ -145,7 +145,7 @@ async def test_a_switch_reaches_every_kind_of_program(sandbox: Sandbox) -> None:
 @ensure_deferred
 async def test_a_switch_in_a_closed_and_strict_cluster(sandbox: Sandbox) -> None:
     """With tokens, TLS and voters, too, the clients that can have a token hear of it."""
-    demand(None if shutil.which("redis-cli") else "install Debian's package redis-tools")
+    skip_if_missing(None if shutil.which("redis-cli") else "install Debian's package redis-tools")
     authority = Authority.new(sandbox.folder / "ca")
     tokens = token_file(sandbox, f"write {TOKEN}")
     options = ["--token-file", str(tokens), "--ca-file", str(authority.file), "--voters", "n1,n2,n3"]

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.command_process import run
 from tests.support.harness import Node, Sandbox
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 from tests.support.waiting import at_once, ensure_deferred
 
 SOURCE = r"""
@@ -39,7 +39,7 @@ class FailingSync:
     """The node on a disk that can refuse to sync."""
 
     def __init__(self, sandbox: Sandbox) -> None:
-        demand(None if shutil.which("gcc") else "the command gcc is missing: install Debian's package gcc")
+        skip_if_missing(None if shutil.which("gcc") else "the command gcc is missing: install Debian's package gcc")
         source, library = sandbox.folder / "sync.c", sandbox.folder / "sync.so"
         source.write_text(SOURCE)
         subprocess.run(["gcc", "-shared", "-fPIC", "-o", str(library), str(source)], check=True)

@@ -19,7 +19,7 @@ from tests.support.harness import Node, Sandbox, free_address
 from tests.support.npm import node_modules
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 pytestmark = pytest.mark.clients
@@ -91,21 +91,21 @@ async def shows(program: Process, text: str) -> None:
     """Wait until the last line of the program has this text."""
 
     async def check() -> bool:
-        program.demand_running()
+        program.assert_running()
         return program.output.lower().endswith(f"sale: {text}\n")
 
     await eventually(check, SEEN_WITHIN_S, f"{program.name} says {text!r}")
 
 
-def demand_package(name: str, package: str) -> None:
+def require_package(name: str, package: str) -> None:
     """Skip the test if a package is missing."""
-    demand(None if find_spec("openfeature") and find_spec(name) else f"no OpenFeature: pip install {package}")
+    skip_if_missing(None if find_spec("openfeature") and find_spec(name) else f"no OpenFeature: pip install {package}")
 
 
 @ensure_deferred
 async def test_programs_in_two_languages_ask_the_nodes_of_their_hosts(sandbox: Sandbox) -> None:
     """They see a switch on another host, go on when that host is gone, and see that the switch is undone."""
-    demand_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
+    require_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
     (sandbox.folder / "node_modules").symlink_to(node_modules())
     one = await sandbox.node("n1", options=["--ofrep"]).start()
     two = await sandbox.node("n2", join=[one], options=["--ofrep"]).start()
@@ -133,7 +133,7 @@ async def test_a_web_page_of_another_site_is_notified_of_a_switch(sandbox: Sandb
     It is opened before anybody has written a flag.
     """
     if not (CHROMIUM and CHROMEDRIVER):
-        demand("no browser on this machine: install Debian's packages chromium and chromium-driver")
+        skip_if_missing("no browser on this machine: install Debian's packages chromium and chromium-driver")
     site = sandbox.folder / "site"
     site.mkdir()
     (site / "node_modules").symlink_to(node_modules())
@@ -168,7 +168,7 @@ async def served(server: Process) -> bool:
 @ensure_deferred
 async def test_programs_on_all_hosts_see_that_a_flag_is_switched_in_their_file(sandbox: Sandbox) -> None:
     """The programs run on, and each reads only the file of its own host."""
-    demand_package("openfeature.contrib.provider.flagd", "openfeature-provider-flagd")
+    require_package("openfeature.contrib.provider.flagd", "openfeature-provider-flagd")
     files = [sandbox.folder / "flags1.json", sandbox.folder / "flags2.json"]
     one = await sandbox.node("n1", options=["--value-file", str(files[0])]).start()
     await sandbox.node("n2", join=[one], options=["--value-file", str(files[1])]).start()
@@ -187,8 +187,8 @@ async def test_programs_on_all_hosts_see_that_a_flag_is_switched_in_their_file(s
 @ensure_deferred
 async def test_the_line_that_the_command_shows_switches_a_flag_with_rules_for_every_program(sandbox: Sandbox) -> None:
     """Programs that ask the node, and those that read the file: after a write beside the flag, and in its place."""
-    demand_package("openfeature.contrib.provider.flagd", "openfeature-provider-flagd")
-    demand_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
+    require_package("openfeature.contrib.provider.flagd", "openfeature-provider-flagd")
+    require_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
     file = sandbox.folder / "flags.json"
     node = await sandbox.node("n1", options=["--ofrep", "--value-file", str(file)]).start()
     flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}

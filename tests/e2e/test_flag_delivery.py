@@ -83,7 +83,7 @@ class Fleet:
 
         async def have_printed():
             for program in self.programs:
-                program.demand_running()
+                program.assert_running()
             outputs = [each.output.splitlines() for each in self.programs]
             assert all(len(lines) >= len(self.expected) for lines in outputs), outputs
             return outputs

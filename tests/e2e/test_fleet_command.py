@@ -26,12 +26,12 @@ async def test_each_problem_is_reported_to_people_cron_and_monitoring(sandbox: S
     one, two, three = await sandbox.cluster(3)
 
     async def is_well() -> bool:
-        told = (
+        results = (
             await run(one, sandbox, "status", "--check"),
             await shell(one, sandbox, "exit $(("),
             await shell(one, sandbox, "*/5"),
         )
-        return told == ((0, "healthy\n", ""), (0, "healthy\n"), (0, ""))
+        return results == ((0, "healthy\n", ""), (0, "healthy\n"), (0, ""))
 
     await eventually(is_well, 20, "all is well")
 
@@ -58,7 +58,7 @@ async def test_each_problem_is_reported_to_people_cron_and_monitoring(sandbox: S
     async def is_cut_off() -> bool:
         return (await run(one, sandbox, "status", "--check"))[0] == 1
 
-    await eventually(is_cut_off, 20, "this host itself is in trouble")
+    await eventually(is_cut_off, 20, "this host reports its own problem")
 
 
 @ensure_deferred

@@ -132,12 +132,12 @@ async def test_the_value_file_follows_writes_on_another_node(sandbox: Sandbox) -
     await one.set(7)
     await reads(path, "7\n")
 
-    async def told() -> bool:
+    async def status_has_tag() -> bool:
         status = (await two.call("GET", "/v1/status")).json()
         tag = status["state"]["tag"]
         return bool(status["value_file"] == {"path": str(path), "healthy": True, "trouble": None, "tag": tag})
 
-    await eventually(told, 5, "the status tells which state is in the file")  # the file is there a moment before
+    await eventually(status_has_tag, 5, "the status has the tag of the file")  # the file is there a moment before
     await two.kill()
     assert content(path) == "7\n"
     await one.set(8)

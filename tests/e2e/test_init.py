@@ -28,15 +28,15 @@ async def test_a_cluster_is_closed_by_what_init_prints(sandbox: Sandbox) -> None
     assert (await run(one, sandbox, *create[1:]))[0] == 0
     status, _, err = await run(one, sandbox, "set", "44")
     assert (status, "--token-file" in err) == (1, True)
-    stranger = await sandbox.node("stranger", join=[one]).start(ready=False)
+    keyless = await sandbox.node("keyless", join=[one]).start(ready=False)
 
     async def is_refused() -> bool:
-        response = await stranger.call("GET", "/readyz")
+        response = await keyless.call("GET", "/readyz")
         return response.status == 503 and "key" in response.text
 
     await eventually(is_refused, 10, "the node without a key reports why it is not ready")
-    assert (await stranger.set(5)).status == 503
-    assert list(await stranger.members()) == ["stranger"]
+    assert (await keyless.set(5)).status == 503
+    assert list(await keyless.members()) == ["keyless"]
     assert sorted(await one.members()) == ["n0", "n1"]
     secrets = re.findall(
         r"[A-Za-z0-9+/=]{40,}", "".join(path.read_text() for path in sandbox.folder.glob("onevalue.*"))

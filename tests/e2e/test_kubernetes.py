@@ -13,7 +13,7 @@ from tests.support.harness import NAMESPACE_OPTION, SEEN_WITHIN_S, START_WITHIN_
 from tests.support.manifests import DAEMON_SET, STATEFUL_SET, command_of, container_of, environment_of, object_in
 from tests.support.namespaces import HostNode
 from tests.support.processes import Process
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 ONLY_THE_MANIFEST = [each.name for each in OPTIONS.values()]
@@ -67,7 +67,7 @@ class Pod(Node):
 
     async def fails_to_resolve(self):
         async def has_logged():
-            self.process.demand_running()
+            self.process.assert_running()
             return UNRESOLVED in self.process.output
 
         await eventually(has_logged, START_WITHIN_S, f"{self.name} has looked for its peers")
@@ -86,7 +86,7 @@ async def create_secret(sandbox):
 async def test_daemon_set_pods_find_each_other_and_keep_the_value(sandbox):
     """At the first start, in a rolling update, and when all hosts restart at once."""
     if os.geteuid() != 0 or shutil.which("unshare") is None:
-        demand("a name server of its own needs root and unshare")
+        skip_if_missing("a name server of its own needs root and unshare")
     token, dns = (await create_secret(sandbox)).read_text().strip(), NameServer(sandbox.folder)
     pods = [Pod(f"host-{i}", "", sandbox.folder) for i in range(2)]
     sandbox.nodes += pods
@@ -188,7 +188,7 @@ class StatefulSet:
 
     async def program_has_seen_only_the_writes(self):
         async def has_the_last():
-            self.program.demand_running()
+            self.program.assert_running()
             return self.program.output.endswith(f"{self.steps[-1]}\n")
 
         await eventually(has_the_last, SEEN_WITHIN_S, f"the program prints {self.steps[-1]}")

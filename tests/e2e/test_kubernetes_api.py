@@ -67,7 +67,7 @@ class ApiServer:
 
     async def is_ready(self):
         for process in self.processes:
-            process.demand_running()
+            process.assert_running()
         return (await self.kubectl("get", "--raw=/readyz"))[0] == 0
 
     async def create_namespace(self, level):

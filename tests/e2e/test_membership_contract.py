@@ -94,25 +94,25 @@ async def _has_tag(partner: SerfAgent) -> bool:
 async def test_members_come_fail_are_forced_out_and_leave(make: Make, sandbox: Sandbox) -> None:
     """Each is seen, and told in words; a failed one that is forced out has left, and can be forgotten."""
     mine, partner = await make()
-    guest = await sandbox.agent("guest", f"-join={partner.host}").start()
-    await sees(mine, mine="alive", partner="alive", guest="alive")
+    visitor = await sandbox.agent("visitor", f"-join={partner.host}").start()
+    await sees(mine, mine="alive", partner="alive", visitor="alive")
     leaver = await sandbox.agent("leaver", f"-join={partner.host}").start()
-    await sees(mine, mine="alive", partner="alive", guest="alive", leaver="alive")
+    await sees(mine, mine="alive", partner="alive", visitor="alive", leaver="alive")
     assert (await leaver.run("leave"))[1] == 0
-    await sees(mine, mine="alive", partner="alive", guest="alive", leaver="left")
-    await guest.kill()
-    await sees(mine, 30, mine="alive", partner="alive", guest="failed", leaver="left")
-    await until(lambda: ("failed", "guest") in _told(mine), "it is told that guest has failed")
-    await mine.engine.force_leave("guest", prune=False)
-    await sees(mine, mine="alive", partner="alive", guest="left", leaver="left")
-    assert {("joined", "guest"), ("left", "leaver")} <= _told(mine)
-    await mine.engine.force_leave("guest", prune=True)
+    await sees(mine, mine="alive", partner="alive", visitor="alive", leaver="left")
+    await visitor.kill()
+    await sees(mine, 30, mine="alive", partner="alive", visitor="failed", leaver="left")
+    await until(lambda: ("failed", "visitor") in _member_events(mine), "the failure is reported")
+    await mine.engine.force_leave("visitor", prune=False)
+    await sees(mine, mine="alive", partner="alive", visitor="left", leaver="left")
+    assert {("joined", "visitor"), ("left", "leaver")} <= _member_events(mine)
+    await mine.engine.force_leave("visitor", prune=True)
     await sees(mine, mine="alive", partner="alive", leaver="left")
     with pytest.raises(LocalProtocolError):
         await mine.engine.force_leave("mine", prune=False)
 
 
-def _told(mine: Watched) -> set[tuple[str, str]]:
+def _member_events(mine: Watched) -> set[tuple[str, str]]:
     return {(each.kind, each.name) for each in mine.happened}
 
 
@@ -131,8 +131,8 @@ async def test_events_travel_in_both_directions(make: Make, sandbox: Sandbox) ->
     await monitor.kill()
     assert (await partner.run("event", "-coalesce=false", "restart", "now"))[1] == 0
     await until(lambda: any(each.name == "restart" for each in mine.events), "restart arrives")
-    [told] = [each for each in mine.events if each.name == "restart"]
-    assert (told.payload, told.relay_wanted) == (b"now", False)
+    [received] = [each for each in mine.events if each.name == "restart"]
+    assert (received.payload, received.relay_wanted) == (b"now", False)
     with pytest.raises(LocalProtocolError):
         await mine.engine.send_event("large", b"x" * 20_000, coalesce=False)
 
@@ -195,23 +195,23 @@ async def test_without_keys_there_is_nothing_to_list(make: Make) -> None:
 
 
 @ensure_deferred
-async def test_others_are_joined_on_demand(make: Make, sandbox: Sandbox) -> None:
+async def test_others_are_joined_on_request(make: Make, sandbox: Sandbox) -> None:
     """And it is told how many answered."""
     mine, _ = await make()
-    stranger = await sandbox.agent("stranger").start()
-    assert await mine.engine.join([stranger.host]) == 1
-    await sees(mine, mine="alive", partner="alive", stranger="alive")
-    assert await mine.engine.join([f"{stranger.host}:1"]) == 0
+    newcomer = await sandbox.agent("newcomer").start()
+    assert await mine.engine.join([newcomer.host]) == 1
+    await sees(mine, mine="alive", partner="alive", newcomer="alive")
+    assert await mine.engine.join([f"{newcomer.host}:1"]) == 0
 
 
 @ensure_deferred
 async def test_times_and_figures_are_those_of_the_cluster(make: Make) -> None:
     """Another was heard just now; Lamport times grow; whoever waits for the first others is told of them."""
     mine, partner = await make()
-    told: list[bool] = []
-    mine.engine.observe_addresses_tried(told.append)
-    await until(lambda: told, "others were found")
-    assert told == [False]
+    reports: list[bool] = []
+    mine.engine.observe_addresses_tried(reports.append)
+    await until(lambda: reports, "others were found")
+    assert reports == [False]
     before, began_s = mine.engine.clocks(), time.monotonic()
     assert (await partner.run("event", "tick"))[1] == 0
     await until(lambda: mine.engine.clocks()[1] > before[1], "the time of events grows")

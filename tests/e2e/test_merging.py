@@ -119,8 +119,8 @@ async def test_the_later_write_of_a_key_wins_and_the_conflict_is_reported(sandbo
     await fleet.hold({"checkout": False, "percent": 20, "release": "v1.4"})
 
     async def named(at: int) -> bool:
-        told = await fleet.command(at, "status")
-        return "onevalue set '.checkout=\"beta\"'" in told
+        output = await fleet.command(at, "status")
+        return "onevalue set '.checkout=\"beta\"'" in output
 
     for at in (1, 2, 3):
         await eventually(lambda at=at: named(at), 10, f"web-{at} names what was lost")

@@ -89,8 +89,8 @@ async def test_writes_cross_both_ways(sandbox: Sandbox, original: Callable[[str]
     assert (await nodes[1].call("POST", "/notify/9/3?notifier=o2")).status == 200  # as an original does it
     await logged("NewVal: 9 Gen: 3 Notifier: o2", nodes[1])
     await all_hold(9, 3, nodes, (o1, o2))
-    told = [each for each in o1.notified + o2.notified if each[3] in {"n1", "n2"}]
-    assert {method for method, *_ in told} == {"POST"}
+    notifications = [each for each in o1.notified + o2.notified if each[3] in {"n1", "n2"}]
+    assert {method for method, *_ in notifications} == {"POST"}
 
 
 @ensure_deferred

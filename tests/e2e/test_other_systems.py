@@ -102,7 +102,7 @@ async def test_the_command_watches_as_on_windows(sandbox: Sandbox) -> None:
     watching = on_windows(sandbox, node, as_on("Windows") + COMMAND, ["watch", "--json"])
 
     async def has_printed() -> bool:
-        watching.demand_running()
+        watching.assert_running()
         return "\n" in watching.output
 
     await eventually(has_printed, 15, "the value is printed")

@@ -14,7 +14,7 @@ from onevalue.gossip.settings import SpreadSettings
 from tests.drills.disks import fill, small_disk, why_no_small_disk
 from tests.support.harness import TWISTD, Answer, Node, Sandbox, free_address
 from tests.support.raw import connect
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 from tests.support.waiting import PATIENCE, ensure_deferred, eventually, pause, started
 
 WRITES = 1000
@@ -88,7 +88,7 @@ async def refuses_writes(node: Node) -> Answer:
     raise AssertionError("the disk took everything")
 
 
-async def is_in_trouble_and_goes_on(node: Node, other: Node) -> Any:
+async def assert_serves_despite_disk_error(node: Node, other: Node) -> Any:
     """Its own writes are 503, it learns and serves, and says what is wrong; returns the state that it has learnt."""
     refusal = await refuses_writes(node)
     assert refusal.status == 503, refusal.text
@@ -132,7 +132,7 @@ async def works_again(node: Node, learnt: Any) -> None:
 async def test_a_full_disk_stops_own_writes_only(sandbox: Sandbox) -> None:
     """Own writes are 503, learning and reading go on, also after a kill; with space again, so do writes."""
     other = await sandbox.node("other").start()
-    demand(why_no_small_disk())
+    skip_if_missing(why_no_small_disk())
     folder = sandbox.folder / "small"
     with small_disk(folder):
         node = sandbox.node("n", join=[other])
@@ -140,7 +140,7 @@ async def test_a_full_disk_stops_own_writes_only(sandbox: Sandbox) -> None:
         await node.start()
         assert (await node.set(1)).status == 200
         ballast = fill(folder)
-        learnt = await is_in_trouble_and_goes_on(node, other)
+        learnt = await assert_serves_despite_disk_error(node, other)
         await node.kill()
         await node.start(ready=False)
         await node.holds(7001)
@@ -158,7 +158,7 @@ async def test_a_file_that_cannot_grow_stops_own_writes_only(sandbox: Sandbox) -
     assert node.process is not None
     soft, hard = resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE)
     resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (4096, hard))
-    learnt = await is_in_trouble_and_goes_on(node, other)
+    learnt = await assert_serves_despite_disk_error(node, other)
     resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (soft, hard))
     await works_again(node, learnt)
 

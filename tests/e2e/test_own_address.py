@@ -174,7 +174,7 @@ async def test_all_other_ports_wait_for_their_address_too(sandbox: Sandbox, netw
     process = node.spawn()
 
     async def waits() -> bool:
-        process.demand_running()
+        process.assert_running()
         return all(f"{host.address}:{port} yet" in node.output for port in (HTTP_PORT, REDIS_PORT_DEFAULT, RPC_PORT))
 
     await eventually(waits, STARTED_WITHIN_S, "the ports wait")

@@ -33,13 +33,13 @@ def _end_commands() -> Iterator[None]:
 
 async def watching(sandbox: Sandbox, node: Node, *program: str) -> Command:
     """Start the line on the host of a node, and wait until it tells what is written from now on."""
-    told = sandbox.folder / f"{node.name}.told"
-    command = Command(node.url, sandbox.folder, "watch", "--own-writes", str(told), "--exec", *program)
+    cursor_file = sandbox.folder / f"{node.name}.cursor"
+    command = Command(node.url, sandbox.folder, "watch", "--own-writes", str(cursor_file), "--exec", *program)
     STARTED.append(command)
 
     async def has_begun() -> bool:
         assert command.running, command.errors
-        return told.exists()
+        return cursor_file.exists()
 
     await eventually(has_begun, 20, "the command has begun")
     return command
@@ -70,17 +70,17 @@ async def test_rapid_writes_on_all_hosts_are_each_notified_once(sandbox: Sandbox
         assert answer.status == 200, answer.text
         written[node.name].append(f"{node.name} m{number}")
 
-    async def are_told() -> bool:
+    async def all_are_reported() -> bool:
         return len(lines_in(sandbox.folder / "posts")) >= 20
 
-    await eventually(are_told, 30, "all are told")
+    await eventually(all_are_reported, 30, "all writes are reported")
     last = [await node.call("PUT", "/v1/value?message=last", json=node.name) for node in nodes]
     assert {answer.status for answer in last} == {200}
 
     async def is_over() -> bool:
         return sum(line.endswith(" last") for line in lines_in(sandbox.folder / "posts")) == 3
 
-    await eventually(is_over, 30, "the last ones are told")
+    await eventually(is_over, 30, "the last writes are reported")
     posts = [line for line in lines_in(sandbox.folder / "posts") if not line.endswith(" last")]
     assert {name: [line for line in posts if line.split()[0] == name] for name in written} == written
     first = [f"onevalue: starting with the next write at {node.url}\n" for node in nodes]

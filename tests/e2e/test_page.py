@@ -23,11 +23,11 @@ pytestmark = [
 LOGIC = Path(__file__).with_name("page_logic.js").read_text(encoding="utf-8")
 AXE = (files("axe_core_python") / "axe.min.js").read_text(encoding="utf-8")
 CONNECTIONS_PER_HOST = 6
-KEEP_TEXTS = """
-    window.texts = [];
+RECORD_ANNOUNCEMENTS = """
+    window.announcements = [];
     for (const name of arguments) {
       const place = document.getElementById(name);
-      new MutationObserver(() => texts.push(place.textContent)).observe(place, { childList: true });
+      new MutationObserver(() => announcements.push(place.textContent)).observe(place, { childList: true });
     }
 """
 HOLD_REVIEW_TIMER = """
@@ -118,7 +118,7 @@ async def test_the_page_shows_the_value_and_the_hosts(sandbox: Sandbox, browser:
     async def is_spoken() -> bool:
         return "partitioned" in str(browser.script("return document.getElementById('announcer').textContent"))
 
-    await eventually(is_spoken, 10, "screen readers are told")
+    await eventually(is_spoken, 10, "the change is announced")
     assert browser.console_errors() == []
 
 
@@ -186,7 +186,7 @@ async def test_edit_and_undo_by_keyboard(sandbox: Sandbox, browser: Browser) -> 
     async def everywhere() -> bool:
         return await nodes[1].get() == '"on"'
 
-    await eventually(everywhere, 5, "the other node has it")
+    await eventually(everywhere, 5, "the other node is in sync")
     browser.press("u")
     await browser.says("diff", "+ 42")
     assert await nodes[0].get() == '"on"'
@@ -354,7 +354,7 @@ async def test_a_joining_node_does_not_claim_to_be_in_sync(sandbox: Sandbox, bro
     assert browser.console_errors() == []
 
 
-@pytest.mark.without("value-dir")  # the value is no object, so the page would say that the folder is old
+@pytest.mark.without("value-dir")  # with a scalar value, the page would report a stale directory
 @ensure_deferred
 @pytest.mark.extended
 async def test_hidden_tabs_release_their_connections(sandbox: Sandbox, browser: Browser) -> None:
@@ -365,12 +365,12 @@ async def test_hidden_tabs_release_their_connections(sandbox: Sandbox, browser: 
         for _ in range(CONNECTIONS_PER_HOST + 1):
             tabs.append(browser.open_tab(node.url))
             await browser.says("connection", "live")
-            browser.script(KEEP_TEXTS, "connection", "announcer")
+            browser.script(RECORD_ANNOUNCEMENTS, "connection", "announcer")
         browser.show_tab(tabs[0])
         await browser.says("connection", "live")
         await node.set(7)
         await browser.says("announcer", "now 7")  # it would come after the news of a loss
-        assert browser.script("return texts") == ["connecting", "live", "The value is now 7, written at n1."]
+        assert browser.script("return announcements") == ["connecting", "live", "The value is now 7, written at n1."]
     finally:
         browser.close_tabs()
 

@@ -14,7 +14,7 @@ from tests.support.browser import Browser
 from tests.support.harness import Node, Sandbox, free_address, request
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
 
 pytestmark = test_page.pytestmark
@@ -56,11 +56,11 @@ async def proxied(sandbox: Sandbox, node: Node) -> AsyncIterator[str]:
         await nginx.kill()
 
 
-@pytest.mark.without("value-dir")  # the value is no object, so the page would say that the folder is old
+@pytest.mark.without("value-dir")  # with a scalar value, the page would report a stale directory
 @ensure_deferred
 async def test_the_page_works_below_a_path(sandbox: Sandbox, browser: Browser) -> None:
     """It has its styles, shows each change, and writes, takes back and removes as it does elsewhere."""
-    demand(None if NGINX else "install Debian's package nginx")
+    skip_if_missing(None if NGINX else "install Debian's package nginx")
     nodes = await sandbox.cluster(2)
     async with proxied(sandbox, nodes[0]) as url:
         browser.open(url)

@@ -47,8 +47,8 @@ async def test_a_stale_switch_is_listed(sandbox: Sandbox, browser: Browser) -> N
         assert pushed.status == 200, pushed.text
         # Of states that come while it writes, the journal would keep only the newest.
         await eventually(partial(is_durable, node, state["generation"]), 10, "the state is in the history")
-    told = await run(sys.executable, "-m", "onevalue", "status", "--url", node.url)
-    assert "(4 days ago) by ann on n2: INC-412. To turn it on: onevalue set .checkout=true\n" in told, told
+    output = await run(sys.executable, "-m", "onevalue", "status", "--url", node.url)
+    assert "(4 days ago) by ann on n2: INC-412. To turn it on: onevalue set .checkout=true\n" in output, output
     browser.open(node.url)
     await browser.says("stale", "checkout was turned off 4 days ago by ann: INC-412.")
     await browser.says("switches", "still off")

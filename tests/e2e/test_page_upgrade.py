@@ -11,7 +11,7 @@ from tests.support.waiting import ensure_deferred, eventually
 pytestmark = test_page.pytestmark
 
 
-@pytest.mark.without("value-dir")  # the value is no object, so the page would say that the folder is old
+@pytest.mark.without("value-dir")  # with a scalar value, the page would report a stale directory
 @pytest.mark.parametrize("before", LATEST_IN_CI, indirect=True)
 @ensure_deferred
 async def test_a_page_that_was_open_says_that_it_is_old(sandbox: Sandbox, browser: Browser, before: str) -> None:  # noqa: F811

@@ -9,7 +9,7 @@ from twisted.internet.threads import deferToThread
 
 from tests.support.harness import Sandbox
 from tests.support.page_blocks import ROOT
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred
 
 pytestmark = pytest.mark.clients
@@ -22,7 +22,7 @@ async def test_prometheus_finds_all_nodes_by_one_of_them(sandbox: Sandbox) -> No
     """Its own tool reads the configuration, asks the node and relabels."""
     promtool = shutil.which("promtool")
     if promtool is None:
-        demand("no promtool: install Debian's package prometheus")
+        skip_if_missing("no promtool: install Debian's package prometheus")
     one, two = await sandbox.cluster(2)
     [example] = [
         block

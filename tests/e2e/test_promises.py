@@ -36,10 +36,10 @@ async def test_all_that_was_promised_is_there_and_all_that_is_new_is_recorded(sa
     for command in TABLES:
         today |= {*promises.prints(command, await printed(node, sandbox, command))}
 
-    async def says_what_mends_it() -> bool:
+    async def status_has_remedy() -> bool:
         return "\nmend " in await printed(node, sandbox, "status")
 
-    await eventually(says_what_mends_it, 10, "the value folder cannot hold 7, so `status` has all its lines")
+    await eventually(status_has_remedy, 10, "the value folder cannot hold 7, so `status` has all its lines")
     for command in ("status", "status --all"):
         today |= {*promises.rows(command, await printed(node, sandbox, command))}
     today |= {*promises.prints("watch", await first_line_of_watch(node, sandbox))}

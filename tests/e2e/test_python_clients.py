@@ -9,7 +9,7 @@ from tests.support.command_process import ROOT
 from tests.support.harness import Node, Sandbox
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred
 
 TIME_MAX_S = 60.0
@@ -88,7 +88,7 @@ async def test_a_plain_program_never_loads_twisted(sandbox: Sandbox) -> None:
 @ensure_deferred
 async def test_the_documented_web_application_reads_a_flag(sandbox):
     if find_spec("fastapi") is None:
-        demand("no fastapi: pip install fastapi")
+        skip_if_missing("no fastapi: pip install fastapi")
     [example] = [each.code for each in blocks_of("docs/python-client.md") if each.code.startswith("from fastapi")]
     node = await sandbox.node("n").start()
     await node.call("PUT", "/v1/value", json={"checkout": True})

@@ -9,7 +9,7 @@ from tests.support.browser import CHROMIUM, FLAGS
 from tests.support.harness import HTTP_PORT, Sandbox
 from tests.support.namespaces import ENVIRON, PYTHON, HostNode, Network, run
 from tests.support.processes import Process
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually, started
 
 pytestmark = pytest.mark.clients
@@ -26,7 +26,7 @@ const ask = (method, path, body) => {
 };
 document.title = `${ask("GET", "/get")}; ${ask("PUT", "/v1/value", "666")}`;
 </script>"""
-"""Asks whoever has its own name and port, until a node does that takes writes; so long it is being loaded."""
+"""Keeps loading, and retries its own origin, until that resolves to a node that accepts writes."""
 
 SERVE_ONCE = """
 import http.server, sys
@@ -47,14 +47,14 @@ while not served:  # a browser also opens connections on which it asks for nothi
 
 @ensure_deferred
 @pytest.mark.parametrize(
-    ("name", "told", "value"),
+    ("name", "expected", "value"),
     [("evil.example", "421 .*; 421 ", "42"), pytest.param(None, "200 42; 200 ", "666", marks=pytest.mark.extended)],
 )
 async def test_a_page_uses_a_node_by_its_address_alone(
-    sandbox: Sandbox, network: Network, tmp_path: Path, name: str | None, told: str, value: str
+    sandbox: Sandbox, network: Network, tmp_path: Path, name: str | None, expected: str, value: str
 ) -> None:
     """A page that was served under another name before the node had the address neither reads nor writes."""
-    demand(None if CHROMIUM else "no browser on this machine: install Debian's package chromium")
+    skip_if_missing(None if CHROMIUM else "no browser on this machine: install Debian's package chromium")
     host = await network.host()
     server = Process(
         "server", [*host.enter, *PYTHON, SERVE_ONCE, host.address, str(HTTP_PORT), PAGE], ENVIRON, tmp_path
@@ -77,5 +77,5 @@ async def test_a_page_uses_a_node_by_its_address_alone(
     shown = await page
     title = re.search("<title>(.*?)</title>", shown, re.DOTALL)
     assert title is not None, shown
-    assert re.search(told, title[1], re.DOTALL), title[1]
+    assert re.search(expected, title[1], re.DOTALL), title[1]
     assert await node.get() == value

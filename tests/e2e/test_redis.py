@@ -12,7 +12,7 @@ from twisted.internet.utils import getProcessOutputAndValue
 
 from tests.support.harness import Node, Sandbox
 from tests.support.npm import node_modules
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred
 
 pytestmark = pytest.mark.clients
@@ -187,7 +187,7 @@ async def test_a_client_reads_writes_and_is_notified_of_changes(sandbox: Sandbox
     """Its password is a token, whose comment is the author."""
     environ = {"NODE_PATH": str(node_modules())} if PROGRAMS[name][0] == "node" else {}
     if find_spec("redis") is None or find_spec("txredisapi") is None:
-        demand("no client of Redis: pip install redis txredisapi")
+        skip_if_missing("no client of Redis: pip install redis txredisapi")
     node = await node_with_redis(sandbox, f"write {TOKEN} ann", f"read {'r' * 16}")
     command = [node.host if word == "HOST" else word for word in PROGRAMS[name]]
     assert (await output(command, **environ)).splitlines() == EXPECTED
@@ -199,7 +199,7 @@ async def test_a_client_reads_writes_and_is_notified_of_changes(sandbox: Sandbox
 async def test_redis_cli(sandbox: Sandbox) -> None:
     """What people type."""
     if shutil.which("redis-cli") is None:
-        demand("no `redis-cli` on this machine: install Debian's package redis-tools")
+        skip_if_missing("no `redis-cli` on this machine: install Debian's package redis-tools")
     node = await node_with_redis(sandbox)
     cli = ["redis-cli", "-h", node.host]
     assert await output([*cli, "GET", "value"]) == "42\n"

@@ -199,13 +199,13 @@ async def test_a_monitor_and_streams_report_events(sandbox: Sandbox) -> None:
     ]
     try:
 
-        async def told() -> bool:
+        async def both_logged_events() -> bool:
             await at_once(*(each.serf("event", "-coalesce=false", "deploy", "release 7") for each in both))
             await at_once(*(each.two.run("event", "-coalesce=false", "shown", "now") for each in both))
             await pause(1.0)
             return all(f'"{name}"' in each.output for each in monitors for name in ("deploy", "shown"))
 
-        await eventually(told, 10, "both monitors, once they have begun, have told of own events and others'")
+        await eventually(both_logged_events, 10, "both monitors log local and remote events")
         infos = []
         for each in monitors:
             assert each.running

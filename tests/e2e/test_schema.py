@@ -65,6 +65,6 @@ async def test_a_node_does_not_start_with_a_broken_schema(sandbox: Sandbox) -> N
     node.spawn()
     assert node.process is not None
     assert await node.process.ended() != 0
-    told = f"--schema: {path} has a reference to http://127.0.0.1:9/schema, which is not a file in its directory"
-    assert [line for line in node.output.splitlines() if told in line]
+    message = f"--schema: {path} has a reference to http://127.0.0.1:9/schema, which is not a file in its directory"
+    assert [line for line in node.output.splitlines() if message in line]
     assert "Traceback" not in node.output

@@ -110,7 +110,7 @@ async def test_packets_that_are_sent_again_change_nothing(sandbox: Sandbox) -> N
     node = await one_node(sandbox, key)
     ours = envelope(key)
     recorded = [
-        ours.seal_packet(packet(Suspect(Incarnation(1), "n", "somebody"))),
+        ours.seal_packet(packet(Suspect(Incarnation(1), "n", "outsider"))),
         ours.seal_packet(packet(Ping(SequenceNumber(9), "n"))),
     ]
     await send_datagrams(node.host, recorded)

@@ -64,17 +64,17 @@ async def test_nodes_and_agents_list_each_other_alive_for_30_seconds(sandbox: Sa
     def agent(name: str, *options: str) -> SerfAgent:
         return sandbox.agent(name, "-tag", "kind=theirs", *options)
 
-    host1, guest1 = node("host1"), agent("guest1")
+    host1, joining_agent = node("host1"), agent("joiner1")
     host2 = agent("host2")
-    guest2 = node("guest2", host2)
+    joining_node = node("joiner2", host2)
     a1, a2, a3 = agent("a1"), agent("a2", "-disable-compression"), agent("a3")
     n1, n2, n3 = node("n1"), node("n2", a1), node("n3", a2)
-    await at_once(*(each.start() for each in (host1, guest1, host2, a1, a2, a3, n1)))
-    await at_once(guest1.join(host1.host), guest2.start(), a1.join(n1.host), n2.start())
+    await at_once(*(each.start() for each in (host1, joining_agent, host2, a1, a2, a3, n1)))
+    await at_once(joining_agent.join(host1.host), joining_node.start(), a1.join(n1.host), n2.start())
     await a2.join(n2.host)
     await at_once(n3.start(), a3.join(n1.host))
 
-    clusters: list[list[Member]] = [[host1, guest1], [host2, guest2], [a1, n1, a2, n2, a3, n3]]
+    clusters: list[list[Member]] = [[host1, joining_agent], [host2, joining_node], [a1, n1, a2, n2, a3, n3]]
     for cluster in clusters:
         await all_see(cluster, {each.name: "alive" for each in cluster})
 
@@ -159,7 +159,7 @@ async def test_a_node_that_knows_only_an_agent_is_ready_in_bounded_time(sandbox:
     await eventually(node.is_ready, JOIN_TIMEOUT_S + 5, "it is ready")
     waited_s = time.monotonic() - up
     assert refused.status == 503
-    assert waited_s > JOIN_TIMEOUT_S / 2  # it did wait for somebody who knows
+    assert waited_s > JOIN_TIMEOUT_S / 2  # it waited for a peer with the value
     assert (await node.set(2)).status == 200
     assert f"joined at {agent.host}" in node.output
 

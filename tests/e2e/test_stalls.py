@@ -55,7 +55,7 @@ from tests.support.waiting import at_once, ensure_deferred, eventually, pause
 
 pytestmark = [
     pytest.mark.alone,
-    pytest.mark.without("key-file", "label"),  # strangers send plain packets and unsigned states
+    pytest.mark.without("key-file", "label"),  # the test sends plain packets and unsigned states
 ]
 
 STALL_MAX_S = 0.1

@@ -63,8 +63,8 @@ async def test_of_all_hosts_one_wins_and_lost_disks_are_replaced(sandbox: Sandbo
     await n1.start(ready=False)
 
     async def replaced() -> bool:
-        told = [(await node.call("GET", "/v1/status")).json()["strict"]["era"] for node in (n1, n3)]
-        return told == [3, 3]
+        epochs = [(await node.call("GET", "/v1/status")).json()["strict"]["era"] for node in (n1, n3)]
+        return epochs == [3, 3]
 
     await eventually(replaced, REPLACED_S, "the new disk of n1 votes")
     await n2.kill()

@@ -41,7 +41,7 @@ class Systemd:
 
     def __init__(self, folder: Path) -> None:
         self.address = str(folder / "notify")
-        self.told: list[str] = []
+        self.notifications: list[str] = []
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self._socket.setblocking(False)
         self._socket.bind(self.address)
@@ -50,23 +50,23 @@ class Systemd:
         """All assignments until now, in order."""
         while True:
             try:
-                self.told += self._socket.recv(65536).decode().split("\n")
+                self.notifications += self._socket.recv(65536).decode().split("\n")
             except BlockingIOError:
-                return self.told
+                return self.notifications
 
     async def until(self, text: str, within_s: float = 15.0) -> None:
         """Wait for an assignment that begins so."""
 
         async def check() -> bool:
-            assert any(each.startswith(text) for each in self.hear()), self.told
+            assert any(each.startswith(text) for each in self.hear()), self.notifications
             return True
 
-        await eventually(check, within_s, f"systemd is told {text}")
+        await eventually(check, within_s, f"systemd receives {text}")
 
     def forget(self) -> None:
         """Forget earlier messages."""
         self.hear()
-        self.told = []
+        self.notifications = []
 
 
 def watched(sandbox: Sandbox, systemd: Systemd) -> Node:
@@ -98,7 +98,9 @@ async def test_a_life_under_systemd(sandbox: Sandbox) -> None:
         return systemd.hear().count("WATCHDOG=1") >= 6
 
     await eventually(is_fed, 6 * WATCHDOG_S, "the watchdog is fed")
-    assert systemd.told.count("WATCHDOG=1") <= 2 * (time.monotonic() - begun) / WATCHDOG_S + 2, "twice in its time"
+    assert systemd.notifications.count("WATCHDOG=1") <= 2 * (time.monotonic() - begun) / WATCHDOG_S + 2, (
+        "twice in its time"
+    )
     assert node.process is not None
     node.process.signal("STOP")
     systemd.forget()
@@ -109,14 +111,14 @@ async def test_a_life_under_systemd(sandbox: Sandbox) -> None:
     systemd.forget()
     node.process.signal("HUP")
     await systemd.until("READY=1")
-    told = [each for each in systemd.hear() if not each.startswith(("WATCHDOG", "STATUS"))]
-    assert told[0] == "RELOADING=1"
-    assert re.fullmatch(r"MONOTONIC_USEC=[0-9]+", told[1])
-    assert told[2:] == ["READY=1"]
+    notifications = [each for each in systemd.hear() if not each.startswith(("WATCHDOG", "STATUS"))]
+    assert notifications[0] == "RELOADING=1"
+    assert re.fullmatch(r"MONOTONIC_USEC=[0-9]+", notifications[1])
+    assert notifications[2:] == ["READY=1"]
     systemd.forget()
     assert await node.stop() in {0, -15}
-    told = [each for each in systemd.hear() if each != "WATCHDOG=1"]
-    assert told == ["STOPPING=1", "STATUS=stopping: leaving the cluster"]
+    notifications = [each for each in systemd.hear() if each != "WATCHDOG=1"]
+    assert notifications == ["STOPPING=1", "STATUS=stopping: leaving the cluster"]
 
 
 @ensure_deferred
@@ -128,7 +130,7 @@ async def test_a_node_that_learns_is_not_ready_yet(sandbox: Sandbox) -> None:
     node.options = ["--join-timeout", "2"]
     node.spawn()
     await systemd.until("READY=1")
-    before = systemd.told[: systemd.told.index("READY=1")]
+    before = systemd.notifications[: systemd.notifications.index("READY=1")]
     learning = "STATUS=not ready: this node is still learning the cluster's value"
     assert [each for each in before if each.startswith(learning)]
     assert await node.is_ready()

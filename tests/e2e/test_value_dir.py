@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.harness import Sandbox
 from tests.support.processes import Process
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
 
 pytestmark = pytest.mark.clients
@@ -49,7 +49,7 @@ func main() {
 async def test_a_configmap_reloader_works_with_the_value_directory(sandbox: Sandbox) -> None:
     """At each change, and after a restart of the node too. A program whose member is new hears of it."""
     if shutil.which("go") is None or not (GO_LIBRARIES / "src/github.com/spf13/viper").is_dir():
-        demand("no Go with viper: install Debian's packages golang-go and golang-github-spf13-viper-dev")
+        skip_if_missing("no Go with viper: install Debian's packages golang-go and golang-github-spf13-viper-dev")
     folder = sandbox.folder / "config"
     node = await sandbox.node("n", options=["--value-dir", str(folder)]).start()
 
@@ -67,7 +67,7 @@ async def test_a_configmap_reloader_works_with_the_value_directory(sandbox: Sand
     program = Process("program", build_and_run, environ, sandbox.folder)
 
     async def shown(mode: str) -> bool:
-        program.demand_running()
+        program.assert_running()
         return program.output.endswith(f"mode: {mode}\n")
 
     try:

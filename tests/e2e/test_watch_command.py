@@ -99,7 +99,7 @@ async def test_watch_ends_when_it_cannot_be(sandbox: Sandbox) -> None:
 async def test_watch_ends_a_run_with_all_that_it_has_started(sandbox: Sandbox, signal_name: str) -> None:
     """Also what its program does not wait for: nobody writes on when the command is gone."""
     seen = sandbox.folder / "seen"
-    child = f"trap 'echo told >> {seen}; exit' TERM; echo begin >> {seen}; while :; do sleep 0.1; done"
+    child = f"trap 'echo terminated >> {seen}; exit' TERM; echo begin >> {seen}; while :; do sleep 0.1; done"
     over = threading.Event()
 
     def script(connection: socket.socket, _request: bytes) -> None:
@@ -115,7 +115,7 @@ async def test_watch_ends_a_run_with_all_that_it_has_started(sandbox: Sandbox, s
         await eventually(begun, 10, "the run has begun")
         watching.signal(signal_name)
         assert await watching.ended() == 0
-        assert seen.read_text() == "begin\ntold\n"
+        assert seen.read_text() == "begin\nterminated\n"
         over.set()
 
 

@@ -185,7 +185,7 @@ class ProgramTests(SynchronousTestCase):
         """And the fault is told."""
 
         def broken(exercise: Exercise) -> None:
-            exercise.report.demand([], "there is nothing")
+            exercise.report.require([], "there is nothing")
 
         status, output = self.run_drill(Drill("broken", "nothing", broken))
         assert status == 1

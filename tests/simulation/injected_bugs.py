@@ -71,7 +71,7 @@ def _merge_within_bounds(self: Store, state: State, source: Source) -> bool:
 
 
 def _commit_and_say_so(self: Journal, states: Sequence[State], *_: object) -> Any:
-    if self._next_commit is None:  # else the states of this commit are lost, as the bug would have it
+    if self._next_commit is None:  # otherwise the injected bug loses the states of this commit
         _commit(self, states)
     return succeed(None)
 
@@ -150,7 +150,7 @@ BUGS: dict[str, Sequence[_Patch]] = {
         (Replicator, "answer_to", _durable_if_asked),
     ],
     "the larger value wins whole": [(store, "merge", lambda one, other: max(with_context(other), one))],
-    "takes a value whole during a cut": [(Contacts, "needs_http_port", lambda _self, _name: True)],
+    "takes a value whole during a partition": [(Contacts, "needs_http_port", lambda _self, _name: True)],
     "writes without learning": [(Learning, "start", _nothing)],
     "does not journal what it learns": [(Journal, "learn", _nothing)],
     "suspicions never end": [(MemberStates, "_declare_dead", _nothing)],
@@ -187,7 +187,7 @@ NARROWED: dict[str, dict[str, Any]] = {
         "rollouts": False,
         "parts": True,
     },
-    "takes a value whole during a cut": {
+    "takes a value whole during a partition": {
         "nodes": 6,
         "faults": ("one_way", "partition"),
         "fault_pause_s": 4.0,

@@ -38,7 +38,7 @@ class Parts:
         """Return which acknowledged change is missing, as a sentence; None if none is."""
         for host, changes in self._acknowledged.items():
             for path, number in changes.items():
-                if host.node is None:  # a host that is down may have it only on its disk
+                if host.node is None:  # the only copy may be on the disk of a stopped host
                     continue
                 for node in self._cluster.nodes:
                     held = value_at(node.current.value, path)

@@ -78,7 +78,7 @@ class RolloutChecker:
         for node in self._cluster.nodes:
             stage = node.current.stage
             if stage is not None and node.name in stage.on and self._fails(node.name, stage.next):
-                return f"the new value fails on {node.name}, and the rollout was not taken back"
+                return f"the new value fails on {node.name}, and the rollout was not rolled back"
         return None
 
     def holds(self, switch: State) -> str | None:

@@ -145,7 +145,7 @@ class Commander:
         """Change members of the value in stages."""
         before = self._node.current
         if not isinstance(before.whole, dict) or ROLLOUT in before.whole:
-            self.outcome = f"{REFUSED}the value is no object, or a rollout is under way"
+            self.outcome = f"{REFUSED}the value is not an object, or a rollout is in progress"
             return
         self._new = {**before.value, **changes}
         self._old, self._tag = before.value, before.tag
@@ -196,13 +196,13 @@ class Commander:
         """Raise ConflictError if the rollout has ended."""
         current = self._node.current
         if (current.stage is None or current.stage.id != self.id) if self.id else current.tag != self._tag:
-            raise ConflictError("somebody else has written")
+            raise ConflictError("another client has written")
 
     def _by_tag(self, status: HostStatus) -> HostStatus:
         """Interpret a host's status as a command of release 0.2 does, which follows tags instead of an id."""
         theirs, ours = ((generation_of(tag) % ERA_SIZE, tag.partition("-")[2]) for tag in (status.tag, self._tag))
         if theirs != ours and generation_of(status.tag) > generation_of(self._tag):
-            raise ConflictError("somebody else has written")
+            raise ConflictError("another client has written")
         works = status.report.ok if status.report is not None and status.report.etag == self._key else None
         return replace(status, rollout=self._key if theirs == ours else "", works=works)
 
@@ -256,7 +256,7 @@ class Commander:
         except WriteRefusedError as error:
             return f"left as it is: {error}"
         if present is None or present.key != self._key:
-            self._report_violation(f"{self._node.name} takes back a rollout of somebody else")
+            self._report_violation(f"{self._node.name} rolls back another client's rollout")
         return f"taken back: {why}"
 
     def _pause(self, seconds: float) -> Deferred[None]:

@@ -182,13 +182,13 @@ class Run:
 
     def _read(self, state: State, floor: int) -> None:
         if state.generation < floor:
-            self._report_violation(f"a read has generation {state.generation}, after a client was told {floor}")
+            self._report_violation(f"a read has generation {state.generation}, after {floor} was acknowledged")
         self._observed = max(self._observed, state.generation)
         self.ended += 1
 
     def _wrote(self, state: State, number: int, floor: int, base: State | None) -> None:
         if state.generation <= floor:
-            self._report_violation(f"write {number} has generation {state.generation}, after a client was told {floor}")
+            self._report_violation(f"write {number} has generation {state.generation}, after {floor} was acknowledged")
         if base is not None and state.generation != base.generation + 1:
             self._report_violation(f"write {number} stands at {state.generation}, not upon {base.generation}")
         self._keep(state)

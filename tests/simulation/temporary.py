@@ -74,7 +74,7 @@ class Run:
         self._write(rng.choice(self.cluster.nodes), wanted, 0.0)
         clock.run_until(clock.now + 1)
         for part in PARTS[:3]:
-            self._write(rng.choice(self.cluster.nodes), {part: "for a while"}, rng.choice(FOR_S))
+            self._write(rng.choice(self.cluster.nodes), {part: "a temporary"}, rng.choice(FOR_S))
             clock.run_until(clock.now + rng.choice((0.0, 1.0)))
         self._write(rng.choice(self.cluster.nodes), {"a": "by hand"}, 0.0)
         self._settle(max(FOR_S) + GRACE_S)
@@ -99,7 +99,7 @@ class Run:
         if wrong := {part: value.get(part) for part in PARTS if value.get(part) != wanted[part]}:
             raise Violation(f"at the end {when}: {wrong}, not {wanted}")
         if wrong := {part: value.get(part) for part in PARTS if value.get(part) not in self._for_good}:
-            raise Violation(f"at the end {when} this was only to be for a while: {wrong}")
+            raise Violation(f"at the end {when} these overrides have not expired: {wrong}")
 
     def _value(self):
         value = self.cluster.nodes[0].current.value
@@ -162,7 +162,7 @@ def play(seed):
 
 def main():
     """Run a campaign. Return 1 if there was a violation."""
-    return play_all(parser_for("temporary", __doc__, 100).parse_args(), play, "{} writes made, {} tried for a while")
+    return play_all(parser_for("temporary", __doc__, 100).parse_args(), play, "{} writes made, {} overrides attempted")
 
 
 if __name__ == "__main__":

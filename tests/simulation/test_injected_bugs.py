@@ -32,7 +32,7 @@ KNOWN = {
     "an ended rollout returns": 121,
     "programs never hear of the end": 121,
     "the larger value wins whole": 1,
-    "takes a value whole during a cut": 43,
+    "takes a value whole during a partition": 43,
 }
 PLAYED = [draw(seed) for seed in SEEDS]
 """Scenarios that test_campaign.py plays, without any bug."""

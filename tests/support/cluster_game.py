@@ -97,18 +97,18 @@ class Clients:
 
     # What they do
 
-    def ask(self, host: Host, demand: str) -> None:
+    def ask(self, host: Host, precondition: str) -> None:
         """Write on the node of the host, in a turn of its own."""
         node = host.node
         assert node is not None, "a node that takes calls"
         ask = Ask(node, self.new_value(), self._checker.known(node))
         self._asks[ask.value] = self.last = ask
-        node.clock.callLater(0, self._call, ask, host, demand)
+        node.clock.callLater(0, self._call, ask, host, precondition)
 
-    def _call(self, ask: Ask, host: Host, demand: str) -> None:
+    def _call(self, ask: Ask, host: Host, precondition: str) -> None:
         store = ask.node.parts.store
         wanted = {"nothing": None, "current": store.current, "another": replace(store.current, whole=["of nobody"])}
-        ask.named = wanted.get(demand, store.current)
+        ask.named = wanted.get(precondition, store.current)
         writing = ask.node.parts.writer.write(
             ask.value, WriteOptions(None if ask.named is None else Condition.of(ask.named.tag))
         )
@@ -117,7 +117,7 @@ class Clients:
 
     def _made(self, state: State, ask: Ask, host: Host) -> None:
         name, before = host.name, self.acknowledged.get(host.name)
-        self._must(not ask.is_resolved, f"{name} told {ask.value} twice")
+        self._must(not ask.is_resolved, f"{name} resolved {ask.value} twice")
         self._checker.acknowledged(ask.node, host, state, ask.known)
         self._must(state.value == ask.value, f"{name} acknowledged {state} for {ask.value}")
         self._must(state <= ask.node.current, f"{name} acknowledged {state} before it was visible")
@@ -131,7 +131,7 @@ class Clients:
         error = failure.value
         expected = ConflictError | ExhaustedError | InDoubtError | NotDurableError | NotReadyError
         assert isinstance(error, expected), error
-        self._must(not ask.is_resolved, f"{ask.node.name} told {ask.value} twice")
+        self._must(not ask.is_resolved, f"{ask.node.name} resolved {ask.value} twice")
         ask.error = error
         conflict_is_right = not isinstance(ask.error, ConflictError) or ask.named is not None
         self._must(conflict_is_right, f"{ask.node.name} refused {ask.value}, which demanded nothing: {ask.error}")
@@ -205,7 +205,7 @@ class Clients:
         nodes = self._cluster.nodes
         for ask in self._asks.values():
             if ask.node in nodes and not ask.is_resolved:
-                return f"{ask.node.name} has not told what became of {ask.value}"
+                return f"{ask.node.name} has not reported the outcome of {ask.value}"
         for name, state in self.acknowledged.items():
             for node in nodes:
                 if node.current < state:

@@ -68,7 +68,7 @@ class FakeMembership(Observable):
         self.absent_hosts: dict[str, str] = {}
         self.shared_names: dict[str, list[str]] = {}
         self.engine_figures = EngineFigures()
-        self.engine_trouble: str | None = None
+        self.reported_problem: str | None = None
         self.out_of_reach: str | None = None
         self.exchanged_with: list[str] = []
         self.sent_values: list[tuple[bytes, list[Member]]] = []
@@ -99,10 +99,10 @@ class FakeMembership(Observable):
         """Receive user events that arrive together."""
         self._observers.events.send(events)
 
-    def happen(self, happening: MemberEvent) -> None:
+    def happen(self, member_event: MemberEvent) -> None:
         """Notify observers of an event."""
         self._observers.begin_turn()
-        self._observers.report(lambda: [happening])
+        self._observers.report(lambda: [member_event])
 
     def finish_dialling(self, *, only_itself: bool) -> None:
         """Notify observers that each join address was dialled at least once."""
@@ -142,7 +142,7 @@ class FakeMembership(Observable):
 
     def problem(self) -> str | None:
         """See IMembership."""
-        return self.engine_trouble
+        return self.reported_problem
 
     def figures(self) -> EngineFigures:
         """See IMembership."""

@@ -28,7 +28,7 @@ RPC_PORT = 7373
 START_WITHIN_S = 20.0
 """A process starts within a second. Ten at once take longer."""
 SEEN_WITHIN_S = 45.0
-"""Gossip tells of a change within a second. Once in some hundred times it misses somebody, who learns of it by the next
+"""Gossip spreads a change within a second. Once in a few hundred times it misses a node, which catches up at the next
 push/pull, after up to 30 s."""
 TWISTD = str(Path(sys.executable).with_name("twistd"))
 SERF = shutil.which("serf")
@@ -138,7 +138,7 @@ class Node:
     async def is_up(self) -> bool:
         """Return whether the node answers."""
         assert self.process is not None
-        self.process.demand_running()
+        self.process.assert_running()
         return (await self.call("GET", "/healthz")).status == 200
 
     async def is_ready(self) -> bool:

@@ -151,7 +151,7 @@ class Network:
         holder = Process(f"network {number}", [unshare, "--net", sleep, "infinity"], ENVIRON, self._folder)
 
         async def apart() -> bool:
-            holder.demand_running()
+            holder.assert_running()
             return namespace_of(holder.pid) != namespace_of("self")
 
         await eventually(apart, 10, "a network namespace")

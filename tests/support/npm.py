@@ -8,7 +8,7 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
-from tests.support.skips import demand
+from tests.support.skips import skip_if_missing
 
 PACKAGES = (
     "@openfeature/server-sdk@1.23.0",
@@ -33,7 +33,7 @@ def node_modules() -> Path:
 def _install(folder: Path) -> None:
     npm = shutil.which("npm")
     if npm is None:
-        demand("no `npm` on this machine: install Debian's package npm")
+        skip_if_missing("no `npm` on this machine: install Debian's package npm")
     place = tempfile.mkdtemp(prefix="npm-", dir=folder.parent)
     command = [str(npm), "install", "--no-audit", "--no-fund", "--prefix", place, *PACKAGES]
     done = subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_TIME_MAX_S, check=False)
@@ -42,4 +42,4 @@ def _install(folder: Path) -> None:
             Path(place).rename(folder)
     shutil.rmtree(place, ignore_errors=True)
     if not folder.exists():
-        demand(f"npm cannot install {', '.join(PACKAGES)}: {done.stderr}")
+        skip_if_missing(f"npm cannot install {', '.join(PACKAGES)}: {done.stderr}")

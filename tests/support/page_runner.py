@@ -130,7 +130,7 @@ class Reader:
     def _start(self, text: str, *started: Running) -> None:
         self._running += started
         for each in started:
-            each.prints(text)  # at once, if there is no text
+            each.prints(text)  # returns immediately for an empty string
 
     def _named(self, name: str) -> Running:
         """Return the background block with this `--name` that was started last."""

@@ -46,7 +46,7 @@ class Program(ABC):
         """Whether the program has not ended yet."""
         return self.status is None
 
-    def demand_running(self) -> None:
+    def assert_running(self) -> None:
         """Raise HopelessError if the program has ended: who waits for something of it waits in vain."""
         if not self.running:
             raise HopelessError(f"{self.name} has ended with {self.status}: {self.output[-OUTPUT_SHOWN:]}")

@@ -60,7 +60,7 @@ def difference(recorded: set[str], today: set[str]) -> str:
     """Return which lines have gone and which are new, and what to do; "" if they are the same."""
     parts = (
         ("Programs rely on this, and it has gone. Bring it back:", recorded - today),
-        ("This is new. If it may stay for good, record it by `make promises`:", today - recorded),
+        ("This is new. If it is to be permanent, record it with `make promises`:", today - recorded),
     )
     return "\n".join("\n  ".join([what, *sorted(lines)]) for what, lines in parts if lines)
 

@@ -59,8 +59,8 @@ class Client(StalledWire):
 
 def request(*words: str | bytes) -> bytes:
     """Return a request as clients send it."""
-    texts = [word.encode() if isinstance(word, str) else word for word in words]
-    return b"*%d\r\n" % len(texts) + b"".join(b"$%d\r\n%b\r\n" % (len(text), text) for text in texts)
+    encoded = [word.encode() if isinstance(word, str) else word for word in words]
+    return b"*%d\r\n" % len(encoded) + b"".join(b"$%d\r\n%b\r\n" % (len(text), text) for text in encoded)
 
 
 def make_service(

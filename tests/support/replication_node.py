@@ -128,7 +128,7 @@ class Node:
         assert deadline is None or deadline > self.now, "what was due is still due"
         if not expected:
             assert pulled == len(self.asked) + len(self.raised), "nobody woke the shell for this"
-            assert deadline is None or (self._deadline or deadline + 1) <= deadline, "nobody told of this deadline"
+            assert deadline is None or (self._deadline or deadline + 1) <= deadline, "this deadline was never announced"
         self._wakes_seen, self._deadline = wakes, deadline
 
     def run(self, seconds: float) -> None:

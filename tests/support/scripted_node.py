@@ -38,8 +38,8 @@ def state_json(generation: int, value: Value, time: float = 12.5) -> dict[str, A
 
 def event(generation: int, value: Value) -> bytes:
     """Return a state as an event of a stream."""
-    told = state_json(generation, value)
-    return f"id: {told['tag']}\ndata: {json.dumps(told)}\n\n".encode()
+    body = state_json(generation, value)
+    return f"id: {body['tag']}\ndata: {json.dumps(body)}\n\n".encode()
 
 
 class Peer(StringTransport):

@@ -18,7 +18,7 @@ from onevalue.gossip.wire.packets import encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import SerfMessage, encode_serf, encode_tags
 from tests.support.swim_net import PORT, VSN, Net
 
-STRANGER: Address = ("10.0.9.9", PORT)
+UNKNOWN_ADDRESS: Address = ("10.0.9.9", PORT)
 
 _Event = TypeVar("_Event", bound=SerfEvent)
 
@@ -66,13 +66,13 @@ def receive_alive(serf: Serf, name: str, index: int, now: float = 0.0, *, incarn
     """Deliver an alive message for a member at 10.0.0.`index`."""
     meta = encode_tags({"index": str(index)})
     alive = Alive(Incarnation(incarnation), name, bytes([10, 0, 0, index]), PORT, meta, VSN)
-    serf.receive_datagram(encode_packet([encode_message(alive)], compress=False, crc=False), STRANGER, now)
+    serf.receive_datagram(encode_packet([encode_message(alive)], compress=False, crc=False), UNKNOWN_ADDRESS, now)
 
 
 def deliver(serf: Serf, message: SerfMessage | bytes, now: float = 0.0) -> bytes:
     """Send a Serf message to a Serf by gossip, and return its bytes."""
     raw = message if isinstance(message, bytes) else encode_serf(message)
-    serf.receive_datagram(encode_packet([encode_message(User(raw))], compress=False, crc=False), STRANGER, now)
+    serf.receive_datagram(encode_packet([encode_message(User(raw))], compress=False, crc=False), UNKNOWN_ADDRESS, now)
     return raw
 
 

@@ -17,7 +17,7 @@ def takes_long(test: _Test) -> _Test:
     return marked
 
 
-def demand(missing: str | None) -> None:
+def skip_if_missing(missing: str | None) -> None:
     """Skip the test if this machine lacks what `missing` names. Fail in CI instead, unless only root is missing."""
     if missing is not None:
         expected = os.environ.get("CI") and (os.geteuid() == 0 or "root" not in missing)

@@ -19,12 +19,12 @@ LONG_LAW = settings(database=None, deadline=None, max_examples=150, stateful_ste
 integers = st.integers(VALUE_MIN, VALUE_MAX)
 """The values that an original program can hold."""
 
-texts = st.text(st.characters(exclude_categories=["Cs"]), max_size=8)
+strings = st.text(st.characters(exclude_categories=["Cs"]), max_size=8)
 """Text that UTF-8 can express."""
 
 values: st.SearchStrategy[Value] = st.recursive(
-    st.none() | st.booleans() | integers | st.floats(allow_nan=False, allow_infinity=False) | texts,
-    lambda inner: st.lists(inner, max_size=3) | st.dictionaries(texts, inner, max_size=3),
+    st.none() | st.booleans() | integers | st.floats(allow_nan=False, allow_infinity=False) | strings,
+    lambda inner: st.lists(inner, max_size=3) | st.dictionaries(strings, inner, max_size=3),
     max_leaves=6,
 )
 """Any JSON value."""
@@ -33,7 +33,7 @@ generations = st.integers(0, GENERATION_MAX).map(Generation) | st.integers(0, 3)
 """All generations, with small ones often, so that some are equal."""
 
 states = st.builds(
-    State, generations, integers | st.integers(0, 3) | values, texts, st.floats(0, 2.0**52), texts, texts
+    State, generations, integers | st.integers(0, 3) | values, strings, st.floats(0, 2.0**52), strings, strings
 )
 """States of all kinds, often with equal generations and small integers."""
 

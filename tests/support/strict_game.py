@@ -135,7 +135,7 @@ class Game:
         self.written: dict[int, object] = {}  # by generation, the value of the write
         self.places: dict[object, int] = {}  # by value, how many writes were before it; a new era does not change that
         self.floors: dict[Operation, int] = {}  # the largest generation returned before it began
-        self.told = 0
+        self.acknowledged_generation = 0
         self.refused: list[object] = []
         self.ended = 0
         self._ids = 0
@@ -179,7 +179,7 @@ class Game:
         reads = self.rng.random() < 0.3
         condition = Condition.of(node.store.tag) if self.rng.random() < 0.4 else None
         operation = Operation(None if reads else self.new_id(), reads, None if reads else condition)
-        self.floors[operation] = self.told
+        self.floors[operation] = self.acknowledged_generation
         node.operations.append(operation)
 
     def _deliver(self) -> None:
@@ -197,10 +197,10 @@ class Game:
 
     def _on_reply(self, node: Node, other: Node, answer: VoterReply) -> None:
         """Bring the side up that is in an older era."""
-        told, known = answer.vote.era, node.vote.era
-        if told.number > known.number:
-            node.enter(told)
-        elif told.number < known.number:
+        received, known = answer.vote.era, node.vote.era
+        if received.number > known.number:
+            node.enter(received)
+        elif received.number < known.number:
             other.receive(known.number, EnterEpoch(known))
 
     def _lose(self) -> None:
@@ -298,14 +298,14 @@ class Game:
         generation, floor = outcome.state.generation, self.floors[operation]
         writes = not operation.reads and not outcome.refusal
         if generation < floor or (writes and generation == floor):
-            raise Violation(f"generation {generation} was told after {floor}")
+            raise Violation(f"generation {generation} was acknowledged after {floor}")
         if outcome.refusal:
             self.refused.append(operation.value)
         elif writes:
             self._keep(outcome.state)
             if outcome.state.value != operation.value:
                 raise Violation("another value was written")
-        self.told = max(self.told, generation)
+        self.acknowledged_generation = max(self.acknowledged_generation, generation)
 
     def _keep(self, state: State) -> None:
         """Check that a generation has one value, and a value one generation; and that no refused write is there."""

@@ -7,7 +7,7 @@ from onevalue.gossip.wire.memberlist_messages import Alive, PacketMessage
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
 from tests.support.swim_net import PORT, VSN, QuietDelegate, make_swim
 
-STRANGER: Address = ("192.0.2.9", 4000)
+UNKNOWN_ADDRESS: Address = ("192.0.2.9", 4000)
 
 
 def addr_of(name: str) -> bytes:
@@ -40,7 +40,7 @@ class Bench:
         self.events()
         self.sent()
 
-    def deliver(self, *messages: PacketMessage, source: Address = STRANGER) -> None:
+    def deliver(self, *messages: PacketMessage, source: Address = UNKNOWN_ADDRESS) -> None:
         """Receive one packet with these messages."""
         if messages:
             data = encode_packet([encode_message(message) for message in messages], compress=False, crc=False)

@@ -32,5 +32,5 @@ class NameTests(SynchronousTestCase):
     def test_campaigns_and_figures_begin_by_their_old_commands(self) -> None:
         """In a clone."""
         for words in (["-m", "onevalue.simulation"], ["tools/figures.py"]):
-            told = subprocess.run([sys.executable, *words, "--help"], cwd=ROOT, capture_output=True, check=True)
-            assert b"--seeds" in told.stdout
+            result = subprocess.run([sys.executable, *words, "--help"], cwd=ROOT, capture_output=True, check=True)
+            assert b"--seeds" in result.stdout

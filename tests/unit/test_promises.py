@@ -112,7 +112,7 @@ class DifferenceTests(SynchronousTestCase):
         """Tell what has gone from what is new."""
         assert promises.difference({"same", "old"}, {"same", "new"}) == (
             "Programs rely on this, and it has gone. Bring it back:\n  old\n"
-            "This is new. If it may stay for good, record it by `make promises`:\n  new"
+            "This is new. If it is to be permanent, record it with `make promises`:\n  new"
         )
 
     def test_identical_lines_give_an_empty_diff(self) -> None:

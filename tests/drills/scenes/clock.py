@@ -52,11 +52,11 @@ def clock(exercise: Exercise) -> None:
         report.seen(
             "n1, `time` of a write", f"{round(ahead_s / 3600, 2) + 0.0:+.2f} h from the true time"
         )  # + 0.0: no -0.00
-        report.demand(abs(ahead_s - hours * 3600) < TOLERANCE_S, f"`time` of a write at n1 is {ahead_s:.0f} s ahead")
+        report.require(abs(ahead_s - hours * 3600) < TOLERANCE_S, f"`time` of a write at n1 is {ahead_s:.0f} s ahead")
     exercise.all_alive()
     report.seen("all, /v1/members", "all alive")
     wrong = exercise.failed_lines()
-    report.demand(not wrong, f"a node was declared failed: {wrong}")
+    report.require(not wrong, f"a node was declared failed: {wrong}")
     exercise.verify()
 
 

@@ -18,8 +18,8 @@ def folder(exercise: Exercise) -> None:
     before = len(exercise.acknowledged_by(one))
     exercise.pause()
     later = len(exercise.acknowledged_by(one))
-    report.demand(before == later, f"n1 acknowledged {later - before} writes that are on no disk")
-    report.demand("writes are refused" in one.ask("/readyz").text, "n1 says nothing about it")
+    report.require(before == later, f"n1 acknowledged {later - before} writes that are on no disk")
+    report.require("writes are refused" in one.ask("/readyz").text, "n1 says nothing about it")
     refusal = one.put(1)
     report.seen("n1, PUT /v1/value", f"{refusal.status} {refusal.json().get('detail', 'written')}")
     report.seen("n1, /readyz", one.ask("/readyz").text)
@@ -38,7 +38,7 @@ def folder(exercise: Exercise) -> None:
         took_s = until(one.is_ready, START_WITHIN_S, "n1 takes writes")
         report.seen("n1, log", one.first_line())
         report.seen("n1, /v1/value", f"generation {one.state()['generation']}, {took_s:.1f} s later")
-        report.demand(
+        report.require(
             early.status == 503 or shown["generation"] > known.generation,
             f"its first write is older than an acknowledged one: {known.tag}",
         )

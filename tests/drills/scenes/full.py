@@ -6,7 +6,7 @@ from tests.drills.nodes import Node
 from tests.drills.waiting import until
 
 REFUSED_WITHIN_S = 60.0
-"""Writes may find room in the journal's files for a while."""
+"""The first writes may still fit into the journal's files."""
 
 HEARD_WITHIN_S = 10.0
 REPAIRED_WITHIN_S = 45.0
@@ -43,12 +43,12 @@ def goes_on_without_its_disk(exercise: Exercise, node: Node, other: Node) -> Non
     until(lambda: "writes are refused" in node.ask("/readyz").text, REFUSED_WITHIN_S, f"{node.name} refuses writes")
     refusal = node.put(1)
     report.seen(f"{node.name}, PUT /v1/value", f"{refusal.status} {refusal.json()['detail']}")
-    report.demand(refusal.status == 503, f"a write that the disk did not take was answered {refusal.status}")
+    report.require(refusal.status == 503, f"a write that the disk did not take was answered {refusal.status}")
     ready = node.ask("/readyz")
     report.seen(f"{node.name}, /readyz", f"{ready.status} {ready.text}")
-    report.demand(ready.status == 200, f"/readyz says {ready.status}, so no more reads would be sent there")
+    report.require(ready.status == 200, f"/readyz says {ready.status}, so no more reads would be sent there")
     journal = node.ask("/v1/status").json()["journal"]
-    report.demand(not journal["healthy"], f"/v1/status of {node.name} calls its journal healthy")
+    report.require(not journal["healthy"], f"/v1/status of {node.name} calls its journal healthy")
     report.seen(f"{node.name}, log", node.last_line("The journal cannot write"))
     written = exercise.write(other)
     took_s = until(lambda: int(node.ask("/get").body) >= written, HEARD_WITHIN_S, f"{node.name} receives writes")

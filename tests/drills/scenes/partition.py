@@ -53,11 +53,11 @@ def _report_both_sides(exercise: Exercise, alone: Node, two: Node) -> None:
     refused = alone.ask(f"/v1/value?max_stale={STALE_S:g}")
     report.seen("n1, /v1/value", f"value {state['value']}, last_contact_s {state['last_contact_s']:.1f}")
     report.seen(f"n1, /v1/value?max_stale={STALE_S:g}", f"{refused.status} {refused.json()['detail']}")
-    report.demand(refused.status == 503, f"max_stale was answered {refused.status}")
+    report.require(refused.status == 503, f"max_stale was answered {refused.status}")
     report.seen("n1, /v1/members", ", ".join(f"{name} {status}" for name, status in alone.statuses().items()))
     other = two.state()
     report.seen("n2, /v1/value", f"value {other['value']}, last_contact_s {other['last_contact_s']:.1f}")
-    report.demand(other["last_contact_s"] < STALE_S, "n2 looks stale, although it is in contact with n3")
+    report.require(other["last_contact_s"] < STALE_S, "n2 looks stale, although it is in contact with n3")
 
 
 def _holds(node: Node, value: int) -> bool:

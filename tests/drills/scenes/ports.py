@@ -42,7 +42,7 @@ def ports(exercise: Exercise) -> None:
     for node in nodes:
         listed = node.statuses()
         ghosts = [name for name, *_ in TAKEN if name in listed]
-        report.demand(not ghosts, f"{node.name} lists nodes that never ran: {ghosts}")
+        report.require(not ghosts, f"{node.name} lists nodes that never ran: {ghosts}")
     report.seen("n1, /v1/members", ", ".join(f"{name} {status}" for name, status in sorted(listed.items())))
     exercise.verify()
 
@@ -52,6 +52,6 @@ def _ends(report: Report, node: Node) -> None:
     status = node.ended()
     lines = node.lines("cannot listen")
     report.seen(f"{node.name}, log, exit status {status}", node.last_line("cannot listen"))
-    report.demand(status == 1, f"{node.name} ended with status {status}")
-    report.demand(len(lines) == 1, f"the log of {node.name} has {len(lines)} lines about it")
-    report.demand(not node.lines("Traceback"), f"the log of {node.name} has a traceback")
+    report.require(status == 1, f"{node.name} ended with status {status}")
+    report.require(len(lines) == 1, f"the log of {node.name} has {len(lines)} lines about it")
+    report.require(not node.lines("Traceback"), f"the log of {node.name} has a traceback")

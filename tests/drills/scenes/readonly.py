@@ -28,7 +28,7 @@ def readonly(exercise: Exercise) -> None:
         one.start()
         status = one.ended()
         report.seen(f"n1, log, exit status {status}", one.last_line("onevalue: "))
-        report.demand(status == 1, f"the start on a read-only disk ended with {status}")
+        report.require(status == 1, f"the start on a read-only disk ended with {status}")
         report.done("the disk is unmounted, checked (e2fsck -p) and mounted again; n1 is started")
         disk.repair()
         took_s = exercise.comes_back(one)

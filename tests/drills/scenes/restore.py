@@ -78,7 +78,7 @@ class Scene:
         for name in PROGRAMS:
             read = (self.directory / name).read_text
             until(lambda read=read: lines[-1] in read(), START_WITHIN_S, f"the {name} prints {lines[-1]}")
-            self.exercise.report.demand(read().splitlines() == [*lines], f"the {name} printed {read()!r}")
+            self.exercise.report.require(read().splitlines() == [*lines], f"the {name} printed {read()!r}")
 
     def programs_have_connected(self):
         status = self.call(2, "GET /v1/status").json()
@@ -117,7 +117,7 @@ def restore(exercise):
     call(0, "DELETE /v1/tokens/ads")
     call(0, "PATCH /v1/value?ack=all&for=3600", {"shop": {"checkout": False}}, tokens["shop"])
     before, deadline = scene.contents(0)
-    report.demand(sum(map(len, before[0].values())) == KEYS, "the teams could not write their keys")
+    report.require(sum(map(len, before[0].values())) == KEYS, "the teams could not write their keys")
     scene.start_programs()
     scene.programs_print("before False")
     scene.command("backup", "prod.backup")
@@ -138,7 +138,7 @@ def restore(exercise):
 
     until(is_restored, AGREE_WITHIN_S, "all nodes are restored")
     report.value("all nodes have the same value, override, deadline and tokens as before")
-    report.demand(call(2, "GET /v1/value", token=tokens["ads"]).status == 401, "the revoked token works")
+    report.require(call(2, "GET /v1/value", token=tokens["ads"]).status == 401, "the revoked token works")
 
     report.done("the shop team changes a key with its old token")
     call(0, "PATCH /v1/value", {"shop": {"step": "after"}}, tokens["shop"])

@@ -44,7 +44,7 @@ def stop(exercise: Exercise) -> None:
     report.seen("all, /v1/members", f"all alive, {took_s + caught_s + back_s:.1f} s after it resumed")
     exercise.work()
     wrong = exercise.failed_lines(one)
-    report.demand(not wrong, f"a healthy node was declared failed: {wrong}")
+    report.require(not wrong, f"a healthy node was declared failed: {wrong}")
     exercise.verify()
 
 

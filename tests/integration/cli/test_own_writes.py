@@ -45,7 +45,7 @@ class OwnWritesTests(CommandTestCase):
         self.patch(Heartbeat, "connected", lambda *_: None)  # the node in memory is not thread-safe
         folder = TemporaryDirectory()
         self.addCleanup(folder.cleanup)
-        self.told, self.posts = Path(folder.name) / "told", Path(folder.name) / "posts"
+        self.cursor_file, self.posts = Path(folder.name) / "cursor", Path(folder.name) / "posts"
         self.history: list[dict[str, Any]] = []
 
     def exchange(self, url: str, request: Request, timeout_s: float, ca_file: str | None) -> Outcome:
@@ -69,7 +69,7 @@ class OwnWritesTests(CommandTestCase):
         self.script["GET /v1/watch"] = [*[beat] * beats, REFUSAL]
         program = [sys.executable, "-c", PROGRAM, str(self.posts), *failing]
         with patch.object(own_writes.time, "sleep", lambda _: None):
-            status, _, err = self.run_("watch", "--own-writes", str(self.told), *options, "--exec", *program)
+            status, _, err = self.run_("watch", "--own-writes", str(self.cursor_file), *options, "--exec", *program)
         assert status == 1, err
         assert "Traceback" not in err
         return err
@@ -106,8 +106,8 @@ class OwnWritesTests(CommandTestCase):
         self.watch()
         state = {name: self.history[-1][name] for name in ("generation", "tag", "origin", "time", "author", "message")}
         parts = [{"path": ".b.c", "old": 2}, {"path": ".b.d", "new": [3]}]
-        told = json.loads(self.posts.with_name("posts.json").read_text())
-        assert told == {**state, "changes": parts, "value": {"a": 1, "b": {"d": [3]}}}
+        posted = json.loads(self.posts.with_name("posts.json").read_text())
+        assert posted == {**state, "changes": parts, "value": {"a": 1, "b": {"d": [3]}}}
 
     def test_changes_by_other_hosts_are_excluded(self) -> None:
         """Their nodes tell it. But if nothing else is known of a write, that is better than nothing."""
@@ -182,7 +182,7 @@ class OwnWritesTests(CommandTestCase):
         self.script["GET /v1/history"] = [answer(503, {"detail": "the disk does not answer"})]
         err = self.watch(beats=2)
         assert "retrying: http://127.0.0.1:8080: 503 the disk" in err, err
-        assert self.told.exists()
+        assert self.cursor_file.exists()
         self.script["GET /v1/history"] = [answer(403, {"detail": "not with this token"})]
         assert "not with this token" in self.watch(beats=2)
 
@@ -190,7 +190,7 @@ class OwnWritesTests(CommandTestCase):
         """Go on, and say what will happen after a restart."""
         self.watch()
         self.write(1, 1)
-        self.told.with_name("told.new").mkdir()
+        self.cursor_file.with_name("cursor.new").mkdir()
         assert f"A restart will repeat {self.history[0]['tag']}" in self.watch(beats=3)
         assert self.lines() == ["m1 1"]
 
@@ -201,14 +201,14 @@ class OwnWritesTests(CommandTestCase):
         self.write(2, 2)
         self.script["GET /v1/watch"] = [Response(200, None, f"data: {json.dumps(self.history[-1])}\n\n".encode())]
         end = "import os, signal, time; os.kill(os.getppid(), signal.SIGTERM)"
-        line = ("watch", "--own-writes", str(self.told), "--exec", sys.executable, "-c")
+        line = ("watch", "--own-writes", str(self.cursor_file), "--exec", sys.executable, "-c")
         assert self.run_(*line, end)[0] == 0
-        assert json.loads(self.told.read_text())["tag"] == self.history[0]["tag"]
+        assert json.loads(self.cursor_file.read_text())["tag"] == self.history[0]["tag"]
         self.script["GET /v1/watch"] = [Response(200, None, f"data: {json.dumps(self.history[-1])}\n\n".encode())]
         with patch.object(own_writes, "STOP_TIME_MAX_S", 1):
             status, _, err = self.run_(*line, f"{end}; time.sleep(60)")
         assert (status, "by signal 9" in err) == (0, True)
-        assert json.loads(self.told.read_text())["tag"] == self.history[0]["tag"]
+        assert json.loads(self.cursor_file.read_text())["tag"] == self.history[0]["tag"]
 
     def test_a_signal_ends_a_pause_at_once(self) -> None:
         """Nothing runs then."""
@@ -219,14 +219,14 @@ class OwnWritesTests(CommandTestCase):
 
     def test_usage_errors_come_before_any_request(self) -> None:
         """A file of something else, several nodes, and no program."""
-        line = ("watch", "--own-writes", str(self.told))
+        line = ("watch", "--own-writes", str(self.cursor_file))
         check_wording(self.usage(*line))
         check_wording(self.usage(*line, "--url", "a,b", "--exec", "true"))
         for text in ("", "[]", '{"tag": 7}', "\0\xff"):
-            self.told.write_text(text)
+            self.cursor_file.write_text(text)
             check_wording(self.usage(*line, "--exec", "true"))
-            assert self.told.read_text() == text
-        assert list(self.told.parent.iterdir()) == [self.told]
+            assert self.cursor_file.read_text() == text
+        assert list(self.cursor_file.parent.iterdir()) == [self.cursor_file]
 
     def test_an_endless_cursor_file_is_refused(self) -> None:
         assert "/dev/zero" in self.usage("watch", "--own-writes", "/dev/zero", "--exec", "true")

@@ -82,12 +82,12 @@ class SubscriptionTests(SynchronousTestCase):
         """Return generations, pauses, messages, and the error at the end."""
         heard: list[int] = []
         pauses: list[float] = []
-        told: list[str] = []
+        messages: list[str] = []
         try:
-            for reading in states(cast("Nodes", nodes), random.Random(1), pauses.append, told.append):
+            for reading in states(cast("Nodes", nodes), random.Random(1), pauses.append, messages.append):
                 heard.append(reading.generation)  # noqa: PERF401  # what came before an error counts
         except (EndError, RefusedError) as error:
-            return heard, pauses, told, type(error)
+            return heard, pauses, messages, type(error)
         raise AssertionError
 
     def test_it_fails_over_when_a_node_disconnects(self) -> None:
@@ -100,24 +100,24 @@ class SubscriptionTests(SynchronousTestCase):
             Response(503, None, b"{}"),
             [event(3, 0) + event(6, 3)],
         )
-        heard, pauses, told, _ = self.subscribe(nodes)
+        heard, pauses, messages, _ = self.subscribe(nodes)
         assert heard == [4, 5, 6]
         tag = state_json(5, 2)["tag"]
         assert nodes.asked[:5] == [("a", None), *((url, tag) for url in "baba")][:5]
-        check_wording("\n".join(told[:2]))
+        check_wording("\n".join(messages[:2]))
         assert all(0 < pause <= RETRY_MAX_S for pause in pauses)
 
     def test_a_first_connection_is_not_called_a_reconnection(self) -> None:
         """Nor is a failure to connect called a lost connection."""
-        _, _, told, _ = self.subscribe(ScriptedNodes(["a"], ConnectionRefusedError(111, "no"), [event(1, 1)]))
-        check_wording("\n".join(told[:2]))
-        _, _, told, _ = self.subscribe(ScriptedNodes(["a"], IncompleteRead(b"")))
-        check_wording("\n".join(told))
+        _, _, messages, _ = self.subscribe(ScriptedNodes(["a"], ConnectionRefusedError(111, "no"), [event(1, 1)]))
+        check_wording("\n".join(messages[:2]))
+        _, _, messages, _ = self.subscribe(ScriptedNodes(["a"], IncompleteRead(b"")))
+        check_wording("\n".join(messages))
 
     def test_an_ignored_node_is_reported_once_per_connection(self) -> None:
         """Warn of a node that stays at a lower generation, but not of one that catches up."""
         beat = b": beat\n\n"
-        for later, is_told in [
+        for later, is_reported in [
             ([event(0, 42), beat, beat], True),
             ([event(0, 42), event(1, 43), beat], True),
             ([event(4, 1), event(6, 2), beat], False),
@@ -125,9 +125,9 @@ class SubscriptionTests(SynchronousTestCase):
             ([event(5, 0), beat], True),
             ([event(4, 1)], False),
         ]:
-            heard, _, told, _ = self.subscribe(ScriptedNodes(["a"], [event(5, 2)], later, [beat], later))
-            sentences = [each for each in told if "keeping 5-" in each]
-            assert (len(sentences), heard[0]) == (2 * is_told, 5), later
+            heard, _, messages, _ = self.subscribe(ScriptedNodes(["a"], [event(5, 2)], later, [beat], later))
+            sentences = [each for each in messages if "keeping 5-" in each]
+            assert (len(sentences), heard[0]) == (2 * is_reported, 5), later
 
     def test_the_backoff_resets_after_data(self) -> None:
         """Come back fast to a node that restarts, however often it does."""
@@ -195,7 +195,7 @@ os.kill(test, signal.SIGUSR1)
 time.sleep(20)
 {late}
 """
-"""A process of a run that tells the test when it is there, and does `end` when it is told to end itself."""
+"""A child process that notifies the test once it has started, and runs `end` when it is asked to terminate."""
 
 PARENT = "import os, subprocess, sys; subprocess.run([sys.executable, '-c', {child!r}, sys.argv[1], str(os.getppid())])"
 """The program of a run, which starts it."""
@@ -208,18 +208,18 @@ class RunnerTests(SynchronousTestCase):
         folder = TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.path = Path(folder.name) / "seen"
-        self.told: list[str] = []
+        self.messages: list[str] = []
 
     def runner(self, program: str, *, all_writes: bool = False) -> Runner:
         """Return a runner of this Python program, which gets the path of a file as its argument."""
         command, environ = [sys.executable, "-c", program, str(self.path)], {"PATH": os.environ["PATH"]}
-        return Runner(command, self.told.append, environ, all_writes=all_writes)
+        return Runner(command, self.messages.append, environ, all_writes=all_writes)
 
     def see(self, reading: Reading) -> tuple[str, dict[str, str]]:
         """Run a program, and return its standard input and its environment."""
         program = "import json, os, sys; json.dump([sys.stdin.read(), dict(os.environ)], open(sys.argv[1], 'w'))"
         self.runner(program).run(reading)
-        assert self.told == []
+        assert self.messages == []
         stdin, environ = json.loads(self.path.read_text())
         return stdin, {name: value for name, value in environ.items() if name.startswith("ONEVALUE_")}
 
@@ -257,9 +257,9 @@ class RunnerTests(SynchronousTestCase):
         reading = reading_of(state_json(5, "x" * 1_000_000))
         self.runner("import sys; sys.exit(3)").receive(reading)
         self.runner("import os; os.kill(os.getpid(), 9)").receive(reading)
-        Runner(["/nonexistent/program"], self.told.append, {}).receive(reading)
-        assert [reading.tag in sentence for sentence in self.told] == [True] * 3
-        check_wording("\n".join(self.told), sys.executable, reading.tag)
+        Runner(["/nonexistent/program"], self.messages.append, {}).receive(reading)
+        assert [reading.tag in sentence for sentence in self.messages] == [True] * 3
+        check_wording("\n".join(self.messages), sys.executable, reading.tag)
 
     def test_an_unchanged_value_starts_no_run(self) -> None:
         """Run again if the last run has failed. A value that is back after another is new."""
@@ -282,7 +282,9 @@ class RunnerTests(SynchronousTestCase):
         reported: list[tuple[int, str | None]] = []
         program = "import sys; value = input(); sys.exit(value == '13')"
         command = [sys.executable, "-c", program]
-        runner = Runner(command, self.told.append, {}, lambda reading, why: reported.append((reading.generation, why)))
+        runner = Runner(
+            command, self.messages.append, {}, lambda reading, why: reported.append((reading.generation, why))
+        )
         runner.receive(reading_of(state_json(5, 42)))
         runner.receive(reading_of(state_json(6, 13)))
         runner.stop()
@@ -295,7 +297,7 @@ class RunnerTests(SynchronousTestCase):
         runner.kill()
         runner.stop()
         runner.receive(reading_of(state_json(5, 1)))
-        assert "signal 15" in self.told[0]
+        assert "signal 15" in self.messages[0]
 
     def test_stop_signals_all_processes_of_a_run(self) -> None:
         """Wait also for a child that lives longer than the program."""
@@ -305,7 +307,7 @@ class RunnerTests(SynchronousTestCase):
         with handling({signal.SIGUSR1: lambda *_: runner.stop()}):
             runner.receive(reading_of(state_json(5, 1)))
         assert self.path.exists()
-        assert "signal 15" in self.told[0]
+        assert "signal 15" in self.messages[0]
 
     def test_kill_leaves_no_process_behind(self) -> None:
         """Kill a child that ignores SIGTERM: the other end of its pipe shows the end."""

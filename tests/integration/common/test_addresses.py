@@ -69,7 +69,7 @@ class PlaceTests(SynchronousTestCase):
     def test_bind_and_advertise_combinations(self) -> None:
         """Choose the listening and the advertised address for each combination of --bind, --advertise and --join."""
         for bind, advertise, join, expected in [
-            # Told nothing: loopback only.
+            # The default is loopback only.
             (None, None, [], ("127.0.0.1", 7946, "127.0.0.1", 7946)),
             (None, None, ["127.0.0.5"], ("127.0.0.1", 7946, "127.0.0.1", 7946)),
             # A join address off loopback: the source address towards it, on all interfaces.

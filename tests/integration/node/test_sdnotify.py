@@ -81,9 +81,9 @@ class NotifySocketTests(SynchronousTestCase):
         """The manager reads nothing: what does not fit is not sent, and the sender says so."""
         address = str(self.folder / "notify")
         self.listen(address)
-        told = [NotifySocket(address).send("STATUS=" + "x" * 1000) for _ in range(3000)]
-        assert told[0]
-        assert not told[-1]
+        sent = [NotifySocket(address).send("STATUS=" + "x" * 1000) for _ in range(3000)]
+        assert sent[0]
+        assert not sent[-1]
 
     def test_the_variables_are_removed_from_the_environment(self) -> None:
         """What is started from here is not told of it."""
@@ -197,13 +197,13 @@ class NotifierTests(SynchronousTestCase):
         self.make()
         self.systemd.received()
         self.node.journal.problem = "database or disk is full"
-        self.membership.engine_trouble = "The Serf agent is away."
+        self.membership.reported_problem = "The Serf agent is away."
         self.membership.set_members(make_member("n1"), make_member("n2", status=Status.FAILED))
         self.clock.advance(STATUS_INTERVAL_S)
         [line] = self.systemd.received()
         disk = "the disk of n1 is not writable: database or disk is full"
         assert line.endswith(f"1 of 1 hosts up; The Serf agent is away; {disk}")
-        self.membership.engine_trouble = None
+        self.membership.reported_problem = None
         self.clock.advance(STATUS_INTERVAL_S)
         [line] = self.systemd.received()
         assert "; No other member is reachable: this node is partitioned, or all the others are down; the disk" in line

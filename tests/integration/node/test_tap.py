@@ -129,8 +129,8 @@ class WholeNodeTests(WholeNodeTestCase):
         config = replace(configured("--no-journal", host="127.0.0.1"), ignored=("ONEVALUE_JOIM", "ONEVALUE_PORT"))
         with capturedLogs() as events:
             build_node(config)
-        [told] = [text for event in events if "environment" in (text := str(formatEvent(event)))]
-        assert told.endswith("variables: ONEVALUE_JOIM, ONEVALUE_PORT")
+        [warning] = [text for event in events if "environment" in (text := str(formatEvent(event)))]
+        assert warning.endswith("variables: ONEVALUE_JOIM, ONEVALUE_PORT")
 
     def test_two_nodes_join_and_leave_over_ipv4(self) -> "Deferred[Any]":
         """And leave nothing behind."""
@@ -249,13 +249,13 @@ class WholeNodeTests(WholeNodeTestCase):
     @inlineCallbacks
     def test_a_world_writable_data_directory_does_not_prevent_startup(self) -> Steps:
         """It is closed to them; of one that is shared the log warns."""
-        for name, mode, mended, warnings in [("ours", 0o777, 0o755, 0), ("shared", 0o1777, 0o1777, 1)]:
+        for name, mode, fixed_mode, warnings in [("ours", 0o777, 0o755, 0), ("shared", 0o1777, 0o1777, 1)]:
             folder = self.folder / name
             folder.mkdir()
             folder.chmod(mode)
             with capturedLogs() as events:
                 node = self.start(name, host="127.0.0.1")
-            assert stat.S_IMODE(folder.stat().st_mode) == mended
+            assert stat.S_IMODE(folder.stat().st_mode) == fixed_mode
             assert len([event for event in events if "other users can write" in str(formatEvent(event))]) == warnings
             yield node.stopService()
 

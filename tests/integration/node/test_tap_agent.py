@@ -42,9 +42,9 @@ class NodeBesideAgentTests(TestCase):
         """Return a node whose agent does not answer."""
         options = Options({})
         nobody = f"127.0.0.1:{refusing_port()}"
-        told = ["--engine", "agent", "--agent", nobody, "--name", "n1", "--http", "tcp:0:interface=127.0.0.1"]
-        told += ["--key-file", str(self.file), "--data-dir", str(self.folder / "n1"), "--join-timeout", "0.05"]
-        options.parseOptions([*told, "--debug-interval", "0"])
+        arguments = ["--engine", "agent", "--agent", nobody, "--name", "n1", "--http", "tcp:0:interface=127.0.0.1"]
+        arguments += ["--key-file", str(self.file), "--data-dir", str(self.folder / "n1"), "--join-timeout", "0.05"]
+        options.parseOptions([*arguments, "--debug-interval", "0"])
         config: NodeConfig = options["config"]
         node = build_node(config)
         self.addCleanup(node.stopService)

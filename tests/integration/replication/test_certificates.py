@@ -64,7 +64,7 @@ class ExchangeTests(TestCase):
         self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
         self.addCleanup(shutil.rmtree, self.folder)
         self.ours = Authority.new(self.folder, "ours")
-        self.untrusted = Authority.new(self.folder, "stranger")
+        self.untrusted = Authority.new(self.folder, "untrusted")
         self.trusted: Authority | None = self.ours
         self.member = Member()
 

@@ -113,8 +113,8 @@ class DoubtTests(Opened):
         yield self.reopen()
         assert self.journal.contents.state == state(2, 8)
         history = yield self.journal.history(9)
-        told = [(entry.state.generation, entry.source) for entry in history]
-        assert told == [(2, Source.SET), (1, Source.JOIN), (5, Source.COPY), (4, Source.COPY)]
+        summary = [(entry.state.generation, entry.source) for entry in history]
+        assert summary == [(2, Source.SET), (1, Source.JOIN), (5, Source.COPY), (4, Source.COPY)]
 
     @inlineCallbacks
     def test_an_emptied_history_begins_anew(self) -> Steps:
@@ -465,11 +465,11 @@ class WaitTests(Opened):
         again: list[Deferred[None]] = []
         second.addErrback(lambda failure: failure.trap(CancelledError) and None)
 
-        def told(_: None) -> None:
+        def on_stored(_: None) -> None:
             second.cancel()
             again.append(self.journal.when_durable(state(2)))
 
-        first.addCallback(told)
+        first.addCallback(on_stored)
         yield self.journal.commit([state(1)])
         assert not again[0].called
         yield self.journal.commit([state(2)])

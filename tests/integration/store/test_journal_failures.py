@@ -81,8 +81,8 @@ class DiskFailureTests(Filled):
     @inlineCallbacks
     def test_observers_are_notified_of_each_problem_change(self) -> Steps:
         """Call the observer once when the trouble comes, and once when it ends."""
-        told: list[bool] = []
-        self.journal.observe_problem(lambda: told.append(self.journal.problem is not None))
+        reports: list[bool] = []
+        self.journal.observe_problem(lambda: reports.append(self.journal.problem is not None))
         yield self.fill()
         for _ in range(2):
             with pytest.raises(JournalError):
@@ -90,7 +90,7 @@ class DiskFailureTests(Filled):
         yield self.repair()
         for generation in (1, 200):
             yield self.journal.commit([state(generation)])
-        assert told == [True, False]
+        assert reports == [True, False]
 
     @inlineCallbacks
     def test_learnt_states_are_retried_until_durable(self) -> Steps:

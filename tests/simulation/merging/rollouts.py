@@ -8,7 +8,7 @@ from onevalue.store.crdt.local_writes import Intent
 from tests.simulation.merging.model import (
     OBJECT,
     BrokenError,
-    Texts,
+    JsonByPath,
     Write,
     differences,
     fields_of,
@@ -29,7 +29,7 @@ def owned(value: Any) -> set[Path]:
     return set(differences(registers_of(value), registers_of(rollout_in(value)["next"])))
 
 
-def _patch(value: Any) -> Texts:
+def _patch(value: Any) -> JsonByPath:
     return differences(fields_of(value), fields_of(rollout_in(value)["next"]))
 
 

@@ -76,7 +76,7 @@ def test_the_later_change_of_a_key_wins_and_the_conflict_is_reported():
     assert story.lost == {"checkout": b"true"}
     story.write("C", checkout=0)
     assert story.end() == {"checkout": 0}
-    assert story.lost == {}, "somebody has answered"
+    assert story.lost == {}, "a later write resolves the conflict"
 
 
 def test_an_ended_rollout_does_not_come_back():
@@ -99,7 +99,7 @@ def test_the_checker_detects_an_ended_rollout_that_goes_on(monkeypatch):
     story.write("B", **{ROLLOUT: {"on": 2}})
     story.write("B", **{ROLLOUT: {"on": 3}})
     story.write("A", **{ROLLOUT: None})
-    with pytest.raises(BrokenError, match="somebody has ended"):
+    with pytest.raises(BrokenError, match="an ended rollout has reappeared"):
         story.end()
 
 

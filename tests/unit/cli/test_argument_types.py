@@ -90,8 +90,8 @@ class TypeTests(SynchronousTestCase):
             assert {text: read(text) for text in cases} == cases
 
     def test_other_input_is_rejected_with_a_reason(self) -> None:
-        for read, texts in REFUSED.items():
-            for text in texts:
+        for read, inputs in REFUSED.items():
+            for text in inputs:
                 with pytest.raises(ArgumentTypeError) as caught:
                     read(text)
                 check_wording(caught.value)

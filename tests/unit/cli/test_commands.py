@@ -31,9 +31,9 @@ class GetTests(CommandTestCase):
         assert self.run_("get") == (0, "42\n", "")
         status, out, _ = self.run_("get", "--json")
         assert (status, out.count("\n")) == (0, 1)
-        told = json.loads(out)
-        assert (told["value"], told["generation"], told["origin"]) == (42, 4, "n2")
-        assert told["tag"] == self.node.store.current.tag
+        printed = json.loads(out)
+        assert (printed["value"], printed["generation"], printed["origin"]) == (42, 4, "n2")
+        assert printed["tag"] == self.node.store.current.tag
 
     def test_raw_is_a_string_without_quotes(self) -> None:
         """Print other values as JSON."""
@@ -55,7 +55,7 @@ class GetTests(CommandTestCase):
 
     def test_an_initial_value_gets_a_warning(self) -> None:
         """Only if no other node was heard: it may have another value. Older nodes do not say whether they heard any."""
-        for generation, contact, told in [
+        for generation, contact, warns in [
             (0, {"last_contact_s": None}, True),
             (0, {"last_contact_s": 0.5}, False),
             (1, {"last_contact_s": None}, False),
@@ -63,7 +63,7 @@ class GetTests(CommandTestCase):
         ]:
             self.script = {"GET /v1/value": [answer(200, {**state_json(generation, 42), **contact})]}
             status, out, err = self.run_("get")
-            assert (status, out, "--initial" in err) == (0, "42\n", told), (generation, contact)
+            assert (status, out, "--initial" in err) == (0, "42\n", warns), (generation, contact)
 
     def test_freshness_options_are_sent_to_the_node(self) -> None:
         """Give the node the time of --wait on top of --timeout."""
@@ -163,8 +163,8 @@ class ConnectionOptionTests(CommandTestCase):
     def test_a_401_says_how_to_pass_a_token(self) -> None:
         """Name the option and the variable, because the node's text names a header."""
         self.script["GET /v1/value"] = [answer(401, {"detail": "this needs a token"})]
-        told = "onevalue: 401 this needs a token (here: ONEVALUE_TOKEN or --token-file)\n"
-        assert self.run_("get") == (1, "", told)
+        message = "onevalue: 401 this needs a token (here: ONEVALUE_TOKEN or --token-file)\n"
+        assert self.run_("get") == (1, "", message)
 
     def test_an_unreachable_default_node_gets_a_hint(self) -> None:
         """Name --url if no node answers at the default address."""
@@ -199,11 +199,11 @@ class ConnectionOptionTests(CommandTestCase):
 
     def test_output_that_cannot_be_written_is_an_error(self) -> None:
         """Write one line, but nothing if the reader of a pipe has gone."""
-        for error, told in [
+        for error, message in [
             (OSError(28, "No space left on device"), "onevalue: standard output: No space left on device\n"),
             (BrokenPipeError(32, "Broken pipe"), ""),
         ]:
-            assert self.run_("get", out=FullOutput(error)) == (1, "42\n", told)
+            assert self.run_("get", out=FullOutput(error)) == (1, "42\n", message)
 
     def test_the_help_lists_the_exit_statuses(self) -> None:
         """List all exit statuses in `onevalue help`. Each verb's help begins with what it does, and names that list."""

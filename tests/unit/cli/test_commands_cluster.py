@@ -39,8 +39,8 @@ class ClusterTests(CommandTestCase):
             make_member("n2", "10.0.0.2", suspect=True, role="a\x1b[2J", ov="0.2.0.post7"),
             make_member("n3", "10.0.0.3", status=Status.FAILED),
         )
-        text, told = self.both("members")
-        assert [member["name"] for member in told["members"]] == ["n1", "n2", "n3"]
+        text, printed = self.both("members")
+        assert [member["name"] for member in printed["members"]] == ["n1", "n2", "n3"]
         head, *lines = text.splitlines()
         assert head.split() == ["NAME", "ADDRESS", "STATUS", "ROUND", "TRIP", "HTTP", "TAGS"]
         assert lines[0].split()[:3] == ["n1", "127.0.0.1:7946", "alive"]

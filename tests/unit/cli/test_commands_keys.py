@@ -39,8 +39,8 @@ class GetTests(KeysTestCase):
             ((".",), json.dumps(FLAGS, sort_keys=True) + "\n"),
         ]:
             assert self.run_("get", *arguments) == (0, out, "")
-        told = json.loads(self.run_("get", ".percent", "--json")[1])
-        assert (told["value"], told["tag"]) == (10, self.node.store.current.tag)
+        printed = json.loads(self.run_("get", ".percent", "--json")[1])
+        assert (printed["value"], printed["tag"]) == (10, self.node.store.current.tag)
 
     def test_a_missing_key_is_an_error(self) -> None:
         """Ask no node for what is no path."""
@@ -129,14 +129,14 @@ class SummaryTests(KeysTestCase):
         for silence_s, asked, err in ((0.5, 2, ""), (60.0, 3, warning), (None, 3, warning)):
             self.node.membership.contact_s = silence_s
             self.asked.clear()
-            status, out, told = self.run_("set", "25")
-            assert (status, out, told, len(self.asked)) == (0, f"{self.node.store.current.tag}\n", err, asked)
+            status, out, stderr = self.run_("set", "25")
+            assert (status, out, stderr, len(self.asked)) == (0, f"{self.node.store.current.tag}\n", err, asked)
         self.node.membership.set_members(make_member("n1", http="1"))
         assert self.run_("set", "26")[2] == ""
 
     def test_a_large_fleet_counts_the_queried_hosts(self) -> None:
-        told = {"expected": 900, "asked": 31, "have": 30, "health": {"troubles": []}}
-        self.script = {"GET /v1/fleet": [answer(200, told)]}
+        fleet = {"expected": 900, "asked": 31, "have": 30, "health": {"troubles": []}}
+        self.script = {"GET /v1/fleet": [answer(200, fleet)]}
         assert "25, on 30 of the 31 hosts queried (was " in self.at_terminal("set", "25")[1]
 
     def test_a_terminal_shows_the_name_of_the_cluster(self) -> None:

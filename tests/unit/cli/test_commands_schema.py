@@ -49,7 +49,7 @@ class CheckTests(SchemaTestCase):
         assert self.asked == []
 
     def test_an_invalid_value_is_status_1_with_the_reason(self) -> None:
-        for text, told in [
+        for text, message in [
             ('{"percent": 250}', REFUSAL),
             (
                 '"' + "x" * VALUE_SIZE_DEFAULT + '"',
@@ -57,7 +57,7 @@ class CheckTests(SchemaTestCase):
             ),
         ]:
             said = self.run_("check", self.file("value.json", text), "--schema", self.schema)
-            assert said == (1, "", f"onevalue: {told}")
+            assert said == (1, "", f"onevalue: {message}")
 
     def test_a_syntax_error_names_the_file_and_line(self) -> None:
         path = self.file("value.json", '{\n  "percent": 25\n  "sale": true\n}\n')

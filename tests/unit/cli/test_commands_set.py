@@ -52,14 +52,14 @@ class SetTests(CommandTestCase):
 
     def test_the_value_is_sent_as_canonical_json(self) -> None:
         """Nodes of earlier versions count the bytes that are sent."""
-        texts = {
+        inputs = {
             '{"b":1,\n "a":1.0}': '{"a":1.0,"b":1}',
             "1E2": "100.0",
             '"\\u00e9"': '"é"',
             " 7 ": "7",
             "12345678901234567": "12345678901234567",
         }
-        for text, sent in texts.items():
+        for text, sent in inputs.items():
             for arguments, stdin in [([text], b""), (["-"], text.encode())]:
                 self.asked.clear()
                 assert self.run_("set", *arguments, stdin=stdin)[0] == 0
@@ -157,8 +157,8 @@ class SetTests(CommandTestCase):
             self.script = {"PUT /v1/value": [Lost("reset"), found]}
             ended, out, err = self.run_("set", "1", "--if-match", tag, *ack, "--url", f"{URL},{URL}", "--json")
             assert (ended, "was written, but it is unknown whether enough nodes" in err) == (status, status == 5)
-            told = json.loads(out)
-            assert (told["written"] if status else told)["tag"] == state_json(5, 1)["tag"]
+            printed = json.loads(out)
+            assert (printed["written"] if status else printed)["tag"] == state_json(5, 1)["tag"]
 
     def test_from_history_restores_a_value(self) -> None:
         """Write the old value over the current state, and with --force over any state."""

@@ -46,8 +46,8 @@ class StatusTests(CommandTestCase):
         self, *problems: dict[str, Any], fleet: dict[str, Any] | None = None, **changed: object
     ) -> dict[str, str]:
         """Return the lines by name, for answers that differ in these fields."""
-        told = FLEET | {"health": {"level": "", "troubles": problems}} | (fleet or {})
-        self.script = {"GET /v1/status": [answer(200, STATUS | changed)], "GET /v1/fleet": [answer(200, told)]}
+        report = FLEET | {"health": {"level": "", "troubles": problems}} | (fleet or {})
+        self.script = {"GET /v1/status": [answer(200, STATUS | changed)], "GET /v1/fleet": [answer(200, report)]}
         return self.shown()
 
     def test_a_conflict_shows_how_to_restore_the_change(self) -> None:
@@ -60,9 +60,9 @@ class StatusTests(CommandTestCase):
             {"path": ".long", "names": ["long"], "removed": False},
             {"path": ".old", "names": ["old"], "removed": True, "time": 1.0},
         ]
-        told = [{**change, **each, "by": by, "restore": [each] * (each["path"] != ".long")} for each in lost]
+        conflicts = [{**change, **each, "by": by, "restore": [each] * (each["path"] != ".long")} for each in lost]
         self.script = {
-            "GET /v1/status": [answer(200, STATUS | {"lost": told})],
+            "GET /v1/status": [answer(200, STATUS | {"lost": conflicts})],
             "GET /v1/fleet": [answer(200, FLEET)],
         }
         _, out, _ = self.run_("status")
@@ -75,7 +75,7 @@ class StatusTests(CommandTestCase):
     def test_stale_switches_show_how_to_turn_them_on(self) -> None:
         """Three of them, a line each, and how many more there are."""
         when = time.time() - 4 * 86400
-        told = [
+        switches = [
             {"names": ["checkout"], "author": "ann@n1", "origin": "n1", "time": when, "message": "INC-412\x1b"},
             {"names": ["flags", "a.b c"], "author": "", "origin": "n2", "time": when, "message": ""},
             {"names": [], "author": "bob", "origin": "n2", "time": when, "message": ""},
@@ -83,7 +83,7 @@ class StatusTests(CommandTestCase):
         ]
         for count, last in ((1, "checkout=true"), (3, "set true"), (7, "and 4 more")):
             self.script = {
-                "GET /v1/status": [answer(200, STATUS | {"left_off": told[:count]})],
+                "GET /v1/status": [answer(200, STATUS | {"left_off": switches[:count]})],
                 "GET /v1/fleet": [answer(200, FLEET)],
             }
             lines = self.run_("status")[1].partition("\nhosts")[0].partition("\noff ")[2].splitlines()
@@ -166,8 +166,8 @@ class StatusTests(CommandTestCase):
             ([N3_IS_LATE], 6, "not yet healthy: n3 has an older value"),
             ([N2_IS_DOWN, HERE_IS_FULL], 1, f"not healthy: n2 is down; {HERE_IS_FULL['text']}"),
         ):
-            told = FLEET | {"health": {"level": "", "troubles": problems}}
-            self.script = {"GET /v1/fleet": [answer(200, told), answer(200, told)]}
+            report = FLEET | {"health": {"level": "", "troubles": problems}}
+            self.script = {"GET /v1/fleet": [answer(200, report), answer(200, report)]}
             assert self.run_("status", "--check") == (ended, f"{line}\n", "")
             assert self.asked[-1][1].path == f"/v1/fleet?within={status_.CHECK_TIME_S:g}"
             status, out, _ = self.run_("status", "--check", "--json")
@@ -210,10 +210,10 @@ class StatusTests(CommandTestCase):
         """Prefer the last write that changed the value. Leave out what is not known. Print no control characters."""
         when = time.time() - 301
         state = STATE | {"time": when}
-        told = {"author": "ann", "message": "INC\x1b412"}
+        attribution = {"author": "ann", "message": "INC\x1b412"}
         cases: list[tuple[dict[str, Any], str]] = [
             ({"state": state}, f"{utc(when)} (5 min ago) by n2"),
-            ({"state": state | told}, f"{utc(when)} (5 min ago) by ann on n2: INC\\u001b412"),
+            ({"state": state | attribution}, f"{utc(when)} (5 min ago) by ann on n2: INC\\u001b412"),
             ({"state": state | {"author": "ann@n2"}}, f"{utc(when)} (5 min ago) by ann@n2"),
             ({"changed": state}, f"{utc(when)} (5 min ago) by n2"),
             ({"state": state | {"generation": 0}}, "never: this is the initial value"),
@@ -269,8 +269,8 @@ class StatusTests(CommandTestCase):
         assert lines["exposure"] == "gossip on 10.0.0.1:7946 is unencrypted"
         self.others_answer(n2={"trouble": "it is full"})
         status, line, _ = self.run_("status", "--json")
-        told = json.loads(line)
-        assert (status, line.count("\n"), told["name"], told["health"]["level"]) == (0, 1, "n1", "bad")
+        printed = json.loads(line)
+        assert (status, line.count("\n"), printed["name"], printed["health"]["level"]) == (0, 1, "n1", "bad")
 
     def test_all_shows_the_size_of_a_large_value(self) -> None:
         """Print a size in place of a value that the node leaves out. Print null as a value."""

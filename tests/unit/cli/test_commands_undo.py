@@ -124,8 +124,8 @@ class UndoTests(PromptTestCase):
         """During a cut, n3 has made the writes 2 and 3, or only later ones. A write that was missed is no such case."""
         for numbers, is_clear in (([2], False), ([3, 1], False), ([3], True), ([None], True)):
             changes = [{"path": ".a", "author": "bob", "origin": "n3", "generation": each} for each in numbers]
-            told = [{key: each for key, each in change.items() if each is not None} for change in changes]
-            entries = [{**state_json(4, 9), "changes": told}, state_json(2, 8), state_json(1, 7)]
+            serialized = [{key: each for key, each in change.items() if each is not None} for change in changes]
+            entries = [{**state_json(4, 9), "changes": serialized}, state_json(2, 8), state_json(1, 7)]
             self.script["GET /v1/history"] = [answer(200, {"history": entries})]
             err = self.run_("undo", "2", "--yes")[2]
             assert ("a write on n3: see `onevalue history` there" in err) != is_clear, err

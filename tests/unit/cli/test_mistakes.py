@@ -73,7 +73,7 @@ class SimilarKeyTests(ShopTestCase):
             status, _, err = self.at_terminal("set", f"{typed}=false", types="\n")
             assert (status, "resembles .shop.checkout\n" in err, self.value) == (1, True, VALUE), typed
 
-    def test_a_script_is_told_that_the_switch_is_still_on(self):
+    def test_a_script_is_warned_that_the_switch_is_still_on(self):
         for typed in self.TYPED:
             assert ".shop.checkout is still true" in self.set(f"{typed}=false"), typed
             self.set(json.dumps(VALUE))

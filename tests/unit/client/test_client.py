@@ -64,9 +64,9 @@ class GetTests(ClientTestCase):
     def test_the_tag_may_be_the_etag_alone(self) -> None:
         """Accept an answer of an older node, which has the tag in the header only."""
         getting = self.client.get()
-        told = state_json(5, 43)
-        tag = told.pop("tag")
-        self.net.accept().answer(200, told, ETag=f'"{tag}"')
+        body = state_json(5, 43)
+        tag = body.pop("tag")
+        self.net.accept().answer(200, body, ETag=f'"{tag}"')
         assert self.successResultOf(getting).tag == tag
 
     def test_it_fails_over_to_the_next_node(self) -> None:

@@ -34,11 +34,11 @@ class StateFollowerTests(SynchronousTestCase):
     def test_only_newer_states_are_returned(self) -> None:
         """Compare states by generation, then as nodes compare values."""
         following = StateFollower()
-        told = [state(2, 1), state(1, 9), state(2, 1), state(2, 0), state(2, "text"), state(3, 0)]
-        heard = following.receive(b"".join(map(event, told)))
+        sent = [state(2, 1), state(1, 9), state(2, 1), state(2, 0), state(2, "text"), state(3, 0)]
+        heard = following.receive(b"".join(map(event, sent)))
         assert [(each.generation, each.value) for each in heard] == [(2, 1), (2, "text"), (3, 0)]
         assert following.reading is heard[-1]
-        assert (heard[0].tag, heard[0].state.origin, heard[0].state.time) == (told[0].tag, "n1", 12.5)
+        assert (heard[0].tag, heard[0].state.origin, heard[0].state.time) == (sent[0].tag, "n1", 12.5)
 
     def test_the_next_stream_resumes_from_the_last_tag(self) -> None:
         """Send the tag as Last-Event-ID, and skip older states."""
@@ -82,12 +82,12 @@ class StateFollowerTests(SynchronousTestCase):
     @takes_long
     @LAW
     @given(st.lists(any_states, max_size=10))
-    def test_reads_are_monotonic(self, told: list[State]) -> None:
+    def test_reads_are_monotonic(self, sent: list[State]) -> None:
         """For any states, return growing ones only, and the largest last."""
         following = StateFollower()
-        heard = [reading.state for each in told for reading in following.receive(event(each))]
+        heard = [reading.state for each in sent for reading in following.receive(event(each))]
         assert all(one < other for one, other in pairwise(heard))
-        assert heard[-1:] == ([max(told)] if told else [])
+        assert heard[-1:] == ([max(sent)] if sent else [])
 
 
 class JitteredBackoffTests(SynchronousTestCase):

@@ -20,7 +20,7 @@ from tests.support.golden import check_wording
 from tests.unit.store.test_sqlite_file import as_nobody
 
 OLD, NEW, OTHER = bytes(range(16)), bytes(range(100, 124)), bytes(range(200, 232))
-SOMEBODY = 12345
+OTHER_UID = 12345
 
 
 def text_of(*keys: bytes) -> str:
@@ -201,7 +201,7 @@ class AccessTests(Folder):
 
     def test_a_file_owned_by_root_may_be_group_readable(self) -> None:
         """Accept a secret of Kubernetes, which the reader cannot close."""
-        self.replace("geteuid", lambda: SOMEBODY)
+        self.replace("geteuid", lambda: OTHER_UID)
         self.seen_as_owned_by(0)
         for mode in (0o440, 0o640):
             self.path.chmod(mode)
@@ -213,19 +213,19 @@ class AccessTests(Folder):
 
     def test_the_owner_must_be_root_or_this_user(self) -> None:
         """Refuse a file of another user, who knows its keys."""
-        self.replace("geteuid", lambda: SOMEBODY)
-        for user in (0, SOMEBODY):
+        self.replace("geteuid", lambda: OTHER_UID)
+        for user in (0, OTHER_UID):
             self.seen_as_owned_by(user)
             assert key_file(self.path).read() == (OLD,)
-        self.seen_as_owned_by(SOMEBODY + 1)
-        self.assert_refused(f"belongs to user {SOMEBODY + 1}", f"chown {SOMEBODY} {self.path}")
+        self.seen_as_owned_by(OTHER_UID + 1)
+        self.assert_refused(f"belongs to user {OTHER_UID + 1}", f"chown {OTHER_UID} {self.path}")
 
     def test_root_does_not_take_the_keys_of_others(self) -> None:
         """Refuse the file of another user also if root reads it."""
         if os.geteuid() != 0:
             raise SkipTest("only root can give a file away")
-        os.chown(self.path, SOMEBODY, -1)
-        self.assert_refused(f"belongs to user {SOMEBODY}", f"chown 0 {self.path}")
+        os.chown(self.path, OTHER_UID, -1)
+        self.assert_refused(f"belongs to user {OTHER_UID}", f"chown 0 {self.path}")
 
     def test_a_link_to_a_good_file_is_good(self) -> None:
         """Check the target of a symbolic link, not the link."""

@@ -17,10 +17,10 @@ class MemberNotifierTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = TurnClock()
         self.count = MANY
-        self.told: list[str] = []
+        self.calls: list[str] = []
         changed: Signal[[]] = Signal(reraise)
         for name in "abc":
-            changed.connect(partial(self.told.append, name))
+            changed.connect(partial(self.calls.append, name))
         self.notifier = MemberNotifier(self.clock, lambda: self.count, changed)
 
     def test_with_few_members_all_observers_are_notified_in_one_turn(self) -> None:
@@ -30,26 +30,26 @@ class MemberNotifierTests(SynchronousTestCase):
             self.notifier.notify_soon()
             self.notifier.notify_soon()
             self.clock.turn()
-        assert self.told == [*"abcabc"]
+        assert self.calls == [*"abcabc"]
 
     def test_with_many_each_observer_has_its_turn_and_there_is_a_pause(self) -> None:
         """Call one observer a turn, then pause; report changes of that time once, after the pause."""
         pause_s = PAUSE_PER_MEMBER_S * MANY
         self.notifier.notify_soon()
-        for told in ("a", "ab", "abc"):
+        for expected in ("a", "ab", "abc"):
             self.clock.turn()
-            assert "".join(self.told) == told
+            assert "".join(self.calls) == expected
             self.notifier.notify_soon()
         self.clock.turn()
         self.notifier.notify_soon()
         self.clock.advance(pause_s * 0.99)
-        assert self.told == [*"abc"]
+        assert self.calls == [*"abc"]
         self.clock.advance(pause_s * 0.02)
         for _ in range(3):
             self.clock.turn()
-        assert self.told == [*"abcabc"]
+        assert self.calls == [*"abcabc"]
         self.clock.advance(10 * pause_s)
-        assert self.told == [*"abcabc"]
+        assert self.calls == [*"abcabc"]
         assert not self.clock.getDelayedCalls()
 
     def test_notifying_immediately(self) -> None:
@@ -57,7 +57,7 @@ class MemberNotifierTests(SynchronousTestCase):
         self.notifier.notify_soon()
         self.notifier.notify_now()
         self.clock.turn()
-        assert self.told == [*"abc"]
+        assert self.calls == [*"abc"]
         assert not self.clock.getDelayedCalls()
 
     def test_nothing_is_sent_after_a_stop(self) -> None:
@@ -66,5 +66,5 @@ class MemberNotifierTests(SynchronousTestCase):
         self.clock.turn()
         self.notifier.stop()
         self.clock.advance(MANY)
-        assert self.told == ["a"]
+        assert self.calls == ["a"]
         assert not self.clock.getDelayedCalls()

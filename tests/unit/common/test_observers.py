@@ -31,11 +31,11 @@ class ObserversTests(SynchronousTestCase):
         self.engine.observe_events(self.heard.append)
         self.engine.observe_member_events(self._fail)
         self.engine.observe_member_events(self.heard.append)
-        happening = MemberEvent("failed", "n2 failed", "n2")
+        member_event = MemberEvent("failed", "n2 failed", "n2")
         self.observers.members.send()
         self.observers.events.send([EVENT])
-        self.observers.report(lambda: [happening])
-        assert self.heard == ["members", [EVENT], happening]
+        self.observers.report(lambda: [member_event])
+        assert self.heard == ["members", [EVENT], member_event]
         assert len(self.faults) == 3
 
     def test_addresses_tried_is_reported_once_and_to_late_observers(self) -> None:

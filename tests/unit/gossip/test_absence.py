@@ -115,7 +115,7 @@ class AbsentTests(SynchronousTestCase):
     def test_own_addresses_are_not_missed(self) -> None:
         """All hosts run the same line, which names them all."""
         assert self.absent("web-1", [OWN]) == {}
-        assert self.absent("web-1.example.org", [("127.0.1.1", 7946)]) == {}, "as Debian has it in /etc/hosts"
+        assert self.absent("web-1.example.org", [("127.0.1.1", 7946)]) == {}, "as in Debian's /etc/hosts"
 
     def test_nodes_of_one_machine_may_miss_each_other(self) -> None:
         """Where members are at loopback addresses, such an address leads to others."""
@@ -132,7 +132,7 @@ class AbsentTests(SynchronousTestCase):
             "n2": OTHER_KEY,
             "10.0.0.3": NOT_JOINED,
         }
-        assert self.absent("web-3", [A], make_member("n2", A[0])) == {}, "somebody forges its address"
+        assert self.absent("web-3", [A], make_member("n2", A[0])) == {}, "another member forges its address"
 
     def test_a_stream_identifies_only_the_host_of_its_sender(self) -> None:
         """Do not blame a failed member for another node of its host."""

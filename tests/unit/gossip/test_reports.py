@@ -105,8 +105,8 @@ class HappeningTests(SynchronousTestCase):
             (event("deploy", b"7"), "event", "", "user event deploy at 5: 7"),
         ]
         for each, kind, name, text in expected:
-            [happening] = happened(each)
-            assert (happening.kind, happening.name, happening.text) == (kind, name, text)
+            [member_event] = happened(each)
+            assert (member_event.kind, member_event.name, member_event.text) == (kind, name, text)
 
     def test_conflicts_of_names_are_among_it(self) -> None:
         """Name the node that has to be renamed."""
@@ -121,6 +121,6 @@ class HappeningTests(SynchronousTestCase):
 
     def test_names_are_printable(self) -> None:
         """Clean names, which strangers choose; braces in them are no formats."""
-        [happening] = happened(MemberSuspected(replace(RECORD, name="a\x1b[31m\n{name}"), "b"))
-        assert happening.text.isprintable()
-        assert "{name}" in happening.text
+        [member_event] = happened(MemberSuspected(replace(RECORD, name="a\x1b[31m\n{name}"), "b"))
+        assert member_event.text.isprintable()
+        assert "{name}" in member_event.text

@@ -46,12 +46,12 @@ class DiallerTests(SynchronousTestCase):
 
     def test_only_so_many_are_dialled_at_the_same_time(self) -> None:
         """Dial the first targets of the list, and the next one when an attempt is over."""
-        texts = [f"n{index}" for index in range(ATTEMPTS_MAX + 2)]
-        dialler = _dialler(*texts)
-        assert dialler.due(0.0) == texts[:ATTEMPTS_MAX]
+        addresses = [f"n{index}" for index in range(ATTEMPTS_MAX + 2)]
+        dialler = _dialler(*addresses)
+        assert dialler.due(0.0) == addresses[:ATTEMPTS_MAX]
         assert (dialler.due(1.0), dialler.next_deadline()) == ([], None)
         dialler.over("n3", 1.0)
-        assert dialler.due(1.0) == [texts[ATTEMPTS_MAX]]
+        assert dialler.due(1.0) == [addresses[ATTEMPTS_MAX]]
         assert dialler.next_deadline() is None
 
     def test_pauses_double_from_a_quarter_of_a_second_to_half_a_minute_for_ever(self) -> None:

@@ -22,7 +22,7 @@ from onevalue.gossip.wire.memberlist_messages import Alive, Dead, NodeStatus, Pu
 from onevalue.gossip.wire.packets import encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import LeaveIntent, encode_serf, encode_tags
 from onevalue.gossip.wire.streams import StreamDecoder
-from tests.support.serf_net import STRANGER, SerfNet, make_serf, member, receive_alive, time_of
+from tests.support.serf_net import UNKNOWN_ADDRESS, SerfNet, make_serf, member, receive_alive, time_of
 from tests.support.skips import takes_long
 from tests.support.swim_net import PORT, VSN, Engine
 
@@ -167,7 +167,7 @@ class PartitionTests(SynchronousTestCase):
             net.crash("n6")
             net.heal()
             assert net.run_until(lambda: net.all_see(ALIVE, ["n1", "n2", "n3", "n4", "n5"]), 20.0)  # noqa: B023  # likewise
-            net.run(200.0)  # each exchanges with somebody who knows, and long before those forget
+            net.run(200.0)  # long enough for a push/pull with an informed member, too short for reaping
             for name in ("n1", "n2", "n3"):
                 assert net.status(name, "n6") in {None, LEFT}, (cut_s, name)
                 assert net.serfs[name].lost() == [], (cut_s, name)
@@ -203,11 +203,11 @@ class PartitionTests(SynchronousTestCase):
         net.crash("n3")
         net.run(60.0)
         assert [each.name for each in net.serfs["n1"].lost()] == ["n3"]
-        stranger = make_serf(3, name="stranger")
-        net.serfs["stranger"] = stranger
-        net.add("stranger", stranger, ("10.0.0.3", PORT))
+        outsider = make_serf(3, name="outsider")
+        net.serfs["outsider"] = outsider
+        net.add("outsider", outsider, ("10.0.0.3", PORT))
         net.run(60.0)
-        assert [each.name for each in stranger.members()] == ["stranger"]
+        assert [each.name for each in outsider.members()] == ["outsider"]
         assert net.serfs["n1"].counters["serf_reconnects"] > 5
 
     def test_an_unknown_node_at_the_address_of_a_peer_is_not_joined(self) -> None:
@@ -323,7 +323,7 @@ class ForgeryTests(SynchronousTestCase):
 
 def hear_packet(packet: bytes, engine: Engine, now: float) -> None:
     """Pass in a packet of a stranger."""
-    engine.receive_datagram(packet, STRANGER, now)
+    engine.receive_datagram(packet, UNKNOWN_ADDRESS, now)
 
 
 class LostTests(SynchronousTestCase):

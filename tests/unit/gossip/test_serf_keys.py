@@ -24,7 +24,7 @@ from onevalue.gossip.wire.internal_queries import (
 from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, decode_serf, encode_serf
-from tests.support.serf_net import STRANGER, SerfNet, emitted, make_serf, time_of
+from tests.support.serf_net import UNKNOWN_ADDRESS, SerfNet, emitted, make_serf, time_of
 from tests.support.skips import takes_long
 from tests.support.swim_net import PORT
 
@@ -118,7 +118,7 @@ class EncryptedTests(SynchronousTestCase):
             assert done.error is not None
             envelope = net.nodes["n2"].envelope
             packet = envelope.seal_packet(encode_packet([encode_message(User(b"x"))], compress=False, crc=False))
-            net.serfs["n1"].receive_datagram(packet, STRANGER, net.now)
+            net.serfs["n1"].receive_datagram(packet, UNKNOWN_ADDRESS, net.now)
             net.drain(net.nodes["n1"])
             assert net.serfs["n1"].counters[counter] == 1
             assert len(net.emitted("n1", PacketRefused)) == 1
@@ -218,21 +218,21 @@ class PollTests(SynchronousTestCase):
             encode_key_response(KeyResponse(result=False)),
             b"junk",
         ]
-        told_of = self.outcome(payloads)
-        assert (told_of.nodes, told_of.answers, told_of.errors) == (5, 5, 3)
-        assert (told_of.keys, told_of.primary_keys) == ({"k1": 2, "k2": 1}, {"k1": 1, "k2": 1})
-        assert list(told_of.messages) == ["m1", "m2", "m4"]
-        assert (told_of.messages["m1"], told_of.messages["m2"]) == ("only some", "no")
+        summary = self.outcome(payloads)
+        assert (summary.nodes, summary.answers, summary.errors) == (5, 5, 3)
+        assert (summary.keys, summary.primary_keys) == ({"k1": 2, "k2": 1}, {"k1": 1, "k2": 1})
+        assert list(summary.messages) == ["m1", "m2", "m4"]
+        assert (summary.messages["m1"], summary.messages["m2"]) == ("only some", "no")
 
     def test_remembered_state_is_bounded(self) -> None:
         """Keep a bounded number of messages and keys, but count all answers."""
         violations = [encode_key_response(KeyResponse(result=False, message="no"))] * (MESSAGES_MAX + 5)
         listed = [encode_key_response(KeyResponse(True, "", (f"k{n}",), f"k{n}")) for n in range(KEYS_LISTED_MAX + 5)]
-        told_of = self.outcome(violations)
-        assert (len(told_of.messages), told_of.errors) == (MESSAGES_MAX, MESSAGES_MAX + 5)
-        told_of = self.outcome(listed)
-        assert len(told_of.keys) == len(told_of.primary_keys) == KEYS_LISTED_MAX
-        assert told_of.answers == KEYS_LISTED_MAX + 5
+        summary = self.outcome(violations)
+        assert (len(summary.messages), summary.errors) == (MESSAGES_MAX, MESSAGES_MAX + 5)
+        summary = self.outcome(listed)
+        assert len(summary.keys) == len(summary.primary_keys) == KEYS_LISTED_MAX
+        assert summary.answers == KEYS_LISTED_MAX + 5
 
 
 class RequestTests(SynchronousTestCase):

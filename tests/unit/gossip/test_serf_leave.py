@@ -12,7 +12,7 @@ from onevalue.gossip.settings import LAN
 from onevalue.gossip.wire.memberlist_messages import Dead, PacketMessage, PushPull, User
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import LeaveIntent, decode_serf
-from tests.support.serf_net import STRANGER, SerfNet, deliver, emitted, make_serf, member, receive_alive, time_of
+from tests.support.serf_net import UNKNOWN_ADDRESS, SerfNet, deliver, emitted, make_serf, member, receive_alive, time_of
 from tests.support.skips import takes_long
 
 
@@ -103,7 +103,7 @@ class TimelineTests(SynchronousTestCase):
         assert member(serf, "n2") is not None
         emitted(serf)
         dead = encode_message(Dead(Incarnation(1), "n2", "n2"))
-        serf.receive_datagram(encode_packet([dead], compress=False, crc=False), STRANGER, 20.0)
+        serf.receive_datagram(encode_packet([dead], compress=False, crc=False), UNKNOWN_ADDRESS, 20.0)
         assert [type(event) for event in emitted(serf)] == [MemberLeave, MemberReap]
         assert member(serf, "n2") is None
 

@@ -53,7 +53,7 @@ def hear_moved(serf: Serf, _: object, now: float) -> None:
 
 def hear_failed(serf: Serf, _: object, now: float) -> None:
     """Pass in that n1 is dead."""
-    dead = encode_message(Dead(Incarnation(1), "n1", "somebody"))
+    dead = encode_message(Dead(Incarnation(1), "n1", "outsider"))
     serf.receive_datagram(encode_packet([dead], compress=False, crc=False), SECOND, now)
 
 

@@ -9,7 +9,7 @@ from onevalue.gossip.settings import SerfSettings
 from onevalue.gossip.wire.memberlist_messages import Ack, Ping
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import decode_coordinate
-from tests.support.serf_net import STRANGER, SerfNet, make_serf, receive_alive
+from tests.support.serf_net import UNKNOWN_ADDRESS, SerfNet, make_serf, receive_alive
 from tests.support.swim_net import PORT
 
 
@@ -51,7 +51,7 @@ class PlacesTests(SynchronousTestCase):
         serf = make_serf(1)
         serf.start(0.0)
         packet = encode_packet([encode_message(Ping(SequenceNumber(7), "n1"))], compress=False, crc=False)
-        serf.receive_datagram(packet, STRANGER, 0.0)
+        serf.receive_datagram(packet, UNKNOWN_ADDRESS, 0.0)
         acks = [m for data, _ in serf.datagrams_to_send() for m in decode_packet(data).messages if isinstance(m, Ack)]
         assert [decode_coordinate(ack.payload or b"") for ack in acks] == [ORIGIN]
 

@@ -13,7 +13,7 @@ from onevalue.gossip.wire.internal_queries import TagFilter, encode_filter
 from onevalue.gossip.wire.memberlist_messages import NodeState, NodeStatus, PushPull, User
 from onevalue.gossip.wire.packets import encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import EventSlot, Query, SerfState, encode_serf, encode_tags
-from tests.support.serf_net import STRANGER, emitted, make_serf, time_of
+from tests.support.serf_net import UNKNOWN_ADDRESS, emitted, make_serf, time_of
 from tests.support.swim_net import PORT, VSN
 
 PEER: Address = ("10.0.0.2", PORT)
@@ -149,7 +149,7 @@ class QueryFloodTests(SynchronousTestCase):
             for i in range(count)
         ]
         packet = encode_packet([encode_message(User(body)) for body in bodies], compress=False, crc=False)
-        node.serf.receive_datagram(packet, STRANGER, node.now)
+        node.serf.receive_datagram(packet, UNKNOWN_ADDRESS, node.now)
         assert len(node.serf.datagrams_to_send()) == 1
         assert len(emitted(node.serf)) == 1
         assert len(node.wait(0.1)) == BACKLOG_WORKS_MAX - 1

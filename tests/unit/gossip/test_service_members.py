@@ -17,7 +17,7 @@ from onevalue.gossip.wire.packets import encode_message
 from tests.support.swim_net import VSN
 
 OWN: Address = ("10.0.0.1", 7946)
-STRANGERS = 50
+NEW_MEMBERS = 50
 
 
 class TellingOfMembersTest(SynchronousTestCase):
@@ -54,12 +54,12 @@ class TellingOfMembersTest(SynchronousTestCase):
 
     def test_a_burst_of_changes_is_reported_once(self) -> None:
         """Call observers in the next turn of the reactor, with all new members."""
-        for index in range(STRANGERS):
+        for index in range(NEW_MEMBERS):
             self.hear_of(index)
         self.clock.advance(0)
-        assert self.emitted == [STRANGERS + 1]
+        assert self.emitted == [NEW_MEMBERS + 1]
         self.clock.advance(0)
-        assert self.emitted == [STRANGERS + 1]
+        assert self.emitted == [NEW_MEMBERS + 1]
 
     def test_a_later_change_is_reported_again(self) -> None:
         """Call observers once for each burst."""

@@ -144,7 +144,7 @@ class LeaveTests(SynchronousTestCase):
 class PartitionTests(SynchronousTestCase):
     """A network that is cut into two halves."""
 
-    def test_a_healed_partition_is_mended_by_one_exchange(self) -> None:
+    def test_one_exchange_repairs_a_healed_partition(self) -> None:
         """Let each side refute, after one push/pull, that it is dead."""
         for seed in range(3):
             net = _joined(6, seed)

@@ -15,7 +15,7 @@ from onevalue.gossip.swim.core import PINGS_PER_PACKET_MAX, STREAM_USER_SIZE_MAX
 from onevalue.gossip.swim.events import MemberGone, UserMessage
 from onevalue.gossip.wire.memberlist_messages import Ack, Alive, Dead, Err, NodeStatus, Ping, PushPull, Suspect, User
 from onevalue.gossip.wire.packets import COMPOUND_PARTS_MAX, encode_message, encode_packet
-from tests.support.swim_bench import STRANGER, Bench, addr_of, address_of, alive
+from tests.support.swim_bench import UNKNOWN_ADDRESS, Bench, addr_of, address_of, alive
 from tests.support.swim_net import PORT, VSN, decode_stream, make_swim
 
 CRC_ID, COMPOUND_ID = 12, 7
@@ -29,9 +29,9 @@ class PingTests(SynchronousTestCase):
         """Use the address in the ping if it is complete, else that of the packet; add the delegate's payload."""
         for fields, address in [
             ((addr_of("c"), 5000, "c"), ("10.0.0.3", 5000)),
-            ((addr_of("c"), 0, "c"), STRANGER),
-            ((b"", 5000, "c"), STRANGER),
-            ((b"", 0, ""), STRANGER),
+            ((addr_of("c"), 0, "c"), UNKNOWN_ADDRESS),
+            ((b"", 5000, "c"), UNKNOWN_ADDRESS),
+            ((b"", 0, ""), UNKNOWN_ADDRESS),
         ]:
             bench = Bench()
             bench.delegate.payload = b"coordinate"
@@ -62,7 +62,7 @@ class PingTests(SynchronousTestCase):
             [encode_message(Ping(SequenceNumber(4), "a")), encode_message(alive("c"))], compress=False, crc=False
         )
         for data in (ping, b"\xff"):
-            bench.swim.receive_datagram(data, STRANGER, bench.now)
+            bench.swim.receive_datagram(data, UNKNOWN_ADDRESS, bench.now)
         sent = bench.swim.datagrams_to_send()
         packets = bench.swim.packets
         assert {kind: count for kind, count, _ in packets["in"].rows() if count} == {"ping": 1, "unreadable": 1}
@@ -146,7 +146,7 @@ class PacketTests(SynchronousTestCase):
             bench.delegate.other = [bytes(rng.randrange(200)) for _ in range(9)]
             for number in range(40):
                 bench.swim._states.queue.add(bytes([8]) + bytes(rng.randrange(300)), slot=f"{number}")
-            bench.swim.receive_datagram(encode_message(Ping(SequenceNumber(1), "a")), STRANGER, 0.0)
+            bench.swim.receive_datagram(encode_message(Ping(SequenceNumber(1), "a")), UNKNOWN_ADDRESS, 0.0)
             bench.swim.handle_timer(0.3)
             sizes = [len(data) for data, _ in bench.swim.datagrams_to_send()]
             largest = max(largest, *sizes)
@@ -158,7 +158,7 @@ class PacketTests(SynchronousTestCase):
         bench = Bench("b", SwimSettings(packet_size_max=9000, compression=False))
         for _ in range(300):
             bench.swim._states.queue.add(b"\x08x")
-        bench.swim.receive_datagram(encode_message(Ping(SequenceNumber(1), "a")), STRANGER, 0.0)
+        bench.swim.receive_datagram(encode_message(Ping(SequenceNumber(1), "a")), UNKNOWN_ADDRESS, 0.0)
         packets = [data for data, _ in bench.swim.datagrams_to_send()]
         assert [data[1] for data in packets if data[0] == COMPOUND_ID] == [COMPOUND_PARTS_MAX] * 2 + [302 - 254 + 1]
 
@@ -167,9 +167,9 @@ class PacketTests(SynchronousTestCase):
         bench = Bench("b")
         body = b"value " * 50
         bench.swim.send_user(address_of("b"), body, 0.0)
-        bench.swim.send_user(STRANGER, b"body", 0.0)
-        (known, _), (stranger, _) = bench.swim.datagrams_to_send()
-        assert stranger == b"\x08body"
+        bench.swim.send_user(UNKNOWN_ADDRESS, b"body", 0.0)
+        (known, _), (to_unknown, _) = bench.swim.datagrams_to_send()
+        assert to_unknown == b"\x08body"
         assert known[0] == CRC_ID
         assert int.from_bytes(known[1:5], "big") == zlib.crc32(known[5:])
         assert len(known) < len(body)
@@ -247,7 +247,7 @@ class TimeTests(SynchronousTestCase):
         deadline = bench.swim.next_deadline()
         assert deadline is not None
         assert deadline > 10.0
-        bench.swim.receive_datagram(encode_message(alive("c")), STRANGER, 3.0)
+        bench.swim.receive_datagram(encode_message(alive("c")), UNKNOWN_ADDRESS, 3.0)
         newcomer = bench.swim.member("c")
         assert newcomer is not None
         assert newcomer.changed == 10.0
@@ -263,7 +263,7 @@ class TimeTests(SynchronousTestCase):
     def test_nothing_is_taken_in_before_the_start_and_there_is_one_start(self) -> None:
         """Drop packets before the start, and raise at a second start."""
         swim = make_swim("a", addr_of("a"))
-        swim.receive_datagram(encode_message(alive("b")), STRANGER, 0.0)
+        swim.receive_datagram(encode_message(alive("b")), UNKNOWN_ADDRESS, 0.0)
         assert (len(swim.members()), swim.next_deadline(), swim.receive_stream(Ping(SequenceNumber(1), "a"), 0.0)) == (
             1,
             None,
@@ -301,7 +301,7 @@ class NonsenseTests(SynchronousTestCase):
         """Change nothing for random bytes."""
         bench = Bench("bc")
         before = _members(bench)
-        bench.swim.receive_datagram(data, STRANGER, 1.0)
+        bench.swim.receive_datagram(data, UNKNOWN_ADDRESS, 1.0)
         assert _members(bench) == before
 
     @given(st.lists(_MESSAGES, max_size=12), st.integers(0, 3))
@@ -309,7 +309,7 @@ class NonsenseTests(SynchronousTestCase):
         """Raise nothing for well-formed forged messages, now or later, and stay alive."""
         bench = Bench("bc")
         for message in messages:
-            bench.swim.receive_datagram(encode_message(message), STRANGER, bench.now)
+            bench.swim.receive_datagram(encode_message(message), UNKNOWN_ADDRESS, bench.now)
             bench.wait(seed / 2)
         bench.wait(3.0)
         assert bench.swim.local.status is NodeStatus.ALIVE
@@ -321,7 +321,7 @@ class NonsenseTests(SynchronousTestCase):
         """Raise nothing, and mark no member dead that the packet does not name."""
         bench = Bench("bc")
         data = encode_packet([encode_message(alive("d")), encode_message(User(bytes(90)))], compress=False, crc=False)
-        bench.swim.receive_datagram(data[:at] + noise + data[at + len(noise) :], STRANGER, 1.0)
+        bench.swim.receive_datagram(data[:at] + noise + data[at + len(noise) :], UNKNOWN_ADDRESS, 1.0)
         assert bench.events_of(MemberGone) == []
 
     def test_wrong_arguments_of_the_owner_are_refused(self) -> None:

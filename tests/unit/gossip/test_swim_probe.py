@@ -20,7 +20,7 @@ from onevalue.gossip.wire.memberlist_messages import (
     Ping,
     Suspect,
 )
-from tests.support.swim_bench import STRANGER, Bench, addr_of, address_of, alive
+from tests.support.swim_bench import UNKNOWN_ADDRESS, Bench, addr_of, address_of, alive
 from tests.support.swim_net import PORT, decode_stream
 
 OLD = bytes([1, 2, 2, 2, 5, 5])  # speaks neither TCP pings nor nacks nor CRCs
@@ -278,7 +278,7 @@ class RelayTests(SynchronousTestCase):
 
     def test_an_ack_goes_on_under_the_requesters_number_without_its_payload(self) -> None:
         """Send it to the address in the request, else to that of the packet; send no nack afterwards."""
-        for source, address in [(True, address_of("c")), (False, STRANGER)]:
+        for source, address in [(True, address_of("c")), (False, UNKNOWN_ADDRESS)]:
             bench = Bench()
             ping = self._ask(bench, nack=True, source=source)
             bench.deliver(Ack(ping.seq_no, b"coordinate of z"))

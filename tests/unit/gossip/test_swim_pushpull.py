@@ -156,7 +156,7 @@ class MergeTests(SynchronousTestCase):
     def test_the_own_name_at_another_address_is_a_conflict_though_not_alive_there(self) -> None:
         """Report it with that address; report nothing for the own address, or while leaving."""
         elsewhere, port = addr_of("q"), PORT + 1
-        for addr, told_port, leaves, conflict in (
+        for addr, claimed_port, leaves, conflict in (
             (elsewhere, PORT, False, (elsewhere, PORT)),
             (elsewhere, 0, False, (elsewhere, PORT)),
             (addr_of("a"), port, False, (addr_of("a"), port)),
@@ -168,7 +168,7 @@ class MergeTests(SynchronousTestCase):
                 bench = Bench("b")
                 if leaves:
                     bench.swim.leave(bench.now)
-                entry = replace(_entry("a", status), addr=addr, port=told_port)
+                entry = replace(_entry("a", status), addr=addr, port=claimed_port)
                 bench.swim.receive_stream(PushPull(False, (_entry("b", status), entry)), bench.now)
                 emitted = [(event.addr, event.port) for event in bench.events() if isinstance(event, NameConflict)]
                 assert emitted == ([] if conflict is None else [conflict])

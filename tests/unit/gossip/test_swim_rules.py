@@ -36,7 +36,7 @@ def _alive(incarnation: int = 5, addr: bytes = HERE, meta: bytes = b"m", vsn: by
     return Alive(Incarnation(incarnation), "n", addr, 7946, meta, vsn)
 
 
-def _judge(
+def _verdict(
     known: MemberRecord | None,
     news: Alive,
     *,
@@ -53,36 +53,36 @@ class AliveTests(SynchronousTestCase):
 
     def test_row_1_a_leaving_node_ignores_that_it_is_alive(self) -> None:
         """Ignore even a larger incarnation; accept news about others."""
-        assert _judge(_known(), _alive(9), local=True, leaving=True) is IGNORE
-        assert _judge(_known(), _alive(9), leaving=True) is ACCEPT
+        assert _verdict(_known(), _alive(9), local=True, leaving=True) is IGNORE
+        assert _verdict(_known(), _alive(9), leaving=True) is ACCEPT
 
     def test_row_2_impossible_versions_are_ignored(self) -> None:
         """Refuse minimum 0, maximum 0 and minimum above maximum; and an unknown node without versions."""
         for head in ([0, 5], [1, 0], [3, 2], [0, 0]):
-            assert _judge(None, _alive(9, vsn=bytes([*head, 2, 2, 5, 5]))) is IGNORE, head
-        assert _judge(None, _alive(9, vsn=b"")) is IGNORE
-        assert _judge(_known(), _alive(9, vsn=b"")) is ACCEPT
+            assert _verdict(None, _alive(9, vsn=bytes([*head, 2, 2, 5, 5]))) is IGNORE, head
+        assert _verdict(None, _alive(9, vsn=b"")) is IGNORE
+        assert _verdict(_known(), _alive(9, vsn=b"")) is ACCEPT
 
     def test_row_4_an_unknown_node_counts_as_dead_with_incarnation_0(self) -> None:
         """Ignore incarnation 0, and accept 1."""
-        assert _judge(None, _alive(0)) is IGNORE
-        assert _judge(None, _alive(1)) is ACCEPT
+        assert _verdict(None, _alive(0)) is IGNORE
+        assert _verdict(None, _alive(1)) is ACCEPT
 
     def test_rows_5_and_6_another_address_needs_a_name_that_is_free(self) -> None:
         """Accept any incarnation with reclaim; without it report a conflict, also for another port or address form."""
         for incarnation in (0, 4, 5, 6):
-            assert _judge(_known(NodeStatus.DEAD), _alive(incarnation, THERE), reclaim=True) is ACCEPT
-            assert _judge(_known(), _alive(incarnation, THERE)) is CONFLICT
-        assert _judge(_known(), replace(_alive(9), port=1)) is CONFLICT
-        assert _judge(_known(), _alive(9, bytes(10) + b"\xff\xff" + HERE)) is CONFLICT
-        assert _judge(_known(), _alive(9, THERE), local=True) is CONFLICT
+            assert _verdict(_known(NodeStatus.DEAD), _alive(incarnation, THERE), reclaim=True) is ACCEPT
+            assert _verdict(_known(), _alive(incarnation, THERE)) is CONFLICT
+        assert _verdict(_known(), replace(_alive(9), port=1)) is CONFLICT
+        assert _verdict(_known(), _alive(9, bytes(10) + b"\xff\xff" + HERE)) is CONFLICT
+        assert _verdict(_known(), _alive(9, THERE), local=True) is CONFLICT
 
     def test_row_7_others_need_a_larger_incarnation_in_every_state(self) -> None:
         """Accept only larger incarnations, whatever the status."""
         for status in NodeStatus:
             for incarnation, verdict in [(4, IGNORE), (5, IGNORE), (6, ACCEPT)]:
                 for reclaim in (False, True):
-                    got = _judge(_known(status), _alive(incarnation), reclaim=reclaim)
+                    got = _verdict(_known(status), _alive(incarnation), reclaim=reclaim)
                     assert got is verdict, (status, incarnation)
 
     def test_rows_8_and_9_about_self(self) -> None:
@@ -98,7 +98,7 @@ class AliveTests(SynchronousTestCase):
             (_alive(4), True, ACCEPT),
         ]
         for news, own, verdict in table:
-            assert _judge(_known(), news, local=True, own=own) is verdict, (news, own)
+            assert _verdict(_known(), news, local=True, own=own) is verdict, (news, own)
 
     def test_row_5_a_name_is_free_when_its_member_left_or_was_dead_long_enough(self) -> None:
         """Free the name of a left member at once, of a dead one after the reclaim time, never if that is 0."""
@@ -123,12 +123,12 @@ class ForgeryTests(SynchronousTestCase):
             news = Suspect(Incarnation(incarnation), "n", "x"), Dead(Incarnation(incarnation), "n", "x")
             for local in (False, True):
                 verdicts = [
-                    _judge(_known(), _alive(incarnation), local=local),
+                    _verdict(_known(), _alive(incarnation), local=local),
                     transition_for_suspect(_known(), news[0], local=local, suspected=False),
                     transition_for_dead(_known(), news[1], local=local, leaving=False),
                 ]
                 assert [verdict is IGNORE for verdict in verdicts] == [is_ignored] * 3, (incarnation, local)
-            assert (_judge(None, _alive(incarnation)) is IGNORE) == is_ignored
+            assert (_verdict(None, _alive(incarnation)) is IGNORE) == is_ignored
 
 
 class SuspectTests(SynchronousTestCase):

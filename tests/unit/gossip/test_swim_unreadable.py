@@ -73,7 +73,7 @@ class SwimTests(SynchronousTestCase):
         """Return what the node knows of an address."""
         return self.bench.swim.unreadable.why(address, self.bench.now)
 
-    def test_a_key_that_was_mended_explains_no_later_failure(self) -> None:
+    def test_a_corrected_key_is_not_blamed_for_a_later_failure(self) -> None:
         """Forget it when the member is back, and not at old news of it."""
         bench, address = self.bench, address_of("b")
         bench.deliver(alive("b", 1))

@@ -28,7 +28,7 @@ from onevalue.gossip.wire.packets import (
 from onevalue.gossip.wire.schema import META_SIZE_MAX, NAME_LENGTH_MAX
 
 MEMORY_MAX = 100_000
-"""Bytes that reading a short message may take for a while; the package itself needs half of them."""
+"""Peak bytes allocated to decode a short message. The library itself needs half of them."""
 
 NACK = Nack(SequenceNumber(7))
 ALIVE = Alive(Incarnation(3), "n1", b"\x7f\0\0\1", 7946, b"\xff\x80", b"\1\5\2\2\5\5")

@@ -43,7 +43,7 @@ from onevalue.gossip.wire.serf_messages import (
 )
 
 MEMORY_MAX = 100_000
-"""Bytes that reading a short message may take for a while; the package itself needs half of them."""
+"""Peak bytes allocated to decode a short message. The library itself needs half of them."""
 
 T0, T1, T9 = LamportTime(0), LamportTime(1), LamportTime(9)
 

@@ -61,9 +61,9 @@ class PacketVectorTests(SynchronousTestCase):
         for vector in vectors("udp"):
             packet = decode_packet(self._plain(vector))
             assert packet.errors == [], vector.name
-            told = list(leaves(vector.decoded["message"]))
-            assert len(told) == len(packet.messages), vector.name
-            for decoded, message in zip(told, packet.messages, strict=True):
+            expected = list(leaves(vector.decoded["message"]))
+            assert len(expected) == len(packet.messages), vector.name
+            for decoded, message in zip(expected, packet.messages, strict=True):
                 _check_message(vector.name, decoded, message)
 
     def test_datagrams_are_encoded_to_the_same_bytes(self) -> None:

@@ -80,7 +80,7 @@ class LocalHealthTests(SynchronousTestCase):
         assert node.health.warning() == "the value file of n1 is old: no such folder"
         problems.clear()
         journal.fail(None)
-        node.membership.engine_trouble = "The Serf agent is away."
+        node.membership.reported_problem = "The Serf agent is away."
         assert [problem.text for problem in node.health.health().problems] == ["The Serf agent is away"]
 
     def test_an_observed_problem_of_another_host_is_passed_on_but_is_not_this_hosts(self):

@@ -78,8 +78,8 @@ class ChangeLinesTests(SynchronousTestCase):
         old: dict[str, Value] = {"release": "v1", "checkout": True}
         self.learn(old)
         self.learn(staged(old, Stage(("n2",), {**old, "release": "v2"})))
-        told = "someone on n1 set .checkout to false (was true); rollout taken back, generation 3"
-        assert self.learn({**old, "checkout": False}) == told
+        expected = "someone on n1 set .checkout to false (was true); rollout taken back, generation 3"
+        assert self.learn({**old, "checkout": False}) == expected
 
     def test_a_conflict_is_logged_with_its_restore_command(self) -> None:
         """And who has changed the rest, whoever wrote last."""

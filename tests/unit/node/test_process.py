@@ -22,7 +22,9 @@ class ProcessTests(SynchronousTestCase):
         assert reactor.seconds is process.SINCE_BOOT
         assert begun.seconds() == 0.0
 
-    @pytest.mark.skipif(not hasattr(time, "CLOCK_BOOTTIME"), reason="this system does not tell how long it slept")
+    @pytest.mark.skipif(
+        not hasattr(time, "CLOCK_BOOTTIME"), reason="this system has no clock that counts suspended time"
+    )
     def test_the_clock_includes_suspended_time(self) -> None:
         """It is the one of the system that counts such time."""
         assert getattr(process.SINCE_BOOT, "args", None) == (time.CLOCK_BOOTTIME,)

@@ -68,14 +68,14 @@ class NamedByContainerTests(SynchronousTestCase):
 
     def test_a_container_id_as_name_gets_a_warning(self) -> None:
         """But not a host with a name of people, nor who has chosen a name."""
-        told = []
+        warnings = []
         for host, name in (("0123456789ab", ""), ("0123456789ab", "web-1"), ("web-1", "")):
             self.patch(self_report, "gethostname", lambda host=host: host)
             self.patch(options, "gethostname", lambda host=host: host)
             config = NodeConfig(name=name or host, join=("10.0.0.2",), advertise=("10.0.0.1", 7946))
-            told.append(named_by_container(config))
-        assert [len(each) for each in told] == [1, 0, 0]
-        assert "ONEVALUE_NAME" in told[0][0]
+            warnings.append(named_by_container(config))
+        assert [len(each) for each in warnings] == [1, 0, 0]
+        assert "ONEVALUE_NAME" in warnings[0][0]
 
 
 class ExposureTests(SynchronousTestCase):

@@ -133,8 +133,8 @@ class TextTests(SynchronousTestCase):
     """`option_text`."""
 
     def test_surrounding_quotes_are_stripped(self) -> None:
-        texts = ['"a"', "'a'", " a\r\n", "\u201ca\u201d", '" a "']
-        assert {bare(text) for text in texts} == {"a"}
+        spellings = ['"a"', "'a'", " a\r\n", "\u201ca\u201d", '" a "']
+        assert {bare(text) for text in spellings} == {"a"}
         assert [bare(text) for text in ('a"', "it's", "", '"')] == ['a"', "it's", "", '"']
         assert items(" a, 'b';c  d,") == ["a", "b", "c", "d"]
 

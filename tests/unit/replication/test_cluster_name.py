@@ -92,8 +92,8 @@ class MemberTests(SynchronousTestCase):
         name.tick(REFUSED_S)
         name.refuse_message("s0", "stage")
         name.tick(REFUSED_S + 1.0)
-        texts = [problem.text for problem in name.problems()]
-        assert texts == ["me of cluster prod refused s0, which belongs to another cluster, stage"]
+        messages = [problem.text for problem in name.problems()]
+        assert messages == ["me of cluster prod refused s0, which belongs to another cluster, stage"]
 
     def test_members_of_a_serf_agent(self) -> None:
         """A refused member does not reappear as failed. A node that has only refused members reports them."""

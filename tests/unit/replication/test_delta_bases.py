@@ -112,8 +112,8 @@ class EventTests(SynchronousTestCase):
 
     def test_a_value_without_context_is_merged_after_a_timeout(self) -> None:
         """Take the larger value whole, and say so."""
-        told: list[State] = []
-        self.node.replicator.whole_merges.connect(told.append)
+        merges: list[State] = []
+        self.node.replicator.whole_merges.connect(merges.append)
         self.other.write(1)
         self.other.event()
         self.other.write(2)
@@ -122,7 +122,7 @@ class EventTests(SynchronousTestCase):
             self.node.fail("b")
             self.node.run(0.5)
         self.node.run(PATIENCE_S)
-        assert (self.held.value, told) == (2, [self.other.current])
+        assert (self.held.value, merges) == (2, [self.other.current])
 
     def test_silence_on_the_gossip_port_means_a_partition(self) -> None:
         """If one of the two takes calls there, wait for the end of the cut, say what is missed, and lose nothing."""
@@ -210,6 +210,6 @@ class BasesTests(SynchronousTestCase):
         """Then the past follows from no base, and the others ask."""
         also = {(f"part-{number}",): Stamp(1.7e9, number, "web-1~x7k2", "ann") for number in range(20)}
         payload = encode_event(state(21, "x" * 50), "a", DeltaBase(FIRST.digest, "x7k2", Intent(also=also)))
-        told = decode_event(payload)
-        assert isinstance(told, FullState)
-        assert told.basis == replace(DeltaBase("", "x7k2"))
+        decoded = decode_event(payload)
+        assert isinstance(decoded, FullState)
+        assert decoded.basis == replace(DeltaBase("", "x7k2"))

@@ -64,19 +64,19 @@ class ComparingTests(SynchronousTestCase):
 
     def test_ignored_acks(self) -> None:
         """Ignore members that cannot be called, and all acks while learning or without anti-entropy."""
-        stranger, idle = _settled(), _settled(settings=SpreadSettings(members_to_notify=0))
-        stranger.replicator.compare("serf", b"?")
+        foreign, idle = _settled(), _settled(settings=SpreadSettings(members_to_notify=0))
+        foreign.replicator.compare("serf", b"?")
         idle.replicator.compare("m00003", b"?")
         learning = Node()
         learning.start()
         learning.meet(*members(10))
         assert learning.replicator.ack_digest == b""
         learning.replicator.compare("m00009", b"?")
-        for node in (stranger, idle, learning):
+        for node in (foreign, idle, learning):
             before = len(node.asked)
             node.turn()
             assert len(node.asked) == before
-        assert len(stranger.round()) == WANTED
+        assert len(foreign.round()) == WANTED
 
     def test_original_programs_are_called_as_often_as_ever(self) -> None:
         """They say nothing in acks."""

@@ -57,12 +57,12 @@ class EventTests(SynchronousTestCase):
         for size in (1, OWN_EVENT_SIZE_MAX - 80, OWN_EVENT_SIZE_MAX, 60_000):
             held = State(Generation(7), "x" * size, "b", 5.0)
             payload = encode_event(held)
-            told = decode_event(payload)
+            decoded = decode_event(payload)
             assert len(payload) <= OWN_EVENT_SIZE_MAX
-            if isinstance(told, FullState):
-                assert told.state == held
+            if isinstance(decoded, FullState):
+                assert decoded.state == held
             else:
-                assert told == Announced(held.tag, held.generation, "b")
+                assert decoded == Announced(held.tag, held.generation, "b")
         assert isinstance(decode_event(encode_event(large(1))), Announced)
         assert isinstance(decode_event(encode_event(State(Generation(7), "x" * 100))), FullState)
 
@@ -311,9 +311,9 @@ class SyncMessageTests(SynchronousTestCase):
             (large(3), False),
             (large(4), False),
         ):
-            told = node.replicator.answer_to(Node("b", initial=held).replicator.sync_message(), node.replicator.held)
-            assert (told.state is not None) is whole, held.tag
-            assert told.tag == large(3).tag
+            message = node.replicator.answer_to(Node("b", initial=held).replicator.sync_message(), node.replicator.held)
+            assert (message.state is not None) is whole, held.tag
+            assert message.tag == large(3).tag
 
     def test_a_newer_tag_is_fetched_from_its_sender(self) -> None:
         """Answer that nothing has changed yet."""
@@ -328,8 +328,8 @@ class SyncMessageTests(SynchronousTestCase):
     def test_an_announcement_too_far_ahead_is_refused(self) -> None:
         """Ask members for their states, as for any refused push."""
         node = node_with(member("a"), member("b"))
-        told = SyncMessage("b", learning=False, state=None, named=f"{2**40}-0123456789abcdef")
-        outcome = node.replicator.receive_sync_message(told, node.now)
+        message = SyncMessage("b", learning=False, state=None, named=f"{2**40}-0123456789abcdef")
+        outcome = node.replicator.receive_sync_message(message, node.now)
         assert outcome.refused is not None
         node.turn()
         assert sorted(node.under_way) == ["a", "b"]

@@ -27,11 +27,11 @@ class EndTests(SynchronousTestCase):
     def test_observers_are_notified_of_its_end(self) -> None:
         """Call each observer once."""
         node = Node()
-        told: list[bool] = []
-        node.replicator.observe_ready(lambda: told.append(node.replicator.learning))
+        reports: list[bool] = []
+        node.replicator.observe_ready(lambda: reports.append(node.replicator.learning))
         node.start()
         node.meet(member("b"))
-        assert told == []
+        assert reports == []
         node.meet(member("b"), member("c"), member("d"))
         node.answer("b", state(7, 70))
         why = node.replicator.ready_because
@@ -40,7 +40,7 @@ class EndTests(SynchronousTestCase):
         node.replicator.addresses_tried(node.now, nobody_else=True)
         node.run(TIMEOUT_S)
         node.meet(member("b"), member("e"))
-        assert told == [False]
+        assert reports == [False]
         assert node.replicator.ready_because == why
         assert node.store.current == state(8, 80)
 
@@ -186,7 +186,7 @@ class ColdStartTests(SynchronousTestCase):
                 assert node.replicator.learning
                 if end == "time":
                     node.replicator.receive_original(state(100, 5), node.now)
-                    assert node.replicator.learning, "whoever pushes may know less than others"
+                    assert node.replicator.learning, "the sender of a push may be behind"
                     node.run(TIMEOUT_S)
                     assert node.store.current == state(100, 5)
                 else:

@@ -39,11 +39,11 @@ def event(one: State, *, relay_wanted: bool = True, name: str = EVENT_NAME) -> U
     return UserEvent(name, payload, b"raw" + payload, relay_wanted)
 
 
-def state_told(payload: bytes) -> State:
+def decode_state(payload: bytes) -> State:
     """Return the state in the payload of an event."""
-    told = decode_event(payload)
-    assert isinstance(told, FullState)
-    return told.state
+    decoded = decode_event(payload)
+    assert isinstance(decoded, FullState)
+    return decoded.state
 
 
 class EventTests(SynchronousTestCase):
@@ -68,14 +68,14 @@ class EventTests(SynchronousTestCase):
 
     def test_an_event_with_a_value_is_always_a_full_state(self) -> None:
         """Ignore a tag beside the value, which a later version may send."""
-        told = {**state(7, 70).to_json(), "tag": state(7, 70).tag}
-        assert state_told(json.dumps(told).encode()) == state(7, 70)
+        fields = {**state(7, 70).to_json(), "tag": state(7, 70).tag}
+        assert decode_state(json.dumps(fields).encode()) == state(7, 70)
 
     def test_a_payload_that_is_too_long_is_refused(self) -> None:
         """Refuse valid JSON too."""
         payload = encode_event(state(1))
         padded = payload.ljust(EVENT_SIZE_MAX)
-        assert state_told(padded) == state(1)
+        assert decode_state(padded) == state(1)
         with pytest.raises(RemoteProtocolError, match="at most 512 bytes"):
             decode_event(padded + b" ")
 
@@ -84,7 +84,7 @@ class EventTests(SynchronousTestCase):
         largest = State(GENERATION_MAX, VALUE_MIN, '"' * NAME_LENGTH_MAX, 1234567890.1234567)
         payload = encode_event(largest)
         message = encode_serf(UserEventMessage(LAMPORT_TIME_MAX, EVENT_NAME, payload))
-        assert state_told(payload) == largest
+        assert decode_state(payload) == largest
         assert len(message) <= SerfSettings().user_event_size_max
 
     def test_a_malformed_event_is_counted_and_changes_nothing(self) -> None:
@@ -157,7 +157,7 @@ class OwnEventTests(SynchronousTestCase):
             node.turn()
             node.run(0.001)
         node.run(1.0)
-        sent = [(at, state_told(rumour.payload)) for at, rumour in node.rumours if rumour.payload]
+        sent = [(at, decode_state(rumour.payload)) for at, rumour in node.rumours if rumour.payload]
         in_time = [one for at, one in sent if at <= begun + 1.0]
         assert SETTINGS.events_burst < len(in_time) <= SETTINGS.events_burst + SETTINGS.events_per_s
         assert sent[-1][1] == node.store.current == state(1000, 999)
@@ -292,7 +292,7 @@ class CopyTests(SynchronousTestCase):
             node.run(2.0)
             newer = [rumour for _, rumour in node.rumours[1:]]
             assert newer[0].payload is not None
-            assert state_told(newer[0].payload) == state(2, 8)
+            assert decode_state(newer[0].payload) == state(2, 8)
             assert sum(len(rumour.direct) for rumour in newer) == 500
         assert len(dict.fromkeys(first)) > 1, "always the same would be starved by many writes"
 

@@ -17,7 +17,7 @@ from onevalue.replication.sync_messages import (
     encode_sync_message,
 )
 from onevalue.store.state import GENERATION_MAX, ORIGIN_LENGTH_MAX, State
-from tests.support.strategies import LAW, states, texts, values
+from tests.support.strategies import LAW, states, strings, values
 
 GOOD = {
     "name": "b",
@@ -32,7 +32,7 @@ class SyncMessageTests(SynchronousTestCase):
     """Encoding and decoding."""
 
     @LAW
-    @given(texts.filter(bool), st.booleans(), states)
+    @given(strings.filter(bool), st.booleans(), states)
     def test_a_round_trip_keeps_all_fields(self, name: str, learning: bool, state: State) -> None:
         """Check requests and answers."""
         said = SyncMessage(name, learning, state)
@@ -47,8 +47,8 @@ class SyncMessageTests(SynchronousTestCase):
         """Name the write by its tag, and answer with the whole state, with author and message."""
         asked = SyncMessage("a", learning=False, state=None, named=write.tag, before=write.tag)
         assert decode_sync_message(encode_sync_message(asked)).before == write.tag
-        told = SyncMessage("b", learning=False, state=write, before=before)
-        announced = decode_sync_message(encode_response(told, changed=False, refused=None)).before
+        sent = SyncMessage("b", learning=False, state=write, before=before)
+        announced = decode_sync_message(encode_response(sent, changed=False, refused=None)).before
         assert isinstance(announced, State)
         assert announced.to_json() == before.to_json()
 
@@ -97,9 +97,9 @@ class SyncMessageTests(SynchronousTestCase):
     def test_a_tag_needs_a_valid_generation(self) -> None:
         """Accept the largest generation, and one spelling only."""
         digits = "0123456789abcdef"
-        told = {"name": "b", "learning": False}
+        fields = {"name": "b", "learning": False}
         for generation in (0, 7, GENERATION_MAX):
-            announced = decode_sync_message(json.dumps({**told, "tag": f"{generation}-{digits}"}).encode())
+            announced = decode_sync_message(json.dumps({**fields, "tag": f"{generation}-{digits}"}).encode())
             assert (announced.state, announced.generation, announced.tag) == (
                 None,
                 generation,
@@ -110,7 +110,7 @@ class SyncMessageTests(SynchronousTestCase):
         odd += [digits, f"1{digits}", f"1-{digits[:-1]}", f"1-{digits}0", f"1-{digits.upper()}", f"1-{digits}\n"]
         for tag in [*odd, None, 1]:
             with pytest.raises(RemoteProtocolError):
-                decode_sync_message(json.dumps({**told, "tag": tag}).encode())
+                decode_sync_message(json.dumps({**fields, "tag": tag}).encode())
 
     def test_what_is_too_long_or_too_deep_is_refused(self) -> None:
         """Accept a statement at the limit."""

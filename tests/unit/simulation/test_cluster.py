@@ -80,12 +80,12 @@ class ClusterTests(SynchronousTestCase):
         self.build(replace(SETTINGS, keys=(KEY,)))
         self.cluster.crash(self.cluster.hosts[2])
         self.cluster.settings = SETTINGS
-        stranger = self.start(self.cluster.hosts[2])
+        unjoined = self.start(self.cluster.hosts[2])
         self.wait(6.0)
         self.write(self.cluster.hosts[2], 9)
         self.wait(5.0)
         assert self.held() == [42, 42, 9]
-        assert stranger.embedded.service.last_contact_s() is None
+        assert unjoined.embedded.service.last_contact_s() is None
         body = b'{"name":"n","learning":false,"state":{"generation":5,"value":1}}'
         http = self.cluster.nodes[0].endpoint.http
         assert http is not None

@@ -18,12 +18,12 @@ from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.stamp_table import LOG_LENGTH_MAX, StampTable
 from onevalue.store.crdt.stamps import Conflict, Stamp
 from onevalue.store.state import State
-from tests.support.strategies import LAW, texts
+from tests.support.strategies import LAW, strings
 from tests.support.writes import EMPTY, received, write
 
 times = st.floats(0, 2.0**52)
-stamps = st.builds(Stamp, times, st.integers(0, 2**63 - 1), texts, texts, st.sampled_from([0.0, 5.5]))
-paths = st.lists(st.sampled_from("abc") | texts, max_size=3).map(tuple)
+stamps = st.builds(Stamp, times, st.integers(0, 2**63 - 1), strings, strings, st.sampled_from([0.0, 5.5]))
+paths = st.lists(st.sampled_from("abc") | strings, max_size=3).map(tuple)
 updates = st.lists(st.tuples(st.dictionaries(paths, st.none() | stamps, max_size=3), st.booleans()), max_size=6)
 conflicts = st.builds(Conflict, paths, st.sampled_from([None, b"", b'"x"']), stamps, st.sampled_from([0.0, 60.0]))
 
@@ -38,7 +38,7 @@ def tables(changes):
 
 contexts = st.builds(
     CausalContext,
-    versions=st.dictionaries(texts, st.integers(0, 2**63 - 1), max_size=3),
+    versions=st.dictionaries(strings, st.integers(0, 2**63 - 1), max_size=3),
     versions_floor=st.integers(0, 9),
     adopted=st.integers(0, 9),
     stamps=updates.map(lambda changes: tables(changes)[-1]),

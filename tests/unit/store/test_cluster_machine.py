@@ -48,7 +48,7 @@ links = st.builds(
     copies=st.sampled_from([0.0, 0.0, 0.3]),
 )
 
-demands = st.sampled_from(["nothing", "nothing", "current", "current", "another"])
+preconditions = st.sampled_from(["nothing", "nothing", "current", "current", "another"])
 
 
 class Life(RuleBasedStateMachine):
@@ -109,10 +109,10 @@ class Life(RuleBasedStateMachine):
 
     # What clients do
 
-    @rule(where=st.lists(hosts, min_size=1, max_size=4), demand=demands, pause=pauses)
-    def write(self, where: list[int], demand: str, pause: float) -> None:
+    @rule(where=st.lists(hosts, min_size=1, max_size=4), precondition=preconditions, pause=pauses)
+    def write(self, where: list[int], precondition: str, pause: float) -> None:
         """Write on some nodes at the same moment."""
-        self._ask([self._host(index) for index in where], demand)
+        self._ask([self._host(index) for index in where], precondition)
         self._now.pass_time(pause)
 
     @rule(pause=pauses)
@@ -121,10 +121,10 @@ class Life(RuleBasedStateMachine):
         self._ask(self._now.cluster.hosts, "current")
         self._now.pass_time(pause)
 
-    def _ask(self, where: Sequence[Host], demand: str) -> None:
+    def _ask(self, where: Sequence[Host], precondition: str) -> None:
         for host in where:
             if host.node is not None:
-                self._now.clients.ask(host, demand)
+                self._now.clients.ask(host, precondition)
 
     @rule(index=hosts, ahead=st.sampled_from([0, 1, 2, GENERATION_LEAP_MAX, GENERATION_LEAP_MAX + 1]), pause=pauses)
     def leap(self, index: int, ahead: int, pause: float) -> None:
@@ -165,14 +165,14 @@ class Life(RuleBasedStateMachine):
             self._now.start(host)
         self._is_done(pause)
 
-    @rule(index=hosts, demand=demands, pause=pauses)
-    def lose_power_when_in_doubt(self, index: int, demand: str, pause: float) -> None:
+    @rule(index=hosts, precondition=preconditions, pause=pauses)
+    def lose_power_when_in_doubt(self, index: int, precondition: str, pause: float) -> None:
         """Make two writes whose commit fails at its end, and cut the power of the host."""
         host = self._host(index)
         if host.node is not None and not host.node.parts.replicator.learning:
             host.disk.repair()
             host.disk.syncs = False
-            self._ask([host, host], demand)
+            self._ask([host, host], precondition)
             self._now.pass_time(3 * host.disk.write_s)
             self._now.cluster.crash(host, power=True)
             host.disk.repair()
@@ -214,8 +214,10 @@ class Life(RuleBasedStateMachine):
                 host.node.clock.stalled_until = max(host.node.clock.stalled_until, until)
         self._is_done(pause)
 
-    @rule(index=hosts, how=st.sampled_from(["breaks", "hangs", "does not sync"]), demand=demands, pause=pauses)
-    def disk(self, index: int, how: str, demand: str, pause: float) -> None:
+    @rule(
+        index=hosts, how=st.sampled_from(["breaks", "hangs", "does not sync"]), precondition=preconditions, pause=pauses
+    )
+    def disk(self, index: int, how: str, precondition: str, pause: float) -> None:
         """Make a disk refuse all, hang, or fail at the end of each commit; then write there twice."""
         host = self._host(index)
         if how == "breaks":
@@ -224,7 +226,7 @@ class Life(RuleBasedStateMachine):
             host.disk.hangs = True
         else:
             host.disk.syncs = False
-        self._ask([host, host], demand)
+        self._ask([host, host], precondition)
         self._is_done(pause)
 
     # What happens to the network
@@ -310,12 +312,12 @@ def _played(seed: int) -> tuple[int, int, list[State]]:
     life = Life()
     link = Link(LATENCIES["lan"], loss=0.05, copies=0.3)
     life.begin(seed=seed, size=4, join=2, swim=LOCAL, link=link, disk_s=0.01, calm_s=3.0, newcomer=True)
-    life.write(where=[0, 1, 1], demand="current", pause=0.002)
+    life.write(where=[0, 1, 1], precondition="current", pause=0.002)
     life.lose_disk(index=1, pause=0.1)
     life.crash(index=2, power=True, back=True, pause=0.5)
     life.cut(group=3, both_ways=False, writes=True, pause=2.0)
     life.stall(group=4, seconds=1.0, pause=0.0)
-    life.disk(index=0, how="hangs", demand="current", pause=0.5)
+    life.disk(index=0, how="hangs", precondition="current", pause=0.5)
     life.stop(index=3, pause=2.0)
     life.teardown()
     assert life.game is not None

@@ -417,10 +417,10 @@ class LockTests(Folder):
 
     def test_our_directory_loses_write_access_for_others(self) -> None:
         """Take away their right to write, but not to read."""
-        for mode, mended in [(0o777, 0o755), (0o770, 0o750), (0o755, 0o755), (0o700, 0o700)]:
+        for mode, fixed_mode in [(0o777, 0o755), (0o770, 0o750), (0o755, 0o755), (0o700, 0o700)]:
             self.folder.chmod(mode)
             assert close_to_writers(self.folder) is None
-            assert stat.S_IMODE(self.folder.stat().st_mode) == mended
+            assert stat.S_IMODE(self.folder.stat().st_mode) == fixed_mode
 
     def test_a_shared_directory_is_left_unchanged(self) -> None:
         """Warn of a folder such as /tmp, where others need to write."""

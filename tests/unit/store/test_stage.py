@@ -12,7 +12,7 @@ from onevalue.store.reports import Report, fails_on, report_from_json, step_betw
 from onevalue.store.stage import ROLLOUT, Stage, UnfitRolloutError, plain, stage_of, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
-from tests.support.strategies import LAW, texts, values
+from tests.support.strategies import LAW, strings, values
 
 OLD: Value = {"release": "v1.2", "checkout": True}
 STAGE = Stage(("web-1", "web-9"), {"release": "v1.3", "checkout": True})
@@ -89,7 +89,7 @@ class StagedTests(SynchronousTestCase):
     """`staged`."""
 
     @LAW
-    @given(st.dictionaries(texts | st.sampled_from(["$", "$rollouts", "$s", "!"]), values, max_size=4))
+    @given(st.dictionaries(strings | st.sampled_from(["$", "$rollouts", "$s", "!"]), values, max_size=4))
     def test_within_a_generation_the_state_without_the_rollout_wins(self, old: dict[str, Value]) -> None:
         """So a return is never lost to a stage that was written at the same moment."""
         try:
@@ -143,5 +143,5 @@ class ReportTests(SynchronousTestCase):
         """Ignore all else, which anybody may send."""
         report = Report("0" * 16, ok=False, reason="it has no database")
         assert report_from_json(report.to_json()) == report
-        for told in (None, 7, {}, {"etag": 7, "ok": True, "reason": ""}, {"etag": "x", "ok": 1, "reason": ""}):
-            assert report_from_json(told) is None
+        for malformed in (None, 7, {}, {"etag": 7, "ok": True, "reason": ""}, {"etag": "x", "ok": 1, "reason": ""}):
+            assert report_from_json(malformed) is None

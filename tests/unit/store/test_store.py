@@ -199,28 +199,28 @@ class ObserverTests(SynchronousTestCase):
 
     def test_observers_get_each_change_once_in_order_with_its_source(self) -> None:
         """Report no merge that changes nothing. Whoever is told sees the new state."""
-        store, told = Store(state(5, 50)), []
-        store.observe(lambda change: told.append((change, store.current)))
+        store, calls = Store(state(5, 50)), []
+        store.observe(lambda change: calls.append((change, store.current)))
         for one, source in ((state(6, 60), Source.EVENT), (state(6, 60), Source.NOTIFY), (state(8, 2), Source.SET)):
             store.merge(one, source)
-        assert told == [
+        assert calls == [
             (Change(state(5, 50), state(6, 60), Source.EVENT, state(6, 60)), state(6, 60)),
             (Change(state(6, 60), state(8, 2), Source.SET, state(8, 2)), state(8, 2)),
         ]
 
     def test_an_unsubscribed_observer_is_not_called(self) -> None:
         """Do not call an observer that has ended, also if it did so during a change."""
-        store, told = Store(state(0)), []
+        store, calls = Store(state(0)), []
 
         def once(_: Change) -> None:
-            told.append("first")
+            calls.append("first")
             end()
 
         end = store.observe(once)
-        store.observe(lambda _: told.append("second"))
+        store.observe(lambda _: calls.append("second"))
         store.merge(state(1), Source.NOTIFY)
         store.merge(state(2), Source.NOTIFY)
-        assert told == ["first", "second", "second"]
+        assert calls == ["first", "second", "second"]
 
     def test_an_equal_state_fills_in_author_and_message(self) -> None:
         """Tell only those who ask for it, since the value has not changed."""

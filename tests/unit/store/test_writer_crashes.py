@@ -51,7 +51,7 @@ class Host:
             soon=at_once,
         )
         Snapshotter(reactor=reactor, store=self.store, membership=FakeMembership(), journal=self.journal).startService()
-        self.told: str | None = None
+        self.client_outcome: str | None = None
 
     def run_for(self, seconds: float) -> None:
         """Let time pass."""
@@ -59,10 +59,12 @@ class Host:
 
     def write(self, value: int, upon: State | None = None) -> "Deferred[State]":
         """Write as a client; `told` says how the write ended."""
-        self.told = None
+        self.client_outcome = None
 
         def hear(result: object) -> None:
-            self.told = type(getattr(result, "value", None)).__name__ if not isinstance(result, State) else "made"
+            self.client_outcome = (
+                type(getattr(result, "value", None)).__name__ if not isinstance(result, State) else "made"
+            )
 
         done = self.writer.write(value, WriteOptions(None if upon is None else Condition.of(upon.tag)))
         done.addBoth(hear)
@@ -89,7 +91,7 @@ class CrashTests(SynchronousTestCase):
                 host.store.merge(state(9, 90), Source.EVENT)
                 host.run_for(0.001 * step)
                 found = host.crash()
-                seen.add((host.told, None if found is None else found.generation))
+                seen.add((host.client_outcome, None if found is None else found.generation))
         assert seen == {(None, 6), ("made", 6), ("made", 9)}  # the larger state reaches the disk later
 
     def test_no_write_waits_indefinitely(self) -> None:

@@ -60,16 +60,19 @@ class Life(RuleBasedStateMachine):
 
     def _changed(self, change: Change) -> None:
         assert change.old < change.new, "current went back"
-        assert change.old == (self.changes[-1].new if self.changes else self.merged[0]), "a change was not told"
+        assert change.old == (self.changes[-1].new if self.changes else self.merged[0]), "an observer missed a change"
         self.changes.append(change)
 
     # Clients
 
-    @rule(demand=st.sampled_from(["nothing", "nothing", "current", "another"]), kind=st.sampled_from(["PUT", "PATCH"]))
-    def write(self, demand: str, kind: str) -> None:
+    @rule(
+        precondition=st.sampled_from(["nothing", "nothing", "current", "another"]),
+        kind=st.sampled_from(["PUT", "PATCH"]),
+    )
+    def write(self, precondition: str, kind: str) -> None:
         """Write a value, or change the present one, perhaps with a condition."""
         current = self.rig.store.current
-        upon = {"nothing": None, "current": current, "another": State(current.generation, "of nobody")}[demand]
+        upon = {"nothing": None, "current": current, "another": State(current.generation, "of nobody")}[precondition]
         ask = Ask(len(self.asks) + 1, upon)
         self.asks.append(ask)
         condition, writer = None if upon is None else Condition.of(upon.tag), self.rig.writer
@@ -78,10 +81,10 @@ class Life(RuleBasedStateMachine):
         else:
             extend = lambda value: [*(value if isinstance(value, list) else ()), ask.number]  # noqa: E731
             done = Deferred.fromCoroutine(writer.change(extend, WriteOptions(condition)))
-        done.addBoth(self._told, ask)
+        done.addBoth(self._record_outcome, ask)
 
-    def _told(self, outcome: State | Failure, ask: Ask) -> None:
-        assert ask.outcome is None, "a client was told twice"
+    def _record_outcome(self, outcome: State | Failure, ask: Ask) -> None:
+        assert ask.outcome is None, "a write was resolved twice"
         if isinstance(outcome, State):
             ask.outcome = outcome
             assert outcome in self.on_disk, "acknowledged before it was durable (G1)"
@@ -136,7 +139,7 @@ class Life(RuleBasedStateMachine):
         """Let the disk answer: every client is told, and no two writes have one generation."""
         while self.rig.disk.is_busy:
             self.disk("well")
-        assert all(ask.outcome is not None for ask in self.asks), "a client waits for ever"
+        assert all(ask.outcome is not None for ask in self.asks), "a write was never resolved"
         generations = [ask.outcome.generation for ask in self.asks if isinstance(ask.outcome, State)]
         assert len(generations) == len(set(generations))
 

@@ -136,8 +136,8 @@ class SizeTests(FormTests):
         """Refuse the body by its Content-Length before it comes, and instead of 100 Continue."""
         head = b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nExpect: 100-continue\r\nContent-Length: "
         for length in [b"%d" % (BODY_SIZE_MAX + 1), b"9" * 18, b"9" * 5000]:
-            told = self.refuse(head + length + b"\r\n\r\n", 413)
-            assert f"and a value {VALUE_SIZE_MAX} bytes" in json.loads(told)["detail"]
+            content = self.refuse(head + length + b"\r\n\r\n", 413)
+            assert f"and a value {VALUE_SIZE_MAX} bytes" in json.loads(content)["detail"]
 
     def test_a_chunked_body_over_the_limit_is_413_while_it_comes(self) -> None:
         """Refuse the body as soon as it exceeds the limit, in one chunk or in many."""

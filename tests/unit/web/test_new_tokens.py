@@ -43,8 +43,8 @@ class NewTokenTests(SynchronousTestCase):
 
     def test_a_client_without_a_token_stays_until_it_needs_one(self) -> None:
         self.serve(f"write {ANN}")
-        stranger = self.watch()
+        anonymous = self.watch()
         self.change(f"write {BOB}")
-        assert stranger.take_bytes() == b""
+        assert anonymous.take_bytes() == b""
         self.change(BOTH)
-        assert stranger.take_bytes().endswith(b"0\r\n\r\n")
+        assert anonymous.take_bytes().endswith(b"0\r\n\r\n")

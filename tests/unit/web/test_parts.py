@@ -209,12 +209,12 @@ class CreditTests(KeysTestCase):
             url = f"{path}?author=ann&message=INC-412%20%E2%9C%93"
             answer = self.node.request(method, url, b"{}" if method != "GET" else b"")
             assert answer.status == 200, answer.body
-            told = [answer.json] if method != "GET" else []
-            told += [self.node.get("/v1/value").json, self.node.get("/v1/status").json["state"]]
-            told += [json.loads(self.content("/v1/history?limit=1"))["history"][0]]
-            told += [json.loads(self.content("/v1/watch").partition(b"data: ")[2])]
-            told += [self.node.put(b"1", If_Match='"x"').json["current"]]
-            assert [each.items() >= credit.items() for each in told] == [True] * len(told)
+            states = [answer.json] if method != "GET" else []
+            states += [self.node.get("/v1/value").json, self.node.get("/v1/status").json["state"]]
+            states += [json.loads(self.content("/v1/history?limit=1"))["history"][0]]
+            states += [json.loads(self.content("/v1/watch").partition(b"data: ")[2])]
+            states += [self.node.put(b"1", If_Match='"x"').json["current"]]
+            assert [each.items() >= credit.items() for each in states] == [True] * len(states)
         self.node.put(b"8")
         assert not {"author", "message"} & set(self.node.get("/v1/value").json)
 

@@ -193,7 +193,7 @@ class StaleTests(ReadTestCase):
 
     def test_a_node_that_cannot_know_whether_it_is_alone_is_stale(self) -> None:
         """Answer 503 while the Serf agent is away: it may know other members."""
-        self.node.membership.engine_trouble = "The Serf agent is away."
+        self.node.membership.reported_problem = "The Serf agent is away."
         assert self.read("max_stale=10").status == 503
 
     def test_a_node_that_knows_of_a_newer_value_and_cannot_get_it_is_stale(self) -> None:
@@ -245,8 +245,8 @@ class FormTests(ReadTestCase):
             "min_generation": ["", "abc", "-1", "1.0", "9223372036854775808", "9" * 400, "1_0"],
             "max_stale": ["", "abc", "-1", "nan", "inf", "9" * 400, "1e10"],
         }
-        for name, texts in bad.items():
-            for text in texts:
+        for name, inputs in bad.items():
+            for text in inputs:
                 response = self.read(f"{name}={_escaped(text)}", known=self.tag)
                 assert (response.status, name in response.json["detail"]) == (400, True), (name, text)
 

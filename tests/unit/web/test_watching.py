@@ -240,12 +240,12 @@ class SliceTests(WatchTestCase):
         """Answer other requests between the turns."""
         wires = [self.watch() for _ in range(2 * DONE_PER_TURN + 10)]
         self.change(43)
-        told = []
+        notified_counts = []
         for _ in range(4):
             assert self.node.get("/healthz").status == 200
-            told.append(sum(self.heard(wire) == [43] for wire in wires))
+            notified_counts.append(sum(self.heard(wire) == [43] for wire in wires))
             self.clock.turn()
-        assert told == [0, DONE_PER_TURN, DONE_PER_TURN, 10]
+        assert notified_counts == [0, DONE_PER_TURN, DONE_PER_TURN, 10]
 
     def test_watchers_notified_later_get_the_latest_state(self) -> None:
         """Send a second change to the streams that come later, and then to the first ones. Never go back."""

@@ -31,8 +31,8 @@ class Cluster:
         self.node.replicator.handle_timer(self.node.context.now)
         exchanges = [each for each in self.node.replicator.exchanges_to_start() if each.confirm]
         for exchange in exchanges:
-            told = held or self.node.replicator.request_for(exchange).state
-            said = SyncMessage(exchange.contact.name, learning=False, state=told, durable=True)
+            peer_state = held or self.node.replicator.request_for(exchange).state
+            said = SyncMessage(exchange.contact.name, learning=False, state=peer_state, durable=True)
             self.node.replicator.answered(exchange, said, self.node.context.now)
         self.node.clock.advance(0)
         return len(exchanges)

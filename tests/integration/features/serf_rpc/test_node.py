@@ -61,7 +61,7 @@ class RpcNodeTests(WholeNodeTestCase):
         first = yield connectProtocol(TCP4ClientEndpoint(reactor, HOST, port), Collecting())
         auth = encode_request("auth", 1, rpc.Auth("sesame"))
         first.transport.write(HELLO + auth + encode_request("members", 2))
-        yield self.until(lambda: len(first.objects) == 4, "the members are told")
+        yield self.until(lambda: len(first.objects) == 4, "the members are listed")
         assert [each["Name"] for each in first.objects[3]["Members"]] == ["n"]
 
         self.part(node, Reloader).reload()
@@ -75,7 +75,7 @@ class RpcNodeTests(WholeNodeTestCase):
 
         second = yield connectProtocol(TCP4ClientEndpoint(reactor, HOST, port), Collecting())
         second.transport.write(HELLO + auth + encode_request("auth", 2, rpc.Auth("other")))
-        yield self.until(lambda: len(second.objects) == 3, "the keys are judged")
+        yield self.until(lambda: len(second.objects) == 3, "the keys are checked")
         assert [each["Error"] for each in second.objects] == ["", "Invalid authentication token", ""]
         yield node.stopService()
 

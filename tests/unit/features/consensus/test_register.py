@@ -149,5 +149,5 @@ class ScheduleTests(SynchronousTestCase):
     def test_the_voter_list_rejection_matches_earlier_releases(self) -> None:
         """Their nodes show the reason by the words that it begins with."""
         call = Prepare(1, ("A", "B", "X"))
-        _, told = handle_call(Vote(Epoch()), Voter("A", "old"), ("A", "B", "C"), State(Generation(0), 42), 0, call)
-        assert (told.yes, told.why) == (False, "it was started with --voters A,B,C")
+        _, reply = handle_call(Vote(Epoch()), Voter("A", "old"), ("A", "B", "C"), State(Generation(0), 42), 0, call)
+        assert (reply.yes, reply.why) == (False, "it was started with --voters A,B,C")

@@ -162,7 +162,7 @@ class AudienceTests(FlagTestCase):
             [warning] = self.run_("set", argument)[2].splitlines()
             assert "drops the audience of .shop.nav, unlike `onevalue flag .shop.nav off`" in warning
 
-    def test_the_evaluator_is_imported_on_demand(self):
+    def test_the_evaluator_is_imported_lazily(self):
         program = (
             "import sys, onevalue.features.flags.command; sys.exit(bool({'openfeature', 'twisted'} & {*sys.modules}))"
         )

@@ -150,11 +150,11 @@ class SpreadingTests(SynchronousTestCase):
         last = HISTORY_SENT_MAX + 9
         for generation in range(1, last + 1):
             self.add(state(generation, {f"m{n}": f"{generation}" + "é" * 500 for n in range(99)}), float(generation))
-        told = listed(self.changes)
-        assert (len(told), told[0]["generation"]) == (HISTORY_SENT_MAX, last)
-        found = told[0]["differences"]
+        entries = listed(self.changes)
+        assert (len(entries), entries[0]["generation"]) == (HISTORY_SENT_MAX, last)
+        found = entries[0]["differences"]
         assert isinstance(found, list)
-        assert (len(found), told[0]["differences_count"]) == (DIFFERENCES_LISTED_MAX, 99)
+        assert (len(found), entries[0]["differences_count"]) == (DIFFERENCES_LISTED_MAX, 99)
         assert all(len(each["new"].encode()) <= DIFFERENCE_SIZE_MAX + len("…".encode()) for each in found)
 
 
@@ -178,9 +178,9 @@ class HistoryTests(SynchronousTestCase):
         recent = RecentStates(WebNode(serves=False).fleet)
         for generation, letter in enumerate("ab", 1):
             recent.add(state(generation, "x" * 500 + letter + "y" * 500), 5.0, measured=False)
-        told = listed(recent)[0]["differences"]
-        assert isinstance(told, list)
-        [found] = told
+        entries = listed(recent)[0]["differences"]
+        assert isinstance(entries, list)
+        [found] = entries
         for side, letter in (("old", "a"), ("new", "b")):
             assert f"xx{letter}yy" in found[side]
             assert len(found[side]) == DIFFERENCE_SIZE_MAX + 2
@@ -229,18 +229,18 @@ class HappeningTests(SynchronousTestCase):
         """Count an event that repeats, and keep the time of the last one."""
         ring = RecentEvents()
         for wall_time in (1.0, 2.0, 3.0):
-            ring.add("refuted", "n2 was told otherwise", wall_time)
+            ring.add("refuted", "n2 refuted a suspicion", wall_time)
         ring.add("failed", "member failed: n2", 4.0)
-        told = [(each["kind"], each["times"], each["time"]) for each in ring.serialize()]
-        assert told == [("failed", 1, 4.0), ("refuted", 3, 3.0)]
+        entries = [(each["kind"], each["times"], each["time"]) for each in ring.serialize()]
+        assert entries == [("failed", 1, 4.0), ("refuted", 3, 3.0)]
 
     def test_it_is_bounded(self) -> None:
         """Bound the events and their texts."""
         ring = RecentEvents()
         for number in range(EVENTS_MAX + 5):
             ring.add("event", f"{number} " + "x" * 1000, 1.0)
-        told = ring.serialize()
-        assert (len(told), len(str(told[0]["text"]))) == (EVENTS_MAX, TEXT_SHOWN_MAX)
+        entries = ring.serialize()
+        assert (len(entries), len(str(entries[0]["text"]))) == (EVENTS_MAX, TEXT_SHOWN_MAX)
 
 
 class UnchangedValueTests(SynchronousTestCase):

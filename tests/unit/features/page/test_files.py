@@ -109,8 +109,8 @@ class FileTests(SynchronousTestCase):
 
     def test_each_file_is_used(self) -> None:
         """Find each file in the page or in another file, and each file that they name."""
-        texts = self.own()
-        named = re.findall(r'"page/([^"]+)"', texts["index.html"])
-        for text in texts.values():
+        sources = self.own()
+        named = re.findall(r'"page/([^"]+)"', sources["index.html"])
+        for text in sources.values():
             named += re.findall(r'from "\./([^"]+)"', text)
         assert sorted(dict.fromkeys([*named, "index.html"])) == sorted(load())

@@ -39,9 +39,9 @@ def events(content: bytes) -> list[tuple[str, Any]]:
     return found
 
 
-def conditions(told: dict[str, Any]) -> list[str]:
+def conditions(payload: dict[str, Any]) -> list[str]:
     """Return how each member is."""
-    return [member["condition"] for member in told["members"]]
+    return [member["condition"] for member in payload["members"]]
 
 
 class LiveTestCase(SynchronousTestCase):
@@ -186,17 +186,17 @@ class StreamTests(LiveTestCase):
             self.clock.advance(300.0)
             wire = node.dial(LIVE)
             self.settle()
-            [told] = self.of_kind_after_head(wire, "hosts")
-            assert told["expected"] == hosts
-            assert "2 hosts are down: n3 for 5 min and n4." in told["headline"]["more"]
-            assert [each["name"] for each in told["members"]] == ["agent", "n3", "n4", "n1", "n2"]
+            [payload] = self.of_kind_after_head(wire, "hosts")
+            assert payload["expected"] == hosts
+            assert "2 hosts are down: n3 for 5 min and n4." in payload["headline"]["more"]
+            assert [each["name"] for each in payload["members"]] == ["agent", "n3", "n4", "n1", "n2"]
             since = node.context.wall_clock() - 300.0
-            assert [each["since"] for each in told["members"]] == [None, round(since), None, None, None]
+            assert [each["since"] for each in payload["members"]] == [None, round(since), None, None, None]
 
     def test_an_unavailable_agent_is_reported(self) -> None:
         """Say so instead of how the members are, which is not known then."""
         wire = self.look()
-        self.node.membership.engine_trouble = "The Serf agent is away."
+        self.node.membership.reported_problem = "The Serf agent is away."
         self.settle(BEAT_INTERVAL_S)
         assert dict(self.heard(wire))["hosts"]["headline"]["text"] == "The Serf agent is away."
 
@@ -245,9 +245,9 @@ class StreamTests(LiveTestCase):
         self.settle(60.0)
         wire = self.node.dial(LIVE)
         self.settle()
-        [told] = self.of_kind_after_head(wire, "history")
-        assert [event["kind"] for event in told["events"]] == ["disk", "ready", "started"]
-        assert all(abs(event["time"] - happened) < 1.0 for event in told["events"][:2])
+        [payload] = self.of_kind_after_head(wire, "history")
+        assert [event["kind"] for event in payload["events"]] == ["disk", "ready", "started"]
+        assert all(abs(event["time"] - happened) < 1.0 for event in payload["events"][:2])
         journal.fail(None)
         self.settle(PAUSE_S)
         found = dict(self.heard(wire))
@@ -286,11 +286,11 @@ class DescriptionTests(LiveTestCase):
         description = self.node.get("/v1/openapi.json").json
         live = description["paths"]["/v1/live"]["get"]["responses"]["200"]["content"]["text/event-stream"]["schema"]
         assert list(live["x-events"]) == KINDS
-        for kind, told in events(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2])):
+        for kind, payload in events(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2])):
             name = live["x-events"][kind]["$ref"].rpartition("/")[2]
             schema = {**description["components"]["schemas"][name], "components": description["components"]}
-            assert list(jsonschema_rs.validator_for(schema).iter_errors(told)) == []
-            assert told.keys() <= schema["properties"].keys()
+            assert list(jsonschema_rs.validator_for(schema).iter_errors(payload)) == []
+            assert payload.keys() <= schema["properties"].keys()
 
 
 class BoundTests(LiveTestCase):
@@ -387,9 +387,9 @@ class BoundTests(LiveTestCase):
         for _ in range(60):
             looked_at.append(0)
             self.clock.turn()
-        [told] = self.of_kind_after_head(wire, "hosts")
-        assert [member["name"] for member in told["members"][:3]] == ["m0700", "m0900", "n1"]
-        assert (len(told["members"]), told["count"]) == (MEMBERS_LISTED_MAX, 1001)
+        [payload] = self.of_kind_after_head(wire, "hosts")
+        assert [member["name"] for member in payload["members"][:3]] == ["m0700", "m0900", "n1"]
+        assert (len(payload["members"]), payload["count"]) == (MEMBERS_LISTED_MAX, 1001)
         assert 0 < max(looked_at) <= MEMBERS_PER_TURN
         self.settle(60.0)
         assert self.node.membership.queries == []
@@ -413,7 +413,7 @@ class HoldingTests(LiveTestCase):
 
         self.patch(self.node.membership, "query", query)
 
-    def told_when_all_have_answered(self) -> dict[str, Any]:
+    def events_after_all_respond(self) -> dict[str, Any]:
         """Return the last event of each kind after a change that n2 and n3 say they hold."""
         wire = self.look()
         self.settle(ASK_PAUSE_S + 1)
@@ -425,7 +425,7 @@ class HoldingTests(LiveTestCase):
 
     def test_all_are_asked_after_a_change(self) -> None:
         """Ask all members, then show which hold the change and how long it took."""
-        found = self.told_when_all_have_answered()
+        found = self.events_after_all_respond()
         assert conditions(found["hosts"]) == ["has it"] * 3
         assert found["history"]["states"][0]["spread_s"] is not None
         assert list(dict.fromkeys(self.asked)) == ["onevalue"]
@@ -471,7 +471,7 @@ class HoldingTests(LiveTestCase):
     def test_serf_agents_are_not_waited_for(self) -> None:
         """Do not ask again because of Serf agents, which never answer."""
         self.node.membership.set_members(*self.node.membership.members(), make_member("agent"))
-        found = self.told_when_all_have_answered()
+        found = self.events_after_all_respond()
         assert conditions(found["hosts"]) == ["has it", "other", "has it", "has it"]
         assert found["history"]["states"][0]["spread_s"] is not None
 

@@ -23,7 +23,7 @@ CHANGED = [{"path": ".release", "old": '"v1.2"', "new": '"v1.3"'}]
 class RolloutTests(LiveTestCase):
     """A rollout that is under way on n1 and n2."""
 
-    def told(self, *values: Value) -> dict[str, Any]:
+    def events_after(self, *values: Value) -> dict[str, Any]:
         """Return the last event of each kind after writes of these values."""
         wire = self.look()
         for value in values:
@@ -34,25 +34,25 @@ class RolloutTests(LiveTestCase):
         return dict(self.heard(wire))
 
     def test_the_page_gets_the_old_value_and_the_rollout(self) -> None:
-        state = self.told(OLD, staged(OLD, Stage(("n1", "n2"), NEXT)))["state"]
+        state = self.events_after(OLD, staged(OLD, Stage(("n1", "n2"), NEXT)))["state"]
         assert state["text"] == '{"release":"v1.2"}'
         rollout = {"on": ["n1", "n2"], "text": '{"release":"v1.3"}', "differences": CHANGED, "differences_count": 1}
         assert state["rollout"] == rollout
 
     def test_only_the_diff_of_a_large_value_is_sent(self) -> None:
         large: dict[str, Value] = {"a": "x" * VALUE_SENT_SIZE_MAX}
-        state = self.told({**NEXT, **large}, staged(OLD, Stage(("n1",), {**NEXT, **large})))["state"]
+        state = self.events_after({**NEXT, **large}, staged(OLD, Stage(("n1",), {**NEXT, **large})))["state"]
         assert "text" not in state
         assert state["rollout"].keys() == {"on", "differences", "differences_count"}
 
     def test_hosts_of_the_stage_are_marked(self) -> None:
-        hosts = self.told(OLD, staged(OLD, Stage(("n1", "n2"), NEXT)))["hosts"]
+        hosts = self.events_after(OLD, staged(OLD, Stage(("n1", "n2"), NEXT)))["hosts"]
         assert [member["in_stage"] for member in hosts["members"]] == [True, True, False]
 
     def test_the_history_has_each_stage_in_words(self) -> None:
         """Show what changes once, with the first stage."""
         stages = (staged(OLD, Stage(on, NEXT)) for on in (("n1",), ("n1", "n2")))
-        states = self.told(OLD, *stages, NEXT)["history"]["states"]
+        states = self.events_after(OLD, *stages, NEXT)["history"]["states"]
         assert [each.get("rollout") for each in states[:4]] == ["on all hosts", "on 2 hosts", "on 1 host", None]
         assert [each["differences"] for each in states[:3]] == [CHANGED] * 3
 

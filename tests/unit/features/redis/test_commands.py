@@ -29,7 +29,7 @@ class ValueTests(RedisTestCase):
 
     def test_strings_are_unquoted_and_other_values_are_json(self) -> None:
         client = self.client()
-        for sent, value, told in [
+        for sent, value, expected in [
             ("v1.2", "v1.2", "v1.2"),
             ('{"b": 1,  "a": [true]}', {"a": [True], "b": 1}, '{"a":[true],"b":1}'),
             ("7", 7, "7"),
@@ -42,7 +42,7 @@ class ValueTests(RedisTestCase):
         ]:
             assert client.ask("SET", "value", sent) == OK
             assert self.node.store.current.value == value
-            assert client.ask("GET", "value") == b"$%d\r\n%b\r\n" % (len(told), told.encode())
+            assert client.ask("GET", "value") == b"$%d\r\n%b\r\n" % (len(expected), expected.encode())
 
     def test_versions_that_look_like_numbers_stay_as_they_are(self) -> None:
         client = self.client()
@@ -236,8 +236,10 @@ class GreetingTests(RedisTestCase):
 
     def test_hello_chooses_the_version(self) -> None:
         client = self.client()
-        told = b"$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.4.0\r\n$5\r\nproto\r\n:3\r\n$2\r\nid\r\n:1\r\n"
-        assert client.ask("hello", "3").startswith(b"%7\r\n" + told)
+        expected = (
+            b"$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.4.0\r\n$5\r\nproto\r\n:3\r\n$2\r\nid\r\n:1\r\n"
+        )
+        assert client.ask("hello", "3").startswith(b"%7\r\n" + expected)
         assert client.ask("GET", "none") == b"_\r\n"
         assert client.ask("HELLO", "2", "SETNAME", "ann").startswith(b"*14\r\n")
         assert client.ask("HELLO", "4") == b"-NOPROTO unsupported protocol version\r\n"

@@ -203,8 +203,8 @@ class RolloutTests(CommandTestCase):
 
         def begins(expected: int, *statuses: str) -> str:
             tags = {"http": "1", "ov-keys": "1"}
-            told = [{"name": f"n{n}", "status": each, "tags": tags} for n, each in enumerate(statuses, 1)]
-            self.script["GET /v1/members"] = [answer(200, {"members": told})]
+            members = [{"name": f"n{n}", "status": each, "tags": tags} for n, each in enumerate(statuses, 1)]
+            self.script["GET /v1/members"] = [answer(200, {"members": members})]
             fleet = {"expected": expected, "asked": 1, "have": 1, "health": {"troubles": []}}
             self.script["GET /v1/fleet"] = [answer(200, fleet)]
             self.members_respond(*[{"n1": '{"tag": "5-0", "applied": null}'}] * 3)

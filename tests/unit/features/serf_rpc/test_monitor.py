@@ -36,33 +36,33 @@ class MonitorTests(SynchronousTestCase):
         self.reactor = ThreadReactor()
         self.monitor = LogMonitor(self.reactor)
         self.log = Logger("onevalue.test", observer=self.monitor)
-        self.told: list[str] = []
+        self.lines: list[str] = []
 
     def test_a_line_has_serfs_form(self) -> None:
         """Write time, level, source and text on one line."""
-        self.monitor.begin("info", self.told.append)
+        self.monitor.begin("info", self.lines.append)
         self.log.info("two\nlines of {who}", who="me")
-        assert re.fullmatch(r"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d \[INFO\] onevalue.test: two lines of me", self.told[0])
+        assert re.fullmatch(r"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d \[INFO\] onevalue.test: two lines of me", self.lines[0])
 
     def test_levels_are_serfs(self) -> None:
         """Send the lines of a level and of all above it, whatever the case of its name."""
         for level, count in [("trace", 5), ("Debug", 5), ("INFO", 4), ("warn", 3), ("err", 2)]:
-            told: list[str] = []
-            stop = self.monitor.begin(level, told.append)
-            del told[:]
+            lines: list[str] = []
+            stop = self.monitor.begin(level, lines.append)
+            del lines[:]
             for write in (self.log.debug, self.log.info, self.log.warn, self.log.error, self.log.critical):
                 write("line")
             stop()
-            assert len(told) == count, level
+            assert len(lines) == count, level
         for level in ("", "warning", "nix"):
             with pytest.raises(LocalProtocolError, match=f"Unknown log level: {level.upper()}"):
-                self.monitor.begin(level, self.told.append)
+                self.monitor.begin(level, self.lines.append)
 
     def test_a_failure_is_one_line(self) -> None:
         """Add the message of a failure, and leave out its traceback."""
-        self.monitor.begin("err", self.told.append)
+        self.monitor.begin("err", self.lines.append)
         self.log.failure("it failed", Failure(ZeroDivisionError("by nothing")))
-        [line] = self.told
+        [line] = self.lines
         assert line.endswith("[ERR] onevalue.test: it failed: by nothing")
 
     def test_the_backlog_is_sent_first(self) -> None:
@@ -70,44 +70,44 @@ class MonitorTests(SynchronousTestCase):
         for number in range(LINES_MAX + 10):
             self.log.info("line {number}", number=number)
         self.log.debug("not shown")
-        stop = self.monitor.begin("info", self.told.append)
+        stop = self.monitor.begin("info", self.lines.append)
         self.log.info("new")
         stop()
         self.log.info("after the end")
-        assert self.told[0].endswith("line 11")
-        assert self.told[-2:][0].endswith(f"line {LINES_MAX + 9}")
-        assert self.told[-1].endswith("new")
-        assert len(self.told) == LINES_MAX
+        assert self.lines[0].endswith("line 11")
+        assert self.lines[-2:][0].endswith(f"line {LINES_MAX + 9}")
+        assert self.lines[-1].endswith("new")
+        assert len(self.lines) == LINES_MAX
 
     def test_a_line_is_bounded(self) -> None:
         """Cut long lines, and replace characters that do not print."""
-        self.monitor.begin("info", self.told.append)
+        self.monitor.begin("info", self.lines.append)
         self.log.info("{text}", text="\x1b[31m" + "x" * 10_000)
-        assert len(self.told[0]) < LINE_LENGTH_MAX + 100
-        assert "\x1b" not in self.told[0]
+        assert len(self.lines[0]) < LINE_LENGTH_MAX + 100
+        assert "\x1b" not in self.lines[0]
 
     def test_a_watcher_that_logs_does_not_loop(self) -> None:
         """Send at most LINES_MAX lines in one turn to a watcher that logs each of them."""
 
         def tell(line: str) -> None:
-            self.told.append(line)
-            self.log.info("told")
+            self.lines.append(line)
+            self.log.info("nested")
 
         self.monitor.begin("info", tell)
         self.log.info("first")
-        assert self.told[0].endswith("first")
-        assert len(self.told) == LINES_MAX
+        assert self.lines[0].endswith("first")
+        assert len(self.lines) == LINES_MAX
 
     def test_lines_from_other_threads_are_sent_in_the_reactor_thread(self) -> None:
         """Call no watcher in the thread that logs."""
-        self.monitor.begin("info", self.told.append)
+        self.monitor.begin("info", self.lines.append)
         thread = threading.Thread(target=self.log.info, args=("from afar",))
         thread.start()
         thread.join()
-        assert self.told == []
+        assert self.lines == []
         [(call, line)] = self.reactor.wanted
         call(line)
-        assert self.told[0].endswith("from afar")
+        assert self.lines[0].endswith("from afar")
 
 
 class MonitorCommandTests(RpcTestCase):

@@ -8,7 +8,7 @@ from onevalue.common.types import LamportTime
 from onevalue.features.serf_rpc.sessions import RECEIVED_MAX, STREAMS_MAX, EventFilter
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.rpc import MEMBER_EVENTS, ErrorText
-from onevalue.gossip.serf import events as told
+from onevalue.gossip.serf import events as serf_events
 from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import encode_message
 from onevalue.gossip.wire.serf_messages import SerfMessage, UserEventMessage, encode_serf
@@ -59,7 +59,7 @@ class StreamTestCase(RpcTestCase):
         """Receive a user event of another member."""
         self.hear(UserEventMessage(LamportTime(ltime), name, b"p", coalesce=True))
 
-    def told(self, client: Client) -> list[str]:
+    def event_names(self, client: Client) -> list[str]:
         """Return kind and name of the records that came."""
         return [f"{each['Event']}:{each.get('Name', '')}" for each in client.more()[1::2]]
 
@@ -88,7 +88,7 @@ class RecordTests(StreamTestCase):
         self.hear_of("n2")
         self.wait(60)  # it does not answer
         self.client().ask("force-leave", 1, rpc.ForceLeave("n2", prune=True))
-        assert self.told(client) == [
+        assert self.event_names(client) == [
             *("member-update:", "member-join:", "member-failed:", "member-leave:", "member-reap:"),
         ]
 
@@ -98,20 +98,20 @@ class RecordTests(StreamTestCase):
         self.client().ask("event", 1, rpc.Event("deploy", b"7", coalesce=False))
         self.gossip.send_event("shown", b"", coalesce=False)
         self.gossip.send_value_event(b"v", [])
-        assert self.told(client) == ["user:deploy", "user:shown", "user:onevalue"]
+        assert self.event_names(client) == ["user:deploy", "user:shown", "user:onevalue"]
 
     def test_an_oversized_event_is_rejected_and_not_streamed(self) -> None:
         client = self.stream("user")
         [header] = self.client().ask("event", 1, rpc.Event("deploy", b"x" * 600, coalesce=False))
         assert "at most 512" in header["Error"]
-        assert self.told(client) == []
+        assert self.event_names(client) == []
 
     def test_the_name_of_value_events_is_reserved(self) -> None:
         """Refuse an event that its receivers would take for a write."""
         client = self.stream("user")
         [header] = self.client().ask("event", 1, rpc.Event("onevalue", b"{}", coalesce=False))
         assert "carry the value" in header["Error"]
-        assert self.told(client) == []
+        assert self.event_names(client) == []
 
     def test_only_matching_events_are_streamed(self) -> None:
         """Filter for each stream, also for two of one client."""
@@ -130,11 +130,11 @@ class RecordTests(StreamTestCase):
         assert client.ask("stop", 3, rpc.Stop(1)) == []
         gone.lose()
         self.hear_event("deploy")
-        assert self.told(client) == []
+        assert self.event_names(client) == []
         assert not self.gossip.serf_side._observers
         self.stream("*", client)
         self.hear_event("again", 6)
-        assert self.told(client) == ["user:again"]
+        assert self.event_names(client) == ["user:again"]
 
     def test_streams_are_unique_per_seq_and_limited(self) -> None:
         """Refuse a second stream with the same seq, and more than STREAMS_MAX."""
@@ -157,15 +157,15 @@ class RecordTests(StreamTestCase):
             self.hear_event("gossip", 10 + replay)
             for event in self._from_push_pull("old", 20 + replay):
                 side.hear(event)
-            assert self.told(client) == ["user:gossip"] + ["user:old"] * replay
+            assert self.event_names(client) == ["user:gossip"] + ["user:old"] * replay
             self.names.answer(-1)
             self.turn()
         assert side._joins_without_replay == 0
 
-    def _from_push_pull(self, name: str, ltime: int) -> list[told.SerfEvent]:
+    def _from_push_pull(self, name: str, ltime: int) -> list[serf_events.SerfEvent]:
         time = LamportTime(ltime)
         raw = encode_serf(UserEventMessage(time, name, b""))
-        return [told.UserEvents((UserEvent(name, b"", raw, relay_wanted=False, by_push_pull=True),))]
+        return [serf_events.UserEvents((UserEvent(name, b"", raw, relay_wanted=False, by_push_pull=True),))]
 
 
 class RespondTests(StreamTestCase):

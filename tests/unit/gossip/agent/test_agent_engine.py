@@ -171,17 +171,17 @@ class MeetingTests(EngineTestCase):
     def test_learning_waits_until_the_agent_has_shown_others(self) -> None:
         """Report the join addresses as tried only when the agent shows others: before that it may not have joined."""
         alone = [self.agent.members[0]]
-        told: list[bool] = []
+        reports: list[bool] = []
         self.agent.members, others = alone, self.agent.members[1:]
-        self.engine.observe_addresses_tried(told.append)
+        self.engine.observe_addresses_tried(reports.append)
         self.start()
-        assert told == []
+        assert reports == []
         self.agent.members = [*alone, *others]
         self.agent.wire.record("stream", rpc.StreamRecord("member-join", tuple(others)))
         self.turn()
-        assert told == [False]
-        self.engine.observe_addresses_tried(told.append)
-        assert told == [False, False]
+        assert reports == [False]
+        self.engine.observe_addresses_tried(reports.append)
+        assert reports == [False, False]
 
 
 class ChangeTests(EngineTestCase):

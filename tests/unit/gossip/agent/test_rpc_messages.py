@@ -81,8 +81,8 @@ class VectorTests(SynchronousTestCase):
             name = vector["name"].removeprefix("rpc ").partition(",")[0]
             if not vector["name"].endswith("agent to client") or name not in rpc.REPLIES:
                 continue
-            items, told = objects(vector), vector["decoded"]["objects"]
-            for position, (item, meaning) in enumerate(zip(items, told, strict=True)):
+            items, meanings = objects(vector), vector["decoded"]["objects"]
+            for position, (item, meaning) in enumerate(zip(items, meanings, strict=True)):
                 if "Error" in meaning and "Seq" in meaning:
                     header = rpc.decode(rpc.ResponseHeader, item)
                     assert header == rpc.ResponseHeader(meaning["Error"], meaning["Seq"])
