@@ -1,9 +1,8 @@
-"""Bearer tokens: which token each route requires, and who the client of a request is."""
+"""Bearer tokens: who the client of a request is, and whether it has the access level of the route."""
 
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from enum import Enum
 from typing import NamedTuple
 
 from twisted.logger import Logger
@@ -15,29 +14,12 @@ from onevalue.common.tokens import Right, Tokens, agree, digest_of
 from onevalue.store.authorization import Authorizer, Unauthorized
 from onevalue.store.journal.records import Action
 from onevalue.web.responses import ProblemError
+from onevalue.web.router import FLAGS_PREFIX, Level, Router, routed_path
 
 REALM = 'Bearer realm="onevalue"'
 
-_OPEN = (b"/healthz", b"/readyz")
-_PAGE = re.compile(rb"/(?:page/[^/]+)?")  # static files, without any data
-_NODES = re.compile(rb"/strict(?:/[^/]+)?|/peer/[^/]+|/notify(?:/[^/]+/[^/]+)?")  # signed with the cluster key instead
-_PRIVATE = re.compile(rb"/v1/(?:keys|tokens|backup)(?:/.*)?", re.DOTALL)  # only administrators may even read these
-_VALUE = re.compile(rb"/v1/(?:value|undo|dismiss|rollout(?:/[^/]+)?)|/set/[^/]+")  # the writer checks the scope
-_APPLIED = b"/v1/applied"  # a reader reports whether it could apply the value
-_HEARTBEAT = b"/v1/heartbeat"  # and whether it makes progress
-_PREVIEW = b"/v1/page/preview"  # computes a patch, and writes nothing
-_DRY_RUN = b"/v1/value/dry-run"
-FLAGS_PREFIX = b"/ofrep/"  # evaluates feature flags by POST, and writes nothing
 _API_KEY = b"X-API-Key"  # OFREP's alternative to a bearer token
 _BEARER = re.compile(rb"bearer +([!-~]+) *", re.IGNORECASE)  # RFC 9110, 11.1: the scheme is case-insensitive
-
-
-class Need(Enum):
-    """The token that a request requires, if the node has tokens."""
-
-    NOTHING = "nothing"
-    READ = "read"
-    WRITE = "write"
 
 
 class IssuedToken(NamedTuple):
@@ -101,7 +83,7 @@ class Access:
             ProblemError: 401 for an invalid token, even if anonymous reads are allowed.
         """
         if self.is_anonymous(request) and request.requestHeaders.hasHeader(b"Authorization"):
-            raise _unauthorized(Need.WRITE, sent_one=True)
+            raise _unauthorized(Right.WRITE, sent_one=True)
         return self.authorizer_of(request) if self.may_write(request) else None
 
     def scope_of(self, request: IRequest) -> Authorizer | None:
@@ -109,7 +91,7 @@ class Access:
         issued = None if self._tokens is None else self._issued.get(_digest_of(request))
         return issued and issued.authorizer
 
-    def __call__(self, request: IRequest) -> None:
+    def authorize(self, router: Router, request: IRequest) -> None:
         """Authorize a request.
 
         Raises:
@@ -118,8 +100,9 @@ class Access:
         if (tokens := self.tokens) is None:
             return
         path = routed_path(request)
-        need = need_of(request.method, path)
-        if need is Need.NOTHING or tokens.permits(None, Right(need.value)):
+        level = router.level_of(request.method, path)
+        need = Right.READ if level is Level.READ else Right.WRITE
+        if level is Level.OPEN or tokens.permits(None, need):
             return
         bearer = _bearer_of(request)
         if bearer is None and path.startswith(FLAGS_PREFIX):
@@ -128,9 +111,9 @@ class Access:
         if right is None:
             sent = request.requestHeaders.getRawHeaders(b"Authorization", [])
             raise _unauthorized(need, sent_one=bearer is not None or len(sent) > 1)
-        if not tokens.permits(right, Right(need.value)):
+        if not tokens.permits(right, need):
             raise self._forbidden(request, "this token is read-only; use a write token")
-        if need is Need.WRITE and not _VALUE.fullmatch(path) and self.authorizer_of(request) is not None:
+        if level is Level.ADMIN and self.authorizer_of(request) is not None:
             detail = "this token may only read and write the value; use a write token from the token file"
             raise self._forbidden(request, detail)
 
@@ -166,31 +149,6 @@ class Access:
         return all(agree(before, self.tokens, digest) for digest in (_digest_of(request), *map(digest_of, keys)))
 
 
-def need_of(method: bytes, path: bytes) -> Need:
-    """Return the kind of token that a request requires. Routes not listed here require a write token.
-
-    Args:
-        path: the path as the routes see it (`routed_path`).
-    """
-    if path in _OPEN or _NODES.fullmatch(path):
-        return Need.NOTHING
-    if method in (b"GET", b"HEAD") and _PAGE.fullmatch(path):
-        return Need.NOTHING
-    # /get reads with any method, as in the original Go program
-    if path in (b"/get", _APPLIED, _HEARTBEAT, _PREVIEW, _DRY_RUN) or path.startswith(FLAGS_PREFIX):
-        return Need.READ
-    if method in (b"GET", b"HEAD") and path == b"/metrics":
-        return Need.READ
-    if method in (b"GET", b"HEAD") and path.startswith(b"/v1/") and not _PRIVATE.fullmatch(path):
-        return Need.READ
-    return Need.WRITE
-
-
-def routed_path(request: IRequest) -> bytes:
-    """Return the path as Klein matches it: fully decoded, including `%2F`, with one leading slash."""
-    return b"/" + b"/".join(request.postpath).lstrip(b"/")
-
-
 def _bearer_of(request: IRequest) -> bytes | None:
     return _bearer_in(request.requestHeaders.getRawHeaders(b"Authorization", []))
 
@@ -206,7 +164,7 @@ def _digest_of(request: IRequest) -> bytes:
     return b"" if bearer is None else digest_of(bearer)
 
 
-def _unauthorized(need: Need, *, sent_one: bool) -> ProblemError:
+def _unauthorized(need: Right, *, sent_one: bool) -> ProblemError:
     """Return the 401 error. Its challenge has an error code only if the request had a token (RFC 6750, 3.1)."""
     if sent_one:
         detail = "unknown, expired or revoked token; ask an administrator for a new one"

@@ -2,9 +2,8 @@
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any
 
-from klein import Klein
 from twisted.internet.defer import Deferred, succeed
 
 from onevalue.common.metrics import ClientFigures
@@ -12,19 +11,13 @@ from onevalue.document.values import Value
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Served, Traffic
 from onevalue.web.openapi.schemas import Description
+from onevalue.web.router import Level, Route
 from onevalue.web.views.stale_switches import StaleSwitches
 from onevalue.web.watch import Watchers
 from onevalue.web.writes import Writes
 
 CallHandler = Callable[[bytes], Coroutine[Any, Any, bytes]]
 """Handles a call from another node and returns the response. May raise JournalError or NotReadyError."""
-
-
-class RouteGroup(Protocol):
-    """A group of HTTP routes."""
-
-    def add_to(self, app: Klein) -> None:
-        """Register the routes on `app`."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -37,6 +30,7 @@ class HttpParts:
     served: Served
     last_change: LastChangingWrite
     left_off: StaleSwitches
+    receive_call: Callable[..., Any]  # the handler of a `Route` that describes one of `Extension.calls`
     extensions: "Sequence[Extension]"
 
 
@@ -45,6 +39,7 @@ class Extension:
     """The routes and hooks of one feature. All fields are optional.
 
     Attributes:
+        reserved: see `Router`.
         warnings: returns the problems that a value would cause the feature's clients, without full stops. Never raises.
         calls: the handlers of signed calls from other nodes, by path.
         newest: waits until this node has the cluster's newest write, or raises NotReadyError.
@@ -55,7 +50,8 @@ class Extension:
             cannot be written, it still fires soon.
     """
 
-    routes: Callable[[Context, HttpParts], Sequence[RouteGroup]] = lambda *_: ()
+    routes: Callable[[Context, HttpParts], Sequence[Route]] = lambda *_: ()
+    reserved: Mapping[bytes, Level] = field(default_factory=dict)
     description: Callable[[], Description] = Description
     warnings: Callable[[Value], Sequence[str]] | None = None
     calls: Mapping[str, CallHandler] = field(default_factory=dict)

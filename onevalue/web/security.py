@@ -26,9 +26,9 @@ from twisted.web.resource import IResource, Resource
 
 from onevalue.common.addresses import LOOPBACK_CACHE_MAX, is_loopback
 from onevalue.common.logs import LimitedLog
-from onevalue.web.access import FLAGS_PREFIX, routed_path
 from onevalue.web.counters import Traffic
 from onevalue.web.responses import ProblemError, respond_problem
+from onevalue.web.router import FLAGS_PREFIX, routed_path
 
 Check = Callable[[IRequest], None]
 """Raises ProblemError to reject a request."""

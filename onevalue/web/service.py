@@ -1,12 +1,11 @@
-"""The node's HTTP service: its port, its server and the list of all routes.
+"""The node's HTTP service: its port and its server.
 
 Every request passes `security.Guard` before any route runs.
 """
 
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Sequence
+from functools import partial
 
-from klein import Klein
 from twisted.internet.address import IPv4Address, IPv6Address
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IAddress, IListeningPort, IReactorTime, IStreamServerEndpoint
@@ -16,25 +15,20 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 from onevalue.common.services import ListeningService, readable_address
 from onevalue.common.types import host_port
 from onevalue.web.access import Access
+from onevalue.web.api import core_routes
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Served, Traffic
 from onevalue.web.extension import Extension, HttpParts, calls_of
 from onevalue.web.openapi.document import OpenApiRoutes
 from onevalue.web.responses import ErrorLog, handle_errors
-from onevalue.web.routes.cluster import ClusterRoutes
-from onevalue.web.routes.conflicts import ConflictRoutes
+from onevalue.web.router import Level, Route, Router
 from onevalue.web.routes.feature_calls import FeatureCallRoutes
-from onevalue.web.routes.fleet import FleetRoutes
 from onevalue.web.routes.node_calls import CallRoutes
 from onevalue.web.routes.original import OriginalRoutes
-from onevalue.web.routes.status import StatusRoutes
-from onevalue.web.routes.undo import UndoRoutes
-from onevalue.web.routes.value import HistoryRoutes, ValueRoutes
 from onevalue.web.security import CorsResource, Guard, HostCheck, refuse_cross_site
 from onevalue.web.server.caching_connection import CachingChannel
 from onevalue.web.server.connection import LimitedChannel
 from onevalue.web.server.factory import CONNECTIONS_MAX, LimitedSite, callers_admitted
-from onevalue.web.server.request import LimitedRequest
 from onevalue.web.server.response_cache import ContactSample, ResponseCache
 from onevalue.web.views.stale_switches import StaleSwitches
 from onevalue.web.watch import WATCHERS_PERCENT_MAX, Watchers
@@ -42,9 +36,6 @@ from onevalue.web.writes import Writes
 
 STOP_GRACE_S = 1.0
 """The time that requests in progress get to finish when the service stops."""
-
-METHODS = frozenset(("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"))
-"""The methods of a route that does not list any."""
 
 
 class WebService(ListeningService):
@@ -91,11 +82,7 @@ class WebService(ListeningService):
 def make_site(
     reactor: IReactorTime, context: Context, extensions: Sequence[Extension], connections_max: int = CONNECTIONS_MAX
 ) -> LimitedSite:
-    """Build the server, without its port.
-
-    A new route goes into routes/ or into a feature. It also needs an OpenAPI operation, a section in docs/http.md and,
-    outside /v1, a rule in `access.need_of`. Tests report what is missing.
-    """
+    """Build the server, without its port."""
     # Cached responses depend on the value and on the last contact, so a change of either clears the cache.
     response_cache = ResponseCache(context.wall_clock)
     context.store.observe(lambda _: response_cache.clear())
@@ -116,6 +103,7 @@ def make_site(
     writes = Writes(context)
     last_change = LastChangingWrite(context.store, context.journal.contents.changed)
     left_off = StaleSwitches(context.clock, context.wall_clock, context.store, context.journal)
+    calls = FeatureCallRoutes(context.signer, context.clock, calls_of(extensions))
     http = HttpParts(
         watchers=watchers,
         writes=writes,
@@ -123,32 +111,25 @@ def make_site(
         served=served,
         last_change=last_change,
         left_off=left_off,
+        receive_call=calls.receive,
         extensions=extensions,
     )
-    app = Routes()
-    for routes in (
-        OriginalRoutes(context),
-        FeatureCallRoutes(context.signer, context.clock, calls_of(extensions)),
-        ValueRoutes(context, contact, watchers, writes, extensions),
-        HistoryRoutes(context.journal),
-        UndoRoutes(context.undo, context.store, context.writer, context.countdown, writes),
-        ConflictRoutes(context.store, context.writer, context.access),
-        watchers,
-        ClusterRoutes(context.clock, context.membership),
-        FleetRoutes(context),
-        StatusRoutes(context, extensions, contact, traffic, last_change, left_off),
-        OpenApiRoutes(context.version, context.value_size_max, extensions),
-    ):
-        routes.add_to(app)
+    routes: list[Route] = []
+    openapi = OpenApiRoutes(context.version, context.value_size_max, extensions, routes)
+    routes += core_routes(context, http, contact, openapi)
     for feature in extensions:
-        for group in feature.routes(context, http):
-            group.add_to(app)
+        routes += feature.routes(context, http)
         if feature.warnings is not None:
             writes.warning_checks.append(feature.warnings)
+    described = {route.path for route in routes}
+    routes += [Route(f"POST {path}", Level.OPEN, calls.receive) for path in calls.paths if path not in described]
+    app = Router(routes, {path: level for each in extensions for path, level in each.reserved.items()})
     handle_errors(app, context.store, error_log)
 
     host_check = HostCheck([context.name, *context.host_names])
-    guard = Guard(app.resource(), [host_check, context.access, refuse_cross_site], reactor, traffic)
+    guard = Guard(
+        app.resource(), [host_check, partial(context.access.authorize, app), refuse_cross_site], reactor, traffic
+    )
     sites = CorsResource(guard, context.cors_origins)
     site = LimitedSite(
         sites if context.cors_origins else guard,
@@ -184,9 +165,10 @@ def make_call_site(
 ) -> LimitedSite:
     """Build the server for calls from other nodes on the gossip port. It shares the response counters of `site`."""
     traffic = Traffic(connections_max=callers_admitted(site.traffic.connections_max))
-    app = Routes()
     features = FeatureCallRoutes(context.signer, context.clock, calls_of(extensions))
-    CallRoutes(context.signer, context.replicator, context.clock, OriginalRoutes(context), features).add_to(app)
+    calls = CallRoutes(context.signer, context.replicator, context.clock, OriginalRoutes(context), features)
+    handlers = {"/notify": calls.notify, **dict.fromkeys(features.paths, calls.call_feature)}
+    app = Router([Route(f"POST {path}", Level.OPEN, handler) for path, handler in handlers.items()])
     handle_errors(app, context.store, site.error_log)
     return LimitedSite(
         Guard(app.resource(), [HostCheck([]), refuse_cross_site], reactor, traffic),
@@ -200,47 +182,6 @@ def make_call_site(
         end_waiting=lambda: None,
         headers_for_sites=lambda _: {},
     )
-
-
-class Routes(Klein):
-    """A Klein app that rejects duplicate routes, and records each request's route for metrics."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.url_map.merge_slashes = False  # //get is 404, not a redirect to /get
-        self._rules: dict[str, str] = {}
-        self._handlers: dict[str, object] = {}
-        self._urls: set[str] = set()
-
-    def route(self, url: str, *args: Any, **kwargs: Any) -> Callable[[Any], Any]:
-        """Return a decorator that registers a handler at `url`, or raises ValueError if the route or name is taken.
-
-        Klein stores a handler under `endpoint`, or else the function's name, and would silently replace a duplicate.
-        """
-        register = super().route(url, *args, **kwargs)
-
-        def register_once(handler: Any) -> Any:
-            name = kwargs.get("endpoint", handler.__name__)
-            methods = kwargs.get("methods", METHODS)
-            is_new = url not in self._urls  # saves iter_rules() from sorting all rules again
-            self._urls.add(url)
-            for rule in () if is_new else self.url_map.iter_rules():
-                if rule.rule == url and not (rule.methods or METHODS).isdisjoint(methods):
-                    raise ValueError(f"two handlers are registered for {url}: {rule.endpoint!r} and {name!r}")
-            if self._handlers.setdefault(name, handler) != handler:
-                raise ValueError(f"two handlers are called {name!r}: give the one of {url} an `endpoint` of its own")
-            return register(handler)
-
-        return register_once
-
-    def execute_endpoint(self, endpoint: str, request: LimitedRequest, *args: Any, **kwargs: Any) -> Any:  # type: ignore[override]  # our requests
-        """Note the route, then call its handler. Klein calls this method for each request."""
-        rule = self._rules.get(endpoint)
-        if rule is None:
-            self._rules = {each.endpoint: each.rule for each in self.url_map.iter_rules()}
-            rule = self._rules[endpoint]
-        request.route = rule
-        return super().execute_endpoint(endpoint, request, *args, **kwargs)
 
 
 def _url(address: IAddress, *, encrypted: bool) -> str:

@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from typing import Any, TypeVar
 from urllib.parse import unquote
 
-from klein import Klein
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import LoopingCall
@@ -172,9 +171,6 @@ class Watchers:
         self._heartbeat_loop.clock = reactor
         store.observe(lambda _: self.notify())
         store.observe_explanations(lambda _: self.notify())
-
-    def add_to(self, app: Klein) -> None:
-        app.route("/v1/watch", methods=["GET"])(self.watch)
 
     def watch(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
         """Stream the current state, unless Last-Event-ID shows that the client has it, and then each change."""

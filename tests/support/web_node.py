@@ -33,6 +33,7 @@ from onevalue.store.journal.journal import Journal
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.web.access import Access
+from onevalue.web.router import Router
 from onevalue.web.server.connection import LimitedChannel
 from onevalue.web.server.factory import CONNECTIONS_MAX, LimitedSite
 from onevalue.web.service import WebService, make_site
@@ -226,6 +227,10 @@ class WebNode:
         self.fleet, self.health = parts.fleet, parts.health
         if serves:
             self.site = make_site(self.clock, self.context, self.features, connections_max)
+
+    @property
+    def router(self) -> Router:
+        return self.site.resource.resource._app
 
     def exchange_states(self, exchange: Exchange, _message: SyncMessage) -> Deferred[SyncMessage | None]:
         """Fail a sync with another node. Tests may replace this method."""

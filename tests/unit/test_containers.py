@@ -2,16 +2,14 @@
 
 import re
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 import yaml
-from klein.resource import KleinResource
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT
 from onevalue.node.config import FLAGD_PORT_DEFAULT, OPTIONS
 from onevalue.node.options import OF_THE_COMMAND
-from onevalue.web.security import Guard
 from tests.support.manifests import DAEMON_SET, DOCKERFILE, STATEFUL_SET, container_of, object_in
 from tests.support.web_node import WebNode
 
@@ -56,8 +54,7 @@ class ContainerTests(SynchronousTestCase):
 
     def test_probes_use_existing_routes(self) -> None:
         """Of the image and the pods."""
-        resource = cast("KleinResource", cast("Guard", WebNode().site.resource).resource)
-        routes = {rule.rule for rule in resource._app.url_map.iter_rules()}
+        routes = {route.path for route in WebNode().router.routes.values()}
         asked = [self.container[f"{kind}Probe"]["httpGet"] for kind in ("liveness", "readiness")]
         assert {each["port"] for each in asked} == {"http"}
         assert {*(each["path"] for each in asked), *re.findall(r":8080(/\w+)", DOCKERFILE)} <= routes

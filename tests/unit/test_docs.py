@@ -5,14 +5,11 @@ from dataclasses import fields
 from fractions import Fraction
 from importlib import import_module
 from pathlib import Path
-from typing import cast
 
-from klein.resource import KleinResource
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.gossip.settings import SerfSettings, SpreadSettings, SwimSettings
 from onevalue.node.config import OPTIONS
-from onevalue.web.security import Guard
 from tests.support.web_node import WebNode
 
 ROOT = Path(__file__).parents[2]
@@ -117,13 +114,12 @@ class RouteTests(SynchronousTestCase):
 
     def test_routes_and_rows_are_the_same(self) -> None:
         """Method and path of each; where there is GET, HEAD need not be named."""
-        found = []
-        resource = cast("KleinResource", cast("Guard", WebNode().site.resource).resource)
-        for rule in resource._app.url_map.iter_rules():
-            path = re.sub(r"<[^>]*>", "{}", rule.rule)
-            found += [(method, path) for method in sorted((rule.methods or {"any"}) - {"HEAD"})]
+        routes = WebNode().router.routes.values()
+        found = [("any" if each.any_method else each.method, re.sub(r"\{[^}]*\}", "{}", each.path)) for each in routes]
         listed = [(first, re.sub(r"\{[^}]*\}", "{}", second)) for first, second in rows(HTTP)]
-        assert sorted(found) == sorted(row for row in listed if row[1].startswith("/"))
+        assert sorted(found) == sorted(row for row in listed if row[1].startswith("/")), (
+            "give each route a row in docs/http.md"
+        )
 
 
 class OptionTests(SynchronousTestCase):

@@ -1,6 +1,6 @@
 """The audit feature within a node: the journal's hook, the route for clients and the call for other nodes."""
 
-from onevalue.features.audit.description import description
+from onevalue.features.audit.api import description, routes
 from onevalue.features.audit.log import AuditLog
 from onevalue.features.audit.messages import PATH
 from onevalue.features.audit.routes import AuditRoutes
@@ -17,5 +17,7 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
     parts.journal.hooks.append(log.append)
     trail = Trail(log, world, parts)
     return Feature(
-        routes=lambda context, _: [AuditRoutes(context, trail)], calls={PATH: trail.receive}, description=description
+        routes=lambda context, http: routes(AuditRoutes(context, trail), http),
+        calls={PATH: trail.receive},
+        description=description,
     )

@@ -1,6 +1,5 @@
 """GET /v1/audit."""
 
-from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.document.paths import PathError, path_of
@@ -22,9 +21,6 @@ class AuditRoutes:
         self._access = context.access
         self._trail = trail
         self._running = 0
-
-    def add_to(self, app: Klein) -> None:
-        app.route("/v1/audit", methods=["GET"])(self.audit)
 
     async def audit(self, request: IRequest) -> bytes:
         is_administrator = self._access.may_write(request) and self._access.authorizer_of(request) is None

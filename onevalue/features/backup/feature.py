@@ -4,7 +4,6 @@ import json
 import zlib
 from base64 import b64decode
 
-from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.document.values import TEXT_SIZE_MAX
@@ -21,26 +20,23 @@ from onevalue.store.state import State, context_of, state_from_json
 from onevalue.store.store import Condition
 from onevalue.store.write_options import WriteOptions
 from onevalue.web.openapi.components import CREDIT, answer
-from onevalue.web.openapi.document import operation
 from onevalue.web.openapi.schemas import FLAG, OBJECT, TEXT, Description, fields, listed, mapped, record
 from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, respond_json
+from onevalue.web.router import Level, Route
 from onevalue.web.write_request import with_client
 
 _FIELDS = {"cluster_name": TEXT, "state": TEXT, "tag": TEXT, "tokens": mapped(TEXT), "overwrite": FLAG, "dry_run": FLAG}
 
 
 def feature(_config: NodeConfig, _world: World, parts: Parts) -> Feature:
-    return Feature(routes=lambda *_: [BackupRoutes(parts)], description=_description)
+    description = Description(schemas={"RestoreRequest": fields({}, _FIELDS)})
+    return Feature(routes=lambda *_: _routes(BackupRoutes(parts)), description=lambda: description)
 
 
 class BackupRoutes:
     def __init__(self, parts: Parts) -> None:
         self._parts = parts
-
-    def add_to(self, app: Klein) -> None:
-        app.route("/v1/backup", methods=["GET"])(self.export_backup)
-        app.route("/v1/backup", methods=["POST"])(self.restore_backup)
 
     def export_backup(self, request: IRequest) -> bytes:
         parts, state = self._parts, self._parts.store.current
@@ -111,21 +107,28 @@ def _unpack(text: str, now: float) -> tuple[State, dict[str, float]]:
     return state, {timer_id(t): deadlines.get(timer_id(t), t.until) - now for t in context_of(state).timers}
 
 
-def _description() -> Description:
+def _routes(handlers: BackupRoutes) -> list[Route]:
     summary, export = "Internal: {} for `onevalue {}`; only for administrators", answer("the export", OBJECT)
     plan = answer("the effects of the restore", record({"notes": listed(TEXT)}))
-    return Description(
-        operations=[
-            operation("GET /v1/backup", "backUp", summary.format("export", "backup"), export, (403, 409, 503)),
-            operation(
-                "POST /v1/backup",
-                "restore",
-                summary.format("import", "restore"),
-                plan,
-                (409, 412, 422, 503, 504),
-                parameters=CREDIT,
-                body="RestoreRequest",
-            ),
-        ],
-        schemas={"RestoreRequest": fields({}, _FIELDS)},
-    )
+    return [
+        Route(
+            "GET /v1/backup",
+            Level.ADMIN,
+            handlers.export_backup,
+            "backUp",
+            summary.format("export", "backup"),
+            export,
+            (403, 409, 503),
+        ),
+        Route(
+            "POST /v1/backup",
+            Level.ADMIN,
+            handlers.restore_backup,
+            "restore",
+            summary.format("import", "restore"),
+            plan,
+            (409, 412, 422, 503, 504),
+            parameters=CREDIT,
+            body="RestoreRequest",
+        ),
+    ]

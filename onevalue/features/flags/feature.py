@@ -22,7 +22,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     if config.ofrep:
         from onevalue.features.flags.ofrep import Ofrep
 
-        built = replace(built, routes=lambda context, http: [Ofrep(context, http.watchers, health)])
+        built = replace(built, routes=lambda context, http: Ofrep(context, http.watchers, health).routes())
     if config.flagd is None and config.flags_file is None:
         return built
     gate = ExportGate(parts, has_peers=bool(join_targets(config, world)), join_timeout_s=config.join_timeout_s)

@@ -11,7 +11,6 @@ import json
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
-from klein import Klein
 from openfeature.evaluation_context import EvaluationContext
 from openfeature.exception import FlagNotFoundError, InvalidContextError, OpenFeatureError, ParseError
 from twisted.internet.defer import Deferred
@@ -27,6 +26,7 @@ from onevalue.web.event_stream import event
 from onevalue.web.last_change import LastChange
 from onevalue.web.requests import client_has
 from onevalue.web.responses import ProblemError, respond_json_bytes
+from onevalue.web.router import Level, Route
 from onevalue.web.server.request import LimitedRequest
 from onevalue.web.watch import Watchers
 
@@ -68,11 +68,15 @@ class Ofrep:
         self._export: Export | None = None
         self._flags: Mapping[str, Flag] = {}
 
-    def add_to(self, app: Klein) -> None:
-        app.route("/ofrep/v1/evaluate/flags", methods=["POST"])(self.evaluate_all)
-        app.route("/ofrep/v1/evaluate/flags/", methods=["POST"])(self.evaluate_all)
-        app.route("/ofrep/v1/evaluate/flags/<path:key>", methods=["POST"])(self.evaluate)
-        app.route(EVENTS, methods=["GET"], endpoint="ofrep_events")(self.watch)
+    def routes(self) -> list[Route]:
+        """Declare the routes. OFREP has its own OpenAPI description, so ours omits them."""
+        flags = "/ofrep/v1/evaluate/flags"
+        return [
+            Route(f"POST {flags}", Level.READ, self.evaluate_all, label=f"{flags}/"),
+            Route(f"POST {flags}/", Level.READ, self.evaluate_all),
+            Route(f"POST {flags}/{{key}}", Level.READ, self.evaluate, rule=f"{flags}/<path:key>"),
+            Route(f"GET {EVENTS}", Level.READ, self.watch),
+        ]
 
     def evaluate(self, request: LimitedRequest, key: str) -> bytes:
         """Evaluate one flag for the user in the request body."""

@@ -6,7 +6,6 @@ from functools import cached_property, partial
 from importlib import import_module
 from typing import TYPE_CHECKING, TypeVar
 
-from klein import Klein
 from twisted.internet.interfaces import IReactorThreads
 from twisted.internet.threads import deferToThreadPool
 from twisted.web.iweb import IRequest
@@ -29,9 +28,6 @@ class MetricsRoutes:
         self._context = context
         self._http = http
         self._arrivals = Arrivals(context.store, context.wall_clock)
-
-    def add_to(self, app: Klein) -> None:
-        app.route("/metrics", methods=["GET"])(self.metrics)
 
     async def metrics(self, request: IRequest) -> bytes:
         if EXPOSITION not in sys.modules:

@@ -4,7 +4,6 @@ import hashlib
 from dataclasses import dataclass
 from pathlib import Path
 
-from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.web.requests import client_has
@@ -49,10 +48,6 @@ class PageRoutes:
 
     def __init__(self) -> None:
         self._files: dict[str, File] | None = None
-
-    def add_to(self, app: Klein) -> None:
-        app.route("/", methods=["GET"])(self.index)
-        app.route("/page/<name>", methods=["GET"])(self.file)
 
     def index(self, request: IRequest) -> bytes:
         return self.file(request, INDEX)

@@ -5,7 +5,6 @@ from dataclasses import dataclass
 from functools import partial
 from math import inf
 
-from klein import Klein
 from twisted.internet.defer import DeferredLock
 from twisted.web.iweb import IRequest
 
@@ -55,10 +54,6 @@ class KeyRoutes:
         self._last_writes = LastWrites(context.clock, context.journal)
         self._lock = DeferredLock()
         self._cached: _Rows | None = None
-
-    def add_to(self, app: Klein) -> None:
-        app.route("/v1/page/keys", methods=["GET"])(self.list_rows)
-        app.route("/v1/page/preview", methods=["POST"])(self.preview)
 
     async def list_rows(self, request: IRequest) -> bytes:
         async with self._lock:

@@ -9,7 +9,6 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from klein import Klein
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.task import LoopingCall, deferLater
@@ -96,9 +95,6 @@ class LiveFeed:
         context.membership.observe_member_events(lambda event: self._add_event(event.kind, event.text))
         context.replicator.observe_ready(self._now_ready)
         context.journal.observe_problem(self._disk_changed)
-
-    def add_to(self, app: Klein) -> None:
-        app.route("/v1/live", methods=["GET"])(self.live)
 
     def live(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
         """Send the client's permissions and each topic's newest event, then new events until it disconnects."""

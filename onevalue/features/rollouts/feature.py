@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from onevalue.features.rollouts.description import description
+from onevalue.features.rollouts.api import description, routes
 from onevalue.features.rollouts.routes import RolloutRoutes
 from onevalue.features.rollouts.service import AutoRollback
 from onevalue.node.assembly import Parts
@@ -10,6 +10,7 @@ from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
 from onevalue.node.world import World
 from onevalue.store.store import Store
+from onevalue.web.router import Level
 
 HOSTS = "Number of hosts with a rollout's new value; 0 if there is no rollout."
 
@@ -19,7 +20,8 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
     rollback = AutoRollback(reactor=world.reactor, store=parts.store, writer=parts.writer, applied=parts.applied)
     return Feature(
         services=[rollback],
-        routes=lambda context, http: [RolloutRoutes(context, http.writes, world.wall_clock)],
+        routes=lambda context, http: routes(RolloutRoutes(context, http.writes, world.wall_clock)),
+        reserved={rb"/v1/rollout/[^/]+": Level.SCOPED_WRITE},
         status=partial(status, parts.store),
         gauges=lambda: {"onevalue_rollout_hosts": (HOSTS, len(hosts_of(parts.store) or ()))},
         description=description,

@@ -4,7 +4,6 @@ import re
 from collections.abc import Callable, Collection
 from functools import partial
 
-from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import LocalProtocolError
@@ -39,16 +38,6 @@ class RolloutRoutes:
         self._context = context
         self._writes = writes
         self._wall_clock = wall_clock
-
-    def add_to(self, app: Klein) -> None:
-        """Register the routes on `app`."""
-        app.route("/v1/rollout", methods=["PUT"])(self.begin_stage)
-        app.route("/v1/rollout/dry-run", methods=["PUT"])(self.dry_run_stage)
-        app.route("/v1/rollout", methods=["PATCH"])(self.add_hosts)
-        app.route("/v1/rollout", methods=["DELETE"])(self.roll_back)
-        app.route("/v1/rollout/promote", methods=["POST"])(self.promote)
-        app.route("/v1/rollout/hosts", methods=["POST"])(self.query_hosts)
-        app.route("/v1/applied", methods=["POST"])(self.applied)
 
     async def begin_stage(self, request: IRequest) -> bytes:
         """Begin a rollout stage: give the request's new value (`next`) to programs on the listed hosts (`on`)."""

@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from onevalue.features.tasks.description import description
+from onevalue.features.tasks.api import description, routes
 from onevalue.features.tasks.routes import TaskRoutes
 from onevalue.features.tasks.service import Tasks
 from onevalue.node.assembly import Parts
@@ -49,7 +49,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     parts.health.checks.append(service.problems)
     return Feature(
         services=[service],
-        routes=lambda *_: [TaskRoutes(service)],
+        routes=lambda *_: routes(TaskRoutes(service)),
         calls={PATH: service.receive},
         description=description,
     )

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 
-from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.common.voters import TASK_KEEP_MAX_S
@@ -11,19 +10,12 @@ from onevalue.features.tasks.service import Tasks
 from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, respond_json
 
-ROUTE = "/v1/tasks"
-
 
 class TaskRoutes:
     """GET and POST /v1/tasks."""
 
     def __init__(self, service: Tasks) -> None:
         self.service = service
-
-    def add_to(self, app: Klein) -> None:
-        """Register the routes on `app`."""
-        app.route(ROUTE, methods=["GET"])(self.list_tasks)
-        app.route(ROUTE, methods=["POST"])(self.ask_task)
 
     async def list_tasks(self, request: IRequest) -> bytes:
         """Respond with the last run of each task, newest first."""

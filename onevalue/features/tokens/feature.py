@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from onevalue.features.tokens.description import description
+from onevalue.features.tokens.api import description, routes
 from onevalue.features.tokens.health import TokenHealth
 from onevalue.features.tokens.registry import FEATURE, Registry
 from onevalue.features.tokens.routes import TokenRoutes
@@ -39,7 +39,7 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
     parts.health.digests.append(health.digests)
     return Feature(
         services=[registry, sync],
-        routes=lambda context, _: [TokenRoutes(context, registry, sync)],
+        routes=lambda context, http: routes(TokenRoutes(context, registry, sync), http),
         calls={PATH: sync.receive},
         description=description,
         export_tokens=registry.export,

@@ -5,7 +5,6 @@ import secrets
 from collections.abc import Mapping, Sequence
 from difflib import get_close_matches
 
-from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.common.members import KEYS_TAG
@@ -35,11 +34,6 @@ class TokenRoutes:
         self._context = context
         self._registry = registry
         self._sync = sync
-
-    def add_to(self, app: Klein) -> None:
-        app.route("/v1/tokens", methods=["GET"])(self.list_tokens)
-        app.route("/v1/tokens", methods=["POST"])(self.create_token)
-        app.route("/v1/tokens/<token_name>", methods=["DELETE"])(self.revoke_token)
 
     def list_tokens(self, request: IRequest) -> bytes:
         now = self._context.wall_clock()

@@ -18,15 +18,11 @@ from onevalue.store.store import Source
 Part: TypeAlias = dict[str, Any]
 """A piece of the description, as JSON."""
 
-Operation: TypeAlias = tuple[str, str, Part]
-"""An API operation: its method, path and OpenAPI description."""
-
 
 @dataclass(frozen=True, kw_only=True)
 class Description:
-    """What a feature adds to /v1/openapi.json: routes, named schemas, and optional fields of /v1/status."""
+    """What a feature adds to /v1/openapi.json: named schemas, and optional fields of /v1/status."""
 
-    operations: Sequence[Operation] = ()
     schemas: Part = field(default_factory=dict)
     status: Part = field(default_factory=dict)
 

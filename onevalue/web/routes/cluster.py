@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict
 
-from klein import Klein
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.web.iweb import IRequest
@@ -41,16 +40,6 @@ class ClusterRoutes:
     def __init__(self, clock: IReactorTime, membership: IMembership) -> None:
         self._clock = clock
         self._membership = membership
-
-    def add_to(self, app: Klein) -> None:
-        """Register the routes on `app`."""
-        app.route("/v1/members", methods=["GET"])(self.members)
-        app.route("/v1/targets", methods=["GET"])(self.targets)
-        app.route("/v1/query", methods=["POST"])(self.query)
-        app.route("/v1/event", methods=["POST"])(self.event)
-        app.route("/v1/force-leave", methods=["POST"])(self.force_leave)
-        app.route("/v1/keys", methods=["GET"])(self.list_keys)
-        app.route("/v1/keys/<action>", methods=["POST"])(self.change_keys)
 
     async def members(self, request: IRequest) -> bytes:
         """List the members, with the estimated round-trip time to each from this node or from `rtt_from`."""

@@ -2,7 +2,6 @@
 
 from dataclasses import replace
 
-from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import ConflictError
@@ -24,10 +23,6 @@ class ConflictRoutes:
         self._store = store
         self._writer = writer
         self._access = access
-
-    def add_to(self, app: Klein) -> None:
-        """Register the route on `app`."""
-        app.route("/v1/dismiss", methods=["POST"])(self.dismiss)
 
     async def dismiss(self, request: IRequest) -> bytes:
         """Dismiss the conflicts at or below a path, and respond with them. If there are none, write nothing."""

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 
-from klein import Klein
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
@@ -31,11 +30,6 @@ class FeatureCallRoutes:
         self._calls = calls
         self.paths = tuple({"/strict": None, **self._calls})
         self._refusals = LimitedLog(self._log, clock.seconds)
-
-    def add_to(self, app: Klein) -> None:
-        """Register the routes on `app`."""
-        for path in self.paths:
-            app.route(path, methods=["POST"], endpoint=path)(self.receive)
 
     async def receive(self, request: LimitedRequest) -> bytes:
         """Handle a call from another node. The handler responds only once its decision is on disk."""

@@ -1,6 +1,5 @@
 """GET /v1/fleet, the health of all hosts, and POST /v1/heartbeat, by which programs report theirs."""
 
-from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.common.host_counts import remote_host
@@ -21,10 +20,6 @@ RECEIPTS_PER_S = 1000
 class FleetRoutes:
     def __init__(self, context: Context) -> None:
         self._context = context
-
-    def add_to(self, app: Klein) -> None:
-        app.route("/v1/fleet", methods=["GET"])(self.fleet)
-        app.route("/v1/heartbeat", methods=["POST"])(self.heartbeat)
 
     async def fleet(self, request: IRequest) -> bytes:
         """Poll the hosts, and respond when all are in sync with this node or the wait is over."""

@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable
 from io import BytesIO
 from typing import Any
 
-from klein import Klein
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from twisted.web.iweb import IRequest
@@ -40,12 +39,6 @@ class CallRoutes:
         self._notify = original.notify
         self._features = features
         self._refusals = LimitedLog(self._log, clock.seconds)
-
-    def add_to(self, app: Klein) -> None:
-        """Register the routes on `app`."""
-        app.route("/notify", methods=["POST"])(self.notify)
-        for path in self._features.paths:
-            app.route(path, methods=["POST"], endpoint=path)(self.call_feature)
 
     async def notify(self, request: IRequest) -> bytes:
         """Exchange sync messages with another node."""

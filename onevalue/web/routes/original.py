@@ -4,7 +4,6 @@ As in the original, they accept any method and respond in text/plain. A malforme
 addition, OneValue nodes exchange states through `POST /notify`, which is signed if the cluster has a key.
 """
 
-from klein import Klein
 from twisted.logger import Logger
 from twisted.web.iweb import IRequest
 
@@ -34,13 +33,6 @@ class OriginalRoutes:
     def __init__(self, context: Context) -> None:
         self._context = context
         self._refusals = LimitedLog(self._log, context.clock.seconds)
-
-    def add_to(self, app: Klein) -> None:
-        """Register the routes on `app`."""
-        app.route("/get")(self.get_value)
-        app.route("/set/<new_value>")(self.set_value)
-        app.route("/notify/<value>/<generation>")(self.notify_original)
-        app.route("/notify", methods=["POST"])(self.notify)
 
     def get_value(self, request: IRequest) -> bytes:
         """Respond with the value as JSON."""

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from dataclasses import asdict
 
-from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.common.members import count_by_status
@@ -43,12 +42,6 @@ class StatusRoutes:
         self._traffic = traffic
         self._last_change = last_change
         self._stale_switches = left_off
-
-    def add_to(self, app: Klein) -> None:
-        """Register the routes on `app`."""
-        app.route("/v1/status", methods=["GET"])(self.status)
-        app.route("/healthz", methods=["GET"])(self.healthz)
-        app.route("/readyz", methods=["GET"])(self.readyz)
 
     async def status(self, request: IRequest) -> bytes:
         """Respond with the node's full status."""

@@ -2,7 +2,6 @@
 
 from functools import partial
 
-from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import ConflictError, JournalError
@@ -31,11 +30,6 @@ class UndoRoutes:
         self._writer = writer
         self._countdown = countdown
         self._writes = writes
-
-    def add_to(self, app: Klein) -> None:
-        """Register the routes on `app`."""
-        app.route("/v1/undo", methods=["GET"])(self.propose)
-        app.route("/v1/undo", methods=["POST"])(self.undo)
 
     async def propose(self, request: IRequest) -> bytes:
         """Preview an undo: respond with the resulting value, the effect on TTLs, and the states involved."""

@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-from klein import Klein
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IConsumer, IPushProducer
 from twisted.web.iweb import IRequest
@@ -63,15 +62,6 @@ class ValueRoutes:
         self._writes = writes
         self._contact = contact
         self._watchers = watchers
-
-    def add_to(self, app: Klein) -> None:
-        """Register the routes on `app`."""
-        app.route("/v1/value", methods=["GET"])(self.read_value)
-        app.route("/v1/value", methods=["PUT"])(self.write_value)
-        app.route("/v1/value", methods=["PATCH"])(self.patch_value)
-        # Not a parameter: a node of an earlier release would ignore that, and write.
-        app.route("/v1/value/dry-run", methods=["PUT", "PATCH"])(self.dry_run)
-        app.route("/v1/value.json", methods=["GET"])(self.read_bare_value)
 
     def read_value(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
         """Respond with the state, or 304 if the ETag matches. With `wait`, this is a long poll."""
@@ -261,10 +251,6 @@ class HistoryRoutes:
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
         self._responses = 0
-
-    def add_to(self, app: Klein) -> None:
-        """Register the route on `app`."""
-        app.route("/v1/history", methods=["GET"])(self.history)
 
     async def history(self, request: IRequest) -> bytes:
         """Send the newest accepted states, each with its source."""

@@ -35,7 +35,7 @@ class LimitedRequest(Request):
     content: BytesIO
     held_size = 0  # bytes of the body that count towards `site.bodies_size`
     cacheable = False  # see `response_cache.mark_cacheable`
-    route = UNROUTED  # set by `service.Routes`
+    route = UNROUTED  # set by `Router`
 
     def gotLength(self, _length: int | None) -> None:
         """Keep the body in memory. Twisted would open a temporary file if the length is unknown."""

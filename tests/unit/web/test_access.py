@@ -3,85 +3,28 @@
 import re
 from typing import cast
 
-from klein.resource import KleinResource
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.addresses import HttpAddress, http_at
 from onevalue.common.members import QueryResult
 from onevalue.common.tokens import Tokens, parse_tokens
-from onevalue.web.access import REALM, Access, Need, http_exposure, need_of
+from onevalue.web.access import REALM, Access, http_exposure
+from onevalue.web.router import Level, Route, Router
 from onevalue.web.security import Guard
-from tests.support.web_node import Response, WebNode
+from tests.support.golden import check_wording
+from tests.support.web_node import Response, WebNode, logged_errors
 
 WRITE, READ, WRONG = "write-token-of-tests", "read-token-of-tests+/=", "some-token-of-nobody"
 WRITE_ONLY, BOTH = parse_tokens(f"write {WRITE}"), parse_tokens(f"write {WRITE}\nread {READ}")
 OPEN_HTTP, CLOSED_HTTP = http_at("0.0.0.0", 8080), http_at("127.0.0.1", 8080)
 
-NEEDS: dict[tuple[str, str], Need] = {
-    ("any", "/get"): Need.READ,
-    ("any", "/set/<new_value>"): Need.WRITE,
-    ("any", "/notify/<value>/<generation>"): Need.NOTHING,
-    ("POST", "/notify"): Need.NOTHING,
-    ("POST", "/strict"): Need.NOTHING,
-    ("GET", "/v1/value"): Need.READ,
-    ("PUT", "/v1/value"): Need.WRITE,
-    ("PATCH", "/v1/value"): Need.WRITE,
-    ("GET", "/v1/value.json"): Need.READ,
-    ("GET", "/v1/undo"): Need.READ,
-    ("PUT", "/v1/rollout"): Need.WRITE,
-    ("PATCH", "/v1/rollout"): Need.WRITE,
-    ("DELETE", "/v1/rollout"): Need.WRITE,
-    ("POST", "/v1/rollout/promote"): Need.WRITE,
-    ("POST", "/v1/rollout/hosts"): Need.WRITE,
-    ("GET", "/v1/tokens"): Need.WRITE,
-    ("GET", "/v1/backup"): Need.WRITE,
-    ("POST", "/v1/backup"): Need.WRITE,
-    ("POST", "/v1/tokens"): Need.WRITE,
-    ("DELETE", "/v1/tokens/<token_name>"): Need.WRITE,
-    ("POST", "/peer/tokens"): Need.NOTHING,
-    ("POST", "/v1/applied"): Need.READ,
-    ("POST", "/v1/heartbeat"): Need.READ,
-    ("GET", "/v1/status"): Need.READ,
-    ("GET", "/v1/watch"): Need.READ,
-    ("GET", "/v1/live"): Need.READ,
-    ("GET", "/v1/page/keys"): Need.READ,
-    ("POST", "/v1/page/preview"): Need.READ,
-    ("PUT", "/v1/value/dry-run"): Need.READ,
-    ("PATCH", "/v1/value/dry-run"): Need.READ,
-    ("PUT", "/v1/rollout/dry-run"): Need.WRITE,
-    ("GET", "/"): Need.NOTHING,
-    ("GET", "/page/<name>"): Need.NOTHING,
-    ("GET", "/v1/history"): Need.READ,
-    ("GET", "/v1/audit"): Need.READ,
-    ("POST", "/peer/audit"): Need.NOTHING,
-    ("GET", "/v1/openapi.json"): Need.READ,
-    ("GET", "/v1/members"): Need.READ,
-    ("GET", "/v1/fleet"): Need.READ,
-    ("GET", "/v1/targets"): Need.READ,
-    ("POST", "/v1/query"): Need.WRITE,
-    ("POST", "/v1/dismiss"): Need.WRITE,
-    ("POST", "/v1/undo"): Need.WRITE,
-    ("POST", "/v1/event"): Need.WRITE,
-    ("POST", "/v1/force-leave"): Need.WRITE,
-    ("GET", "/v1/keys"): Need.WRITE,
-    ("POST", "/v1/keys/<action>"): Need.WRITE,
-    ("GET", "/metrics"): Need.READ,
-    ("GET", "/healthz"): Need.NOTHING,
-    ("GET", "/readyz"): Need.NOTHING,
+ROUTES = {
+    ("any" if each.any_method else each.method, each.klein_rule): each.level
+    for each in WebNode().router.routes.values()
 }
-"""The kind of token that each route needs. Add each new route here."""
 
 ANY_METHOD = ("GET", "HEAD", "POST", "PUT", "DELETE", "PATCH", "OPTIONS", "BREW")
-
-
-def routes(node: WebNode) -> list[tuple[str, str]]:
-    """Return the method ("any" if the route takes all) and the rule of each route."""
-    resource = cast("KleinResource", cast("Guard", node.site.resource).resource)
-    return [
-        (method, rule.rule)
-        for rule in resource._app.url_map.iter_rules()
-        for method in sorted((rule.methods or {"any"}) - {"HEAD"})
-    ]
 
 
 def with_tokens(tokens: Tokens | None) -> WebNode:
@@ -110,13 +53,33 @@ def ask(node: WebNode, method: str, path: str, *authorization: str) -> Response:
 class RouteTests(SynchronousTestCase):
     """Every route, by the token that it needs."""
 
-    def test_the_table_has_every_route(self) -> None:
-        """Find each route in NEEDS, and no other."""
-        assert sorted(routes(WebNode())) == sorted(NEEDS)
+    def test_access_is_as_recorded(self) -> None:
+        """Record every exception to: readers may GET, and only administrators may use other methods."""
+        routes = WebNode(options=("--ofrep", "--task-voters=n2")).router.routes.values()
+        unusual = [each for each in routes if each.level != (Level.READ if each.method == "GET" else Level.ADMIN)]
+        check_wording("\n".join(sorted(f"{each.level.name} {each.line}" for each in unusual)))
+
+    def test_an_undeclared_handler_never_runs(self) -> None:
+        node, calls = with_tokens(None), []
+        node.router.route("/v1/new")(lambda request: calls.append(request))  # noqa: PLW0108  # Klein needs a function
+        assert (ask(node, "GET", "/v1/new").status, calls) == (500, [])
+        assert len(logged_errors(self, KeyError)) == 1
+
+    def test_overlapping_routes_require_the_highest_level(self) -> None:
+        """Klein also routes `delete` as DELETE."""
+        declared = {"PUT /a/{x}": Level.READ, "PUT /a/b": Level.SCOPED_WRITE, "DELETE /a/{x}": Level.ADMIN}
+        router = Router([Route(line, level, path_of) for line, level in declared.items()])
+        requests = [(b"PUT", b"/a/c"), (b"PUT", b"/a/b"), (b"delete", b"/a/c")]
+        assert [router.level_of(*each) for each in requests] == [*declared.values()]
+
+    def test_two_handlers_for_one_route_are_refused(self) -> None:
+        for second in (Route("GET /a", Level.READ, path_of), Route("PUT /a", Level.READ, path_of, any_method=True)):
+            with pytest.raises(ValueError, match="/a has two handlers"):
+                Router([Route("GET /a", Level.READ, path_of), second])
 
     def test_each_route_asks_for_what_it_needs(self) -> None:
         """Answer 401 with a challenge without a token, and 403 if a token that only reads is used to write."""
-        for (method, rule), need in NEEDS.items():
+        for (method, rule), need in ROUTES.items():
             for each in ANY_METHOD if method == "any" else ((method, "HEAD") if method == "GET" else (method,)):
                 statuses, node = [], with_tokens(BOTH)
                 for authorization in ((), (f"Bearer {WRONG}",), (f"Bearer {READ}",), (f"Bearer {WRITE}",)):
@@ -128,29 +91,31 @@ class RouteTests(SynchronousTestCase):
                     403 if "/v1/keys" in rule else 200
                 )  # the routes of keys serve this host only, and the client is on another one
                 expected = {
-                    Need.NOTHING: [200, 200, 200, 200],
-                    Need.READ: [401, 401, 200, 200],
-                    Need.WRITE: [401, 401, 403, here],
+                    Level.OPEN: [200, 200, 200, 200],
+                    Level.READ: [401, 401, 200, 200],
+                    Level.SCOPED_WRITE: [401, 401, 403, 200],
+                    Level.ADMIN: [401, 401, 403, here],
                 }[need]
                 assert statuses == expected, (each, rule)
 
     def test_reads_are_open_where_no_token_is_to_read(self) -> None:
         """Let everybody read if no token is for reading, even with a wrong token. Refuse writes."""
-        for (method, rule), need in NEEDS.items():
+        for (method, rule), need in ROUTES.items():
             node = with_tokens(WRITE_ONLY)
             for authorization in ((), (f"Bearer {WRONG}",)):
                 response = ask(node, "GET" if method == "any" else method, path_of(rule), *authorization)
-                assert (response.status == 401) == (need is Need.WRITE), rule
+                assert (response.status == 401) == (need > Level.READ), rule
 
     def test_without_tokens_all_is_open(self) -> None:
         """Let every request pass if the node has no tokens."""
-        for method, rule in NEEDS:
+        for method, rule in ROUTES:
             response = ask(with_tokens(None), "GET" if method == "any" else method, path_of(rule))
             assert response.status not in {401, 421}, rule
             assert response.status != 403 or "/v1/keys" in rule, rule
 
     def test_an_unlisted_route_requires_a_write_token(self) -> None:
         """Ask for a token that may write on unknown paths, and for one that may read below /v1."""
+        level_of = WebNode().router.level_of
         for method in ANY_METHOD:
             for path in (
                 "/page",
@@ -165,13 +130,13 @@ class RouteTests(SynchronousTestCase):
                 "/notify/1",
                 "/notify/1/2/3",
             ):
-                assert need_of(method.encode(), path.encode()) is Need.WRITE, (method, path)
-            page = Need.NOTHING if method in {"GET", "HEAD"} else Need.WRITE
-            assert (need_of(method.encode(), b"/"), need_of(method.encode(), b"/page/x")) == (page, page)
-            expected = Need.READ if method in {"GET", "HEAD"} else Need.WRITE
+                assert level_of(method.encode(), path.encode()) is Level.ADMIN, (method, path)
+            page = Level.OPEN if method in {"GET", "HEAD"} else Level.ADMIN
+            assert (level_of(method.encode(), b"/"), level_of(method.encode(), b"/page/x")) == (page, page)
+            expected = Level.READ if method in {"GET", "HEAD"} else Level.ADMIN
             for path in ("/v1/new", "/v1/new/x", "/v1/keysmith"):
-                assert need_of(method.encode(), path.encode()) is expected, (method, path)
-            assert need_of(method.encode(), b"/v1/keys/new\n") is Need.WRITE
+                assert level_of(method.encode(), path.encode()) is expected, (method, path)
+            assert level_of(method.encode(), b"/v1/keys/new\n") is Level.ADMIN
 
     def test_no_spelling_of_a_path_gets_around_it(self) -> None:
         """Recognise a path that writes however it is escaped."""

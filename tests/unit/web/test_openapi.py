@@ -8,7 +8,6 @@ from typing import Any, cast
 import jsonschema_rs
 import schemathesis
 import urllib3  # noqa: F401  # schemathesis imports it lazily, and its import binds a socket
-from klein.resource import KleinResource
 from twisted.internet.defer import fail, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -22,7 +21,6 @@ from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Source
 from onevalue.web.openapi.components import REASONS
 from onevalue.web.responses import _STATUS
-from onevalue.web.security import Guard
 from onevalue.web.server.connection import REQUEST_TIME_MAX_S
 from tests.support.fakes import make_member
 from tests.support.web_node import Response, WebNode, logged_errors
@@ -106,7 +104,7 @@ class DocumentTests(SynchronousTestCase):
 
     def test_bounds_are_imported(self) -> None:
         """Find no number in these modules that another module defines."""
-        paths = [*WEB.glob("openapi/*.py"), *WEB.parent.glob("features/*/description.py")]
+        paths = [*WEB.glob("openapi/*.py"), WEB / "api.py", *WEB.parent.glob("features/*/api.py")]
         sources = [path.read_text(encoding="utf-8") for path in paths]
         assert sources
         numbers = [line for source in sources for line in re.findall(r"^[A-Z_]+ = [0-9].*", source, re.MULTILINE)]
@@ -116,15 +114,9 @@ class DocumentTests(SynchronousTestCase):
 class RouteTests(SynchronousTestCase):
     """The description against the routes."""
 
-    def test_each_route_is_described_and_the_other_way_round(self) -> None:
-        """Compare methods and paths. Routes that take any method are described with GET."""
-        routes = []
-        resource = cast("KleinResource", cast("Guard", WebNode().site.resource).resource)
-        for rule in resource._app.url_map.iter_rules():
-            path = re.sub(r"<[^>]*>", "{}", rule.rule)
-            routes += [f"{method} {path}" for method in sorted((rule.methods or {"GET"}) - {"HEAD"})]
-        described = [f"{method} {re.sub(r'{[^}]*}', '{}', path)}" for method, path, _ in operations()]
-        assert sorted(routes) == sorted(described)
+    def test_each_route_is_described(self) -> None:
+        described = [f"{method} {path}" for method, path, each in operations() if each["responses"]["200"]]
+        assert sorted(WebNode().router.routes) == sorted(described), "give the Route a name, summary and response"
 
     def test_each_error_that_is_raised_has_its_reason(self) -> None:
         """Find a description for each status in the source of the routes."""

@@ -1,7 +1,5 @@
 """The HTTP service: how it listens, and how it stops in bounded time."""
 
-from typing import Any
-
 import pytest
 from twisted.internet.address import IPv4Address, IPv6Address, UNIXAddress
 from twisted.internet.endpoints import TCP4ServerEndpoint
@@ -10,7 +8,7 @@ from twisted.internet.interfaces import IListeningPort
 from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.web.service import STOP_GRACE_S, Routes, WebService, _url
+from onevalue.web.service import STOP_GRACE_S, WebService, _url
 from tests.support.journals import SlowJournal
 from tests.support.web_node import WebNode, start_service
 
@@ -121,37 +119,3 @@ class ServiceTests(SynchronousTestCase):
         self.successResultOf(service.stopService())
         service.startService()
         assert node.get("/get").body == b"42"
-
-
-class RouteTests(SynchronousTestCase):
-    """The list of all routes, to which each option adds its own."""
-
-    def test_two_handlers_with_one_name_end_the_start(self) -> None:
-        """Klein would answer both routes by the second handler."""
-        app = Routes()
-        app.route("/a")(_answer)
-        app.route("/b")(_answer)
-        with pytest.raises(ValueError, match=r"two handlers are called '_answer': .* /c "):
-            app.route("/c")(_handler_called(_answer.__name__))
-        app.route("/c", endpoint="c")(_handler_called(_answer.__name__))
-
-    def test_two_handlers_for_one_route_end_the_start(self) -> None:
-        """Unless each has methods of its own."""
-        app = Routes()
-        app.route("/a", methods=["GET"])(_handler_called("get"))
-        app.route("/a", methods=["PUT"])(_handler_called("put"))
-        for methods in ({"methods": ["POST", "GET"]}, {}):
-            with pytest.raises(ValueError, match="two handlers are registered for /a: 'get' and 'other'"):
-                app.route("/a", **methods)(_handler_called("other"))
-
-
-def _answer(_: object) -> bytes:
-    return b""
-
-
-def _handler_called(name: str) -> Any:
-    def handler(_: object) -> bytes:
-        return b""
-
-    handler.__name__ = name
-    return handler

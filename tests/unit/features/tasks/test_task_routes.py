@@ -6,8 +6,9 @@ from typing import Any, cast
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.features.tasks.api import routes
 from onevalue.features.tasks.register import TASKS_MAX, Document, Run, TaskRequest, decide
-from onevalue.features.tasks.routes import ROUTE, TaskRoutes
+from onevalue.features.tasks.routes import TaskRoutes
 from onevalue.features.tasks.service import Tasks
 from onevalue.node.feature import Feature
 from tests.support.web_node import Response, WebNode
@@ -36,12 +37,12 @@ class TaskRouteTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.voter = OneVoter()
-        routes = TaskRoutes(cast("Tasks", self.voter))
-        self.node = WebNode(features=[Feature(routes=lambda *_: [routes])])
+        handlers = TaskRoutes(cast("Tasks", self.voter))
+        self.node = WebNode(features=[Feature(routes=lambda *_: routes(handlers))])
 
     def ask(self, **fields: object) -> Response:
         """Post a request."""
-        return self.node.request("POST", ROUTE, json.dumps(fields).encode(), {"Content-Type": "application/json"})
+        return self.node.request("POST", "/v1/tasks", json.dumps(fields).encode(), {"Content-Type": "application/json"})
 
     def refusal(self, **fields: object) -> str:
         """Return why a request is refused as malformed."""
@@ -62,7 +63,7 @@ class TaskRouteTests(SynchronousTestCase):
         """Of those that began in the same second, the names decide."""
         for name in ("b", "a"):
             self.ask(do="begin", name=name, run=RUN)
-        assert [each["name"] for each in self.node.get(ROUTE).json["tasks"]] == ["a", "b"]
+        assert [each["name"] for each in self.node.get("/v1/tasks").json["tasks"]] == ["a", "b"]
 
     def test_malformed_requests_are_refused(self) -> None:
         """The answer says what would do."""

@@ -1,14 +1,41 @@
-"""The OpenAPI description of the task routes."""
+"""The task routes, with their access levels and OpenAPI description."""
 
 from onevalue.common.voters import TASK_KEEP_MAX_S
 from onevalue.features.tasks.register import ACTIONS, NAME, RUN, STATUS_MAX
+from onevalue.features.tasks.routes import TaskRoutes
 from onevalue.web.openapi.components import answer
-from onevalue.web.openapi.document import operation
 from onevalue.web.openapi.schemas import COUNT, TEXT, Description, Part, fields, listed, number, record, ref, words
+from onevalue.web.router import Level, Route
+
+
+def routes(handlers: TaskRoutes) -> list[Route]:
+    return [
+        Route(
+            "GET /v1/tasks",
+            Level.READ,
+            handlers.list_tasks,
+            "listTasks",
+            "List the last run of each task, newest first",
+            answer("the tasks", record({"tasks": listed(ref("Task"))})),
+            (503,),
+        ),
+        Route(
+            "POST /v1/tasks",
+            Level.ADMIN,
+            handlers.ask_task,
+            "askTask",
+            "Begin a run of a task, send its heartbeat or result, forget the task, or query it",
+            answer(
+                "the task's last run, after the request",
+                record({"task": {"anyOf": [ref("Task"), {"type": "null"}]}}),
+            ),
+            (409, 503),
+            body="TaskRequest",
+        ),
+    ]
 
 
 def description() -> Description:
-    """Return the routes, with their request and response schemas."""
     name: Part = {**TEXT, "pattern": f"^{NAME.pattern}$"}
     run: Part = {**TEXT, "pattern": f"^{RUN.pattern}$"}
     run_or_none: Part = {**TEXT, "pattern": f"^({RUN.pattern})?$"}
@@ -16,26 +43,6 @@ def description() -> Description:
     keep: Part = {**number(1, TASK_KEEP_MAX_S), "description": "seconds to keep the task after it ends"}
     requires_run = {"if": record({"do": words(("begin", "live", "end"))}), "then": record({"run": run})}
     return Description(
-        operations=[
-            operation(
-                "GET /v1/tasks",
-                "listTasks",
-                "List the last run of each task, newest first",
-                answer("the tasks", record({"tasks": listed(ref("Task"))})),
-                (503,),
-            ),
-            operation(
-                "POST /v1/tasks",
-                "askTask",
-                "Begin a run of a task, send its heartbeat or result, forget the task, or query it",
-                answer(
-                    "the task's last run, after the request",
-                    record({"task": {"anyOf": [ref("Task"), {"type": "null"}]}}),
-                ),
-                (409, 503),
-                body="TaskRequest",
-            ),
-        ],
         schemas={
             "Task": record(
                 {

@@ -1,11 +1,12 @@
-"""The OpenAPI description of the audit routes."""
+"""The audit routes, with their access levels and OpenAPI description."""
 
 from onevalue.features.audit.coverage import Reason
 from onevalue.features.audit.messages import PATH
 from onevalue.features.audit.records import CURSOR, ID, LIMIT_DEFAULT, LIMIT_MAX, TIME_MAX_S, Event
+from onevalue.features.audit.routes import AuditRoutes
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
+from onevalue.web.extension import HttpParts
 from onevalue.web.openapi.components import PARAMETERS, answer
-from onevalue.web.openapi.document import operation
 from onevalue.web.openapi.schemas import (
     COUNT,
     OBJECT,
@@ -20,6 +21,7 @@ from onevalue.web.openapi.schemas import (
     ref,
     words,
 )
+from onevalue.web.router import Level, Route
 
 _TIME = number(0, TIME_MAX_S, "number")
 
@@ -35,7 +37,7 @@ _PARAMETERS = {
 }
 
 
-def description() -> Description:
+def routes(handlers: AuditRoutes, http: HttpParts) -> list[Route]:
     page = record(
         {
             "entries": listed(ref("AuditEntry")),
@@ -46,20 +48,36 @@ def description() -> Description:
         }
     )
     summary = "List the changes of each key on all hosts, newest first"
-    method, path, audit = operation("GET /v1/audit", "getAudit", summary, answer("a page of entries", page), (403, 503))
-    audit["parameters"] = [
+    filters = [
         {"name": name, "in": "query", "required": False, "description": text, "schema": schema}
         for name, (schema, text) in _PARAMETERS.items()
     ]
-    call = operation(
-        f"POST {PATH}",
-        "callAudit",
-        "Internal: read this node's own audit log",
-        answer("a page of the log", OBJECT),
-        (503,),
-        parameters=(NONCE_HEADER, SIGNATURE_HEADER),
-    )
-    return Description(operations=[(method, path, audit), call], schemas={"AuditEntry": _entry(), "AuditGap": _gap()})
+    return [
+        Route(
+            "GET /v1/audit",
+            Level.READ,
+            handlers.audit,
+            "getAudit",
+            summary,
+            answer("a page of entries", page),
+            (403, 503),
+            parameters=filters,
+        ),
+        Route(
+            f"POST {PATH}",
+            Level.OPEN,
+            http.receive_call,
+            "callAudit",
+            "Internal: read this node's own audit log",
+            answer("a page of the log", OBJECT),
+            (503,),
+            parameters=(NONCE_HEADER, SIGNATURE_HEADER),
+        ),
+    ]
+
+
+def description() -> Description:
+    return Description(schemas={"AuditEntry": _entry(), "AuditGap": _gap()})
 
 
 def _entry() -> Part:

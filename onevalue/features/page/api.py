@@ -1,9 +1,12 @@
-"""The OpenAPI description of the page's routes."""
+"""The page's routes, with their access levels and OpenAPI description."""
 
-from onevalue.features.page.key_routes import ACTIONS
+from onevalue.features.page.files import PageRoutes
+from onevalue.features.page.key_routes import ACTIONS, KeyRoutes
+from onevalue.features.page.live_feed import LiveFeed
 from onevalue.features.page.topics import NOTHING_WRONG
+from onevalue.web.context import Context
+from onevalue.web.extension import HttpParts
 from onevalue.web.openapi.components import answer, text_answer
-from onevalue.web.openapi.document import operation
 from onevalue.web.openapi.schemas import (
     COUNT,
     FLAG,
@@ -13,7 +16,6 @@ from onevalue.web.openapi.schemas import (
     SECONDS_OR_NULL,
     TEXT,
     Description,
-    Operation,
     Part,
     credit,
     fields,
@@ -28,6 +30,7 @@ from onevalue.web.openapi.schemas import (
     temporary,
     words,
 )
+from onevalue.web.router import Level, Route
 
 
 def description() -> Description:
@@ -35,13 +38,16 @@ def description() -> Description:
         {"path": {**TEXT, "pattern": r"^\.[a-z]+$"}, "action": words(ACTIONS)},
         dict.fromkeys(("text", "base", "user"), TEXT),
     )
-    return Description(operations=_operations(), schemas={**_events(), "KeyChange": change})
+    return Description(schemas={**_events(), "KeyChange": change})
 
 
-def _operations() -> list[Operation]:
+def routes(context: Context, http: HttpParts) -> list[Route]:
+    files, keys = PageRoutes(), KeyRoutes(context)
     return [
-        operation(
+        Route(
             "GET /v1/live",
+            Level.READ,
+            LiveFeed(context, http.watchers, http.left_off).live,
             "watchNode",
             "Watch the value, the hosts and their history, as the page at / does",
             answer(
@@ -57,20 +63,37 @@ def _operations() -> list[Operation]:
             ),
             (503,),
         ),
-        operation("GET /v1/page/keys", "listRows", "Internal: list the page's rows", answer("the rows", OBJECT)),
-        operation(
+        Route(
+            "GET /v1/page/keys",
+            Level.READ,
+            keys.list_rows,
+            "listRows",
+            "Internal: list the page's rows",
+            answer("the rows", OBJECT),
+        ),
+        Route(
             "POST /v1/page/preview",
+            Level.READ,
+            keys.preview,
             "previewChange",
             "Internal: preview a change of one key",
             answer("the merge patch and its effect", OBJECT),
             (409,),
             body="KeyChange",
         ),
-        operation(
-            "GET /", "showPage", "Show the live page", text_answer("HTML", "text/html"), parameters=("If-None-Match",)
+        Route(
+            "GET /",
+            Level.OPEN,
+            files.index,
+            "showPage",
+            "Show the live page",
+            text_answer("HTML", "text/html"),
+            parameters=("If-None-Match",),
         ),
-        operation(
+        Route(
             "GET /page/{name}",
+            Level.OPEN,
+            files.file,
             "readPageFile",
             "Read a file of the live page",
             text_answer("the file", "*/*"),

@@ -1,0 +1,127 @@
+"""The rollout routes, with their access levels and OpenAPI description."""
+
+from onevalue.features.rollouts.routes import ETAG, ID, RolloutRoutes
+from onevalue.web.openapi.components import CREDIT, answer
+from onevalue.web.openapi.schemas import (
+    FLAG,
+    GENERATION,
+    NAME,
+    OBJECT,
+    TEXT,
+    Description,
+    fields,
+    listed,
+    record,
+    ref,
+)
+from onevalue.web.router import Level, Route
+
+
+def routes(handlers: RolloutRoutes) -> list[Route]:
+    written = answer("the state that was written", ref("WrittenState"))
+    write_parameters = ("If-Match", "If-None-Match", "ack", "timeout", *CREDIT)
+    return [
+        Route(
+            "PUT /v1/rollout",
+            Level.SCOPED_WRITE,
+            handlers.begin_stage,
+            "beginStage",
+            "Start a rollout stage: the hosts in `on` read `next`, and all others read the old value",
+            written,
+            (409, 412, 422, 503, 504),
+            parameters=(*write_parameters, "force"),
+            body="Stage",
+        ),
+        Route(
+            "PUT /v1/rollout/dry-run",
+            Level.SCOPED_WRITE,
+            handlers.dry_run_stage,
+            "dryRunStage",
+            "Validate a PUT of /v1/rollout, and write nothing",
+            answer("the value that the stage's hosts would read", ref("DryRun")),
+            (409, 412, 422),
+            parameters=("If-Match", "If-None-Match", "force", *CREDIT),
+            body="Stage",
+        ),
+        Route(
+            "PATCH /v1/rollout",
+            Level.SCOPED_WRITE,
+            handlers.add_hosts,
+            "addRolloutHosts",
+            "Start the next stage of a rollout by adding hosts to it",
+            written,
+            (404, 409, 412, 503, 504),
+            parameters=write_parameters,
+            body="RolloutHosts",
+        ),
+        Route(
+            "POST /v1/rollout/promote",
+            Level.SCOPED_WRITE,
+            handlers.promote,
+            "promoteRollout",
+            "Finish a rollout: its new value becomes the value of all hosts",
+            written,
+            (404, 409, 412, 503, 504),
+            parameters=write_parameters,
+            body="RolloutId",
+        ),
+        Route(
+            "POST /v1/rollout/hosts",
+            Level.SCOPED_WRITE,
+            handlers.query_hosts,
+            "queryRolloutHosts",
+            "Query each member for its state and its programs' reports, as the query `onevalue` does",
+            answer("the replies", record({"answers": listed(record({"from": TEXT, "payload": TEXT}))})),
+            (503,),
+        ),
+        Route(
+            "DELETE /v1/rollout",
+            Level.SCOPED_WRITE,
+            handlers.roll_back,
+            "takeRolloutBack",
+            "Roll back a rollout: all hosts read the old value again",
+            written,
+            (404, 409, 412, 503, 504),
+            parameters=(*write_parameters, "id"),
+        ),
+        Route(
+            "POST /v1/applied",
+            Level.READ,
+            handlers.applied,
+            "reportApplied",
+            "Report whether a program on this host works with the value. If a rollout's new value fails, this"
+            " node rolls it back",
+            answer("the report as stored", ref("Report")),
+            body="Report",
+        ),
+    ]
+
+
+def description() -> Description:
+    rollout_id = {"type": "string", "pattern": ID, "description": "identifies the rollout; use a new one for each"}
+    hosts = listed(NAME, minItems=1, description="host names")
+    started = record({"time": {"type": "number"}, "generation": GENERATION, "origin": TEXT, "author": TEXT})
+    return Description(
+        schemas={
+            "Stage": fields(
+                {"on": hosts, "next": OBJECT},
+                {"id": rollout_id, "old": {**OBJECT, "description": "the value that `next` is based on; needs `id`"}},
+            ),
+            "RolloutHosts": fields({"id": rollout_id, "on": hosts}, {}),
+            "RolloutId": fields({"id": rollout_id}, {}),
+            "Report": fields(
+                {
+                    "etag": {"type": "string", "pattern": ETAG, "description": "the ETag of /v1/value.json"},
+                    "ok": {**FLAG, "description": "whether the program works with this value"},
+                },
+                {"reason": {**TEXT, "description": "the reason for a failure; truncated if long"}},
+            ),
+        },
+        status={
+            "rollout": record(
+                {"on": listed(NAME)},
+                {"id": rollout_id, "started": started},
+                description="the rollout in progress, and the hosts that have its new value",
+            ),
+        },
+    )

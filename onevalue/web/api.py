@@ -1,0 +1,319 @@
+"""The routes of every node, in the order of docs/http.md. A feature declares its own, in its api.py."""
+
+from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
+from onevalue.web.context import Context
+from onevalue.web.extension import HttpParts
+from onevalue.web.openapi.components import CREDIT, answer, text_answer
+from onevalue.web.openapi.document import OpenApiRoutes
+from onevalue.web.openapi.schemas import FLAG, OBJECT, SECONDS, TEXT, both, record, ref
+from onevalue.web.router import Level, Route
+from onevalue.web.routes.cluster import ClusterRoutes
+from onevalue.web.routes.conflicts import ConflictRoutes
+from onevalue.web.routes.fleet import FleetRoutes
+from onevalue.web.routes.original import OriginalRoutes
+from onevalue.web.routes.status import StatusRoutes
+from onevalue.web.routes.undo import UndoRoutes
+from onevalue.web.routes.value import HistoryRoutes, ValueRoutes
+from onevalue.web.server.response_cache import ContactSample
+
+
+def core_routes(context: Context, http: HttpParts, contact: ContactSample, openapi: OpenApiRoutes) -> list[Route]:
+    original, fleet = OriginalRoutes(context), FleetRoutes(context)
+    value = ValueRoutes(context, contact, http.watchers, http.writes, http.extensions)
+    undo = UndoRoutes(context.undo, context.store, context.writer, context.countdown, http.writes)
+    cluster = ClusterRoutes(context.clock, context.membership)
+    status = StatusRoutes(context, http.extensions, contact, http.traffic, http.last_change, http.left_off)
+    refused, late = (
+        answer(why, ref("KeysProblem"), "application/problem+json")
+        for why in ("a member refused, or has failed and would miss the change", "some members did not reply in time")
+    )
+    keys, keys_failed = answer("the members' replies", ref("KeysResult")), {409: refused, 504: late}
+    return [
+        Route(
+            "GET /get",
+            Level.READ,
+            original.get_value,
+            "getValue",
+            "Read the value as JSON",
+            text_answer("the value"),
+            any_method=True,
+        ),
+        Route(
+            "GET /set/{newVal}",
+            Level.SCOPED_WRITE,
+            original.set_value,
+            "setValue",
+            "Write an integer; the response echoes it once it is on disk",
+            text_answer("the value that was written"),
+            (403, 404, 409, 413, 422, 503, 504),
+            parameters=CREDIT,
+            rule="/set/<new_value>",
+            any_method=True,
+        ),
+        Route(
+            "GET /notify/{curVal}/{curGeneration}",
+            Level.OPEN,
+            original.notify_original,
+            "pushValue",
+            "Push a state, as the original Go program does",
+            answer("this node's state, and whether the push changed it", ref("Pushed")),
+            (403, 404),
+            parameters=("notifier",),
+            rule="/notify/<value>/<generation>",
+            any_method=True,
+        ),
+        Route(
+            "POST /notify",
+            Level.OPEN,
+            original.notify,
+            "exchangeStates",
+            "Exchange states with another node",
+            answer("the state of this node", ref("StatementAnswer")),
+            parameters=("notifier", NONCE_HEADER, SIGNATURE_HEADER),
+            body="Statement",
+        ),
+        Route(
+            "POST /strict",
+            Level.OPEN,
+            http.receive_call,
+            "decide",
+            "Run a consensus step of a strict cluster with another node",
+            answer("this node's vote", OBJECT),
+            (404, 503),
+            parameters=(NONCE_HEADER, SIGNATURE_HEADER),
+            body="StrictCall",
+        ),
+        Route(
+            "GET /v1/value",
+            Level.READ,
+            value.read_value,
+            "readValue",
+            "Read the state: the value, its generation, where and when it was written",
+            answer("the state", ref("HeldState")),
+            (409, 503, 504),
+            parameters=("If-Match", "If-None-Match", "wait", "min_generation", "max_stale", "consistent"),
+        ),
+        Route(
+            "PUT /v1/value",
+            Level.SCOPED_WRITE,
+            value.write_value,
+            "writeValue",
+            "Write the value; responds once it is on disk on this node, or on as many as `ack` requires",
+            answer("the state that was written", ref("WrittenState")),
+            (409, 412, 422, 503, 504),
+            parameters=("If-Match", "If-None-Match", "ack", "timeout", "force", "for", *CREDIT),
+            body="Value",
+        ),
+        Route(
+            "PATCH /v1/value",
+            Level.SCOPED_WRITE,
+            value.patch_value,
+            "patchValue",
+            "Change keys with a JSON Merge Patch (RFC 7396); null removes a key",
+            answer("the state that was written", ref("WrittenState")),
+            (409, 412, 422, 503, 504),
+            parameters=("If-Match", "If-None-Match", "ack", "timeout", "force", "for", *CREDIT),
+            body="Patch",
+        ),
+        *(  # not a parameter: a node of an earlier release would ignore that, and write
+            Route(
+                f"{method} /v1/value/dry-run",
+                Level.READ,
+                value.dry_run,
+                f"dryRun{body}",
+                f"Validate a {method} of /v1/value, and write nothing",
+                answer("the value that the write would produce", ref("DryRun")),
+                (409, 412, 422),
+                parameters=("If-Match", "If-None-Match", "force", "for", *CREDIT),
+                body=body,
+            )
+            for method, body in (("PUT", "Value"), ("PATCH", "Patch"))
+        ),
+        Route(
+            "GET /v1/value.json",
+            Level.READ,
+            value.read_bare_value,
+            "readBareValue",
+            "Read the bare value, or one key. The ETag depends only on the content, not on the generation",
+            answer("the value", ref("Value")),
+            (404,),
+            parameters=("pointer", "If-Match", "If-None-Match"),
+        ),
+        Route(
+            "GET /v1/undo",
+            Level.READ,
+            undo.propose,
+            "proposeUndo",
+            "Preview the undo of a write",
+            answer("the value to write, and where it comes from", ref("Undo")),
+            (404, 409, 503),
+            parameters=("tag",),
+        ),
+        Route(
+            "POST /v1/undo",
+            Level.SCOPED_WRITE,
+            undo.undo,
+            "undo",
+            "Undo a write, and recreate the TTLs that it ended. Send the tag of the preview's `current` in If-Match",
+            answer("the state that was written", ref("WrittenState")),
+            (404, 409, 412, 503, 504),
+            parameters=("If-Match", "ack", "timeout", *CREDIT),
+            body="UndoRequest",
+        ),
+        Route(
+            "POST /v1/dismiss",
+            Level.SCOPED_WRITE,
+            ConflictRoutes(context.store, context.writer, context.access).dismiss,
+            "dismissConflicts",
+            "Dismiss the conflicts of a key, or all of them, on every host",
+            answer("what was dismissed", ref("Dismissed")),
+            (409, 503, 504),
+            parameters=CREDIT,
+            body="Dismissal",
+        ),
+        Route(
+            "GET /v1/watch",
+            Level.READ,
+            http.watchers.watch,
+            "watchValue",
+            "Watch the value: the state, then each change, as server-sent events",
+            answer(
+                "events: `id` is the tag, `data` the state",
+                {**TEXT, "x-events": {"message": both(ref("NodeState"), {}, {"founded": SECONDS}), "rebuilt": OBJECT}},
+                "text/event-stream",
+            ),
+            (503,),
+            parameters=("Last-Event-ID", "OneValue-Held", "files", "local"),
+        ),
+        Route(
+            "GET /v1/history",
+            Level.READ,
+            HistoryRoutes(context.journal).history,
+            "readHistory",
+            "List the states that this node has accepted, newest first",
+            answer("the newest states", ref("History")),
+            (503,),
+            parameters=("limit",),
+        ),
+        Route(
+            "GET /v1/members",
+            Level.READ,
+            cluster.members,
+            "listMembers",
+            "List the members, with round trips",
+            answer("the members, by name", ref("Members")),
+            (404,),
+            parameters=("rtt_from",),
+        ),
+        Route(
+            "GET /v1/fleet",
+            Level.READ,
+            fleet.fleet,
+            "tellFleet",
+            "Poll all hosts, and report the fleet's health",
+            answer("the hosts, unhealthy ones first", ref("Fleet")),
+            parameters=("within", "programs"),
+        ),
+        Route(
+            "POST /v1/heartbeat",
+            Level.READ,
+            fleet.heartbeat,
+            "reportHeartbeat",
+            "Confirm the state that a stream delivered (`tag`), or report a watcher's progress (`program`, `state`)",
+            answer("an object; after a receipt, `pause_s` is the time to wait before the next", OBJECT),
+            (409,),
+            body="Heartbeat",
+        ),
+        Route(
+            "GET /v1/targets",
+            Level.READ,
+            cluster.targets,
+            "listTargets",
+            "List the nodes as targets for Prometheus (http_sd_configs)",
+            answer("the nodes, also failed ones", ref("Targets")),
+        ),
+        Route(
+            "POST /v1/query",
+            Level.ADMIN,
+            cluster.query,
+            "query",
+            "Send a query to the members; responds when all have replied, or on timeout",
+            answer("the replies", ref("QueryResult")),
+            (503,),
+            body="Query",
+        ),
+        Route(
+            "POST /v1/event",
+            Level.ADMIN,
+            cluster.event,
+            "sendEvent",
+            "Send a user event to all members",
+            answer("the event has been sent", record({"sent": TEXT})),
+            body="Event",
+        ),
+        Route(
+            "POST /v1/force-leave",
+            Level.ADMIN,
+            cluster.force_leave,
+            "forceLeave",
+            "Mark a failed member as left; with `prune`, forget it",
+            answer("the members have been informed", record({"name": TEXT, "prune": FLAG})),
+            (404, 409),
+            body="ForceLeave",
+        ),
+        Route(
+            "GET /v1/keys",
+            Level.ADMIN,
+            cluster.list_keys,
+            "listKeys",
+            "List the fingerprints of the members' keys; only for clients on this host",
+            keys,
+            (403, 503),
+            others=keys_failed,
+        ),
+        Route(
+            "POST /v1/keys/{action}",
+            Level.ADMIN,
+            cluster.change_keys,
+            "changeKeys",
+            "Install, use or remove a key on all members; only for clients on this host",
+            keys,
+            (404, 503),
+            body="Key",
+            others=keys_failed,
+        ),
+        Route(
+            "GET /v1/status",
+            Level.READ,
+            status.status,
+            "readStatus",
+            "Describe this node",
+            answer("its status", ref("Status")),
+        ),
+        Route(
+            "GET /v1/openapi.json",
+            Level.READ,
+            openapi.describe,
+            "describe",
+            "Read this description",
+            answer("OpenAPI 3.1", record({"openapi": {"const": "3.1.0"}})),
+            parameters=("If-None-Match",),
+        ),
+        Route(
+            "GET /healthz",
+            Level.OPEN,
+            status.healthz,
+            "checkHealth",
+            "Check that the process is alive",
+            text_answer("ok"),
+        ),
+        Route(
+            "GET /readyz",
+            Level.OPEN,
+            status.readyz,
+            "checkReadiness",
+            "Check that this node is ready; the response mentions disk problems",
+            text_answer("ready"),
+            others={503: text_answer("catching up, or stopping")},
+        ),
+    ]
