@@ -6,6 +6,7 @@ import stat
 import tempfile
 import threading
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -34,7 +35,6 @@ from onevalue.replication.sync_messages import Exchange
 from onevalue.store.journal.records import Peer
 from onevalue.store.store import Source
 from onevalue.tap import makeService
-from onevalue.web.access import Access
 from onevalue.web.service import WebService
 from tests.integration.store.test_journal import Steps
 from tests.support.fakes import make_member
@@ -235,7 +235,11 @@ class WholeNodeTests(WholeNodeTestCase):
         path.write_text("write token-of-sixteen\nread token-of-seventeen\n")
         path.chmod(0o600)
         node = self.start("n", f"--token-file={path}", host="127.0.0.1")
-        [access] = [each for each in self.part(node, WebService)._site.resource._checks if isinstance(each, Access)]
+        [access] = [
+            each.func.__self__
+            for each in self.part(node, WebService)._site.resource._checks
+            if isinstance(each, partial)
+        ]
         before = access.tokens
         assert str(before) == "1 write and 1 read"
         path.write_text("write token-of-sixteen\nnonsense")
