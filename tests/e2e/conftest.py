@@ -11,6 +11,7 @@ import pytest_twisted
 from tests.support.every_option import OF_AGENTS
 from tests.support.harness import SERF, Sandbox
 from tests.support.namespaces import Network, why_not
+from tests.support.releases import RELEASES, code_of
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import started
 
@@ -79,3 +80,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if item.get_closest_marker("interop"):
             item.add_marker(pytest.mark.skip(reason="no `serf` on this machine: install Debian's package serf"))
+
+
+@pytest.fixture(params=RELEASES)
+def before(request: pytest.FixtureRequest) -> str:
+    """Return a directory with the code of an earlier release."""
+    return code_of(str(request.param))

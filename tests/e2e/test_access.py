@@ -1,35 +1,20 @@
 """Tokens, TLS and the names of a host, among real processes."""
 
 from collections.abc import Sequence
-from pathlib import Path
-from typing import Any
 
 import pytest
-import treq
-from twisted.internet.ssl import Certificate
-from twisted.web.client import Agent, BrowserLikePolicyForHTTPS, HTTPConnectionPool
 
 from onevalue import Nodes
-from tests.e2e.test_encryption import key_file, new_key
 from tests.support.certificates import Authority, Pair
-from tests.support.harness import HTTP_PORT, Answer, Node, Sandbox, free_address, run_twistd
+from tests.support.harness import HTTP_PORT, Node, Sandbox, free_address, run_twistd
 from tests.support.raw import connect, exchange
-from tests.support.waiting import PATIENCE, ensure_deferred, eventually, reactor
-
-WRITE, READ, OTHER = "write-token-of-tests", "read-token-of-tests", "another-token-of-tests"
+from tests.support.secured_processes import OTHER, READ, WRITE, key_file, new_key, tls_node, token_file
+from tests.support.waiting import ensure_deferred, eventually
 
 
 def bearer(token: str) -> dict[str, str]:
     """Return the header that sends a token."""
     return {"Authorization": f"Bearer {token}"}
-
-
-def token_file(sandbox: Sandbox, *lines: str) -> Path:
-    """Write a file for `--token-file`."""
-    path = sandbox.folder / "tokens"
-    path.write_text("".join(f"{line}\n" for line in lines))
-    path.chmod(0o600)
-    return path
 
 
 async def shown(node: Node, words: str) -> None:
@@ -172,38 +157,6 @@ async def test_a_page_that_rebinds_its_name_is_misdirected(sandbox: Sandbox) -> 
         answer = await exchange(node.host, HTTP_PORT, line.encode())
         assert answer.startswith(f"HTTP/1.1 {status} ".encode()), (host, answer)
         assert (b"--host-names" in answer) == (status == 421)
-
-
-class TlsNode(Node):
-    """A node that serves HTTPS on port 8443."""
-
-    authority: Authority
-
-    @property
-    def url(self) -> str:
-        """Of its HTTP service."""
-        return f"https://{self.host}:8443"
-
-    async def call(self, method: str, path: str, **keywords: Any) -> Answer:
-        """One HTTP request, by a client that trusts the authority."""
-        root = Certificate.loadPEM(self.authority.file.read_bytes())
-        pool = HTTPConnectionPool(reactor, persistent=False)
-        agent = Agent(reactor, BrowserLikePolicyForHTTPS(root), connectTimeout=5 * PATIENCE, pool=pool)
-        response = await treq.request(method, self.url + path, agent=agent, timeout=5 * PATIENCE, **keywords)
-        return Answer(response.code, await treq.content(response), response.headers)
-
-
-def tls_node(
-    sandbox: Sandbox, authority: Authority, name: str, pair_for: str | None = None, **keywords: Any
-) -> TlsNode:
-    """Return a node with a certificate of this authority, for its own address unless `pair_for` is another."""
-    host = free_address()
-    pair = authority.pair(name, pair_for or host)
-    options = ["--http", pair.endpoint(host, 8443), *keywords.pop("options", [])]
-    node = TlsNode(name, host, sandbox.folder, options=options, without=sandbox.without, **keywords)
-    node.authority = authority
-    sandbox.nodes.append(node)
-    return node
 
 
 @pytest.mark.without("key-file")  # with a key nodes call each other at the port of gossip, without TLS

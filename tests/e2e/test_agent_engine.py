@@ -2,14 +2,13 @@
 
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 
 import pytest
 
 from onevalue import __version__
 from onevalue.common.members import CLUSTER_TAG, KEYS_TAG, VERSION_TAG
-from tests.support.every_option import BESIDE_AGENT, OF_AGENTS
-from tests.support.harness import HTTP_PORT, Node, Sandbox, SerfAgent
+from tests.support.agent_sidecar import Beside
+from tests.support.harness import HTTP_PORT, Node, Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 pytestmark = pytest.mark.interop
@@ -17,26 +16,6 @@ pytestmark = pytest.mark.interop
 
 NO_ANTI_ENTROPY = ("--broadcast-interval", "3600")
 """What spreads within a test has spread by events."""
-
-
-@dataclass
-class Beside(Node):
-    """A node beside an agent of its name and address."""
-
-    agent: SerfAgent = field(init=False, repr=False)
-    without: Sequence[str] = (*BESIDE_AGENT, *OF_AGENTS)
-
-    def command(self) -> list[str]:
-        """As a user types it."""
-        words = super().command()
-        at = words.index("--advertise")
-        there = ["--engine", "agent", "--agent", self.host, "--http", f"tcp:{HTTP_PORT}:interface={self.host}"]
-        return [*words[:at], *there, *words[at + 2 :]]
-
-    async def engine(self) -> dict[str, object]:
-        """Return the status of the engine."""
-        found: dict[str, object] = (await self.call("GET", "/v1/status")).json()["engine"]
-        return found
 
 
 async def beside(sandbox: Sandbox, name: str, *join: str, options: Sequence[str] = ()) -> Beside:

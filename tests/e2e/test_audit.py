@@ -7,11 +7,11 @@ from base64 import b64encode
 import pytest
 from twisted.internet.defer import Deferred, gatherResults
 
-from tests.e2e.test_page_below_a_path import KINDS_OF_UPSTREAMS, NGINX
 from tests.support.command_process import printed, run
 from tests.support.harness import Node, Sandbox, free_address, request
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
+from tests.support.proxies import KINDS_OF_UPSTREAMS, NGINX
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
 

@@ -6,21 +6,11 @@ from typing import Any
 import pytest
 from twisted.internet.defer import gatherResults
 
-from tests.support.harness import Node, Sandbox, free_address
+from tests.support.convergence import all_hold_one_state
+from tests.support.harness import Sandbox, free_address
 from tests.support.waiting import at_once, ensure_deferred, eventually, started
 
 CONCURRENT_ROUNDS = 15
-
-
-async def all_hold_one_state(nodes: list[Node], within_s: float) -> Any:
-    """Wait until all nodes show the same state tag, and return it."""
-
-    async def check() -> Any:
-        tags = {(await node.call("GET", "/v1/value")).header("ETag") for node in nodes}
-        assert len(tags) == 1, tags
-        return tags.pop()
-
-    return await eventually(check, within_s, "all nodes hold one state")
 
 
 @ensure_deferred

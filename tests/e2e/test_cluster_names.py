@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.e2e.test_agent_engine import Beside
+from tests.support.agent_sidecar import Beside
 from tests.support.command_process import run
 from tests.support.harness import Node, Sandbox, free_address
 from tests.support.releases import code_of

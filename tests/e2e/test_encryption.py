@@ -2,7 +2,6 @@
 
 import base64
 import json
-import os
 import stat
 from collections.abc import Sequence
 from typing import Any
@@ -11,23 +10,11 @@ import pytest
 
 from onevalue.common.key_text import fingerprint
 from tests.support.harness import Node, Sandbox, SerfAgent, free_address, request
+from tests.support.secured_processes import key_file, new_key
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 KEEP_NO_KEYRING = "-keyring-file="
 Member = Node | SerfAgent
-
-
-def new_key() -> str:
-    """As `serf keygen` prints it."""
-    return base64.b64encode(os.urandom(32)).decode()
-
-
-def key_file(sandbox: Sandbox, *keys: str, mode: int = 0o600) -> str:
-    """Write a file for `--key-file`."""
-    path = sandbox.folder / "keys"
-    path.write_text("".join(f"{key}\n" for key in keys))
-    path.chmod(mode)
-    return str(path)
 
 
 def kept_keyring(sandbox: Sandbox, name: str) -> tuple[list[str], int]:

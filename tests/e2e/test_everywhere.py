@@ -11,14 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.test_access import tls_node, token_file
-from tests.e2e.test_feature_flags import require_package
 from tests.support.certificates import Authority
 from tests.support.command_process import ROOT, run
 from tests.support.harness import Node, Sandbox
-from tests.support.npm import node_modules
+from tests.support.npm import node_modules, require_package
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
+from tests.support.secured_processes import tls_node, token_file
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import at_once, ensure_deferred, eventually
 

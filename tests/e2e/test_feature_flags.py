@@ -8,7 +8,6 @@ import json
 import os
 import shlex
 import sys
-from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -16,7 +15,7 @@ import pytest
 from tests.support.browser import CHROMEDRIVER, CHROMIUM, Browser
 from tests.support.command_process import run
 from tests.support.harness import Node, Sandbox, free_address
-from tests.support.npm import node_modules
+from tests.support.npm import node_modules, require_package
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
 from tests.support.skips import skip_if_missing
@@ -95,11 +94,6 @@ async def shows(program: Process, text: str) -> None:
         return program.output.lower().endswith(f"sale: {text}\n")
 
     await eventually(check, SEEN_WITHIN_S, f"{program.name} says {text!r}")
-
-
-def require_package(name: str, package: str) -> None:
-    """Skip the test if a package is missing."""
-    skip_if_missing(None if find_spec("openfeature") and find_spec(name) else f"no OpenFeature: pip install {package}")
 
 
 @ensure_deferred

@@ -1,28 +1,18 @@
 """The page in Chromium, on real nodes: health, the JSON view, and the editor for the whole document."""
 
-import os
-from importlib.resources import files
 from pathlib import Path
-from typing import Any
 
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.support.browser import CHROMEDRIVER, CHROMIUM, DISCONNECTED_WITHIN_S, JSON_VIEW, Browser
+from tests.support.browser import DISCONNECTED_WITHIN_S, JSON_VIEW, Browser
 from tests.support.harness import Node, Sandbox
+from tests.support.page_actions import CONNECTIONS_PER_HOST, NEEDS_BROWSER, hosts_are, replace, violations, wish, write
 from tests.support.processes import Program
 from tests.support.waiting import ensure_deferred, eventually
 
-pytestmark = [
-    pytest.mark.clients,
-    pytest.mark.skipif(
-        not (CHROMIUM and CHROMEDRIVER) and not os.environ.get("CI"),
-        reason="no browser on this machine: install Debian's packages chromium and chromium-driver",
-    ),
-]
+pytestmark = NEEDS_BROWSER
 LOGIC = Path(__file__).with_name("page_logic.js").read_text(encoding="utf-8")
-AXE = (files("axe_core_python") / "axe.min.js").read_text(encoding="utf-8")
-CONNECTIONS_PER_HOST = 6
 RECORD_ANNOUNCEMENTS = """
     window.announcements = [];
     for (const name of arguments) {
@@ -38,57 +28,6 @@ HOLD_REVIEW_TIMER = """
     };
 """
 """The page ignores Enter for 800 ms after it shows a diff. On a busy machine the test needs longer than that."""
-
-
-def violations(browser: Browser) -> list[str]:
-    """Return the page's accessibility violations, according to axe."""
-    if not browser.script("return 'axe' in window"):
-        browser.script(AXE)
-    found: list[dict[str, Any]] = browser.driver.execute_async_script(
-        """Promise.allSettled(document.getAnimations().map((each) => each.finished)) // text that fades in is pale
-          .then(() => axe.run({ resultTypes: ["violations"] }))
-          .then((found) => arguments[0](found.violations))"""
-    )
-    return [f"{each['id']}: {[node['html'] for node in each['nodes']]}" for each in found]
-
-
-async def hosts_are(browser: Browser, wanted: dict[str, str], within_s: float = 20.0) -> None:
-    """Wait until the list has these hosts, each with a status that starts with the given text."""
-
-    async def check() -> bool:
-        found = browser.hosts()
-        assert found.keys() == wanted.keys(), found
-        assert all(found[name].startswith(words) for name, words in wanted.items()), found
-        return True
-
-    await eventually(check, within_s, f"the page shows {wanted}")
-
-
-def wish(browser: Browser, text: str) -> None:
-    """Type a new value into the editor, and go to the review."""
-    browser.tab_to("edit")
-    browser.press(Keys.ENTER, Keys.CONTROL + "a", text)
-    browser.tab_to("writing-go")
-    browser.press(Keys.ENTER)
-
-
-def replace(browser: Browser, old: str, new: str) -> None:
-    """Replace a substring in the editor, and go to the review."""
-    text = "const t = document.getElementById('writing-text'); t.value = t.value.replace(...arguments);"
-    browser.script(text + "t.dispatchEvent(new Event('input'))", old, new)
-    browser.tab_to("writing-go")
-    browser.press(Keys.ENTER)
-
-
-async def write(browser: Browser) -> None:
-    """Confirm the reviewed change as soon as the button is enabled."""
-
-    async def may_write() -> bool:
-        return browser.usable("writing-go")
-
-    await eventually(may_write, 5, "it may be written")
-    browser.tab_to("writing-go")
-    browser.press(Keys.ENTER)
 
 
 @ensure_deferred

@@ -1,25 +1,21 @@
 """The live page below a path of a reverse proxy, with the configuration of docs/access.md."""
 
-import os
-import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.e2e import test_page
-from tests.e2e.test_page import hosts_are, wish, write
 from tests.support.browser import Browser
 from tests.support.harness import Node, Sandbox, free_address, request
+from tests.support.page_actions import NEEDS_BROWSER, hosts_are, wish, write
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
+from tests.support.proxies import KINDS_OF_UPSTREAMS, NGINX
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import ensure_deferred, eventually
 
-pytestmark = test_page.pytestmark
-NGINX = shutil.which("nginx", path=f"{os.environ['PATH']}:/usr/sbin")
-KINDS_OF_UPSTREAMS = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
+pytestmark = NEEDS_BROWSER
 
 
 @asynccontextmanager

@@ -10,12 +10,12 @@ from onevalue.common.types import Generation
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.state import State, with_context
-from tests.e2e.test_page import pytestmark, violations, write
 from tests.support.browser import JSON_VIEW, Browser
 from tests.support.harness import Sandbox
+from tests.support.page_actions import NEEDS_BROWSER, violations, write
 from tests.support.waiting import ensure_deferred
 
-__all__ = ["pytestmark"]
+pytestmark = NEEDS_BROWSER
 
 
 @pytest.mark.without("key-file")  # the test speaks as another node does

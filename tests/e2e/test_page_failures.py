@@ -5,13 +5,12 @@ import shutil
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.e2e import test_page
-from tests.e2e.test_page import replace, write
 from tests.support.browser import JSON_VIEW, Browser
 from tests.support.harness import Sandbox, free_address
+from tests.support.page_actions import NEEDS_BROWSER, replace, write
 from tests.support.waiting import ensure_deferred, eventually
 
-pytestmark = test_page.pytestmark
+pytestmark = NEEDS_BROWSER
 LARGE = {f"k{number:03}": "x" * 40 for number in range(500)}
 """The page fetches such a value by itself."""
 VALUE_FAILS = """

@@ -2,12 +2,12 @@
 
 from selenium.webdriver.common.keys import Keys
 
-from tests.e2e.test_page import pytestmark, violations
-from tests.e2e.test_page_sign_in import ADMIN, AS_ADMIN, issue, secured
+from tests.support.page_actions import NEEDS_BROWSER, violations
+from tests.support.secured_processes import ADMIN, AS_ADMIN, issue, secured
 from tests.support.switchboard import ON_OFF, Switchboard, row, switch
 from tests.support.waiting import ensure_deferred
 
-__all__ = ["pytestmark"]
+pytestmark = NEEDS_BROWSER
 
 NAV = {"enabled": True, "enabled_for": {"percent": 25, "users": {"acme": True, "<b>": True}}}
 

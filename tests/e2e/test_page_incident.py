@@ -1,12 +1,11 @@
 """The page as the on-call uses it: many links, a phone, a strict browser, and colleagues who write meanwhile."""
 
-from tests.e2e.test_page import CONNECTIONS_PER_HOST, pytestmark
-from tests.e2e.test_page_keys import patch, shop, value_of
-from tests.e2e.test_page_sign_in import ADMIN, secured
+from tests.support.page_actions import CONNECTIONS_PER_HOST, NEEDS_BROWSER, patch, shop, value_of
+from tests.support.secured_processes import ADMIN, secured
 from tests.support.switchboard import RULES, Switchboard, row, switch
 from tests.support.waiting import ensure_deferred
 
-__all__ = ["pytestmark"]
+pytestmark = NEEDS_BROWSER
 
 BLOCK_SITE_DATA = """
     for (const name of ["localStorage", "sessionStorage"])

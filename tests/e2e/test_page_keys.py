@@ -2,21 +2,18 @@
 
 import json
 import re
-from collections.abc import Sequence
 from itertools import count
-from typing import Any
 
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.e2e.test_page import pytestmark
-from tests.e2e.test_page_rollout import RECENTLY
 from tests.support.browser import Browser
-from tests.support.harness import Node, Sandbox
-from tests.support.switchboard import ON_OFF, RULES, SCHEMA, SHOP, Switchboard, row, switch
+from tests.support.harness import Sandbox
+from tests.support.page_actions import NEEDS_BROWSER, RECENTLY, patch, shop, value_of
+from tests.support.switchboard import ON_OFF, RULES, SHOP, Switchboard, row, switch
 from tests.support.waiting import ensure_deferred, pause, started
 
-__all__ = ["pytestmark"]
+pytestmark = NEEDS_BROWSER
 
 SLOW_PREVIEWS = """
     const node = fetch;
@@ -31,31 +28,6 @@ SLOW_PREVIEWS = """
     };
 """
 """A phone's connection: a preview takes longer than the interval between two events."""
-
-
-async def shop(sandbox: Sandbox, hosts: int = 1, schema: Any = SCHEMA, options: Sequence[str] = ()) -> list[Node]:
-    """Start a cluster with the example's value and schema."""
-    file = sandbox.folder / "schema.json"
-    file.write_text(json.dumps(schema))
-    options = ["--schema", str(file), *options]
-    nodes = (
-        await sandbox.cluster(hosts, options=options)
-        if hosts > 1
-        else [await sandbox.node("n1", options=options).start()]
-    )
-    assert (await nodes[0].call("PUT", "/v1/value?author=ci&message=PR-1", json=SHOP)).status == 200
-    return nodes
-
-
-async def patch(node: Node, body: object, query: str = "") -> None:
-    """Write a merge patch."""
-    response = await node.call("PATCH", f"/v1/value?{query}", json=body)
-    assert response.status == 200, response.text
-
-
-async def value_of(node: Node) -> Any:
-    """Return the document."""
-    return (await node.value())["value"]
 
 
 @ensure_deferred

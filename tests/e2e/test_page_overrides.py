@@ -4,12 +4,12 @@ import re
 
 from selenium.webdriver.common.keys import Keys
 
-from tests.e2e.test_page import pytestmark, violations, wish, write
 from tests.support.browser import JSON_VIEW, Browser
 from tests.support.harness import Sandbox
+from tests.support.page_actions import NEEDS_BROWSER, violations, wish, write
 from tests.support.waiting import ensure_deferred
 
-__all__ = ["pytestmark"]
+pytestmark = NEEDS_BROWSER
 
 
 @ensure_deferred

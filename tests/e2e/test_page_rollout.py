@@ -5,15 +5,13 @@ import re
 import pytest
 from selenium.webdriver.common.keys import Keys
 
-from tests.e2e import test_page
-from tests.e2e.test_page import hosts_are, replace, violations, write
 from tests.support.browser import JSON_VIEW, Browser
 from tests.support.harness import Node, Sandbox
+from tests.support.page_actions import NEEDS_BROWSER, RECENTLY, hosts_are, replace, violations, write
 from tests.support.switchboard import Switchboard
 from tests.support.waiting import ensure_deferred
 
-pytestmark = test_page.pytestmark
-RECENTLY = r"(just now|\d+ seconds ago)"
+pytestmark = NEEDS_BROWSER
 OLD, NEXT = {"release": "v1.2", "percent": 10}, {"release": "v1.3", "percent": 10}
 
 

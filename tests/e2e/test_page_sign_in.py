@@ -1,31 +1,15 @@
 """Signing in to the page with each kind of token."""
 
-from tests.e2e.test_page import pytestmark, violations
 from tests.support.browser import Browser
-from tests.support.harness import Node, Sandbox
+from tests.support.harness import Sandbox
+from tests.support.page_actions import NEEDS_BROWSER, violations
+from tests.support.secured_processes import ADMIN, AS_ADMIN, READER, issue, secured
 from tests.support.switchboard import SHOP, Switchboard, row, switch
 from tests.support.waiting import ensure_deferred
 
-__all__ = ["pytestmark"]
+pytestmark = NEEDS_BROWSER
 
-ADMIN, READER = "write-token-of-tests", "read-token-of-tests"
-AS_ADMIN = {"Authorization": f"Bearer {ADMIN}"}
 STORED = "return JSON.stringify([document.cookie, localStorage, location.href])"
-
-
-async def secured(sandbox: Sandbox, tokens: str) -> Node:
-    """Start a node with this token file."""
-    file = sandbox.folder / "tokens"
-    file.touch(mode=0o600)
-    file.write_text(tokens, encoding="ascii")
-    node = await sandbox.node("n1", options=["--token-file", str(file)]).start()
-    await node.call("PUT", "/v1/value", json=SHOP, headers=AS_ADMIN)
-    return node
-
-
-async def issue(node: Node, name: str, **scopes: list[str]) -> str:
-    """Create a scoped token."""
-    return str((await node.call("POST", "/v1/tokens", json={"name": name, **scopes}, headers=AS_ADMIN)).json()["token"])
 
 
 @ensure_deferred

@@ -6,13 +6,13 @@ from functools import partial
 
 import pytest
 
-from tests.e2e.test_page import pytestmark, violations
 from tests.support.browser import Browser
 from tests.support.harness import Node, Sandbox
 from tests.support.namespaces import run
+from tests.support.page_actions import NEEDS_BROWSER, violations
 from tests.support.waiting import ensure_deferred, eventually
 
-__all__ = ["pytestmark"]
+pytestmark = NEEDS_BROWSER
 
 DAY_S = 86400
 

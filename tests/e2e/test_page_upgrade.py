@@ -2,19 +2,19 @@
 
 import pytest
 
-from tests.e2e import test_page
-from tests.e2e.test_versions import LATEST_IN_CI, before  # noqa: F401  # a fixture
 from tests.support.browser import Browser
 from tests.support.harness import Sandbox
+from tests.support.page_actions import NEEDS_BROWSER
+from tests.support.releases import LATEST_IN_CI
 from tests.support.waiting import ensure_deferred, eventually
 
-pytestmark = test_page.pytestmark
+pytestmark = NEEDS_BROWSER
 
 
 @pytest.mark.without("value-dir")  # with a scalar value, the page would report a stale directory
 @pytest.mark.parametrize("before", LATEST_IN_CI, indirect=True)
 @ensure_deferred
-async def test_a_page_that_was_open_says_that_it_is_old(sandbox: Sandbox, browser: Browser, before: str) -> None:  # noqa: F811
+async def test_a_page_that_was_open_says_that_it_is_old(sandbox: Sandbox, browser: Browser, before: str) -> None:
     """It goes on to show the value until somebody loads it again, and then it is the new page."""
     node = await sandbox.node("n1", environ={"PYTHONPATH": before}).start()
     browser.open(node.url)

@@ -7,14 +7,13 @@ import pytest
 from selenium.webdriver.common.keys import Keys
 
 from onevalue.document.paths import path_text
-from tests.e2e.test_page import pytestmark, violations
-from tests.e2e.test_page_keys import patch, shop, value_of
 from tests.support.browser import Browser
 from tests.support.harness import Node, Sandbox, free_address
+from tests.support.page_actions import NEEDS_BROWSER, patch, shop, value_of, violations
 from tests.support.switchboard import ON_OFF, SHOP, Switchboard, row, switch
 from tests.support.waiting import ensure_deferred
 
-__all__ = ["pytestmark"]
+pytestmark = NEEDS_BROWSER
 
 SMALL_TARGETS = """
     const controls = (document.querySelector("dialog[open]") ?? document)

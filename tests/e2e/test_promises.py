@@ -7,8 +7,8 @@ import pytest
 from tests.support import promises
 from tests.support.command_process import Command, run
 from tests.support.harness import Node, Sandbox
+from tests.support.metrics_node import full_node
 from tests.support.waiting import ensure_deferred, eventually
-from tests.unit.features.metrics.test_metrics import full_node
 
 TABLES = ("members", "history", "keys list", "query onevalue --ack", "set 7", "get")
 """Commands whose output in a pipe has columns."""

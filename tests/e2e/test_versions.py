@@ -5,16 +5,8 @@ import json
 import pytest
 
 from tests.support.harness import Node, Sandbox, free_address
-from tests.support.releases import RELEASES, WITHOUT_ROLLOUTS, code_of
+from tests.support.releases import LATEST_IN_CI, WITHOUT_ROLLOUTS
 from tests.support.waiting import ensure_deferred, eventually
-
-LATEST_IN_CI = [*(pytest.param(each, marks=pytest.mark.extended) for each in RELEASES[:-1]), RELEASES[-1]]
-
-
-@pytest.fixture(params=RELEASES)
-def before(request: pytest.FixtureRequest) -> str:
-    """Return a folder with the code of an earlier release."""
-    return code_of(str(request.param))
 
 
 @pytest.mark.parametrize("before", LATEST_IN_CI, indirect=True)

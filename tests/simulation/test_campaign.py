@@ -13,13 +13,8 @@ from tests.simulation.campaign import campaign, play
 from tests.simulation.run import Run
 from tests.simulation.scenario import FAULTS, draw
 from tests.simulation.upgrade import is_old
+from tests.support.campaign_seeds import SEEDS, SMOKE_SEEDS
 from tests.support.releases import NO_HISTORY, PREVIOUS, is_importable
-
-SMOKE_SEEDS = (2, 4, 14)
-"""Short runs that cover rollouts, encryption and large values."""
-
-SEEDS = (*SMOKE_SEEDS, 8, 13, 16, 18, 141)
-"""Seed 16 writes single keys, and seed 141 has a WAN."""
 
 EXTENDED_SEEDS = (0, 1, 3, 5, 11, 12, 15, 17)
 """Larger clusters, and more writes."""

@@ -7,7 +7,7 @@ import pytest
 from tests.simulation import injected_bugs as injected
 from tests.simulation.run import Run
 from tests.simulation.scenario import Scenario, draw
-from tests.simulation.test_campaign import SEEDS
+from tests.support.campaign_seeds import SEEDS
 
 KNOWN = {
     "compares only generations": 9004,

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import tempfile
 from contextlib import suppress
+from importlib.util import find_spec
 from pathlib import Path
 
 from tests.support.skips import skip_if_missing
@@ -43,3 +44,8 @@ def _install(folder: Path) -> None:
     shutil.rmtree(place, ignore_errors=True)
     if not folder.exists():
         skip_if_missing(f"npm cannot install {', '.join(PACKAGES)}: {done.stderr}")
+
+
+def require_package(name: str, package: str) -> None:
+    """Skip the test if a package is missing."""
+    skip_if_missing(None if find_spec("openfeature") and find_spec(name) else f"no OpenFeature: pip install {package}")

@@ -78,3 +78,6 @@ def _extract(release: str, directory: Path) -> bool:
     directory.mkdir()
     subprocess.run(["tar", "x"], cwd=directory, input=archive.stdout, check=True)
     return True
+
+
+LATEST_IN_CI = [*(pytest.param(each, marks=pytest.mark.extended) for each in RELEASES[:-1]), RELEASES[-1]]

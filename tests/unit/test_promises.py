@@ -11,8 +11,8 @@ from onevalue.cli.subcommand import Subcommand
 from onevalue.client.nodes import Nodes
 from onevalue.node.config import OPTIONS
 from tests.support import promises
+from tests.support.metrics_node import full_node
 from tests.support.web_node import WebNode
-from tests.unit.features.metrics.test_metrics import full_node
 
 
 class GoneTests(SynchronousTestCase):

@@ -1,32 +1,27 @@
 """The whole node, built as twistd builds it, on the real reactor and loopback; when it has stopped, nothing is left."""
 
-import shutil
 import socket
 import stat
-import tempfile
 import threading
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from twisted.application.service import IService, IServiceMaker
-from twisted.internet import reactor as _reactor
+from twisted.application.service import IServiceMaker
 from twisted.internet.defer import Deferred, gatherResults, inlineCallbacks
 from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThread
 from twisted.logger import capturedLogs, formatEvent
 from twisted.plugin import IPlugin
-from twisted.trial.unittest import SkipTest, SynchronousTestCase, TestCase
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from onevalue import daemon
 from onevalue.common.errors import JournalError
 from onevalue.common.members import Status
 from onevalue.gossip.service import GossipService
-from onevalue.node.config import NodeConfig
 from onevalue.node.options import Options
 from onevalue.node.reloading import Reloader
 from onevalue.node.snapshot import peer_targets, remembered
@@ -36,70 +31,11 @@ from onevalue.store.journal.records import Peer
 from onevalue.store.store import Source
 from onevalue.tap import makeService
 from onevalue.web.service import WebService
-from tests.integration.store.test_journal import Steps
 from tests.support.fakes import make_member
+from tests.support.open_journal import Steps
+from tests.support.whole_node import POLL_S, WholeNodeTestCase, build_node, configured, reactor
 from tools.loopback import refusing_port, reserve_port
 from twisted.plugins.onevalue_plugin import onevalue as plugin
-
-reactor: Any = _reactor
-POLL_S = 0.02
-
-
-def configured(*arguments: str, host: str) -> NodeConfig:
-    """Return a node at this address. The system chooses the port of HTTP."""
-    options = Options({})
-    http = f"tcp{'6' if ':' in host else ''}:0:interface={host.replace(':', chr(92) + ':')}"
-    shown = f"[{host}]" if ":" in host else host
-    options.parseOptions([f"--bind={shown}:{reserve_port()}", f"--http={http}", "--debug-interval=0", *arguments])
-    config: NodeConfig = options["config"]
-    return config
-
-
-def build_node(config: NodeConfig) -> Any:
-    """Return a node on the real reactor."""
-    options = Options({})
-    options["config"] = config
-    return makeService(options, reactor)
-
-
-class WholeNodeTestCase(TestCase):
-    """Trial itself sees to it that no port, connection or delayed call is left."""
-
-    def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, self.folder)
-        self.nodes: list[Any] = []
-
-    def start(self, name: str, *arguments: str, host: str) -> Any:
-        """Run a node with its journal in a folder of its own."""
-        config = configured(f"--name={name}", f"--data-dir={self.folder / name}", *arguments, host=host)
-        node: Any = build_node(config)
-        assert verifyObject(IService, node)
-        self.addCleanup(node.stopService)  # twice does no harm
-        node.privilegedStartService()
-        node.startService()
-        return node
-
-    def part(self, node: Any, kind: type[Any]) -> Any:
-        """Return the part of this kind."""
-        [part] = [each for each in node if isinstance(each, kind)]
-        return part
-
-    def address(self, node: Any) -> str:
-        """Where it is joined."""
-        [me] = [
-            m for m in self.part(node, GossipService).members() if m.name == self.part(node, GossipService).local_name
-        ]
-        return f"[{me.address}]:{me.port}" if ":" in me.address else f"{me.address}:{me.port}"
-
-    @inlineCallbacks
-    def until(self, check: Any, what: str) -> Steps:
-        """Wait until the check is true."""
-        for _ in range(int(60 / POLL_S)):
-            if check():
-                return
-            yield deferLater(reactor, POLL_S, lambda: None)
-        self.fail(f"not in time: {what}")
 
 
 class WholeNodeTests(WholeNodeTestCase):

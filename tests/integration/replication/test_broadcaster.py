@@ -31,10 +31,10 @@ from onevalue.replication.sync_messages import SYNC_MESSAGE_SIZE_MAX, Exchange, 
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer
-from tests.integration.store.test_journal import Steps
 from tests.support.fakes import FakeMembership, at_once, make_member
 from tests.support.golden import check_wording
 from tests.support.journals import MemoryJournal
+from tests.support.open_journal import Steps
 from tools.loopback import refusing_port
 
 reactor: Any = _reactor

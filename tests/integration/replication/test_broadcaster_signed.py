@@ -10,14 +10,9 @@ from random import Random
 from typing import Any
 
 from twisted.internet import reactor as _reactor
-from twisted.internet.defer import Deferred, succeed
-from twisted.internet.protocol import Protocol
 from twisted.internet.task import Clock
 from twisted.logger import ILogObserver, LogEvent, formatEvent, globalLogPublisher
-from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase, TestCase
-from twisted.web.client import ResponseDone
-from twisted.web.http_headers import Headers
 from zope.interface import provider
 
 from onevalue.common.errors import UndecipherableError
@@ -36,49 +31,13 @@ from onevalue.store.writer import Writer
 from tests.support.fakes import FakeMembership, at_once, make_member
 from tests.support.golden import check_wording
 from tests.support.journals import MemoryJournal
+from tests.support.signed_exchanges import NEW, OLD, Between, Request, envelope
 from tests.support.web_node import Response, WebNode
-from tests.unit.gossip.test_wire_envelope import NEW, OLD, envelope
 
 reactor: Any = _reactor
 INTERVAL_S = 2.0
 OURS = State(Generation(3), 30, "me", 1.0)
 THEIRS = State(Generation(7), 70, "n1", 2.0)
-
-Request = tuple[str, bytes, dict[str, str]]
-"""Path, body and headers of a POST."""
-
-
-class Answer:
-    """A response as treq returns it."""
-
-    def __init__(self, response: Response) -> None:
-        self.code = response.status
-        self.headers = Headers({name: [value] for name, value in response.headers.items()})
-        self._body = response.body
-
-    def deliverBody(self, protocol: Protocol) -> None:
-        """See IResponse."""
-        protocol.dataReceived(self._body)
-        protocol.connectionLost(Failure(ResponseDone()))
-
-
-class Between:
-    """The connection. `on_request` and `on_answer` change the messages, and all messages are kept."""
-
-    def __init__(self, node: WebNode) -> None:
-        self.node = node
-        self.on_request: Callable[[Request], Request] = lambda request: request
-        self.on_answer: Callable[[Response], Response] = lambda response: response
-        self.requests: list[Request] = []
-        self.answers: list[Response] = []
-
-    def post(self, url: Any, *, data: bytes = b"", headers: Headers | None = None, **_: Any) -> "Deferred[Any]":
-        """See treq."""
-        lines = {name.decode(): values[0].decode() for name, values in (headers or Headers()).getAllRawHeaders()}
-        self.requests.append(("/" + "/".join(url.path), data, lines))
-        path, body, lines = self.on_request(self.requests[-1])
-        self.answers.append(self.node.request("POST", path, body, lines))
-        return succeed(Answer(self.on_answer(self.answers[-1])))
 
 
 def without_signature(headers: Mapping[str, str]) -> dict[str, str]:

@@ -3,17 +3,12 @@
 The thread and its reactor are real; time is virtual.
 """
 
-import shutil
-import tempfile
-import threading
-from collections.abc import Callable, Generator
-from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import pytest
 from twisted.internet.defer import CancelledError, Deferred, gatherResults, inlineCallbacks
 from twisted.internet.task import Clock
-from twisted.trial.unittest import SynchronousTestCase, TestCase
+from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import JournalError
 from onevalue.common.types import Generation
@@ -21,78 +16,14 @@ from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.journal.durable_waiters import DURABLE_WAITERS_MAX
 from onevalue.store.journal.history_reads import HISTORY_READS_MAX
-from onevalue.store.journal.journal import LAZY_S, STALL_S, Journal
-from onevalue.store.journal.opening import MEMORY_HISTORY_MAX, memory_journal, open_journal
+from onevalue.store.journal.journal import LAZY_S, STALL_S
+from onevalue.store.journal.opening import MEMORY_HISTORY_MAX, memory_journal
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, PEERS_MAX, Contents, LamportClocks, OwnWrite, Peer, Row
 from onevalue.store.journal.sqlite_file import FILE_NAME, open_file
 from onevalue.store.state import State, with_context
 from onevalue.store.store import Source
+from tests.support.open_journal import Opened, Steps, state
 from tests.support.skips import takes_long
-
-Steps: TypeAlias = Generator["Deferred[Any]", Any, None]
-
-ANSWER_TIMEOUT_S = 60.0
-
-
-def state(generation: int, value: int = 0, origin: str = "n1") -> State:
-    """Make a state as a node writes it."""
-    return State(Generation(generation), value, origin, 1.5)
-
-
-class HalfClock(Clock):
-    """A clock for the time of the test; all else comes from the real reactor."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        from twisted.internet import reactor  # noqa: PLC0415  # never at module level
-
-        self._reactor: Any = reactor
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.__dict__["_reactor"], name)
-
-
-class Opened(TestCase):
-    """A journal for each test, closed after it."""
-
-    def setUp(self) -> None:
-        """Open a new journal."""
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        # A thread that was abandoned may still be tidying up.
-        self.addCleanup(shutil.rmtree, self.folder, ignore_errors=True)
-        self.clock = HalfClock()
-        self.journal = self.open()
-
-    def open(self, history_max: int = HISTORY_MAX_DEFAULT) -> Journal:
-        """Open the journal in this test's folder."""
-        journal = open_journal(self.folder, self.clock, history_max)
-        self.addCleanup(journal.close)
-        return journal
-
-    @inlineCallbacks
-    def reopen(self) -> Steps:
-        """Close the journal and open it again."""
-        yield self.journal.close()
-        self.journal = self.open()
-
-    def in_thread(self, call: Callable[[Any], object]) -> "Deferred[Any]":
-        """Call `call` with the connection, after all earlier requests."""
-        return self.journal._storage.read(call)
-
-    def quiet(self) -> "Deferred[Any]":
-        """Fire when all earlier requests are done."""
-        return self.in_thread(lambda _: None)
-
-    def hang(self) -> Callable[[], None]:
-        """Let the disk hang until the returned function is called."""
-        answer = threading.Event()
-        self.addCleanup(answer.set)  # before the close, which was added earlier
-        self.in_thread(lambda _: answer.wait(ANSWER_TIMEOUT_S))
-        return answer.set
-
-    def commits(self) -> object:
-        """Return the number of transactions."""
-        return self.journal.status()["commits"]
 
 
 class DoubtTests(Opened):

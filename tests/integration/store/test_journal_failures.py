@@ -17,8 +17,8 @@ from onevalue.store.journal.journal import CLOSE_TIMEOUT_S, RETRY_MAX_S, RETRY_M
 from onevalue.store.journal.records import PEERS_MAX, Contents, LamportClocks, Peer
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.integration.store.test_journal import Opened, Steps, state
-from tests.unit.store.test_sqlite_file import as_nobody
+from tests.support.open_journal import Opened, Steps, state
+from tests.support.unprivileged import as_nobody
 
 
 def large(generation: int) -> list[State]:

@@ -10,7 +10,7 @@ import pytest
 from twisted.internet.defer import inlineCallbacks
 
 from onevalue.common.errors import JournalError
-from tests.integration.store.test_journal import Opened, Steps, state
+from tests.support.open_journal import Opened, Steps, state
 
 
 class MovedFileTests(Opened):

@@ -15,7 +15,7 @@ from onevalue.store.state import State
 from tests.support.command_in_memory import URL, CommandTestCase, answer
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
-from tests.unit.cli.test_terminal import Terminal
+from tests.support.prompts import Terminal
 
 KEY = bytes(range(16))
 

@@ -2,51 +2,16 @@
 
 import re
 import shlex
-from collections.abc import Callable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from onevalue.client.failover import Outcome, Request
-from onevalue.common.types import Generation
-from onevalue.document.values import Value
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.command_in_memory import answer
 from tests.support.golden import check_wording
+from tests.support.prompts import PromptTestCase
 from tests.support.scripted_node import state_json
-from tests.support.web_node import WebNode
-
-
-class PromptTestCase(CommandTestCase):
-    """A node whose value is an object, and somebody who may write at the same time.
-
-    Attributes:
-        rival: called once, just before the next write of the command reaches the node.
-    """
-
-    def setUp(self) -> None:
-        super().setUp()
-        self.node = WebNode(state=State(Generation(0), 42))
-        self.rival: Callable[[], object] | None = None
-        self.run_("set", '{"on": true, "percent": 10}')
-        self.run_("set", ".on=false", "-m", "INC-412")
-
-    def exchange(self, url: str, request: Request, timeout_s: float, ca_file: str | None) -> Outcome:
-        """Let the rival be faster."""
-        if request.method != "GET" and self.rival is not None:
-            rival, self.rival = self.rival, None
-            rival()
-        return super().exchange(url, request, timeout_s, ca_file)
-
-    @property
-    def value(self) -> Value:
-        """The value of the node."""
-        return self.node.store.current.value
-
-    def write(self, *assignments: str) -> str:
-        """Write parts of the value, and return the tag."""
-        return self.run_("set", *assignments)[1].strip()
 
 
 class UndoTests(PromptTestCase):

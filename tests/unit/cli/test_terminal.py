@@ -5,13 +5,7 @@ import io
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.cli.terminal import Style, styled, write_json
-
-
-class Terminal(io.StringIO):
-    """An output that is a terminal."""
-
-    def isatty(self) -> bool:
-        return True
+from tests.support.prompts import Terminal
 
 
 class TerminalTests(SynchronousTestCase):

@@ -6,7 +6,8 @@ from onevalue.client.event_stream import StateFollower
 from onevalue.common.types import Generation
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.web_node import WebNode, unchunked
+from tests.support.followers import connect
+from tests.support.web_node import WebNode
 
 
 def new_node(name, clock_s, *values, state=None, voters=()):
@@ -22,15 +23,6 @@ def write(node, *values):
         wire = node.start_request("PUT", "/v1/value", b"%d" % value)
         node.clock.pump([0.01] * 10)
         assert wire.take_responses()[0].status == 200
-
-
-def connect(follower, node):
-    """Return the value that the follower has after the start of a stream."""
-    wire = node.start_request("GET", "/v1/watch", headers=follower.begin())
-    node.clock.pump([0.01] * 10)
-    follower.receive(unchunked(wire.take_bytes().split(b"\r\n\r\n", 1)[1]))
-    wire.lose()
-    return follower.reading.value
 
 
 class RebuiltClusterTests(SynchronousTestCase):

@@ -1,6 +1,5 @@
 """Envelopes label and encrypt what leaves, and refuse what is not for this node."""
 
-import os
 import re
 
 import pytest
@@ -8,18 +7,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConfigError, MislabelledError, RemoteProtocolError, UndecipherableError
 from onevalue.common.types import SequenceNumber
-from onevalue.gossip.wire.encryption import LABEL_SIZE_MAX, OVERHEAD, Envelope, Keyring
+from onevalue.gossip.wire.encryption import LABEL_SIZE_MAX, OVERHEAD, Envelope
 from onevalue.gossip.wire.memberlist_messages import Ping, StreamMessage, User
 from onevalue.gossip.wire.streams import STREAM_SIZE_MAX, StreamDecoder, encode_stream
+from tests.support.signed_exchanges import NEW, OLD, envelope
 
-OLD, NEW = bytes(range(16)), bytes(range(100, 132))
 PLAIN = encode_stream(Ping(SequenceNumber(1), "n1"), compress=False)
-
-
-def envelope(*keys: bytes, label: bytes = b"", incoming: bool = True, outgoing: bool = True) -> Envelope:
-    """Return an envelope with these keys, the primary first."""
-    ring = Keyring(keys, os.urandom) if keys else None
-    return Envelope(label, ring, incoming, outgoing)
 
 
 def read(reader: Envelope, data: bytes, *, is_request: bool = True) -> StreamMessage | None:

@@ -23,8 +23,8 @@ from onevalue.health.programs import (
 )
 from onevalue.health.progress import STUCK_AFTER_S, Progress
 from onevalue.store.reports import Report
+from tests.support.fleet_node import FleetTestCase
 from tests.support.web_node import WatchTestCase, WebNode, unchunked
-from tests.unit.health.test_fleet import FleetTestCase
 
 
 class ReceiptTests(WatchTestCase):

@@ -11,15 +11,8 @@ from twisted.internet.error import CannotListenError
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.node.service import STOP_TIME_MAX_S, Node
-
-
-def node_of(clock: Clock, children: list[Service], stop_order: list[Any]) -> Node:
-    """Return a node with these children."""
-    node = Node(clock)
-    node.add(*children)
-    node.stop_order = stop_order
-    return node
+from onevalue.node.service import STOP_TIME_MAX_S
+from tests.support.node_setup import node_of
 
 
 class Part(Service):

@@ -16,30 +16,19 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue import __version__
 from onevalue.common.addresses import HttpAddress, http_at
 from onevalue.common.errors import ConfigError
-from onevalue.common.members import CALLS_TAG, HTTP_TAG, VERSION_TAG
+from onevalue.common.members import HTTP_TAG
 from onevalue.common.tokens import token_file
 from onevalue.gossip.serf.join_addresses import TARGETS_MAX
 from onevalue.gossip.settings import LAN, WAN, SerfSettings
 from onevalue.gossip.wire.schema import META_SIZE_MAX
 from onevalue.gossip.wire.serf_messages import encode_tags
-from onevalue.node.config import NodeConfig
 from onevalue.node.options import Options
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT
 from tests.support.certificates import Authority, Pair
-
-
-def parse(*arguments: str, **environ: str) -> NodeConfig:
-    """Return the configuration of a node."""
-    options = Options({"HOME": "/home/x", **environ})
-    options.parseOptions(list(arguments))
-    config: NodeConfig = options["config"]
-    return config
-
+from tests.support.node_setup import ADVERTISED, OWN, parse
 
 CHANGED = replace(LAN, probe_interval_s=3.0, compression=False)
 
-OWN = ((VERSION_TAG, __version__), ("ov-keys", "1"), (CALLS_TAG, "gossip"))
-"""The tag that each node adds to its own."""
 
 OPTIONS: list[tuple[str, str, str, object, object]] = [
     # option, value, another value, field, what the first value becomes
@@ -59,7 +48,6 @@ OPTIONS: list[tuple[str, str, str, object, object]] = [
     ("setting", "probe_interval_s=3,compression=no", "probe_interval_s=4", "swim", CHANGED),
     ("setting", "reconnect_interval_s=3", "reap_interval_s=4", "serf", SerfSettings(reconnect_interval_s=3.0)),
 ]
-ADVERTISED = ("--advertise", "127.0.0.1")
 
 
 def variable(option: str) -> str:

@@ -13,8 +13,8 @@ from onevalue.common.errors import LocalProtocolError, UndecipherableError
 from onevalue.gossip.wire.encryption import LABEL_SIZE_MAX
 from onevalue.replication.signing import NONCE_HEADER, NONCE_SIZE, SIGNATURE_HEADER, Signer
 from tests.support.golden import check_wording
+from tests.support.signed_exchanges import NEW, OLD, envelope
 from tests.support.strategies import LAW
-from tests.unit.gossip.test_wire_envelope import NEW, OLD, envelope
 
 BODY = b'{"learning":false,"name":"a","state":{"generation":2,"origin":"a","time":1.5,"value":43}}'
 NONCE = bytes(range(NONCE_SIZE)).hex()

@@ -5,12 +5,10 @@ from dataclasses import replace
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import Status
-from onevalue.gossip.settings import LOCAL
 from onevalue.simulation.cluster import Cluster, Host, Settings, SimNode, known_to_all
 from onevalue.simulation.network import LATENCIES, Link
 from tests.simulation.scenario import KEY
-
-SETTINGS = Settings(swim=replace(LOCAL, compression=False))
+from tests.support.simulated_settings import SETTINGS
 
 
 class ClusterTests(SynchronousTestCase):

@@ -14,7 +14,7 @@ from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.records import EMPTY
 from onevalue.store.state import State
-from tests.unit.simulation.test_cluster import SETTINGS
+from tests.support.simulated_settings import SETTINGS
 
 IMAGE = DirectoryIdentity("image").text
 

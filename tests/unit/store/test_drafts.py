@@ -17,7 +17,7 @@ from onevalue.store.stage import Stage
 from onevalue.store.write_options import WriteOptions
 from tests.support.replication_node import state
 from tests.support.web_node import WebNode
-from tests.unit.store.test_writer import WriterRig
+from tests.support.writer_rig import WriterRig
 
 ABOVE = "x" * (VALUE_SIZE_DEFAULT - 1)  # and two quotes
 

@@ -8,8 +8,8 @@ from onevalue.features.tokens.scopes import ABANDONED_AFTER_S
 from onevalue.store.flag_guards import changed_keys
 from onevalue.store.store import Source
 from tests.support.golden import check_wording
-from tests.unit.features.tokens.node import ADMIN, SecuredNode
-from tests.unit.features.tokens.test_scopes import LocalVoters
+from tests.support.local_voters import LocalVoters
+from tests.support.secured_node import ADMIN, SecuredNode
 
 ON = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 NAV = {"enabled": True, "enabled_for": {}}

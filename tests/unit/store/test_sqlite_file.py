@@ -7,8 +7,8 @@ import shutil
 import sqlite3
 import stat
 import tempfile
-from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 from unittest import mock
 
@@ -33,6 +33,7 @@ from onevalue.store.journal.records import (
 from onevalue.store.journal.sqlite_file import FILE_NAME
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Source
+from tests.support.unprivileged import as_nobody
 
 PAGE_SIZE = 4096
 
@@ -69,19 +70,6 @@ def read_history(path: Path) -> list[HistoryEntry]:
     """Return the whole history, newest first."""
     with closing(sqlite_file.connect(path)) as connection:
         return sqlite_file.read_history(connection, 2 * HISTORY_MAX_DEFAULT)
-
-
-@contextmanager
-def as_nobody() -> Iterator[None]:
-    """Run the body as a user without root's rights."""
-    root = os.geteuid() == 0
-    if root:
-        os.seteuid(65534)
-    try:
-        yield
-    finally:
-        if root:
-            os.seteuid(0)
 
 
 class Folder(SynchronousTestCase):

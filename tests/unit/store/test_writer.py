@@ -2,13 +2,8 @@
 
 import sqlite3
 from collections.abc import Callable
-from random import Random
-from typing import Any
 
 from twisted.internet.defer import Deferred
-from twisted.internet.task import Clock
-from twisted.python.failure import Failure
-from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import (
     ConflictError,
@@ -16,61 +11,22 @@ from onevalue.common.errors import (
     InDoubtError,
     NotDurableError,
     NotReadyError,
-    WriteRefusedError,
 )
 from onevalue.document.values import VALUE_SIZE_MAX, Value
 from onevalue.gossip.settings import SpreadSettings
-from onevalue.replication import Replicator
-from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.sqlite_file import InDoubtCommitError
-from onevalue.store.journal.storage import MemoryStorage, Storage
+from onevalue.store.journal.storage import MemoryStorage
 from onevalue.store.state import GENERATION_MAX, State
-from onevalue.store.store import Condition, Source, Store
+from onevalue.store.store import Condition, Source
 from onevalue.store.write_options import WriteOptions
 from onevalue.store.write_queue import ACKNOWLEDGED, VALIDATION_TIME_MAX_S, WAITING_SIZE_MAX, WAITING_WRITES_MAX
 from onevalue.store.writer import (
     CHANGE_ATTEMPTS_MAX,
-    Writer,
 )
-from tests.support.fakes import at_once
-from tests.support.journals import HeldStorage
 from tests.support.replication_node import state
+from tests.support.writer_rig import WriterRig
 
 FULL = sqlite3.OperationalError("the disk is full")
-
-
-class WriterRig(SynchronousTestCase):
-    """A writer whose disk answers when the test says so."""
-
-    def setUp(self) -> None:
-        """Make a ready node at generation 5."""
-        self.disk = HeldStorage()
-        self.make(self.disk)
-
-    def make(self, storage: Storage, soon: Callable[[Callable[[], None]], object] = at_once) -> None:
-        """Make the writer of a node with this storage."""
-        self.clock: Any = Clock()
-        self.journal = Journal(storage, self.clock)
-        self.store = Store(state(5, 50))
-        self.replicator = Replicator(name="me", store=self.store, settings=SpreadSettings(), rng=Random(1))
-        self.writer = Writer(
-            store=self.store,
-            journal=self.journal,
-            replicator=self.replicator,
-            clock=self.clock.seconds,
-            wall_clock=lambda: 1234.5,
-            soon=soon,
-        )
-
-    def pending(self, done: Deferred[Any]) -> None:
-        """Check that `done` has not fired yet."""
-        self.assertNoResult(done)
-
-    def refused(self, done: Deferred[State], kind: type[WriteRefusedError]) -> BaseException:
-        """Check that `done` has failed with this kind of error; return the error."""
-        failure: Failure = self.failureResultOf(done, kind)
-        assert failure.value is not None
-        return failure.value
 
 
 class WriterTests(WriterRig):

@@ -25,7 +25,7 @@ from onevalue.store.store import Change, Condition, Source
 from onevalue.store.write_options import WriteOptions
 from tests.support.skips import takes_long
 from tests.support.strategies import LONG_LAW
-from tests.unit.store.test_writer import WriterRig
+from tests.support.writer_rig import WriterRig
 
 FAULTS = {"failed": sqlite3.OperationalError("the disk is full"), "in doubt": InDoubtCommitError("the disk failed")}
 

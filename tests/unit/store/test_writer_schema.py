@@ -15,7 +15,7 @@ from onevalue.store.state import MESSAGE_SIZE_MAX, State
 from onevalue.store.store import Source
 from onevalue.store.write_options import WriteOptions
 from tests.support.replication_node import state
-from tests.unit.store.test_writer import WriterRig
+from tests.support.writer_rig import WriterRig
 
 SCHEMA = Schema(b'{"type": "object", "properties": {"percent": {"maximum": 100}}}')
 GOOD: dict[str, Value] = {"percent": 10}

@@ -18,9 +18,8 @@ from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.web.server.factory import CALLERS_MAX
 from onevalue.web.service import make_call_site
-from tests.integration.replication.test_broadcaster_signed import Between
+from tests.support.signed_exchanges import NEW, OLD, Between, envelope
 from tests.support.web_node import WebNode
-from tests.unit.gossip.test_wire_envelope import NEW, OLD, envelope
 
 OURS = State(Generation(3), "secret", "me", 1.0)
 THEIRS = State(Generation(7), "hidden", "n1", 2.0)

@@ -4,11 +4,10 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from twisted.internet.defer import Deferred, fail, succeed
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IPushProducer
 from zope.interface.verify import verifyObject
 
-from onevalue.common.errors import JournalError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, HISTORY_MAX_LIMIT, HistoryEntry
@@ -21,8 +20,8 @@ from onevalue.web.routes.value import (
     PIECE_SIZE,
 )
 from tests.support.journals import MemoryJournal
+from tests.support.web_cases import FullJournal, ProblemTestCase
 from tests.support.web_node import WebNode, Wire
-from tests.unit.web.test_v1 import ProblemTestCase
 
 
 class ReadJournal(MemoryJournal):
@@ -44,14 +43,6 @@ class ReadJournal(MemoryJournal):
             return succeed(self.entries[:limit])
         self.waiting.append(Deferred())
         return self.waiting[-1]
-
-
-class FullJournal(MemoryJournal):
-    """Fails to read its history."""
-
-    def history(self, limit: int) -> Deferred[list[HistoryEntry]]:  # noqa: ARG002  # as above
-        """See Journal."""
-        return fail(JournalError("/d/journal.sqlite: the disk has not answered for 10 s"))
 
 
 class SlowWire(Wire):

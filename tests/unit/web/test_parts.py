@@ -12,9 +12,8 @@ from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX, State
 from onevalue.store.store import Source
 from tests.support.fakes import make_member
 from tests.support.journals import SlowJournal
+from tests.support.web_cases import Cluster, FullJournal
 from tests.support.web_node import Response, WebNode, unchunked
-from tests.unit.web.test_history import FullJournal
-from tests.unit.web.test_writes import Cluster
 
 MERGE = {"Content-Type": "application/merge-patch+json"}
 

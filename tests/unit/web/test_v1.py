@@ -15,7 +15,8 @@ from onevalue.store.store import Source
 from onevalue.web.routes.cluster import MEMBERS_PER_TURN
 from tests.support.fakes import FakeMembership, make_member
 from tests.support.journals import SlowJournal
-from tests.support.web_node import WALL_TIME_S, Response, WebNode
+from tests.support.web_cases import ProblemTestCase
+from tests.support.web_node import WALL_TIME_S, WebNode
 
 
 class ContractTests(SynchronousTestCase):
@@ -24,19 +25,6 @@ class ContractTests(SynchronousTestCase):
     def test_the_stand_ins_provide_what_they_stand_in_for(self) -> None:
         """Check that the fakes have all methods of their interfaces, with the right arguments."""
         verifyObject(IMembership, FakeMembership())
-
-
-class ProblemTestCase(SynchronousTestCase):
-    """Checks errors."""
-
-    def assert_problem(self, response: Response, status: int, about: str = "") -> None:
-        """Check that the response is a problem document of RFC 9457."""
-        assert response.status == status, response.body
-        assert response.headers["content-type"] == "application/problem+json"
-        problem = response.json
-        assert problem["status"] == status
-        assert (problem["type"], bool(problem["title"])) == ("about:blank", True)
-        assert about in problem["detail"]
 
 
 class ReadTests(ProblemTestCase):

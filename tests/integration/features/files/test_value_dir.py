@@ -19,10 +19,10 @@ from onevalue.node.value_file import CHECK_INTERVAL_S, RETRY_MIN_S, UnfitStateEr
 from onevalue.node.value_paths import check_directory
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
-from tests.integration.features.files.test_value_file import Folder, Followed, state
-from tests.integration.store.test_journal import Steps
 from tests.support.golden import check_wording
-from tests.unit.node.test_options import parse
+from tests.support.node_setup import parse
+from tests.support.open_journal import Steps
+from tests.support.value_files import Folder, Followed, state
 
 
 def contents(folder: Path) -> dict[str, str]:

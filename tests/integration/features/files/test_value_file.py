@@ -11,16 +11,15 @@ import threading
 from base64 import b64encode
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 from unittest import mock
 
 import pytest
 from twisted.application.service import IService
 from twisted.internet.defer import Deferred, gatherResults, inlineCallbacks
-from twisted.internet.threads import deferToThreadPool
 from twisted.logger import LogEvent, formatEvent, globalLogPublisher
 from twisted.python import usage
-from twisted.trial.unittest import SynchronousTestCase, TestCase
+from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from onevalue.common.types import Generation
@@ -38,31 +37,13 @@ from onevalue.node.value_file import (
 )
 from onevalue.node.value_paths import check_path
 from onevalue.store.state import State
-from onevalue.store.store import Source, Store
-from tests.integration.store.test_journal import ANSWER_TIMEOUT_S, HalfClock, Steps
+from onevalue.store.store import Source
 from tests.support.certificates import Authority
 from tests.support.golden import check_wording
-from tests.unit.node.test_node import node_of
-from tests.unit.node.test_options import parse
-from tests.unit.store.test_sqlite_file import as_nobody
-
-
-def state(generation: int, value: Value = 0) -> State:
-    """Make a state that a node has learnt."""
-    return State(Generation(generation), value)
-
-
-class Folder(TestCase):
-    """A folder for each test, and a path in it."""
-
-    def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, self.folder)
-        self.path = self.folder / "value"
-
-    def names(self) -> list[str]:
-        """Return the names of all files in the folder."""
-        return sorted(each.name for each in self.folder.iterdir())
+from tests.support.node_setup import node_of, parse
+from tests.support.open_journal import Steps
+from tests.support.unprivileged import as_nobody
+from tests.support.value_files import Folder, Followed, state
 
 
 class ReplaceTests(Folder):
@@ -235,45 +216,6 @@ class PathTests(Folder):
         self.folder.chmod(0o755)
         with as_nobody(), pytest.raises(ValueError, match="Permission denied"):
             check_path(str(closed / "in" / "value"))
-
-
-class Followed(Folder):
-    """A store, and a file that follows it."""
-
-    def setUp(self) -> None:
-        super().setUp()
-        self.clock = HalfClock()
-        self.store = Store(state(0, 42))
-        self.service = ValueFile(reactor=self.clock, store=self.store, path=self.path)
-        self.addCleanup(self.service.stopService)
-
-    def quiet(self) -> "Deferred[Any]":
-        """Fire when the writing under way has ended."""
-        return deferToThreadPool(cast("Any", self.clock), self.service._threads, lambda: None)
-
-    def hang(self) -> Callable[[], None]:
-        """Let the disk hang until the returned function is called."""
-        answer = threading.Event()
-        patch = mock.patch("os.fsync", side_effect=lambda _: answer.wait(ANSWER_TIMEOUT_S))
-        patch.start()
-        self.addCleanup(patch.stop)
-        self.addCleanup(answer.set)
-        return answer.set
-
-    def pauses(self) -> list[float]:
-        """Return how long it is until each delayed call."""
-        return [each.getTime() - self.clock.seconds() for each in self.clock.getDelayedCalls()]
-
-    @inlineCallbacks
-    def after(self, pause_s: float) -> Steps:
-        """Let the next look or try come after this pause, not earlier, and wait for its end."""
-        assert self.pauses() == [pytest.approx(pause_s)]
-        self.clock.advance(pause_s + 1e-6)
-        yield self.quiet()
-
-    def healthy(self) -> object:
-        """Return the health that /v1/status shows."""
-        return self.service.status()["healthy"]
 
 
 class FollowTests(Followed):

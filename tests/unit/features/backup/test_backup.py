@@ -18,9 +18,9 @@ from onevalue.store.state import State, context_of
 from onevalue.store.store import Source
 from tests.support.command_in_memory import CommandTestCase, answer
 from tests.support.fakes import make_member
+from tests.support.followers import connect
+from tests.support.secured_node import ADMIN, READER, SecuredNode
 from tests.support.web_node import unchunked
-from tests.unit.client.test_rebuilt_cluster import connect
-from tests.unit.features.tokens.node import ADMIN, READER, SecuredNode
 
 VALUE = {"shop": {"checkout": True, "coupons": True, "banner": "Grüße", "regions": ["eu"]}, "rps": 10}
 FIXTURES = Path(__file__).parents[3] / "data" / "backups"

@@ -10,9 +10,9 @@ from onevalue.document.flag_export import export
 from onevalue.store.state import ERA_SIZE, State
 from tests.support.command_in_memory import CommandTestCase
 from tests.support.golden import check_wording
+from tests.support.page_node import ON_OFF, RULES, PageNode
+from tests.support.secured_node import ADMIN, SecuredNode
 from tests.support.web_node import WebNode
-from tests.unit.features.page.node import ON_OFF, RULES, PageNode
-from tests.unit.features.tokens.node import ADMIN, SecuredNode
 
 NAV = {"enabled": True, "enabled_for": {"percent": 25}}
 

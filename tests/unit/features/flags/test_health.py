@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.flags.health import HIDDEN_MAX, HIDDEN_REPORTED_S, FlagHealth
 from tests.support.golden import check_wording
-from tests.unit.features.flags.test_ofrep import ON, ask, holding
+from tests.support.ofrep import ON, ask, holding
 
 
 def problems(node):

@@ -3,7 +3,6 @@
 import json
 import subprocess
 import sys
-from typing import Any
 
 import pytest
 from twisted.logger import capturedLogs
@@ -21,27 +20,13 @@ from onevalue.store.store import Source
 from tests.support.fakes import TurnClock
 from tests.support.flags import flags_of
 from tests.support.golden import check_wording
+from tests.support.node_setup import parse
+from tests.support.ofrep import FLAGS, ON, ask, holding
 from tests.support.web_node import Response, WebNode, start_service, unchunked
-from tests.unit.node.test_options import parse
 
-FLAGS = "/ofrep/v1/evaluate/flags"
 EVENTS = "/ofrep/v1/events"
-ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 SHOP = "https://shop.example"
 READ, WRITE = "read-token-of-tests", "write-token-of-tests"
-
-
-def holding(value: object, **more: Any) -> WebNode:
-    """Return a node with --ofrep that holds this value."""
-    node = WebNode(options=["--ofrep"], **more)
-    assert node.put(json.dumps(value).encode()).status == 200
-    return node
-
-
-def ask(node: WebNode, key: str = "", body: str = "", **headers: str) -> Response:
-    """Ask for one flag, or for all."""
-    named = {name.replace("_", "-"): value for name, value in headers.items()}
-    return node.request("POST", f"{FLAGS}/{key}" if key else FLAGS, body.encode(), named)
 
 
 def user(key: str | None = None, **facts: object) -> str:

@@ -16,11 +16,8 @@ from onevalue.common.members import Status
 from onevalue.common.membership import EngineFigures
 from onevalue.common.metrics import Histogram
 from onevalue.common.types import Generation
-from onevalue.features.redis.server import RedisService
 from onevalue.features.serf_rpc.server import CONNECTIONS_MAX
-from onevalue.gossip.reports import figures_of
 from onevalue.gossip.serf.common import COUNTER_NAMES as SERF_COUNTERS
-from onevalue.gossip.settings import LAN
 from onevalue.gossip.swim.common import COUNTER_NAMES as SWIM_COUNTERS
 from onevalue.replication.core import COUNTERS as SPREAD_COUNTERS
 from onevalue.store.reports import Report
@@ -28,9 +25,8 @@ from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.fakes import make_member
-from tests.support.journals import MemoryJournal
 from tests.support.memory_reactor import GossipReactor
-from tests.support.serf_net import make_serf, receive_alive
+from tests.support.metrics_node import SqliteLike, full_node
 from tests.support.web_node import WALL_TIME_S, WebNode
 
 ROOT = Path(__file__).parents[4]
@@ -39,14 +35,6 @@ MONITORING = ROOT / "docs" / "monitoring.md"
 HTTP = ROOT / "docs" / "http.md"
 
 Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
-
-
-class SqliteLike(MemoryJournal):
-    """Keeps states, and reports the status of a journal on disk."""
-
-    def status(self) -> dict[str, object]:
-        """See Journal."""
-        return {**super().status(), "kind": "sqlite", "behind": False, "waiting": 3, "failures": 2}
 
 
 def scrape(node: WebNode, **headers: str) -> Samples:
@@ -60,23 +48,6 @@ def scrape(node: WebNode, **headers: str) -> Samples:
 def of(samples: Samples, sample: str, /, **labels: str) -> float | None:
     """Return one sample; None if it is missing."""
     return samples.get((sample, tuple(sorted(labels.items()))))
-
-
-def full_node() -> WebNode:
-    """Return a node that has all metrics: a journal, a value file, members, and an engine that measures everything."""
-    serf = make_serf(1, swim_settings=replace(LAN, probe_interval_s=1.0))
-    serf.start(0.0)
-    receive_alive(serf, "n2", 2)
-    files = ["--value-file=/tmp/value", "--value-dir=/tmp/values", "--flags-file=/tmp/flags"]
-    node = WebNode(SqliteLike(), options=[*files, "--rpc=::1", "--redis=1", "--flagd=2"])
-    [redis] = [server for each in node.features for server in each.services if isinstance(server, RedisService)]
-    redis.database.requests["get"] += 1
-    node.membership.engine_figures = replace(figures_of(serf), agent_connected=True)
-    node.membership.set_members(make_member("n1"), make_member("n2", suspect=True))
-    node.membership.contact_s = 0.25
-    node.store.merge(State(Generation(1), 43, "n2", WALL_TIME_S), Source.EVENT)
-    node.get("/get")
-    return node
 
 
 class MetricsTests(SynchronousTestCase):

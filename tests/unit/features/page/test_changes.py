@@ -15,8 +15,8 @@ from onevalue.features.page.topics import (
 )
 from onevalue.health.node_status import HostStatus
 from onevalue.store.state import State
+from tests.support.page_node import PageNode
 from tests.support.web_node import WebNode
-from tests.unit.features.page.node import PageNode
 
 ALL = ("n1", "n2", "n3")
 

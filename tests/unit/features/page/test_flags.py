@@ -4,7 +4,7 @@ import json
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.unit.features.page.node import ON_OFF, RULES, PageNode
+from tests.support.page_node import ON_OFF, RULES, PageNode
 
 NAV = {"enabled": True, "owner": "ann", "enabled_for": {"percent": 25, "users": {"a": True, "b": True, "c": False}}}
 

@@ -6,7 +6,6 @@ from typing import Any
 import jsonschema_rs
 import pytest
 from twisted.internet.defer import Deferred, succeed
-from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import BusyError
 from onevalue.common.members import MemberEvent, QueryRequest, QueryResult, Status
@@ -23,67 +22,13 @@ from onevalue.web.event_stream import HEARTBEAT, UNSENT_SIZE_MAX
 from onevalue.web.views.hosts import MEMBERS_LISTED_MAX, MEMBERS_PER_TURN
 from tests.support.fakes import TurnClock, make_member
 from tests.support.journals import FailingJournal
-from tests.support.web_node import LAST_CHUNK, WALL_TIME_S, StalledWire, WebNode, Wire, logged_errors, unchunked
-
-LIVE = b"GET /v1/live HTTP/1.1\r\nHost: n1\r\n\r\n"
-KINDS = ["access", "node", "state", "hosts", "history"]
-
-
-def events(content: bytes) -> list[tuple[str, Any]]:
-    """Return kind and object of each event in a stream."""
-    found = []
-    for block in content.decode().split("\n\n"):
-        fields = dict(line.split(": ", 1) for line in block.split("\n") if ": " in line and not line.startswith(":"))
-        if "data" in fields:
-            found.append((fields["event"], json.loads(fields["data"])))
-    return found
+from tests.support.live_feed import KINDS, LIVE, LiveTestCase, events
+from tests.support.web_node import LAST_CHUNK, WALL_TIME_S, StalledWire, WebNode, logged_errors, unchunked
 
 
 def conditions(payload: dict[str, Any]) -> list[str]:
     """Return how each member is."""
     return [member["condition"] for member in payload["members"]]
-
-
-class LiveTestCase(SynchronousTestCase):
-    """A node of three members, and pages that watch it."""
-
-    def setUp(self) -> None:
-        self.clock = TurnClock()
-        self.node = WebNode(clock=self.clock)
-        self.node.membership.set_members(*(make_member(name, http="http:8080") for name in ("n1", "n2", "n3")))
-
-    def change(self, value: object = 43, origin: str = "n2") -> State:
-        """Have the node learn a new value."""
-        generation = Generation(self.node.store.current.generation + 1)
-        state = State(generation, value, origin, 12.5)
-        assert self.node.store.merge(state, Source.EVENT)
-        return state
-
-    def settle(self, seconds: float = 0.0) -> None:
-        """Let time pass, then make the calls that are due."""
-        self.clock.advance(seconds)
-        self.clock.turn(60)  # a pause between two rounds is some twenty
-
-    def look(self) -> Wire:
-        """Open a page, and drop the first event of each kind."""
-        wire = self.node.dial(LIVE)
-        self.settle()
-        head, _, body = wire.take_bytes().partition(b"\r\n\r\n")
-        assert head.startswith(b"HTTP/1.1 200 OK")
-        assert sorted(dict(events(unchunked(body)))) == sorted(KINDS)
-        return wire
-
-    def heard(self, wire: Wire) -> list[tuple[str, Any]]:
-        """Return the events since the last call."""
-        return events(unchunked(wire.take_bytes()))
-
-    def of_kind(self, wire: Wire, kind: str) -> list[Any]:
-        """Return the events of one kind since the last call."""
-        return [found for name, found in self.heard(wire) if name == kind]
-
-    def of_kind_after_head(self, wire: Wire, kind: str) -> list[Any]:
-        """Return the events of one kind, from a stream that begins with its head."""
-        return [found for name, found in events(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2])) if name == kind]
 
 
 class StreamTests(LiveTestCase):

@@ -16,8 +16,8 @@ from onevalue.store.store import Source
 from tests.support.command_in_memory import URL, CommandTestCase, answer
 from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
+from tests.support.secured_node import SecuredNode
 from tests.support.web_node import WebNode
-from tests.unit.features.tokens.node import SecuredNode
 
 OLD = {"release": "v1.2"}
 NEXT = {"release": "v1.3"}

@@ -14,8 +14,8 @@ from onevalue.store.schema import Schema
 from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State, context_of
 from tests.support.fakes import make_member
+from tests.support.rollout_node import RolloutTestCase
 from tests.support.web_node import Response, WebNode
-from tests.unit.features.rollouts.test_routes import RolloutTestCase
 
 FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
 OLD: dict[str, Any] = {"app": {"web": {"release": 1, "threads": 4}}, "checkout": True, "flags": {"f": FLAG}}

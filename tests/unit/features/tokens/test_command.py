@@ -21,7 +21,7 @@ from tests.support import web_node
 from tests.support.command_in_memory import CommandTestCase, answer
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
-from tests.unit.features.tokens.node import ADMIN, READER, SecuredNode
+from tests.support.secured_node import ADMIN, READER, SecuredNode
 
 
 class TokenTestCase(CommandTestCase):

@@ -18,8 +18,8 @@ from onevalue.gossip.wire.encryption import Envelope
 from onevalue.replication.sync_messages import decode_sync_message, encode_sync_message
 from onevalue.store.journal.journal import Journal
 from tests.support.journals import HeldStorage
+from tests.support.secured_node import SecuredNode
 from tests.support.strategies import LAW
-from tests.unit.features.tokens.node import SecuredNode
 
 
 def digest(number):

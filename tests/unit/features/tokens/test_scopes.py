@@ -19,8 +19,9 @@ from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.store.write_options import WriteOptions
 from tests.support.golden import check_wording
+from tests.support.local_voters import LocalVoters
 from tests.support.redis_node import TurnReactor, connect, make_service
-from tests.unit.features.tokens.node import ADMIN, READER, VALUE, SecuredNode
+from tests.support.secured_node import ADMIN, READER, VALUE, SecuredNode
 
 BANNER, CHECKOUT, RELEASE = {"shop": {"banner": "b"}}, {"shop": {"checkout": False}}, {"shop": {"release": "v2"}}
 RPS = {"pay": {"rps": 1}}
@@ -113,22 +114,6 @@ ADMIN_ONLY = (
     *("GET /v1/tokens", "POST /v1/tokens", "DELETE /v1/tokens/all", "GET /v1/keys", "POST /v1/keys/use"),
     *("POST /v1/force-leave", "POST /v1/event", "POST /v1/query", "POST /v1/tasks", "POST /v1/new"),
 )
-
-
-class LocalVoters:
-    """Decides the writes of a strict cluster at once."""
-
-    not_ready = None
-
-    def __init__(self, store):
-        self._store = store
-
-    async def write(self, draft, _condition):
-        self._store.merge(draft.changed(generation=Generation(self._store.current.generation + 1)), Source.VOTE)
-        return self._store.current
-
-    async def change(self, make, condition):
-        return await self.write(make(self._store.current), condition)
 
 
 class ScopeTestCase(SynchronousTestCase):

@@ -1,0 +1,27 @@
+"""A node process that uses a Serf agent as its engine."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+from tests.support.every_option import BESIDE_AGENT, OF_AGENTS
+from tests.support.harness import HTTP_PORT, Node, SerfAgent
+
+
+@dataclass
+class Beside(Node):
+    """A node beside an agent of its name and address."""
+
+    agent: SerfAgent = field(init=False, repr=False)
+    without: Sequence[str] = (*BESIDE_AGENT, *OF_AGENTS)
+
+    def command(self) -> list[str]:
+        """As a user types it."""
+        words = super().command()
+        at = words.index("--advertise")
+        there = ["--engine", "agent", "--agent", self.host, "--http", f"tcp:{HTTP_PORT}:interface={self.host}"]
+        return [*words[:at], *there, *words[at + 2 :]]
+
+    async def engine(self) -> dict[str, object]:
+        """Return the status of the engine."""
+        found: dict[str, object] = (await self.call("GET", "/v1/status")).json()["engine"]
+        return found

@@ -1,0 +1,20 @@
+"""A stand-in for the voters of a strict cluster."""
+
+from onevalue.common.types import Generation
+from onevalue.store.store import Source
+
+
+class LocalVoters:
+    """Decides the writes of a strict cluster at once."""
+
+    not_ready = None
+
+    def __init__(self, store):
+        self._store = store
+
+    async def write(self, draft, _condition):
+        self._store.merge(draft.changed(generation=Generation(self._store.current.generation + 1)), Source.VOTE)
+        return self._store.current
+
+    async def change(self, make, condition):
+        return await self.write(make(self._store.current), condition)

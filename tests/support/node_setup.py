@@ -1,0 +1,32 @@
+"""Parse a node's options, and build a node from given services."""
+
+from typing import Any
+
+from twisted.application.service import Service
+from twisted.internet.task import Clock
+
+from onevalue import __version__
+from onevalue.common.members import CALLS_TAG, VERSION_TAG
+from onevalue.node.config import NodeConfig
+from onevalue.node.options import Options
+from onevalue.node.service import Node
+
+OWN = ((VERSION_TAG, __version__), ("ov-keys", "1"), (CALLS_TAG, "gossip"))
+"""The tag that each node adds to its own."""
+ADVERTISED = ("--advertise", "127.0.0.1")
+
+
+def parse(*arguments: str, **environ: str) -> NodeConfig:
+    """Return the configuration of a node."""
+    options = Options({"HOME": "/home/x", **environ})
+    options.parseOptions(list(arguments))
+    config: NodeConfig = options["config"]
+    return config
+
+
+def node_of(clock: Clock, children: list[Service], stop_order: list[Any]) -> Node:
+    """Return a node with these children."""
+    node = Node(clock)
+    node.add(*children)
+    node.stop_order = stop_order
+    return node

@@ -1,0 +1,22 @@
+"""An in-memory node that serves OFREP, and requests to it."""
+
+import json
+from typing import Any
+
+from tests.support.web_node import Response, WebNode
+
+FLAGS = "/ofrep/v1/evaluate/flags"
+ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
+
+
+def holding(value: object, **more: Any) -> WebNode:
+    """Return a node with --ofrep that holds this value."""
+    node = WebNode(options=["--ofrep"], **more)
+    assert node.put(json.dumps(value).encode()).status == 200
+    return node
+
+
+def ask(node: WebNode, key: str = "", body: str = "", **headers: str) -> Response:
+    """Ask for one flag, or for all."""
+    named = {name.replace("_", "-"): value for name, value in headers.items()}
+    return node.request("POST", f"{FLAGS}/{key}" if key else FLAGS, body.encode(), named)
