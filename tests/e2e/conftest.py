@@ -18,7 +18,7 @@ from tests.support.waiting import started
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
-    """When a test has failed, what its processes printed stands in the report."""
+    """Add the output of a failed test's processes to its report."""
     outcome = yield
     report = outcome.get_result()
     sandbox = getattr(item, "sandbox", None)
@@ -28,7 +28,6 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
 
 @pytest.fixture
 def sandbox(request: pytest.FixtureRequest, tmp_path: Path) -> Generator[Sandbox, None, None]:
-    """Return a place for real processes, and end them all with the test."""
     without = [name for mark in request.node.iter_markers("without") for name in mark.args]
     if request.node.get_closest_marker("interop"):
         without += OF_AGENTS
@@ -40,7 +39,6 @@ def sandbox(request: pytest.FixtureRequest, tmp_path: Path) -> Generator[Sandbox
 
 @pytest.fixture(scope="session")
 def chromium(tmp_path_factory: pytest.TempPathFactory) -> Generator[Any, None, None]:
-    """One browser for all tests of a worker."""
     from tests.support.browser import Browser  # noqa: PLC0415  # the smoke tests need no Selenium
 
     browser = Browser(tmp_path_factory.mktemp("chromium"))
@@ -58,7 +56,7 @@ def browser(chromium: Any) -> Generator[Any, None, None]:
 
 @pytest.fixture
 def network(sandbox: Sandbox) -> Generator[Network, None, None]:
-    """Hosts of their own, or a skip with the reason; where CI runs as root they must be there."""
+    """Network namespaces. Skip if they are unavailable, except in CI as root."""
     place, reason = Network(sandbox.folder), why_not()
     try:
         if reason is None:
@@ -74,7 +72,7 @@ def network(sandbox: Sandbox) -> Generator[Network, None, None]:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Skip tests with real Serf agents, with the reason, where there is none; in CI fail."""
+    """Skip the tests that need a Serf agent if none is installed. Fail in CI instead."""
     if SERF is not None or os.environ.get("CI"):
         return
     for item in items:
@@ -84,5 +82,4 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(params=RELEASES)
 def before(request: pytest.FixtureRequest) -> str:
-    """Return a directory with the code of an earlier release."""
     return code_of(str(request.param))

@@ -1,4 +1,4 @@
-"""Nodes with real sockets say who should be there and is not, and why, and which names are taken twice."""
+"""Nodes with real sockets report absent members with the reason, and duplicate names."""
 
 from collections.abc import Callable, Generator
 
@@ -15,7 +15,6 @@ KEY, OTHER = bytes(32), bytes(range(32))
 
 @pytest.fixture
 def begin() -> Generator[Begin, None, None]:
-    """Start a node, and stop it after the test."""
     running: list[Watched] = []
 
     def begin_one(*arguments: object) -> Watched:
@@ -28,8 +27,6 @@ def begin() -> Generator[Begin, None, None]:
 
 
 async def says(watched: Watched, wanted: dict[str, str]) -> None:
-    """Wait until a node says that these are absent."""
-
     async def check() -> bool:
         assert watched.engine.absent() == wanted, watched.engine.absent()
         return True
@@ -47,10 +44,10 @@ async def says(watched: Watched, wanted: dict[str, str]) -> None:
     ],
 )
 @ensure_deferred
-async def test_both_sides_say_why_they_are_apart(
+async def test_both_sides_report_why_they_cannot_join(
     begin: Begin, mine: tuple[object, ...], theirs: tuple[object, ...], of_them: str, of_me: str
 ) -> None:
-    """Both run with the same join addresses, and differ in a key or a label."""
+    """They have the same join addresses, but a different key or label."""
     hosts = [free_address(), free_address()]
     one, other = begin("n1", hosts[0], hosts, *mine), begin("n2", hosts[1], hosts, *theirs)
     await says(one, {hosts[1]: of_them})
@@ -59,7 +56,6 @@ async def test_both_sides_say_why_they_are_apart(
 
 @ensure_deferred
 async def test_a_member_that_returns_with_another_key_is_reported_by_name(begin: Begin) -> None:
-    """And no more once it has the right one."""
     hosts = [free_address(), free_address()]
     one, other = begin("n1", hosts[0], hosts, KEY), begin("n2", hosts[1], hosts, KEY)
     await says(one, {})
@@ -79,7 +75,6 @@ async def test_a_member_that_returns_with_another_key_is_reported_by_name(begin:
 
 @ensure_deferred
 async def test_a_duplicate_name_is_reported_by_both_hosts(begin: Begin) -> None:
-    """Three machines from one image, which join each other."""
     hosts = sorted([free_address(), free_address(), free_address()])
     machines = [begin("raspberrypi", host, hosts) for host in hosts]
 

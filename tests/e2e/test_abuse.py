@@ -1,4 +1,4 @@
-"""What outsiders send over HTTP: absurd states, nonsense, half a request. The value stays, and others are answered."""
+"""Hostile HTTP requests (absurd states, garbage, partial requests) change nothing and block no other client."""
 
 from typing import Any
 
@@ -34,17 +34,14 @@ QUIET = ["--members-to-notify", "0"]
 
 
 async def tag_of(node: Node) -> str | None:
-    """Return the state tag."""
     return (await node.call("GET", "/v1/value")).header("ETag")
 
 
 async def refused(node: Node) -> int:
-    """How many states of others it has refused."""
     return int((await node.call("GET", "/v1/status")).json()["spread"]["states_refused"])
 
 
 def value_event(state: State) -> bytes:
-    """Return a datagram that carries the state, as its origin sends it."""
     message = UserEventMessage(LamportTime(1), EVENT_NAME, encode_event(state))
     return encode_message(User(encode_serf(message)))
 
@@ -52,7 +49,6 @@ def value_event(state: State) -> bytes:
 @pytest.mark.without("key-file", "label")  # the states and packets of the test are not signed
 @ensure_deferred
 async def test_an_unauthenticated_client_cannot_freeze_the_value(sandbox: Sandbox) -> None:
-    """Generations at the end of the range, and absurdly far ahead, change nothing on any way in; writes go on."""
     one, two = await sandbox.cluster(2)
     await one.set(5)
     await two.holds(5)
@@ -87,8 +83,8 @@ async def test_an_unauthenticated_client_cannot_freeze_the_value(sandbox: Sandbo
 
 @pytest.mark.without("key-file", "label")  # the states and packets of the test are not signed
 @ensure_deferred
-async def test_states_far_ahead_are_learnt_when_they_are_pulled(sandbox: Sandbox) -> None:
-    """A fresh node learns a state 2**32 and more ahead when it joins, and later when a push that it refuses says so."""
+async def test_states_far_ahead_are_accepted_when_pulled(sandbox: Sandbox) -> None:
+    """A new node accepts a jump of 2**32 or more when it joins, and pulls it after refusing a push."""
     ahead = await sandbox.node("ahead", options=QUIET).start()
     for step in (1, 2, 3):
         assert (await ahead.call("GET", f"/notify/{step}/{step * LEAP}")).json()["changed"]
@@ -118,8 +114,8 @@ async def test_states_far_ahead_are_learnt_when_they_are_pulled(sandbox: Sandbox
 
 @pytest.mark.without("key-file", "label")  # the states and packets of the test are not signed
 @ensure_deferred
-async def test_a_clock_at_the_end_of_time_does_not_stop_the_value(sandbox: Sandbox) -> None:
-    """Forged intents and events fill the last slot of time, so that no event is taken any more: values arrive still."""
+async def test_a_maximal_lamport_clock_does_not_stop_replication(sandbox: Sandbox) -> None:
+    """Forged intents and events exhaust the Lamport clock, so that no later event is accepted."""
     one, two = await sandbox.cluster(2)
     bodies = [
         encode_serf(JoinIntent(LAMPORT_TIME_MAX, "n2")),
@@ -147,12 +143,10 @@ async def test_a_clock_at_the_end_of_time_does_not_stop_the_value(sandbox: Sandb
 
 
 def in_json(request: bytes, status: int) -> tuple[bytes, int, bytes]:
-    """Send a bad request under /v1, and expect a problem document."""
     return request, status, b"application/problem+json"
 
 
 def in_text(request: bytes, status: int = 400) -> tuple[bytes, int, bytes]:
-    """Send a bad request elsewhere, and expect the reason as text."""
     return request, status, b"text/plain"
 
 
@@ -216,7 +210,7 @@ BAD_REQUESTS = [
 
 
 def spelt_out(request: bytes) -> bytes:
-    """Return a whole request from its beginning. A beginning with a body has the end of its headers."""
+    """Complete a request from its first part, which includes the end of the headers if it has a body."""
     line, _, rest = request.partition(b"\r\n")
     head = line + b" HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n" + rest
     return head if b"\r\n\r\n" in head else head + b"\r\n\r\n"
@@ -225,7 +219,6 @@ def spelt_out(request: bytes) -> bytes:
 @pytest.mark.without("key-file", "label")  # the states and packets of the test are not signed
 @ensure_deferred
 async def test_bad_requests_are_answered_with_the_reason_and_change_nothing(sandbox: Sandbox) -> None:
-    """Each gets its status and the reason, in text or JSON, and the state tag stays; none is a fault in the log."""
     node = await sandbox.node("n").start()
     await node.set(41)
     before = await tag_of(node)
@@ -243,7 +236,6 @@ async def test_bad_requests_are_answered_with_the_reason_and_change_nothing(sand
 
 
 async def drip(raw: Raw, data: bytes) -> None:
-    """One byte after the other, for as long as the connection is open."""
     for byte in data:
         if raw.closed_at is not None:
             return
@@ -254,7 +246,6 @@ async def drip(raw: Raw, data: bytes) -> None:
 @ensure_deferred
 @pytest.mark.alone
 async def test_half_sent_requests_are_closed_and_others_are_answered(sandbox: Sandbox) -> None:
-    """200 half-sent requests, others that drip in, and half streams of gossip all end in bounded time; /get goes on."""
     node = await sandbox.node("n").start()
     halves = [
         b"GET /get HTTP/1.1\r\nHos",

@@ -1,4 +1,4 @@
-"""Tokens, TLS and the names of a host, among real processes."""
+"""Tokens, TLS and host names with real processes."""
 
 from collections.abc import Sequence
 
@@ -13,13 +13,10 @@ from tests.support.waiting import ensure_deferred, eventually
 
 
 def bearer(token: str) -> dict[str, str]:
-    """Return the header that sends a token."""
     return {"Authorization": f"Bearer {token}"}
 
 
 async def shown(node: Node, words: str) -> None:
-    """Wait until the log has these words."""
-
     async def check() -> bool:
         return words in node.output
 
@@ -27,7 +24,7 @@ async def shown(node: Node, words: str) -> None:
 
 
 def assert_silent(sandbox: Sandbox) -> None:
-    """No token is in what any process printed."""
+    """Check that no process has printed a token."""
     for token in (WRITE, READ, OTHER):
         assert token not in sandbox.report()
 
@@ -35,7 +32,6 @@ def assert_silent(sandbox: Sandbox) -> None:
 @ensure_deferred
 @pytest.mark.smoke
 async def test_a_cluster_with_tokens_and_a_key(sandbox: Sandbox) -> None:
-    """Writes need a token to write, reads one of either kind; the nodes themselves need none; no log shows one."""
     path = token_file(sandbox, f"write {WRITE} deploys", f"read {READ}", "# end")
     options = ["--token-file", str(path), "--key-file", key_file(sandbox, new_key())]
     n1, n2 = (
@@ -69,7 +65,6 @@ async def test_a_cluster_with_tokens_and_a_key(sandbox: Sandbox) -> None:
 @pytest.mark.without("key-file")  # the warning is about /notify, which a key closes
 @ensure_deferred
 async def test_tokens_are_read_again_at_sighup(sandbox: Sandbox) -> None:
-    """A good file counts at once; a broken one is told, and changes nothing; the node goes on in any case."""
     path = token_file(sandbox, f"write {WRITE}", f"read {READ}")
     node = await sandbox.node("n", options=["--token-file", str(path)]).start()
     assert node.process is not None
@@ -109,7 +104,6 @@ async def test_tokens_are_read_again_at_sighup(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_cached_responses_and_streams_end_with_their_token(sandbox: Sandbox) -> None:
-    """A stream that is open, and an answer that is remembered, when the token counts no more."""
     path = token_file(sandbox, f"write {WRITE}", f"read {READ}")
     node = await sandbox.node("n", options=["--token-file", str(path)]).start()
     assert node.process is not None
@@ -133,7 +127,6 @@ async def test_cached_responses_and_streams_end_with_their_token(sandbox: Sandbo
 
 @ensure_deferred
 async def test_sighup_does_not_end_a_node_without_tokens(sandbox: Sandbox) -> None:
-    """Systemctl reload is harmless."""
     node = await sandbox.node("n").start()
     assert node.process is not None
     node.process.signal("HUP")
@@ -143,7 +136,7 @@ async def test_sighup_does_not_end_a_node_without_tokens(sandbox: Sandbox) -> No
 
 @ensure_deferred
 async def test_a_page_that_rebinds_its_name_is_misdirected(sandbox: Sandbox) -> None:
-    """At a loopback address the Host header must name this host; --host-names adds to what does."""
+    """On a loopback address, the Host header must name this host or be listed in --host-names."""
     node = await sandbox.node("n", options=["--host-names", "db.example, db2.example"]).start()
     for host, status in [
         ("evil.example:8080", 421),
@@ -162,7 +155,6 @@ async def test_a_page_that_rebinds_its_name_is_misdirected(sandbox: Sandbox) -> 
 @pytest.mark.without("key-file")  # with a key nodes call each other at the port of gossip, without TLS
 @ensure_deferred
 async def test_nodes_exchange_states_over_tls(sandbox: Sandbox) -> None:
-    """Under the authority of --ca-file, or one that it has signed; no exchange fails."""
     authority = Authority.new(sandbox.folder / "ca")
     trusting = ["--ca-file", str(authority.file), "--broadcast-interval", "0.2"]
     n1 = tls_node(sandbox, authority, "n1", options=trusting)
@@ -193,7 +185,6 @@ async def test_nodes_exchange_states_over_tls(sandbox: Sandbox) -> None:
 @pytest.mark.parametrize("fault", ["untrusted", "address", "platform"])
 @ensure_deferred
 async def test_a_certificate_that_does_not_verify_is_refused(sandbox: Sandbox, fault: str) -> None:
-    """Another authority, another address, or no --ca-file: the log says why, and what it answers does not count."""
     authority, untrusted = (Authority.new(sandbox.folder / name, name) for name in ("ours", "untrusted"))
     good = tls_node(
         sandbox,
@@ -221,7 +212,6 @@ async def test_a_certificate_that_does_not_verify_is_refused(sandbox: Sandbox, f
 
 @ensure_deferred
 async def test_an_unusable_file_gives_a_one_line_error(sandbox: Sandbox) -> None:
-    """Certificates, keys, authorities, tokens: the last line names option and file; no traceback, and no token."""
     one, other = (Authority.new(sandbox.folder / "ca").pair(name, "127.0.0.1") for name in "ab")
     loose = token_file(sandbox, f"write {WRITE}")
     loose.chmod(0o644)

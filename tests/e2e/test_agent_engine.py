@@ -1,4 +1,4 @@
-"""Nodes beside real Serf agents, whose members they are, and nodes that are members themselves among them."""
+"""Nodes attached to real Serf agents, alone and mixed with nodes on the embedded engine."""
 
 import json
 from collections.abc import Sequence
@@ -19,7 +19,6 @@ NO_ANTI_ENTROPY = ("--broadcast-interval", "3600")
 
 
 async def beside(sandbox: Sandbox, name: str, *join: str, options: Sequence[str] = ()) -> Beside:
-    """Start a node with these options beside a new agent, which joins these hosts."""
     agent = await sandbox.agent(name, *(f"-join={host}" for host in join), "-tag", "kind=agent").start()
     node = Beside(name, agent.host, sandbox.folder, options=["--debug-interval", "0", *options])
     node.agent = agent
@@ -29,7 +28,6 @@ async def beside(sandbox: Sandbox, name: str, *join: str, options: Sequence[str]
 
 
 async def three(sandbox: Sandbox, *options: str) -> list[Beside]:
-    """Three nodes with these options on three agents, which see each other with the tag for HTTP."""
     first = await beside(sandbox, "a1", options=options)
     nodes = [first, *[await beside(sandbox, name, first.host, options=options) for name in ("a2", "a3")]]
     await at_once(*(all_tagged(node, ["a1", "a2", "a3"]) for node in nodes))
@@ -37,8 +35,6 @@ async def three(sandbox: Sandbox, *options: str) -> list[Beside]:
 
 
 async def all_tagged(node: Node, names: Sequence[str]) -> None:
-    """Wait until the node sees these alive, each with the place where it serves HTTP."""
-
     async def check() -> bool:
         seen = {name: (m["status"], m["http"] is not None) for name, m in (await node.members()).items()}
         assert seen == dict.fromkeys(names, ("alive", True)), seen
@@ -48,8 +44,7 @@ async def all_tagged(node: Node, names: Sequence[str]) -> None:
 
 
 @ensure_deferred
-async def test_a_write_spreads_among_nodes_beside_agents(sandbox: Sandbox) -> None:
-    """To all, without anti-entropy; agents keep their own tags, and tell of the node."""
+async def test_a_write_spreads_through_agents_without_anti_entropy(sandbox: Sandbox) -> None:
     nodes = await three(sandbox, *NO_ANTI_ENTROPY)
     for value, writer in enumerate(nodes, 100):
         await writer.set(value)
@@ -101,7 +96,6 @@ async def test_an_agent_that_dies_and_comes_back_is_lived_with(sandbox: Sandbox)
 
 @ensure_deferred
 async def test_a_node_that_starts_without_its_agent_contacts_the_members_of_its_last_run(sandbox: Sandbox) -> None:
-    """So it learns before it writes, and has an agent that comes up alone join them."""
     nodes = await three(sandbox)
     lonely, other = nodes[1], nodes[2]
     await lonely.stop()
@@ -119,7 +113,6 @@ async def test_a_node_that_starts_without_its_agent_contacts_the_members_of_its_
 
 @ensure_deferred
 async def test_a_stalled_agent_counts_as_unavailable_until_it_resumes(sandbox: Sandbox) -> None:
-    """It answers nothing, though its port is open; the node serves meanwhile."""
     node = await beside(sandbox, "a1")
     assert node.agent.process is not None
     node.agent.process.signal("STOP")
@@ -139,7 +132,6 @@ async def test_a_stalled_agent_counts_as_unavailable_until_it_resumes(sandbox: S
 
 @ensure_deferred
 async def test_a_cluster_of_both_engines_holds_one_value(sandbox: Sandbox) -> None:
-    """Whoever writes, without anti-entropy; and each sees all others alive."""
     first = await beside(sandbox, "a1", options=NO_ANTI_ENTROPY)
     second = await beside(sandbox, "a2", first.host, options=NO_ANTI_ENTROPY)
     members = [await sandbox.node(name, join=[first.host], options=NO_ANTI_ENTROPY).start() for name in ("m1", "m2")]
@@ -160,8 +152,7 @@ async def test_a_cluster_of_both_engines_holds_one_value(sandbox: Sandbox) -> No
 
 
 @ensure_deferred
-async def test_a_node_goes_over_to_the_embedded_engine_and_back(sandbox: Sandbox) -> None:
-    """With its name, address and disk; the others take it up each time."""
+async def test_a_node_switches_to_the_embedded_engine_and_back(sandbox: Sandbox) -> None:
     nodes = await three(sandbox)
     await nodes[0].set(400)
     await at_once(*(node.holds(400) for node in nodes))
@@ -184,7 +175,6 @@ async def test_a_node_goes_over_to_the_embedded_engine_and_back(sandbox: Sandbox
 
 @ensure_deferred
 async def test_the_agent_is_notified_when_its_node_stops(sandbox: Sandbox) -> None:
-    """And runs on without our tag."""
     node = await beside(sandbox, "a1")
     await node.stop()
     assert (await node.agent.members())["a1"]["tags"] == {"kind": "agent"}
@@ -192,7 +182,6 @@ async def test_the_agent_is_notified_when_its_node_stops(sandbox: Sandbox) -> No
 
 @ensure_deferred
 async def test_a_missing_rpc_key_and_a_wrong_name_are_reported_clearly(sandbox: Sandbox) -> None:
-    """In the status and in the log; with the right key and name it works."""
     config = sandbox.folder / "agent.json"
     config.write_text(json.dumps({"rpc_auth": "s3cret"}))
     key = sandbox.folder / "rpc.key"

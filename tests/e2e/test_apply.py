@@ -20,7 +20,6 @@ def settings(**changes):
 
 
 def write_files(sandbox, **changes):
-    """Write the last applied file and the new one."""
     (sandbox.folder / "base.json").write_text(json.dumps(settings()))
     (sandbox.folder / "prod.json").write_text(json.dumps(settings(**changes)))
 
@@ -54,7 +53,6 @@ async def test_a_strict_cluster(sandbox):
 
 @ensure_deferred
 async def test_stages_while_someone_else_writes(sandbox):
-    """A failed check rolls back. The next attempt succeeds, and loses none of the other writes."""
     n1, n2 = await sandbox.cluster(2)
     write_files(sandbox, shop=25)
     await printed(n1, sandbox, "apply", "base.json")

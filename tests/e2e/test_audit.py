@@ -34,7 +34,6 @@ async def write(nodes: list[Node], numbers: range) -> None:
 @ensure_deferred
 @pytest.mark.alone
 async def test_every_host_lists_every_write_once(sandbox: Sandbox) -> None:
-    """After 1,000 writes with a restart and a crash. An export catches up with the host that was down."""
     nodes = first, second, third = await sandbox.cluster(3)
     export = ("audit", "--json", "--cursor-file", str(sandbox.folder / "cursor"))
     await first.call("PUT", "/v1/value?ack=all", data=b"{}")

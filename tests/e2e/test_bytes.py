@@ -55,24 +55,19 @@ VSN = bytes([1, 5, 2, 2, 5, 4])
 
 
 def moved(data: bytes) -> bytes:
-    """With its members elsewhere."""
     return data.replace(b"\x7f\x00\x00", NOWHERE)
 
 
 def forged(index: int) -> Alive:
-    """Return a member that does not exist."""
     return Alive(Incarnation(1), f"forged-{index}", NOWHERE + bytes([index % 250 + 1]), 7946, b"", VSN)
 
 
 class Watched:
-    """A node, and what must stay as it was."""
-
     def __init__(self, node: Node, tag: str | None) -> None:
         self.node = node
         self._tag = tag
 
     async def is_as_before(self) -> None:
-        """Check that the node runs, answers, holds the same state, and logged no fault."""
         assert self.node.process is not None
         before_s = processor_s(self.node.process.pid)
         answer = await self.node.call("GET", "/v1/value")
@@ -82,32 +77,28 @@ class Watched:
         assert "Unhandled" not in self.node.output
 
     async def counters(self) -> dict[str, int]:
-        """Return the counters of the engine."""
         engine = (await self.node.call("GET", "/v1/status")).json()["engine"]
         return {**engine["swim"]["counters"], "serf_malformed": engine["counters"]["serf_malformed"]}
 
     async def malformed(self) -> int:
-        """How many packets, streams and messages it could not read."""
         counters = await self.counters()
         return counters["malformed"] + counters["serf_malformed"]
 
 
 async def watched(sandbox: Sandbox, *, members: int = 1) -> Watched:
-    """Start a node that holds a value, alone or with others."""
     node = (await sandbox.cluster(members))[0] if members > 1 else await sandbox.node("n1").start()
     await node.set(41)
     return Watched(node, (await node.call("GET", "/v1/value")).header("ETag"))
 
 
 def query(name: str, payload: bytes, filters: tuple[bytes, ...] = ()) -> bytes:
-    """Return the body of a user message."""
     time_ns = 10**9
     fields = (LamportTime(5), 77, NOWHERE + b"\x01", 7946, "outsider", filters, 0, 0, time_ns, name, payload)
     return encode_serf(Query(*fields))
 
 
 def crashing_packets() -> list[bytes]:
-    """Return messages that crash a real agent of Serf 0.9.4, each by a fault of its own."""
+    """Return messages that each crash a Serf 0.9.4 agent through a different bug."""
     empty_part = bytes([MessageId.COMPOUND, 2, 0, 9, 0, 0]) + encode_message(User(b"\x63" * 8))
     short = [encode_message(forged(0)).replace(b"\xa6" + VSN, bytes([0xA0 + n]) + VSN[:n]) for n in range(1, 6)]
     key_queries = [query(name, b"") for name in KEY_QUERIES[:3]]
@@ -118,7 +109,7 @@ def crashing_packets() -> list[bytes]:
 
 
 def crashing_streams() -> list[bytes]:
-    """Likewise on a stream: a negative number of nodes, and the others as they may come there; each is one fault."""
+    """Return the equivalent streams, and one with a negative node count."""
     negative = bytes([MessageId.PUSH_PULL]) + b"\x83\xa4Join\xc3\xa5Nodes\xff\xacUserStateLen\x00"
     node = NodeState("forged", NOWHERE + b"\x01", 7946, b"", Incarnation(1), NodeStatus.ALIVE, VSN)
     short_vsn = encode_stream(PushPull(True, (node,), b""), compress=False).replace(b"\xa6" + VSN, b"\xa3" + VSN[:3])
@@ -129,7 +120,6 @@ def crashing_streams() -> list[bytes]:
 @pytest.mark.without("key-file", "label")  # the packets are plain
 @ensure_deferred
 async def test_input_that_crashes_a_real_agent_is_harmless(sandbox: Sandbox) -> None:
-    """The six inputs, as packets and as streams, are counted as malformed, and nothing else happens."""
     node = await watched(sandbox)
     packets, streams = crashing_packets(), crashing_streams()
     expected = len(packets) + 1  # the message beside the empty part of the compound is none of Serf's
@@ -149,8 +139,7 @@ async def test_input_that_crashes_a_real_agent_is_harmless(sandbox: Sandbox) -> 
 
 @pytest.mark.without("key-file", "label")  # the packets are plain
 @ensure_deferred
-async def test_any_bytes_at_the_udp_port_do_nothing(sandbox: Sandbox) -> None:
-    """Random datagrams, mutated captured ones, and large ones: the node answers, and is alive for the other."""
+async def test_arbitrary_bytes_at_the_udp_port_are_harmless(sandbox: Sandbox) -> None:
     node = await watched(sandbox, members=2)
     rng = random.Random(1)
     captured = [moved(vector.data) for vector in vectors("udp") if vector.key is None]
@@ -174,8 +163,7 @@ async def test_any_bytes_at_the_udp_port_do_nothing(sandbox: Sandbox) -> None:
 
 @pytest.mark.without("key-file", "label")  # the packets are plain
 @ensure_deferred
-async def test_any_bytes_at_the_tcp_gossip_port_do_nothing(sandbox: Sandbox) -> None:
-    """Random streams and mutated captured ones, whole and cut off: the node answers."""
+async def test_arbitrary_bytes_at_the_tcp_gossip_port_are_harmless(sandbox: Sandbox) -> None:
     node = await watched(sandbox)
     rng = random.Random(2)
     captured = [moved(vector.data) for vector in vectors("tcp") if vector.key is None]
@@ -195,7 +183,6 @@ async def test_any_bytes_at_the_tcp_gossip_port_do_nothing(sandbox: Sandbox) -> 
 
 
 def http_requests(rng: random.Random) -> list[bytes]:
-    """Return requests that write nothing: random bytes, random parts in their place, and mutations."""
     tokens = st.sampled_from([b"GET", b"POST", b"PUT", b"BREW", b"", b"\x00", b"get"])
     paths = st.sampled_from([b"/", b"/get", b"/v1/value", b"/v1/status", b"/notify", b"*", b"/%00", b"/%", b"//", b""])
     versions = st.sampled_from([b"HTTP/1.1", b"HTTP/1.0", b"HTTP/2.0", b"HTTP/9", b"", b"\xff"])
@@ -218,8 +205,7 @@ def http_requests(rng: random.Random) -> list[bytes]:
 
 
 @ensure_deferred
-async def test_any_bytes_at_the_http_port_do_nothing(sandbox: Sandbox) -> None:
-    """Random bytes, malformed requests and mutations: each connection gets an answer or an end, and the value stays."""
+async def test_arbitrary_bytes_at_the_http_port_are_harmless(sandbox: Sandbox) -> None:
     node = await watched(sandbox)
     requests = http_requests(random.Random(3))
     for start in range(0, len(requests), 20):
@@ -233,7 +219,6 @@ async def test_any_bytes_at_the_http_port_do_nothing(sandbox: Sandbox) -> None:
 
 
 def flood(rng: random.Random) -> list[bytes]:
-    """Pings for nobody and for us, forged members, intents, events, indirect pings, and nonsense; many parts in one."""
     kinds: list[Callable[[int], bytes]] = [
         lambda _: rng.randbytes(200),
         lambda i: encode_message(Ping(SequenceNumber(i), rng.choice(["n1", "elsewhere"]))),
@@ -251,7 +236,6 @@ def flood(rng: random.Random) -> list[bytes]:
 @pytest.mark.alone
 @ensure_deferred
 async def test_a_flood_of_packets_leaves_the_node_answering(sandbox: Sandbox) -> None:
-    """20,000 packets of every kind in some seconds: /get is answered in time throughout, and memory stays bounded."""
     node = await watched(sandbox, members=2)
     process = node.node.process
     assert process is not None

@@ -34,7 +34,6 @@ from tools.loopback import refusing_port
 @ensure_deferred
 @pytest.mark.smoke
 async def test_get_and_set_at_a_node(sandbox: Sandbox) -> None:
-    """As docs/python-client.md shows it: value, tag, condition, failed condition."""
     node = await sandbox.node("n").start()
     assert (await run(node, sandbox, "get"))[:2] == (0, "42\n")
     status, tag, err = await run(node, sandbox, "set", "43")
@@ -51,7 +50,7 @@ async def test_get_and_set_at_a_node(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_whatever_a_node_holds_can_be_written_back(sandbox: Sandbox) -> None:
-    """The size of the value counts, and not how somebody spells it: with six bytes for a letter, or indented."""
+    """The limit applies to the canonical size, regardless of escapes and indentation."""
     node = await sandbox.node("n").start()
     flags = {f"host{number:05}": {"on": True, "percent": number} for number in range(1500)}
     for value in ({"notice": "Обслуживание " * 2200}, flags):
@@ -69,7 +68,6 @@ async def test_whatever_a_node_holds_can_be_written_back(sandbox: Sandbox) -> No
 
 @ensure_deferred
 async def test_unwritable_output_is_reported(sandbox: Sandbox) -> None:
-    """On one line, by a process that ends with 1, and not with what Python says at its end."""
     node = await sandbox.node("n").start()
     assert (await node.set(7)).status == 200  # or `get` would say that nobody has written yet
     environ = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url}
@@ -80,8 +78,8 @@ async def test_unwritable_output_is_reported(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
-async def test_a_proxy_in_the_environment_is_not_asked(sandbox: Sandbox) -> None:
-    """By the command, and by the health check of deploy/Dockerfile: it would not know 127.0.0.1."""
+async def test_proxy_variables_are_ignored(sandbox: Sandbox) -> None:
+    """This includes the health check in deploy/Dockerfile. A proxy could not reach 127.0.0.1."""
     node = await sandbox.node("n").start()
     [line] = re.findall(r"^    CMD (.*)$", (ROOT / "deploy" / "Dockerfile").read_text(), re.MULTILINE)
     check = [word.replace("http://127.0.0.1:8080", node.url) for word in json.loads(line)]
@@ -92,8 +90,7 @@ async def test_a_proxy_in_the_environment_is_not_asked(sandbox: Sandbox) -> None
 
 
 @ensure_deferred
-async def test_the_cluster_is_shown_and_asked(sandbox: Sandbox) -> None:
-    """Members, status, query, event, force-leave."""
+async def test_the_cluster_commands_work(sandbox: Sandbox) -> None:
     one, other = await sandbox.cluster(2)
     text = (await run(one, sandbox, "members"))[1]
     assert [line.split()[::2][:2] for line in text.splitlines()[1:]] == [["n1", "alive"], ["n2", "alive"]]
@@ -116,8 +113,7 @@ async def test_the_cluster_is_shown_and_asked(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
-async def test_keys_rotate_by_the_command(sandbox: Sandbox) -> None:
-    """Install, use, remove; from a file and from standard input, and no process shows a key to `ps`."""
+async def test_the_keys_command_rotates_keys_without_showing_them_to_ps(sandbox: Sandbox) -> None:
     old, new = sandbox.folder / "old.key", sandbox.folder / "new.key"
     for path, byte in [(old, "A"), (new, "B")]:
         path.write_text(byte * 43 + "=\n")
@@ -134,8 +130,7 @@ async def test_keys_rotate_by_the_command(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
-async def test_another_node_is_asked_when_one_is_down(sandbox: Sandbox) -> None:
-    """Reads and writes; when all are, the status is 1 and each is named."""
+async def test_the_client_fails_over_when_a_node_is_down(sandbox: Sandbox) -> None:
     node = await sandbox.node("n").start()
     urls = f"{NOBODY},{node.url}"
     assert (await run(urls, sandbox, "set", "7"))[0] == 0
@@ -148,7 +143,7 @@ async def test_another_node_is_asked_when_one_is_down(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_an_interrupted_write_has_an_unknown_outcome(sandbox: Sandbox) -> None:
-    """Status 5, and no other node is asked; upon one state it is, and is done."""
+    """Only a conditional write may be retried at another node."""
     node = await sandbox.node("n").start()
 
     def drop_writes(connection: socket.socket, request: bytes) -> None:
@@ -170,8 +165,6 @@ async def test_an_interrupted_write_has_an_unknown_outcome(sandbox: Sandbox) -> 
 
 @ensure_deferred
 async def test_confirmation_history_and_undo(sandbox: Sandbox) -> None:
-    """Too few that confirm is 4, another winner 3; an old value is written upon the present state."""
-
     def script(connection: socket.socket, request: bytes) -> None:
         line = request.partition(b"\r\n")[0].decode()
         written, winner = state_json(6, 7), state_json(6, 8)
@@ -204,8 +197,8 @@ async def test_confirmation_history_and_undo(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
-async def test_an_exchange_is_bounded(sandbox: Sandbox) -> None:  # noqa: ARG001  # its report
-    """In time and size, whatever comes; what may have arrived is told from what was surely not sent."""
+async def test_a_request_is_bounded_in_time_and_size(sandbox: Sandbox) -> None:  # noqa: ARG001  # its report
+    """The error distinguishes a request that may have arrived from one that was never sent."""
     stop = threading.Event()
 
     def drip(connection: socket.socket, _request: bytes) -> None:
@@ -247,7 +240,6 @@ async def test_an_exchange_is_bounded(sandbox: Sandbox) -> None:  # noqa: ARG001
 
 
 def test_each_address_of_a_name_is_tried(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A host that drops packets or refuses does not keep the next one from being asked."""
     request, response = Request("GET", "/v1/value"), answer(200, state_json(5, 1))
     with silent_port() as silent, scripted_node(lambda connection, _: connection.sendall(response)) as node:
         for ports, answers in [
@@ -264,7 +256,7 @@ def test_each_address_of_a_name_is_tried(monkeypatch: pytest.MonkeyPatch) -> Non
 
 @contextmanager
 def silent_port() -> Iterator[int]:
-    """A port whose queue is full: Linux drops what comes, as a host does that is off."""
+    """A port with a full backlog. Linux drops new connections, like a host that is powered off."""
     with socket.create_server(("127.0.0.1", 0), backlog=0) as server, ExitStack() as waiting:
         for _ in range(2):
             link = waiting.enter_context(socket.socket())
@@ -274,20 +266,17 @@ def silent_port() -> Iterator[int]:
 
 
 def sending(data: bytes) -> Script:
-    """Says this, whatever is asked, and closes the connection."""
     return lambda connection, _: connection.sendall(data)
 
 
 async def in_thread(url: str, request: Request, timeout_s: float) -> Any:
-    """`wire.exchange`, while the reactor runs."""
     from twisted.internet.threads import deferToThread  # noqa: PLC0415  # it imports the reactor
 
     return await deferToThread(wire.exchange, url, request, timeout_s)
 
 
 @ensure_deferred
-async def test_https_is_for_nodes_that_are_trusted(sandbox: Sandbox) -> None:
-    """Nothing is sent to another; --ca-file names whom to trust, for the client as a policy."""
+async def test_https_requires_a_trusted_certificate(sandbox: Sandbox) -> None:
     tls, ca_file = certified(sandbox.folder)
     response = answer(200, state_json(5, 1))
     with scripted_node(lambda connection, _: connection.sendall(response), tls) as node:
@@ -310,7 +299,6 @@ async def test_https_is_for_nodes_that_are_trusted(sandbox: Sandbox) -> None:
 @ensure_deferred
 @pytest.mark.smoke
 async def test_a_twisted_program_gets_and_sets(sandbox: Sandbox) -> None:
-    """Also when the first node is down."""
     node = await sandbox.node("n").start()
     client = Client(reactor, [NOBODY, node.url])
     before: Reading = await client.get()
@@ -326,7 +314,6 @@ async def test_a_twisted_program_gets_and_sets(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_a_twisted_program_watches(sandbox: Sandbox) -> None:  # noqa: ARG001  # its report
-    """The value is in memory, through a lost connection; after stop no connection is left."""
     gone = threading.Event()
 
     def script(connection: socket.socket, _request: bytes) -> None:
@@ -350,8 +337,6 @@ async def test_a_twisted_program_watches(sandbox: Sandbox) -> None:  # noqa: ARG
 
 @ensure_deferred
 async def test_the_example_of_the_documentation_runs(sandbox: Sandbox) -> None:
-    """As it stands there, at another address."""
-
     def script(connection: socket.socket, request: bytes) -> None:
         line = request.partition(b"\r\n")[0]
         if line.startswith(b"GET /v1/watch"):
@@ -375,5 +360,4 @@ async def test_the_example_of_the_documentation_runs(sandbox: Sandbox) -> None:
 
 
 async def closed(event_: threading.Event) -> bool:
-    """Return whether the value has been set."""
     return event_.is_set()

@@ -1,4 +1,4 @@
-"""A cluster of real nodes: writes reach all, whatever comes, goes, crashes and returns."""
+"""A cluster of real nodes replicates writes through joins, departures, crashes and restarts."""
 
 import signal
 from typing import Any
@@ -16,7 +16,6 @@ CONCURRENT_ROUNDS = 15
 @ensure_deferred
 @pytest.mark.smoke
 async def test_a_write_on_one_is_read_on_all(sandbox: Sandbox) -> None:
-    """A write on any of three nodes is soon read on all of them."""
     nodes = await sandbox.cluster(3)
     for value, writer in enumerate(nodes, start=100):
         assert (await writer.set(value)).text == str(value)
@@ -27,7 +26,6 @@ async def test_a_write_on_one_is_read_on_all(sandbox: Sandbox) -> None:
 @ensure_deferred
 @pytest.mark.smoke
 async def test_a_killed_node_returns_with_what_was_written_meanwhile(sandbox: Sandbox) -> None:
-    """After `kill -9` the others list it as failed; it restarts and holds what was written while it was down."""
     one, two, three = await sandbox.cluster(3)
     await three.kill()
     await one.sees({"n3": "failed"}, within_s=30)
@@ -42,8 +40,7 @@ async def test_a_killed_node_returns_with_what_was_written_meanwhile(sandbox: Sa
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_the_value_survives_the_death_of_all(sandbox: Sandbox) -> None:
-    """All three are killed and restarted: the value is still there, with its generation."""
+async def test_the_value_survives_a_crash_of_all_nodes(sandbox: Sandbox) -> None:
     nodes = await sandbox.cluster(3)
     await nodes[0].set(5)
     await nodes[1].holds(5)
@@ -64,7 +61,7 @@ async def test_the_value_survives_the_death_of_all(sandbox: Sandbox) -> None:
 @ensure_deferred
 @pytest.mark.smoke
 async def test_a_node_joins_one_that_starts_later(sandbox: Sandbox) -> None:
-    """A node started with the address of one that starts 5 s later joins it. (The original never does.)"""
+    """The original program never retries a join."""
     late = free_address()
     early = await sandbox.node("early", join=[late]).start()  # ready: its join timeout of 5 s has passed
     await early.set(9)
@@ -76,7 +73,6 @@ async def test_a_node_joins_one_that_starts_later(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_concurrent_writes_leave_one_value(sandbox: Sandbox) -> None:
-    """Two nodes written to at the same moment, repeatedly: always one value on all within 5 s."""
     nodes = await sandbox.cluster(3, options=["--debug-interval", "0"])
     for i in range(CONCURRENT_ROUNDS):
         both = [started(nodes[0].set(1000 + i)), started(nodes[1].set(2000 + i))]
@@ -88,7 +84,6 @@ async def test_concurrent_writes_leave_one_value(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_two_writes_during_one_commit_get_two_generations(sandbox: Sandbox) -> None:
-    """Writes that are sent together to one node are all acknowledged, each with a generation of its own."""
     node = await sandbox.node("alone").start()
     puts = [started(node.call("PUT", "/v1/value", data=str(i).encode())) for i in range(20)]
     answers: list[Any] = await gatherResults(puts)
@@ -98,7 +93,7 @@ async def test_two_writes_during_one_commit_get_two_generations(sandbox: Sandbox
 
 @ensure_deferred
 async def test_a_node_without_its_disk_loses_no_acknowledged_write(sandbox: Sandbox) -> None:
-    """Restarted without its disk and written to at once, it refuses the write, or all keep it."""
+    """A node that restarts without its disk must either refuse an immediate write or replicate it."""
     one, two, three = await sandbox.cluster(3)
     for value in range(10, 20):
         await one.set(value)
@@ -120,8 +115,7 @@ async def test_a_node_without_its_disk_loses_no_acknowledged_write(sandbox: Sand
 
 
 @ensure_deferred
-async def test_a_node_that_can_only_ask_itself_is_ready_at_once(sandbox: Sandbox) -> None:
-    """A join list that names only the node itself does not keep it from writing."""
+async def test_a_node_that_only_joins_itself_is_ready_immediately(sandbox: Sandbox) -> None:
     host = free_address()
     await sandbox.node("self", host=host, join=[host], options=["--join-timeout", "3600"]).start()
 
@@ -129,7 +123,6 @@ async def test_a_node_that_can_only_ask_itself_is_ready_at_once(sandbox: Sandbox
 @ensure_deferred
 @pytest.mark.smoke
 async def test_a_stopped_node_leaves(sandbox: Sandbox) -> None:
-    """SIGTERM: the others list it as left, within its budget, and it ends cleanly."""
     one, two, three = await sandbox.cluster(3)
     # Twisted ends a program that a signal stopped by that same signal, after all has been shut down.
     assert await three.stop(within_s=10) == -signal.SIGTERM
@@ -142,8 +135,7 @@ async def test_a_stopped_node_leaves(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
-async def test_a_cluster_that_was_stopped_at_once_finds_itself_again(sandbox: Sandbox) -> None:
-    """Two nodes stopped at the same moment and started without --join are one cluster: the journal knows the peers."""
+async def test_a_cluster_reforms_from_its_journals_after_a_full_stop(sandbox: Sandbox) -> None:
     nodes = await sandbox.cluster(2)
     await nodes[0].set(5)
     await nodes[1].holds(5)
@@ -157,8 +149,7 @@ async def test_a_cluster_that_was_stopped_at_once_finds_itself_again(sandbox: Sa
 
 
 @ensure_deferred
-async def test_an_isolated_node_does_not_look_fresh(sandbox: Sandbox) -> None:
-    """last_contact_s is null when alone, small in a cluster, and grows when nobody is heard."""
+async def test_an_isolated_node_reports_a_growing_last_contact(sandbox: Sandbox) -> None:
     one, two = await sandbox.cluster(2)
 
     async def is_fresh() -> bool:

@@ -14,8 +14,6 @@ STAGING = ("--cluster-name", "staging", *FAST)
 
 
 async def reports(sandbox: Sandbox, node: Node, text: str) -> None:
-    """Wait until both `onevalue status` and the log of a node contain `text`."""
-
     async def check() -> bool:
         return text in node.output and text in (await run(node, sandbox, "status"))[1]
 
@@ -23,8 +21,6 @@ async def reports(sandbox: Sandbox, node: Node, text: str) -> None:
 
 
 async def is_blocked(node: Node) -> None:
-    """Wait until a new node refuses writes because it has reached another cluster."""
-
     async def check() -> bool:
         response = await node.call("GET", "/readyz")
         return response.status == 503 and "belongs to another cluster, production" in response.text

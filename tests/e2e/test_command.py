@@ -1,4 +1,4 @@
-"""What people see of `twistd onevalue`: its help, its errors, its lines in the log."""
+"""The help, errors and log of `twistd onevalue`."""
 
 import os
 from pathlib import Path
@@ -12,7 +12,6 @@ from tests.support.waiting import ensure_deferred, eventually
 
 @ensure_deferred
 async def test_help_explains_each_option(tmp_path: Path) -> None:
-    """--help names all options, and what each means."""
     status, output = await run_twistd(tmp_path, "--help")
     assert status == 0
     options = "http bind advertise join name tag initial data-dir no-journal members-to-notify broadcast-interval"
@@ -39,7 +38,6 @@ async def test_help_explains_each_option(tmp_path: Path) -> None:
 )
 @ensure_deferred
 async def test_a_wrong_value_is_a_usage_error(tmp_path: Path, option: str, value: str) -> None:
-    """The error names the option, there is no traceback, and the status is 1."""
     status, output = await run_twistd(tmp_path, f"{option}={value}", "--no-journal")
     assert status == 1, output
     assert option in output.splitlines()[-1], output
@@ -48,7 +46,6 @@ async def test_a_wrong_value_is_a_usage_error(tmp_path: Path, option: str, value
 
 @ensure_deferred
 async def test_options_come_from_the_environment(sandbox: Sandbox) -> None:
-    """ONEVALUE_... stands for an option, and the original's variables are understood."""
     host = free_address()
     environ = {"ADVERTISE_ADDR": host, "ONEVALUE_INITIAL": "77", "ONEVALUE_NO_JOURNAL": "1", "ONEVALUE_NAME": "env"}
     node = sandbox.node("env", host=host)
@@ -60,8 +57,7 @@ async def test_options_come_from_the_environment(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
-async def test_a_taken_port_is_one_clear_line(sandbox: Sandbox, tmp_path: Path) -> None:
-    """The second node on the same address says which port is taken, and ends with status 1."""
+async def test_a_port_in_use_gives_a_one_line_error(sandbox: Sandbox, tmp_path: Path) -> None:
     node = await sandbox.node("first").start()
     status, output = await run_twistd(tmp_path, "--advertise", node.host, "--name", "second", "--no-journal")
     assert status == 1, output
@@ -71,8 +67,7 @@ async def test_a_taken_port_is_one_clear_line(sandbox: Sandbox, tmp_path: Path) 
 
 
 @ensure_deferred
-async def test_a_daemon_with_a_taken_port_ends_too(sandbox: Sandbox, tmp_path: Path) -> None:
-    """The command does not wait for its child for ever; it says why, and so does the log."""
+async def test_a_daemon_exits_if_its_port_is_in_use(sandbox: Sandbox, tmp_path: Path) -> None:
     node = await sandbox.node("first").start()
     command = [TWISTD, "--pidfile=", "onevalue", "--advertise", node.host, "--name", "second", "--no-journal"]
     process = Process("twistd", command, {"PATH": os.environ["PATH"], "HOME": str(tmp_path)}, tmp_path)
@@ -85,7 +80,6 @@ async def test_a_daemon_with_a_taken_port_ends_too(sandbox: Sandbox, tmp_path: P
 
 @ensure_deferred
 async def test_a_second_process_on_one_data_dir_is_refused(sandbox: Sandbox) -> None:
-    """It says whose folder it is, and ends with status 1; the first goes on."""
     node = await sandbox.node("first").start()
     folder = sandbox.folder / "first"
     status, output = await run_twistd(sandbox.folder, "--advertise", free_address(), "--data-dir", str(folder))
@@ -97,7 +91,6 @@ async def test_a_second_process_on_one_data_dir_is_refused(sandbox: Sandbox) -> 
 
 @ensure_deferred
 async def test_a_damaged_journal_stops_the_start(sandbox: Sandbox) -> None:
-    """The message names the file, and the file is left as it was."""
     node = await sandbox.node("n").start()
     await node.set(5)
     await node.kill()
@@ -113,8 +106,7 @@ async def test_a_damaged_journal_stops_the_start(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
-async def test_the_log_is_for_people(sandbox: Sandbox) -> None:
-    """From start to stop: who this node is, whom it cannot reach yet, whom it found; no names of Python objects."""
+async def test_the_log_is_readable_and_names_no_python_objects(sandbox: Sandbox) -> None:
     late = sandbox.node("late")
     node = await sandbox.node("n", options=["--join", late.host, "--initial", "7"]).start()
     await eventually(lambda: seen(node, f"nobody to join at {late.host} yet"), 5, "the failed join is logged")
@@ -131,13 +123,11 @@ async def test_the_log_is_for_people(sandbox: Sandbox) -> None:
 
 
 async def seen(node: Node, words: str) -> bool:
-    """Whether the log of the node has these words."""
     return words in node.output
 
 
 @ensure_deferred
 async def test_the_debug_line_shows_members_and_state(sandbox: Sandbox) -> None:
-    """Every --debug-interval seconds the members and the state are printed, as the original does."""
     node = await sandbox.node("n", options=["--debug-interval", "0.2"]).start()
     await node.set(44)
 

@@ -1,4 +1,4 @@
-"""A node of today opens the data folders of earlier versions. tests/data/folders/make.py has made them."""
+"""The current code opens the data directories of earlier releases, as saved by tests/data/folders/make.py."""
 
 import json
 import shutil
@@ -17,7 +17,6 @@ FOLDERS = Path(__file__).parents[1] / "data" / "folders"
 @ensure_deferred
 @pytest.mark.smoke
 async def test_a_data_directory_of_an_earlier_version_opens_intact(sandbox: Sandbox, name: str) -> None:
-    """Find the value, history, TTLs and keys that the earlier node had, and join the members that it knew."""
     recorded = json.loads((FOLDERS / f"{name}.json").read_text(encoding="utf-8"))
     folder = shutil.copytree(FOLDERS / name, sandbox.folder / "n1")
     (folder / "keyring.json").chmod(0o600)  # git does not keep that others may not read it
@@ -39,7 +38,7 @@ async def test_a_data_directory_of_an_earlier_version_opens_intact(sandbox: Sand
 
 @ensure_deferred
 async def test_a_host_from_an_image_learns_the_value(sandbox: Sandbox) -> None:
-    """Not the other way round, though more was written on the machine of the image."""
+    """The cluster wins even though the image has a higher generation."""
     image = await sandbox.node("image").start()
     for value in (1, 2, 3):
         await image.set(value)

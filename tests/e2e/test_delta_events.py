@@ -12,8 +12,6 @@ EVENTS_ONLY = ("--members-to-notify", "0")
 
 
 async def has_counter(node: Node, number: int) -> None:
-    """Wait until the key `counter` has this value."""
-
     async def check() -> bool:
         return (await node.call("GET", "/v1/value.json?pointer=/counter")).text == str(number)
 
@@ -21,7 +19,6 @@ async def has_counter(node: Node, number: int) -> None:
 
 
 async def fetches(node: Node) -> int:
-    """Return how often a node has tried to fetch a state."""
     return int((await node.call("GET", "/v1/status")).json()["spread"]["fetches"])
 
 

@@ -1,4 +1,4 @@
-"""The commands of the documentation do what it says: each page is followed on a machine of its own, as it were."""
+"""The documentation's commands work as described. Each page runs in an isolated environment."""
 
 import shutil
 import subprocess
@@ -37,7 +37,6 @@ TIME_MAX_S = 600
 
 @pytest.mark.parametrize("page", FOLLOWED)
 def test_the_commands_of_a_page_do_what_it_says(page: str, tmp_path: Path) -> None:
-    """From the first to the last, in a clone of the repository whose environment is made."""
     skip_if_missing(namespaces.why_not())
     missing = [each for each in NEEDED.get(page, ()) if shutil.which(each, path=namespaces.ENVIRON["PATH"]) is None]
     skip_if_missing(f"install Debian's packages {' '.join(missing)}" if missing else None)
@@ -69,7 +68,7 @@ def test_the_commands_of_a_page_do_what_it_says(page: str, tmp_path: Path) -> No
 
 
 def clone(folder: Path) -> None:
-    """Link into the folder what a clone has after `make run`; pages write into that folder, not into this clone."""
+    """Link in what a clone has after `make run`, so that pages do not write into this checkout."""
     for name in ("Makefile", "setup.py", "tools"):
         (folder / name).symlink_to(ROOT / name)
     (folder / ".venv").mkdir()
@@ -80,7 +79,6 @@ def clone(folder: Path) -> None:
 
 @pytest.mark.parametrize("page", PAGES)
 def test_every_block_of_every_page_has_a_mark(page: str) -> None:
-    """The mark says how the tests run the block, or why they do not. The page has no comments, which readers see."""
     blocks_of(page)
     assert "<!--" not in (ROOT / page).read_text(encoding="utf-8")
 
@@ -100,6 +98,5 @@ def test_every_block_of_every_page_has_a_mark(page: str) -> None:
     ],
 )
 def test_a_block_and_its_mark_belong_together(page: str, marks: str, problem: str) -> None:
-    """A block without a mark, a mark without a block, and an unknown mark are errors that name the line."""
     with pytest.raises(PageError, match=problem):
         blocks(page, marks)

@@ -24,54 +24,46 @@ ENDS_WITHIN_S = 30.0
 
 
 def broken_by(name: str) -> list[str]:
-    """Return what does not hold in the drill. Skip where it cannot run; in CI fail."""
+    """Return the drill's violations. Skip if it cannot run here, or fail in CI."""
     [drill] = [each for each in DRILLS if each.name == name]
     skip_if_missing(drill.why_not())
     return run(drill, QUICK, print)
 
 
-def test_a_node_that_is_killed_comes_back_with_all_that_it_acknowledged() -> None:
-    """From its own disk, before it hears anybody, though it was written to when kill -9 came."""
+def test_a_killed_node_recovers_all_acknowledged_writes_from_its_disk() -> None:
     assert broken_by("kill") == []
 
 
 @pytest.mark.extended
 def test_a_stalled_node_catches_up_and_accuses_no_member() -> None:
-    """SIGSTOP and SIGCONT: it alone is called failed, and holds within seconds what was written meanwhile."""
     assert broken_by("stop") == []
 
 
 @pytest.mark.extended
 def test_a_node_with_a_full_disk_recovers_when_there_is_space() -> None:
-    """It refuses own writes with 503 and the reason, hears of those of others, and takes writes again untouched."""
     assert broken_by("full") == []
 
 
 @pytest.mark.alone  # a test that copies the mounts of this machine would keep the broken disk mounted
 def test_a_node_whose_disk_turned_readonly_keeps_what_it_had_acknowledged() -> None:
-    """It goes on as with a full disk, does not start on it, and has it all when the disk is repaired."""
     assert broken_by("readonly") == []
 
 
 def test_a_jump_of_the_wall_clock_changes_only_the_time_of_writes() -> None:
-    """Hours forth and back: nobody is called failed, and writes keep their order."""
     assert broken_by("clock") == []
 
 
 @pytest.mark.extended
 def test_a_node_whose_port_is_taken_never_joins() -> None:
-    """Whichever port it is: one line of its log, exit status 1, and no trace in the list of members."""
     assert broken_by("port") == []
 
 
 @pytest.mark.extended
 def test_after_a_partition_the_later_write_wins() -> None:
-    """Two nodes against one that writes more: all read and write on, and their value is everywhere in the end."""
     assert broken_by("partition") == []
 
 
 def test_a_node_whose_data_directory_was_removed_acknowledges_nothing() -> None:
-    """Before it is started again, and then not until it has learnt what its cluster holds."""
     assert broken_by("folder") == []
 
 
@@ -80,7 +72,6 @@ def test_programs_keep_running_while_a_destroyed_cluster_is_restored() -> None:
 
 
 def test_an_interrupted_drill_leaves_nothing_behind(tmp_path: Path) -> None:
-    """Ctrl-C while a node stands still: its processes and files are gone."""
     environ = {**os.environ, "TMPDIR": str(tmp_path)}
     command = [sys.executable, "-u", "-m", "tests.drills", "--quick", "stop"]
     with subprocess.Popen(command, cwd=ROOT, env=environ, stdout=subprocess.PIPE, text=True) as program:
@@ -98,7 +89,6 @@ def test_an_interrupted_drill_leaves_nothing_behind(tmp_path: Path) -> None:
 
 
 def processes_of(folder: Path) -> list[str]:
-    """Return the command lines of processes that name the folder."""
     found = []
     for path in Path("/proc").glob("[0-9]*/cmdline"):
         try:

@@ -45,7 +45,6 @@ reactor.callWhenRunning(lambda: defer.ensureDeferred(shop()).addErrback(log.err)
 
 
 def test_an_application_embeds_a_node(tmp_path: Path) -> None:
-    """The application writes and reads through its node, and both stop together."""
     page = (ROOT / "docs" / "architecture.md").read_text("utf-8")
     example = page.partition("```python\n")[2].partition("```")[0]
     (tmp_path / "shop.tac").write_text(BEFORE + example + AFTER)

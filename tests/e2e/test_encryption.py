@@ -1,4 +1,4 @@
-"""Keys, labels and queries among real processes, our nodes and real Serf agents beside each other."""
+"""Keys, labels and queries in mixed clusters of nodes and Serf agents."""
 
 import base64
 import json
@@ -18,23 +18,19 @@ Member = Node | SerfAgent
 
 
 def kept_keyring(sandbox: Sandbox, name: str) -> tuple[list[str], int]:
-    """Return the keys that a node keeps, and the permissions of their file."""
     path = sandbox.folder / name / "keyring.json"
     return json.loads(path.read_text()), stat.S_IMODE(path.stat().st_mode)
 
 
 def print_of(key: str) -> str:
-    """Return the fingerprint of a key."""
     return fingerprint(base64.b64decode(key))
 
 
 async def all_see(watchers: Sequence[Member], wanted: dict[str, str], within_s: float = 25.0) -> None:
-    """Each of them sees these statuses."""
     await at_once(*(each.sees(wanted, within_s) for each in watchers))
 
 
 async def mixed(sandbox: Sandbox, key: str) -> tuple[list[Node], list[SerfAgent]]:
-    """Two nodes and two agents of one key, which know each other."""
     agents = [sandbox.agent(f"a{i}", f"-encrypt={key}", f"-tag=role=agent{i}") for i in (1, 2)]
     await at_once(*(agent.start() for agent in agents))
     await agents[1].join(agents[0].host)
@@ -47,14 +43,12 @@ async def mixed(sandbox: Sandbox, key: str) -> tuple[list[Node], list[SerfAgent]
 
 
 async def keys_of(node: Node) -> dict[str, Any]:
-    """Return the answer to GET /v1/keys."""
     answer = await node.call("GET", "/v1/keys")
     assert answer.status == 200, answer.text
     return dict(answer.json())
 
 
 async def change(node: Node, action: str, key: str) -> None:
-    """All members do it."""
     answer = await node.call("POST", f"/v1/keys/{action}", json={"key": key})
     assert answer.status == 200, answer.text
 
@@ -62,7 +56,6 @@ async def change(node: Node, action: str, key: str) -> None:
 @pytest.mark.interop
 @ensure_deferred
 async def test_keys_rotate_from_either_side_with_nothing_lost(sandbox: Sandbox) -> None:
-    """Install, use and remove, begun at nodes and agents by turns; values pass all the time; the ring is kept."""
     first, second, third = new_key(), new_key(), new_key()
     nodes, agents = await mixed(sandbox, first)
     n1, n2 = nodes
@@ -118,7 +111,6 @@ async def test_keys_rotate_from_either_side_with_nothing_lost(sandbox: Sandbox) 
 @pytest.mark.interop
 @ensure_deferred
 async def test_queries_acks_and_relays_cross_an_encrypted_mix(sandbox: Sandbox) -> None:
-    """`serf query`, `reachability` and `rtt` at agents know our nodes; our queries are acked by agents."""
     nodes, agents = await mixed(sandbox, new_key())
     assert (await nodes[0].set(4711)).status == 200
     await nodes[1].holds(4711)
@@ -164,7 +156,6 @@ async def test_queries_acks_and_relays_cross_an_encrypted_mix(sandbox: Sandbox) 
 @ensure_deferred
 @pytest.mark.extended
 async def test_a_cluster_moves_from_plain_to_encrypted_without_a_failed_member(sandbox: Sandbox) -> None:
-    """The three steps of docs/keys.md, one node after the other; values pass all the time, also across restarts."""
     nodes = await sandbox.cluster(3)
     keys = ["--key-file", key_file(sandbox, new_key())]
     value = 0
@@ -202,7 +193,7 @@ async def test_a_cluster_moves_from_plain_to_encrypted_without_a_failed_member(s
 @pytest.mark.interop
 @ensure_deferred
 async def test_a_mixed_cluster_moves_from_plain_to_encrypted(sandbox: Sandbox) -> None:
-    """Agents know no step between: they leave before ours encrypt, and come back with the key; nobody fails."""
+    """Agents have no transitional mode, so they leave before encryption starts and return with the key."""
     agents = [sandbox.agent(f"a{i}", KEEP_NO_KEYRING) for i in (1, 2)]
     await at_once(*(agent.start() for agent in agents))
     await agents[1].join(agents[0].host)
@@ -238,7 +229,6 @@ async def test_a_mixed_cluster_moves_from_plain_to_encrypted(sandbox: Sandbox) -
 
 @ensure_deferred
 async def test_labels_keep_clusters_apart(sandbox: Sandbox) -> None:
-    """Nodes that dial each other under different labels, with and without keys, stay two clusters."""
     keys = ["--key-file", key_file(sandbox, new_key())]
     for more in ([], keys):
         hosts = [free_address() for _ in range(4)]
@@ -269,7 +259,6 @@ async def test_labels_keep_clusters_apart(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_invalid_key_operations_are_refused(sandbox: Sandbox) -> None:
-    """Wrong keys, fields, actions and senders are refused by name, and nothing changes."""
     key = new_key()
     node = await sandbox.node("n", options=["--key-file", key_file(sandbox, key)]).start()
     for body, status, words in [
@@ -291,8 +280,7 @@ async def test_invalid_key_operations_are_refused(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
-async def test_a_file_of_keys_that_others_may_read_ends_the_start(sandbox: Sandbox) -> None:
-    """One line says what to do; the same for what is no key, and no line shows it."""
+async def test_a_key_file_that_others_can_read_stops_the_start(sandbox: Sandbox) -> None:
     path = key_file(sandbox, key := new_key(), mode=0o644)
     node = sandbox.node("n", options=["--key-file", path])
     process = node.spawn()

@@ -1,4 +1,4 @@
-"""One switch, thrown on one host, reaches every kind of program on the other hosts within a second."""
+"""A switch that is changed on one host reaches every kind of program on the others within a second."""
 
 import json
 import os
@@ -72,7 +72,6 @@ done
 
 
 def program(sandbox: Sandbox, node: Node, name: str, command: Sequence[str], **environ: str) -> Process:
-    """Start a program on the host of a node, in a session of its own."""
     own = {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "PYTHONPATH": str(ROOT)}
     places = {"URL": node.url, "HOST": node.host, "FILE": f"{node.name}.value", "FOLDER": f"{node.name}.values"}
     filled = [re.sub("|".join(places), lambda found: places[found[0]], each) for each in command]
@@ -80,12 +79,11 @@ def program(sandbox: Sandbox, node: Node, name: str, command: Sequence[str], **e
 
 
 def shell(sandbox: Sandbox, node: Node, name: str, code: str, **environ: str) -> Process:
-    """Start a script there."""
     return program(sandbox, node, name, ["bash", "-c", code], **environ)
 
 
 async def sees(program: Process, word: str) -> float:
-    """Wait until a program prints this word. Return the time behind it."""
+    """Wait until a program prints this word, and return the timestamp after it."""
 
     async def seen() -> "re.Match[str] | None":
         program.assert_running()
@@ -97,7 +95,6 @@ async def sees(program: Process, word: str) -> float:
 
 
 async def all_see_the_switch(sandbox: Sandbox, node: Node, programs: Sequence[Process], **environ: str) -> None:
-    """Close the checkout at a node, and demand that all programs see it in time."""
     try:
         await at_once(*(sees(each, "true") for each in programs))
         command = [sys.executable, "-m", "onevalue.cli.main", "set", ".checkout=false", "--json"]
@@ -114,7 +111,6 @@ async def all_see_the_switch(sandbox: Sandbox, node: Node, programs: Sequence[Pr
 
 @ensure_deferred
 async def test_a_switch_reaches_every_kind_of_program(sandbox: Sandbox) -> None:
-    """On three nodes with all options."""
     missing = [each for each in ("redis-cli", "haproxy", "socat", "node") if shutil.which(each) is None]
     skip_if_missing(f"install Debian's packages for {' '.join(missing)}" if missing else None)
     require_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
@@ -143,7 +139,6 @@ async def test_a_switch_reaches_every_kind_of_program(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_a_switch_in_a_closed_and_strict_cluster(sandbox: Sandbox) -> None:
-    """With tokens, TLS and voters, too, the clients that can have a token hear of it."""
     skip_if_missing(None if shutil.which("redis-cli") else "install Debian's package redis-tools")
     authority = Authority.new(sandbox.folder / "ca")
     tokens = token_file(sandbox, f"write {TOKEN}")

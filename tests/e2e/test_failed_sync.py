@@ -1,4 +1,4 @@
-"""A disk whose fsync fails: who writes hears that the outcome is open, and a kill brings nothing back."""
+"""When fsync fails, the client learns that the outcome is unknown, and a crash does not resurrect the write."""
 
 import shutil
 import subprocess
@@ -36,8 +36,6 @@ int fdatasync(int descriptor) { return sync_by(SYS_fdatasync, descriptor); }
 
 
 class FailingSync:
-    """The node on a disk that can refuse to sync."""
-
     def __init__(self, sandbox: Sandbox) -> None:
         skip_if_missing(None if shutil.which("gcc") else "the command gcc is missing: install Debian's package gcc")
         source, library = sandbox.folder / "sync.c", sandbox.folder / "sync.so"
@@ -48,15 +46,12 @@ class FailingSync:
         self.node.environ = {"LD_PRELOAD": str(library), "FAILING_SYNC": str(self._sign)}
 
     def fail(self) -> None:
-        """From now on fsync fails."""
         self._sign.touch()
 
     def repair(self) -> None:
-        """Have fsync work again."""
         self._sign.unlink()
 
     async def restart(self) -> Any:
-        """Kill the process, start the next one, and return the state with which it begins."""
         await self.node.kill()
         self._sign.unlink(missing_ok=True)
         await self.node.start()
@@ -65,13 +60,11 @@ class FailingSync:
 
 @pytest.fixture
 def disk(sandbox: Sandbox) -> FailingSync:
-    """With a node that does not run yet."""
     return FailingSync(sandbox)
 
 
 @ensure_deferred
-async def test_a_write_is_open_when_its_sync_fails(disk: FailingSync, sandbox: Sandbox) -> None:
-    """504 without `written`, 503 for who waited behind it; `onevalue set` ends with 5; a kill brings nothing back."""
+async def test_a_write_has_an_unknown_outcome_when_its_fsync_fails(disk: FailingSync, sandbox: Sandbox) -> None:
     node = await disk.node.start()
     assert (await node.set(5)).status == 200
     tag = (await node.value())["tag"]
@@ -94,7 +87,7 @@ async def test_a_write_is_open_when_its_sync_fails(disk: FailingSync, sandbox: S
 
 @ensure_deferred
 async def test_a_write_acknowledged_after_a_failed_sync_is_durable(disk: FailingSync) -> None:
-    """Though the write that was left open had the same generation, and a value that would win."""
+    """The write with the unknown outcome has the same generation, and a value that would win the tie."""
     node = await disk.node.start()
     disk.fail()
     assert (await node.set(900)).status == 504

@@ -77,7 +77,6 @@ setInterval(async () => console.log('sale:', await OpenFeature.getClient().getBo
 
 
 def program(sandbox: Sandbox, name: str, source: str, node: Node, *, file: str = "flags.json") -> Process:
-    """Start a program against this node, or with this file."""
     code = source.replace(URL, node.url).replace("flags.json", file)
     if source == JAVASCRIPT_OFREP:
         command = ["node", "--input-type=module", "-e", code]
@@ -87,8 +86,6 @@ def program(sandbox: Sandbox, name: str, source: str, node: Node, *, file: str =
 
 
 async def shows(program: Process, text: str) -> None:
-    """Wait until the last line of the program has this text."""
-
     async def check() -> bool:
         program.assert_running()
         return program.output.lower().endswith(f"sale: {text}\n")
@@ -98,7 +95,6 @@ async def shows(program: Process, text: str) -> None:
 
 @ensure_deferred
 async def test_programs_in_two_languages_ask_the_nodes_of_their_hosts(sandbox: Sandbox) -> None:
-    """They see a switch on another host, go on when that host is gone, and see that the switch is undone."""
     require_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
     (sandbox.folder / "node_modules").symlink_to(node_modules())
     one = await sandbox.node("n1", options=["--ofrep"]).start()
@@ -155,13 +151,11 @@ async def test_a_web_page_of_another_site_is_notified_of_a_switch(sandbox: Sandb
 
 
 async def served(server: Process) -> bool:
-    """Return whether the server listens."""
     return "Serving HTTP" in server.output
 
 
 @ensure_deferred
 async def test_programs_on_all_hosts_see_that_a_flag_is_switched_in_their_file(sandbox: Sandbox) -> None:
-    """The programs run on, and each reads only the file of its own host."""
     require_package("openfeature.contrib.provider.flagd", "openfeature-provider-flagd")
     files = [sandbox.folder / "flags1.json", sandbox.folder / "flags2.json"]
     one = await sandbox.node("n1", options=["--value-file", str(files[0])]).start()
@@ -180,7 +174,6 @@ async def test_programs_on_all_hosts_see_that_a_flag_is_switched_in_their_file(s
 
 @ensure_deferred
 async def test_the_line_that_the_command_shows_switches_a_flag_with_rules_for_every_program(sandbox: Sandbox) -> None:
-    """Programs that ask the node, and those that read the file: after a write beside the flag, and in its place."""
     require_package("openfeature.contrib.provider.flagd", "openfeature-provider-flagd")
     require_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
     file = sandbox.folder / "flags.json"
@@ -209,5 +202,4 @@ async def test_the_line_that_the_command_shows_switches_a_flag_with_rules_for_ev
 
 
 async def written(files: list[Path]) -> bool:
-    """Return whether all files hold flags."""
     return all(b"flags" in file.read_bytes() for file in files)

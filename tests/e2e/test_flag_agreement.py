@@ -136,7 +136,6 @@ def context(rng):
 
 
 async def answers(sandbox, node, value, cases):
-    """Write a value, and return what each way answers in these cases."""
     response = await node.call("PUT", "/v1/value", data=json.dumps(value).encode())
     assert response.status == 200, response.text
     file, expected = sandbox.folder / "agreement.flags", json.loads(export(value).flagd_json())
@@ -164,7 +163,6 @@ async def answers(sandbox, node, value, cases):
 
 
 def agreed(found, cases):
-    """Return the answers, which must be the same in all ways."""
     by_case = [dict(zip(found, each, strict=True)) for each in zip(*found.values(), strict=True)]
     assert [(case, each) for case, each in zip(cases, by_case, strict=True) if len({*each.values()}) > 1][:3] == []
     return found["OFREP"]

@@ -143,7 +143,6 @@ class Fleet:
 
 
 def settings(folder, *, tls):
-    """Return the value of --flagd, and the environment of the programs."""
     host = free_address()
     environ = {"PATH": os.environ["PATH"], "FLAGD_RESOLVER": "in-process", "FLAGD_HOST": host}
     environ["FLAGD_PROVIDER_ID"] = "checkout-api"

@@ -1,4 +1,4 @@
-"""What the commands say of a fleet, host by host in trouble, and what monitoring makes of it."""
+"""What the commands and monitoring report as hosts fail one by one."""
 
 import os
 import sys
@@ -12,7 +12,6 @@ from tests.support.waiting import ensure_deferred, eventually
 
 
 async def shell(node: Node, sandbox: Sandbox, line: str) -> tuple[int, str]:
-    """Run a line of docs/command.md at a node. Return exit status and output."""
     [found] = [block.code.strip() for block in blocks_of("docs/command.md") if line in block.code]
     words = found.removeprefix("*/5 * * * * ").replace("onevalue", f"{sys.executable} -m onevalue")
     environ = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url}
@@ -22,7 +21,6 @@ async def shell(node: Node, sandbox: Sandbox, line: str) -> tuple[int, str]:
 
 @ensure_deferred
 async def test_each_problem_is_reported_to_people_cron_and_monitoring(sandbox: Sandbox) -> None:
-    """All is well; then one of three hosts is down; then two are, and this one is alone."""
     one, two, three = await sandbox.cluster(3)
 
     async def is_well() -> bool:
@@ -62,8 +60,7 @@ async def test_each_problem_is_reported_to_people_cron_and_monitoring(sandbox: S
 
 
 @ensure_deferred
-async def test_a_token_that_reads_is_enough(sandbox: Sandbox) -> None:
-    """Cron on each host has no other one, and the node refuses nothing."""
+async def test_a_read_token_is_sufficient(sandbox: Sandbox) -> None:
     tokens = token_file(sandbox, f"write {WRITE}", f"read {READ}")
     node = await sandbox.node("n", options=["--token-file", str(tokens)]).start()
     mine = sandbox.folder / "mine"

@@ -1,4 +1,4 @@
-"""Requests that a stranger sends on many connections, without waiting for answers, do not stop a node."""
+"""Unauthenticated pipelined requests on many connections do not stall a node."""
 
 import statistics
 import sys
@@ -25,7 +25,6 @@ GROWTH_MAX_MB = 100.0
 @pytest.mark.parametrize("flood_s", [7, pytest.param(20, marks=pytest.mark.extended)])
 @ensure_deferred
 async def test_unauthenticated_pipelined_requests_do_not_stall_a_node(sandbox: Sandbox, flood_s: int) -> None:
-    """300 connections: the node stays healthy, and no other member suspects it."""
     node, other = await sandbox.cluster(2)
     assert node.process is not None
     before_mb = resident_mb(node.process.pid)

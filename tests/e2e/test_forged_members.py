@@ -1,4 +1,4 @@
-"""An attacker invents thousands of members and calls the real ones dead; then it is gone, and these agree again."""
+"""Members converge again after an attacker has forged thousands of members and declared the real ones dead."""
 
 import base64
 import os
@@ -23,13 +23,11 @@ AGREED_WITHIN_S = 30.0
 
 
 def invented(number: int) -> NodeState:
-    """Return a member that never was, at a loopback address where nobody listens."""
     addr = bytes([127, 200, number >> 8, number & 255])
     return NodeState(f"invented-{number}", addr, GOSSIP_PORT, encode_tags({}), Incarnation(1), NodeStatus.ALIVE, VSN)
 
 
 async def gossip(node: Node) -> Any:
-    """Return what the node says of its gossip."""
     return (await node.call("GET", "/v1/status")).json()["engine"]["swim"]
 
 
@@ -38,7 +36,7 @@ async def gossip(node: Node) -> Any:
 @ensure_deferred
 @pytest.mark.extended
 async def test_members_agree_again_soon_after_an_attacker_has_left(sandbox: Sandbox, has_key: bool) -> None:
-    """Also if the attacker had their key, and called them dead with the largest incarnation; nobody is restarted."""
+    """This holds even if the attacker had the key and used the largest incarnation number."""
     key = os.urandom(32)
     path = sandbox.folder / "keys"
     path.write_bytes(base64.b64encode(key))

@@ -1,4 +1,4 @@
-"""What was, and where else the value is, with real processes: the history, the value file, the reset of a cluster."""
+"""The history, the value file and the reset of a cluster, with real processes."""
 
 import json
 import os
@@ -21,29 +21,23 @@ from tests.support.waiting import at_once, ensure_deferred, eventually
 
 
 async def history(node: Node, query: str = "") -> list[dict[str, Any]]:
-    """Return the history of the node, the newest state first."""
     listed: list[dict[str, Any]] = (await node.call("GET", f"/v1/history{query}")).json()["history"]
     return listed
 
 
 async def values(node: Node, query: str = "") -> list[Any]:
-    """Return the values of the history."""
     return [entry["value"] for entry in await history(node, query)]
 
 
 async def put(node: Node, value: int, upon: str | None = None) -> Answer:
-    """Write a value, under a condition if one is given."""
     return await node.call("PUT", "/v1/value", data=b"%d" % value, headers={} if upon is None else {"If-Match": upon})
 
 
 def content(path: Path) -> str:
-    """Return the text of the file."""
     return path.read_text(encoding="utf-8")
 
 
 async def reads(path: Path, text: str, within_s: float = 5.0) -> None:
-    """Wait until the file has this text."""
-
     async def check() -> bool:
         found = content(path)
         assert found == text, found
@@ -57,7 +51,6 @@ async def reads(path: Path, text: str, within_s: float = 5.0) -> None:
 
 @ensure_deferred
 async def test_each_node_lists_what_it_has_accepted(sandbox: Sandbox) -> None:
-    """Own writes as set, those of others by the way that they came; the same states, where none was left out."""
     one, two = await sandbox.cluster(2)
     for value in (5, 6):
         await one.set(value)
@@ -77,7 +70,6 @@ async def test_each_node_lists_what_it_has_accepted(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_the_configured_number_of_entries_is_kept(sandbox: Sandbox) -> None:
-    """Over a restart; fewer from the next write on; none with 0, nor without a journal."""
     node = sandbox.node("alone", options=["--history-max", "3"])
     await node.start()
     for value in range(5):
@@ -103,7 +95,6 @@ async def test_the_configured_number_of_entries_is_kept(sandbox: Sandbox) -> Non
 @ensure_deferred
 @pytest.mark.smoke
 async def test_a_write_can_be_undone(sandbox: Sandbox) -> None:
-    """The value before is in the history, and is written upon the state that was wrong (docs/undo-and-reset.md)."""
     one, two = await sandbox.cluster(2)
     await one.set(41)
     await one.set(666)
@@ -120,7 +111,6 @@ async def test_a_write_can_be_undone(sandbox: Sandbox) -> None:
 @ensure_deferred
 @pytest.mark.smoke
 async def test_the_value_file_follows_writes_on_another_node(sandbox: Sandbox) -> None:
-    """It is there from the start, for everybody to read, also after a crash, and has what was held last at a stop."""
     path = sandbox.folder / "run" / "value"
     path.parent.mkdir()
     one, two = await sandbox.cluster(2)
@@ -151,7 +141,6 @@ async def test_the_value_file_follows_writes_on_another_node(sandbox: Sandbox) -
 
 @ensure_deferred
 async def test_a_value_file_that_cannot_be_written_stops_nothing(sandbox: Sandbox) -> None:
-    """The status tells, the log once; when the folder is back, so is the file."""
     path = sandbox.folder / "run" / "value"
     path.parent.mkdir()
     node = await sandbox.node("alone", options=["--value-file", str(path)]).start()
@@ -171,8 +160,7 @@ async def test_a_value_file_that_cannot_be_written_stops_nothing(sandbox: Sandbo
 
 
 @ensure_deferred
-async def test_a_value_file_that_cannot_be_is_one_line(sandbox: Sandbox) -> None:
-    """The process ends, and names the option."""
+async def test_an_impossible_value_file_gives_a_one_line_error(sandbox: Sandbox) -> None:
     node = sandbox.node("alone", options=["--value-file", str(sandbox.folder)])
     process = node.spawn()
     assert await process.ended() == 1
@@ -184,14 +172,13 @@ async def test_a_value_file_that_cannot_be_is_one_line(sandbox: Sandbox) -> None
 
 
 def recorded(state: State, key: str) -> dict[str, Any]:
-    """Return a signed call of a node of the cluster, as somebody may have recorded it."""
+    """Return a signed call between nodes, as an eavesdropper could have recorded it."""
     body = encode_sync_message(SyncMessage(name="n1", learning=False, state=state))
     keyring = Keyring([decode_key(key)], os.urandom)
     return {"data": body, "headers": {**Signer(Envelope(b"", keyring), os.urandom).request(body)}}
 
 
 async def start_all(nodes: Sequence[Node]) -> None:
-    """All at once; they take writes and know each other."""
     for node in nodes:
         node.spawn()
     for node in nodes:
@@ -201,7 +188,6 @@ async def start_all(nodes: Sequence[Node]) -> None:
 
 @ensure_deferred
 async def test_a_cluster_is_reset(sandbox: Sandbox) -> None:
-    """Without data folders, with a new key, it begins anew, and recorded calls do nothing (docs/undo-and-reset.md)."""
     old, new = new_key(), new_key()
     nodes = await sandbox.cluster(3, options=["--key-file", key_file(sandbox, old)])
     for value in (5, 6, 7):
@@ -227,7 +213,7 @@ async def test_a_cluster_is_reset(sandbox: Sandbox) -> None:
 @pytest.mark.without("label")  # the test signs for a cluster without one
 @ensure_deferred
 async def test_without_a_new_key_a_recorded_call_undoes_a_reset(sandbox: Sandbox) -> None:
-    """Why docs/undo-and-reset.md asks for one."""
+    """This is why docs/undo-and-reset.md requires a new key."""
     key = new_key()
     node = await sandbox.node("n1", options=["--key-file", key_file(sandbox, key)]).start()
     await node.set(5)
@@ -242,7 +228,6 @@ async def test_without_a_new_key_a_recorded_call_undoes_a_reset(sandbox: Sandbox
 
 @ensure_deferred
 async def test_a_reset_can_keep_the_value_of_one_node(sandbox: Sandbox) -> None:
-    """Its data folder stays, but for the keyring: the others learn from it, also under a new key."""
     nodes = await sandbox.cluster(3, options=["--key-file", key_file(sandbox, new_key())])
     on_all_disks = await nodes[0].call("PUT", "/v1/value?ack=all", data=b"5")
     assert on_all_disks.status == 200, on_all_disks.text

@@ -1,4 +1,4 @@
-"""`onevalue init` secures a cluster, and `onevalue status` tells how the cluster is."""
+"""`onevalue init` secures a cluster, and `onevalue status` reports its health."""
 
 import re
 import shlex
@@ -11,8 +11,7 @@ from tests.support.waiting import ensure_deferred, eventually
 
 
 @ensure_deferred
-async def test_a_cluster_is_closed_by_what_init_prints(sandbox: Sandbox) -> None:
-    """With the printed options two nodes are a cluster. Writes need the token, reads do not, and strangers stay out."""
+async def test_the_options_that_init_prints_secure_a_cluster(sandbox: Sandbox) -> None:
     hosts = [free_address(), free_address()]
     status, out, _ = await run(NOBODY, sandbox, "init", "--dir", str(sandbox.folder), "--join", ",".join(hosts))
     start, write, create = (shlex.split(line) for line in out.splitlines() if line.startswith("    "))
@@ -48,7 +47,6 @@ async def test_a_cluster_is_closed_by_what_init_prints(sandbox: Sandbox) -> None
 @pytest.mark.without("key-file", "value-dir")  # the test gives a key; a number has no members for a folder
 @ensure_deferred
 async def test_status_names_what_is_wrong(sandbox: Sandbox) -> None:
-    """First all is well, then a host is down."""
     one, other = await sandbox.cluster(2)
     assert (await one.set(43)).status == 200
     await other.holds(43)

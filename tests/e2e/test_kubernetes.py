@@ -84,7 +84,6 @@ async def create_secret(sandbox):
 
 @ensure_deferred
 async def test_daemon_set_pods_find_each_other_and_keep_the_value(sandbox):
-    """At the first start, in a rolling update, and when all hosts restart at once."""
     if os.geteuid() != 0 or shutil.which("unshare") is None:
         skip_if_missing("a name server of its own needs root and unshare")
     token, dns = (await create_secret(sandbox)).read_text().strip(), NameServer(sandbox.folder)

@@ -30,7 +30,6 @@ Make = Callable[..., Awaitable[tuple[Watched, SerfAgent]]]
 
 @pytest.fixture(params=list(ENGINES))
 def make(request: pytest.FixtureRequest, sandbox: Sandbox) -> Generator[Make, None, None]:
-    """Make an engine named `mine` that has found an agent named `partner`."""
     running: list[Watched] = []
 
     async def make_one(key: bytes | None = None) -> tuple[Watched, SerfAgent]:
@@ -49,8 +48,6 @@ def make(request: pytest.FixtureRequest, sandbox: Sandbox) -> Generator[Make, No
 
 
 async def sees(watched: Watched, within_s: float = 20.0, **wanted: str) -> None:
-    """Wait until the engine shows these members with these statuses."""
-
     async def check() -> bool:
         assert watched.statuses() == wanted, watched.statuses()
         return True
@@ -59,8 +56,6 @@ async def sees(watched: Watched, within_s: float = 20.0, **wanted: str) -> None:
 
 
 async def until(check: Callable[[], object], what: str, within_s: float = 15.0) -> None:
-    """Wait until the check is true."""
-
     async def ask() -> bool:
         return bool(check())
 
@@ -68,8 +63,7 @@ async def until(check: Callable[[], object], what: str, within_s: float = 15.0) 
 
 
 @ensure_deferred
-async def test_members_are_listed_by_name_with_where_they_are_and_their_tags(make: Make) -> None:
-    """This one among them, with its tag for HTTP, also as others see it; it is an IMembership."""
+async def test_members_are_listed_by_name_with_address_and_tags(make: Make) -> None:
     mine, partner = await make()
     verifyObject(IMembership, mine.engine)
     assert mine.engine.local_name == "mine"
@@ -91,8 +85,7 @@ async def _has_tag(partner: SerfAgent) -> bool:
 
 
 @ensure_deferred
-async def test_members_come_fail_are_forced_out_and_leave(make: Make, sandbox: Sandbox) -> None:
-    """Each is seen, and told in words; a failed one that is forced out has left, and can be forgotten."""
+async def test_joins_failures_forced_leaves_and_departures_are_reported(make: Make, sandbox: Sandbox) -> None:
     mine, partner = await make()
     visitor = await sandbox.agent("visitor", f"-join={partner.host}").start()
     await sees(mine, mine="alive", partner="alive", visitor="alive")
@@ -118,7 +111,6 @@ def _member_events(mine: Watched) -> set[tuple[str, str]]:
 
 @ensure_deferred
 async def test_events_travel_in_both_directions(make: Make, sandbox: Sandbox) -> None:
-    """Value events too; one that is too large is refused, and nothing is sent."""
     mine, partner = await make()
     assert SERF is not None
     command = [SERF, "monitor", f"-rpc-addr={partner.host}:{RPC_PORT}", "-log-level=debug"]
@@ -139,7 +131,6 @@ async def test_events_travel_in_both_directions(make: Make, sandbox: Sandbox) ->
 
 @ensure_deferred
 async def test_value_events_of_others_are_delivered(make: Make) -> None:
-    """With their payload, once."""
     mine, partner = await make()
     assert (await partner.run("event", "-coalesce=false", "onevalue", '{"generation": 5}'))[1] == 0
     await until(lambda: mine.events, "the event arrives")
@@ -148,7 +139,6 @@ async def test_value_events_of_others_are_delivered(make: Make) -> None:
 
 @ensure_deferred
 async def test_queries_are_asked_and_answered(make: Make) -> None:
-    """By name and tag; of others, those that somebody here answers; one that cannot be asked is refused."""
     mine, partner = await make()
     mine.engine.answer_query("onevalue", lambda payload: b"mine says " + payload)
     text, code = await partner.run("query", "-format=json", "-timeout=2s", "onevalue", "what")
@@ -170,7 +160,6 @@ def _tagged(role: str) -> QueryRequest:
 
 @ensure_deferred
 async def test_keys_of_all_members_are_listed_and_changed(make: Make) -> None:
-    """By fingerprint; the primary key is not removed, and messages say why."""
     mine, _ = await make(KEY)
     new = bytes(range(100, 132))
     listed = await mine.engine.change_keys("list", b"", 0)
@@ -185,7 +174,6 @@ async def test_keys_of_all_members_are_listed_and_changed(make: Make) -> None:
 
 @ensure_deferred
 async def test_without_keys_there_is_nothing_to_list(make: Make) -> None:
-    """It is refused, or all members say so."""
     mine, _ = await make()
     try:
         result = await mine.engine.change_keys("list", b"", 0)
@@ -196,7 +184,6 @@ async def test_without_keys_there_is_nothing_to_list(make: Make) -> None:
 
 @ensure_deferred
 async def test_others_are_joined_on_request(make: Make, sandbox: Sandbox) -> None:
-    """And it is told how many answered."""
     mine, _ = await make()
     newcomer = await sandbox.agent("newcomer").start()
     assert await mine.engine.join([newcomer.host]) == 1
@@ -205,8 +192,7 @@ async def test_others_are_joined_on_request(make: Make, sandbox: Sandbox) -> Non
 
 
 @ensure_deferred
-async def test_times_and_figures_are_those_of_the_cluster(make: Make) -> None:
-    """Another was heard just now; Lamport times grow; whoever waits for the first others is told of them."""
+async def test_contact_times_and_statistics_reflect_the_cluster(make: Make) -> None:
     mine, partner = await make()
     reports: list[bool] = []
     mine.engine.observe_addresses_tried(reports.append)
@@ -224,8 +210,7 @@ async def test_times_and_figures_are_those_of_the_cluster(make: Make) -> None:
 
 
 @ensure_deferred
-async def test_it_stops_and_others_see_no_http_any_more(make: Make) -> None:
-    """Either it has left, or its agent is there without the tag; what is asked after that fails; twice does no harm."""
+async def test_stopping_withdraws_the_http_tag_and_is_idempotent(make: Make) -> None:
     mine, partner = await make()
     await mine.stop()
 

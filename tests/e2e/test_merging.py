@@ -1,4 +1,4 @@
-"""Changes on two sides of a cut, or at the same moment: all of them stand, and what is lost is named on every host."""
+"""Concurrent and partitioned writes merge, and every host reports the conflicts."""
 
 import json
 import subprocess
@@ -18,15 +18,12 @@ SWITCHES = [f"feature-{number}" for number in range(18)]
 
 
 class Fleet:
-    """Hosts web-1, web-2, ... with a node each."""
-
     def __init__(self, sandbox: Sandbox, network: Network) -> None:
         self.sandbox, self.network = sandbox, network
         self.hosts: list[Host] = []
         self.nodes: list[HostNode] = []
 
     async def start(self, count: int, partitioned: int | None = None) -> None:
-        """Start so many, one of them perhaps without a network."""
         self.hosts = [await self.network.host() for _ in range(count)]
         join = [host.address for host in self.hosts[:3]]
         self.nodes = [
@@ -41,16 +38,13 @@ class Fleet:
             await self.meet()
 
     async def meet(self) -> None:
-        """Wait until all see all."""
         everybody = dict.fromkeys([node.name for node in self.nodes], "alive")
         await at_once(*(node.sees(everybody) for node in self.nodes))
 
     async def command(self, at: int, *words: str) -> str:
-        """Return what `onevalue` prints on a host, by its number."""
         return await printed(self.nodes[at - 1], self.sandbox, *words)
 
     async def send(self, at: int, method: str, path: str, body: object) -> None:
-        """Make a request on a host, by its number."""
         curl = [
             "curl",
             "-sf",
@@ -65,20 +59,18 @@ class Fleet:
         await deferToThread(subprocess.check_output, [*self.hosts[at - 1].enter, *curl], timeout=30)
 
     async def cut(self, at: int) -> None:
-        """Cut one host off."""
         for host in self.hosts:
             if host is not self.hosts[at - 1]:
                 await self.network.drop(host, self.hosts[at - 1])
 
     async def remedy(self, at: int) -> None:
-        """Let it reach the others again."""
+        """Heal the partition."""
         for host in self.hosts:
             if host is not self.hosts[at - 1]:
                 await self.network.heal(host, self.hosts[at - 1])
         await self.meet()
 
     async def hold(self, value: object) -> None:
-        """Wait until all hosts hold a value."""
         text = json.dumps(value, separators=(",", ":"), sort_keys=True)
         await at_once(*(node.holds(text, 30.0) for node in self.nodes))
 
@@ -86,7 +78,6 @@ class Fleet:
 @ensure_deferred
 @pytest.mark.parametrize("count", [3, pytest.param(8, marks=pytest.mark.extended)])
 async def test_a_hotfix_survives_a_partition(sandbox: Sandbox, network: Network, count: int) -> None:
-    """Ann writes on one side, once. Bob writes twice on the host that is cut off. Twice in a row."""
     fleet = Fleet(sandbox, network)
     await fleet.start(count)
     await fleet.command(1, "set", json.dumps(FIRST))
@@ -105,7 +96,6 @@ async def test_a_hotfix_survives_a_partition(sandbox: Sandbox, network: Network,
 
 @ensure_deferred
 async def test_the_later_write_of_a_key_wins_and_the_conflict_is_reported(sandbox: Sandbox, network: Network) -> None:
-    """A kill switch that was thrown last is off everywhere. Each host says what was lost, and how to bring it back."""
     fleet = Fleet(sandbox, network)
     await fleet.start(3)
     await fleet.command(1, "set", json.dumps(FIRST))
@@ -233,8 +223,8 @@ async def test_keys_merge_at_any_depth_and_a_new_host_joins_by_key(sandbox: Sand
 
 
 @ensure_deferred
-async def test_a_number_that_both_sides_have_given_undoes_nothing(sandbox: Sandbox, network: Network) -> None:
-    """Who has read it on another host means that write. Name both; a tag is always one write."""
+async def test_an_ambiguous_generation_is_not_undone(sandbox: Sandbox, network: Network) -> None:
+    """Both sides of a partition used the number. Only a tag identifies one write."""
     fleet = Fleet(sandbox, network)
     await fleet.start(3)
     await fleet.command(1, "set", json.dumps(FIRST))

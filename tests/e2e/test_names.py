@@ -1,4 +1,4 @@
-"""Two of one name, and one that comes back elsewhere, among real agents and our nodes."""
+"""Duplicate names and changed addresses, among Serf agents and nodes."""
 
 import time
 from collections.abc import Sequence
@@ -14,13 +14,10 @@ PROMPTLY_S = 20.0
 
 
 async def dispute(node: Node) -> Any:
-    """Return what /v1/status says of the node's name."""
     return (await node.call("GET", "/v1/status")).json()["engine"]["name_dispute"]
 
 
 async def disputed_with(node: Node, host: str, within_s: float = 20.0) -> None:
-    """Wait until the node knows that a node at this host has its name."""
-
     async def check() -> bool:
         return bool((await dispute(node))["other"] == f"{host}:{GOSSIP_PORT}")
 
@@ -28,8 +25,6 @@ async def disputed_with(node: Node, host: str, within_s: float = 20.0) -> None:
 
 
 async def known_at(watchers: Sequence[Node], name: str, host: str, within_s: float) -> None:
-    """All know the member alive at this address, in time."""
-
     async def check() -> bool:
         for watcher in watchers:
             member = (await watcher.members())[name]
@@ -42,7 +37,6 @@ async def known_at(watchers: Sequence[Node], name: str, host: str, within_s: flo
 @pytest.mark.interop
 @ensure_deferred
 async def test_a_second_node_with_the_same_name_is_rejected_warns_and_keeps_running(sandbox: Sandbox) -> None:
-    """It holds the value all the same, and is a member once the other is gone."""
     agent = await sandbox.agent("a1").start()
     n2 = await sandbox.node("n2", join=[agent]).start()
     n3 = await sandbox.node("n3", join=[agent]).start()
@@ -68,7 +62,7 @@ async def test_a_second_node_with_the_same_name_is_rejected_warns_and_keeps_runn
 @pytest.mark.interop
 @ensure_deferred
 async def test_an_agent_that_takes_the_name_of_a_node_is_voted_out(sandbox: Sandbox) -> None:
-    """Our votes count for it: it ends itself, as Serf has it, and the node is alive for everybody."""
+    """Our nodes vote in the name conflict, and Serf shuts down the loser."""
     agent = await sandbox.agent("a1").start()
     n2 = await sandbox.node("n2", join=[agent]).start()
     n1 = await sandbox.node("n1", join=[agent, n2]).start()
@@ -87,7 +81,6 @@ async def test_an_agent_that_takes_the_name_of_a_node_is_voted_out(sandbox: Sand
 
 @ensure_deferred
 async def test_a_node_that_was_killed_is_soon_known_at_its_new_address(sandbox: Sandbox) -> None:
-    """The same name and data folder, another host, started at once after the crash; its value is there."""
     nodes = await sandbox.cluster(3)
     assert (await nodes[0].set(9)).status == 200
     await nodes[0].kill()

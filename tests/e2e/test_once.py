@@ -31,24 +31,19 @@ ENDED_WITHIN_S = 150.0
 
 @dataclass
 class Caller:
-    """Calls `onevalue once` at a node."""
-
     node: HostNode
     folder: Path
 
     def once(self, *words: str) -> Process:
-        """Start the command."""
         command = [*self.node.prefix, ONEVALUE, "once", "--url", self.node.host, *words]
         return Process(f"once at {self.node.name}", command, ENVIRON, self.folder)
 
     async def decides(self) -> bool:
-        """Return whether the voters answer here."""
         process = self.once("--list")
         return await process.ended(30) == 0
 
 
 async def fleet(sandbox: Sandbox, hosts: Sequence[Host]) -> list[Caller]:
-    """Start a node on each host, and wait until the voters decide."""
     join = [host.address for host in hosts[:3]]
     nodes = [
         HostNode(f"n{i}", host.address, sandbox.folder, join=join, options=VOTERS, prefix=host.enter)
@@ -62,7 +57,6 @@ async def fleet(sandbox: Sandbox, hosts: Sequence[Host]) -> list[Caller]:
 
 
 async def kill_node(callers: Sequence[Caller], rng: Random) -> None:
-    """Kill a node, and start it again."""
     node = rng.choice(callers).node
     await node.kill()
     await pause(rng.uniform(0, 3))
@@ -70,7 +64,6 @@ async def kill_node(callers: Sequence[Caller], rng: Random) -> None:
 
 
 async def cut(network: Network, hosts: Sequence[Host], rng: Random) -> None:
-    """Cut one or two hosts off for a while."""
     side = rng.sample(range(len(hosts)), rng.randrange(1, 3))
     pairs = [(hosts[i], each) for i in side for j, each in enumerate(hosts) if j not in side]
     for one, other in pairs:
@@ -84,7 +77,6 @@ async def cut(network: Network, hosts: Sequence[Host], rng: Random) -> None:
 @ensure_deferred
 @pytest.mark.extended
 async def test_a_command_never_runs_twice(sandbox: Sandbox, network: Network) -> None:
-    """Five hosts call at the same moment, and something goes wrong. While a majority lives, the command runs."""
     hosts = [await network.host() for _ in range(5)]
     callers, rng = await fleet(sandbox, hosts), Random(ROUNDS)
     for number in range(ROUNDS):
@@ -112,7 +104,6 @@ async def test_a_command_never_runs_twice(sandbox: Sandbox, network: Network) ->
 
 @ensure_deferred
 async def test_a_task_is_run_again_only_on_request(sandbox: Sandbox) -> None:
-    """What failed counts as run until --again. What was done stays done until it is forgotten."""
     join = [free_address() for _ in range(3)]
     nodes = [sandbox.node(f"n{i}", host=host, join=join, options=VOTERS) for i, host in enumerate(join, 1)]
     await at_once(*(node.start() for node in nodes))
@@ -149,7 +140,6 @@ async def test_a_task_is_run_again_only_on_request(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_ctrl_c_reaches_the_command_once_and_ends_a_shell_loop(sandbox: Sandbox) -> None:
-    """In a terminal, at a node that is its own only voter."""
     node = sandbox.node("laptop", options=("--task-voters", "laptop"))
     await node.start()
     log = sandbox.folder / "log"

@@ -1,4 +1,4 @@
-"""Hosts that reach each other only at the port of gossip, as behind a firewall. HTTP is for their own programs."""
+"""Hosts that reach each other only on the gossip port, as behind a firewall."""
 
 import json
 import sys
@@ -18,7 +18,6 @@ SIZES = (1, 600, 64_000)
 @ensure_deferred
 @pytest.mark.parametrize("options", [(), ("--voters", ",".join(NAMES))], ids=["open", "strict"])
 async def test_values_of_all_sizes_are_on_all_disks(sandbox: Sandbox, network: Network, options: Sequence[str]) -> None:
-    """The writer is told so, and each host shows them."""
     hosts = [await network.host() for _ in NAMES]
     await network.admit_only(GOSSIP_PORT)
     assert not await hosts[0].reaches(hosts[1].address, HTTP_PORT)

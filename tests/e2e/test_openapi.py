@@ -24,7 +24,7 @@ TIME_MAX_S = 60.0
 
 
 async def tried(node: Node, *options: str) -> int:
-    """How many requests Schemathesis made of the node; AssertionError if an answer was not as described."""
+    """Return the number of requests that Schemathesis made. Fail if a response does not match the description."""
     command = [SCHEMATHESIS, "--no-color", "--config-file", CONFIG, "run", f"{node.url}/v1/openapi.json", *options]
     environ = {"PATH": os.environ["PATH"], "HOME": str(node.folder), "PYTHONPATH": str(ROOT), "PYTHONUTF8": "1"}
     process = Process("schemathesis", command, environ, node.folder)
@@ -42,7 +42,6 @@ async def tried(node: Node, *options: str) -> int:
     [("examples,fuzzing", 100), pytest.param("examples,coverage,fuzzing", 400, marks=pytest.mark.extended)],
 )
 async def test_a_node_is_as_described(sandbox: Sandbox, phases: str, requests_min: int) -> None:
-    """Every operation but the endless one: statuses, headers, types and bodies; and it goes on answering."""
     node = await sandbox.node("n1", options=["--cluster-size", "1"]).start()
     assert await tried(node, "--phases", phases, "--exclude-path-regex", KEYS) > requests_min
     assert (await node.set(43)).status == 200
@@ -51,7 +50,6 @@ async def test_a_node_is_as_described(sandbox: Sandbox, phases: str, requests_mi
 
 @ensure_deferred
 async def test_tasks_are_as_described(sandbox: Sandbox) -> None:
-    """At one of the voters, which decide them."""
     first, *_ = await sandbox.cluster(3, options=["--task-voters", "n1,n2,n3"])
 
     async def decides() -> bool:
@@ -67,7 +65,7 @@ async def test_tasks_are_as_described(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_keys_are_as_described(sandbox: Sandbox) -> None:
-    """At a node that has one: without, nothing about keys succeeds."""
+    """The node needs a key, or no key operation would succeed."""
     key_file = sandbox.folder / "key"
     key_file.touch(mode=0o600)
     key_file.write_text(base64.b64encode(bytes(range(32))).decode(), encoding="ascii")

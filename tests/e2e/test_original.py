@@ -1,4 +1,4 @@
-"""Beside the original program, of which a stand-in runs here: one cluster, one value."""
+"""A mixed cluster with a stand-in for the original program."""
 
 import time
 from collections.abc import Callable, Generator
@@ -19,7 +19,6 @@ TIE_PATIENCE_S = 5.0
 
 @pytest.fixture
 def original(sandbox: Sandbox) -> Generator[Callable[[str], Original], None, None]:
-    """Make stand-ins, and end them with the test."""
     made: list[Original] = []
 
     def make(name: str) -> Original:
@@ -32,7 +31,6 @@ def original(sandbox: Sandbox) -> Generator[Callable[[str], Original], None, Non
 
 
 async def mixed(sandbox: Sandbox, *originals: Original) -> tuple[Node, Node]:
-    """Two ready nodes n1 and n2 of ours in one cluster with these originals; all see each other."""
     await at_once(*(each.start() for each in originals))
     first = originals[0].agent
     for other in originals[1:]:
@@ -46,8 +44,6 @@ async def mixed(sandbox: Sandbox, *originals: Original) -> tuple[Node, Node]:
 
 
 async def all_hold(value: int, generation: int, nodes: tuple[Node, ...], originals: tuple[Original, ...]) -> None:
-    """Everybody holds this state, in time."""
-
     async def check() -> bool:
         held = [(each.value, each.generation) for each in originals]
         states = [await node.value() for node in nodes]
@@ -59,7 +55,6 @@ async def all_hold(value: int, generation: int, nodes: tuple[Node, ...], origina
 
 
 async def beside_one(sandbox: Sandbox, original: Callable[[str], Original]) -> tuple[Original, tuple[Node, Node]]:
-    """Start an original and two nodes of ours, which all hold 100 at generation 1."""
     only = original("o1")
     nodes = await mixed(sandbox, only)
     await nodes[0].set(100)
@@ -68,8 +63,6 @@ async def beside_one(sandbox: Sandbox, original: Callable[[str], Original]) -> t
 
 
 async def logged(line: str, *nodes: Node) -> None:
-    """One of these nodes has written this in its log; what it writes takes a moment to get here."""
-
     async def check() -> bool:
         return any(line in node.output for node in nodes)
 
@@ -78,7 +71,6 @@ async def logged(line: str, *nodes: Node) -> None:
 
 @ensure_deferred
 async def test_writes_cross_both_ways(sandbox: Sandbox, original: Callable[[str], Original]) -> None:
-    """What is written on an original is soon held by all, and so is what is written on a node of ours."""
     o1, o2 = original("o1"), original("o2")
     nodes = await mixed(sandbox, o1, o2)
     assert (await request("GET", f"http://{o1.agent.host}:{HTTP_PORT}/set/7")).text == "7"
@@ -97,7 +89,6 @@ async def test_writes_cross_both_ways(sandbox: Sandbox, original: Callable[[str]
 async def test_an_original_program_is_sent_nothing_while_the_value_is_not_an_integer(
     sandbox: Sandbox, original: Callable[[str], Original]
 ) -> None:
-    """It keeps what it had, and ours count that; with the next integer it is one of the cluster again."""
     only, nodes = await beside_one(sandbox, original)
     assert (await nodes[0].call("PUT", "/v1/value", data=b'"v1"')).status == 200
 
@@ -117,7 +108,7 @@ async def test_an_original_program_is_sent_nothing_while_the_value_is_not_an_int
 async def test_a_tie_that_ours_win_is_healed_by_raising_the_generation(
     sandbox: Sandbox, original: Callable[[str], Original]
 ) -> None:
-    """An original with a losing value at our generation never learns ours; after 5 s ours raise the generation."""
+    """The original never accepts another value at its own generation, so our nodes raise theirs after 5 s."""
     only, nodes = await beside_one(sandbox, original)
     began = time.monotonic()
     await nodes[0].set(900)
@@ -133,7 +124,6 @@ async def test_a_tie_that_ours_win_is_healed_by_raising_the_generation(
 async def test_a_tie_that_the_original_wins_is_taken_by_ours(
     sandbox: Sandbox, original: Callable[[str], Original]
 ) -> None:
-    """An original with the winning value at our generation is believed at once: no generation is raised."""
     only = original("o1")
     nodes = await mixed(sandbox, only)
     await nodes[0].set(100)
@@ -147,7 +137,7 @@ async def test_a_tie_that_the_original_wins_is_taken_by_ours(
 async def test_nodes_that_join_originals_learn_before_they_write(
     sandbox: Sandbox, original: Callable[[str], Original]
 ) -> None:
-    """An original cannot be asked: two new nodes wait until it must have told them, and lose no acknowledged write."""
+    """The original cannot be queried, so new nodes wait until it must have pushed its value."""
     only = original("o1")
     only.value, only.generation = 5, 100
     nodes = await mixed(sandbox, only)

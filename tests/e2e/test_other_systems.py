@@ -1,4 +1,4 @@
-"""Nodes run as on macOS, and the command and the clients as on Windows, as far as Python can show it on Linux."""
+"""Nodes as on macOS, and the command and clients as on Windows, as far as Python can imitate them on Linux."""
 
 import json
 import sys
@@ -40,14 +40,12 @@ REACTOR = "import twisted.internet.reactor\n"
 
 
 def on_windows(sandbox: Sandbox, node: Node, program: str, words: Sequence[str] = ()) -> Process:
-    """Start a program, or the command with these words, as on Windows."""
     environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url, "HOME": str(sandbox.folder), "USERNAME": "ann"}
     return Process(" ".join(words), [sys.executable, "-c", program, *words], environ, sandbox.folder)
 
 
 @ensure_deferred
 async def test_a_node_runs_as_on_macos(sandbox: Sandbox) -> None:
-    """All routes that tell how it is answer, and no fault is in its log."""
     (sandbox.folder / "sitecustomize.py").write_text(as_on("macOS"))
     node = await sandbox.node("n", environ={"PYTHONPATH": f"{sandbox.folder}:{ROOT}"}).start()
     assert (await node.set(43)).status == 200
@@ -60,7 +58,6 @@ async def test_a_node_runs_as_on_macos(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_the_command_runs_as_on_windows(sandbox: Sandbox) -> None:
-    """All that clients do. The other verbs say what they need."""
     node = await sandbox.node("n").start()
     token = sandbox.folder / "token"
     token.write_text("write a-token-of-tests\n")
@@ -97,7 +94,6 @@ async def test_the_command_runs_as_on_windows(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_the_command_watches_as_on_windows(sandbox: Sandbox) -> None:
-    """Until it is ended."""
     node = await sandbox.node("n").start()
     watching = on_windows(sandbox, node, as_on("Windows") + COMMAND, ["watch", "--json"])
 
@@ -114,7 +110,6 @@ async def test_the_command_watches_as_on_windows(sandbox: Sandbox) -> None:
 @pytest.mark.parametrize("program", [as_on("Windows") + CLIENTS, REACTOR + as_on("Windows") + TWISTED])
 @ensure_deferred
 async def test_clients_run_as_on_windows(sandbox: Sandbox, program: str) -> None:
-    """Those for plain Python and asyncio, and the one for Twisted."""
     node = await sandbox.node("n").start()
     client = on_windows(sandbox, node, program)
     assert await client.ended(30) == 0, client.output

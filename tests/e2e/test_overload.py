@@ -1,4 +1,4 @@
-"""A node under load and in trouble: many writes, a full disk, kills in the midst of writes, a peer that hangs."""
+"""A node under stress: many writes, a full disk, crashes during writes, and a hung peer."""
 
 import random
 import resource
@@ -26,7 +26,7 @@ STOP_WITHIN_S = 7.0 + 2 * PATIENCE
 
 
 async def write_many(host: str, values: Sequence[int]) -> float:
-    """All these values were written, on a few connections at once; how long that took, seconds."""
+    """Write all values over a few concurrent connections, and return the elapsed seconds."""
     begun = time.monotonic()
     raws = []
     for index in range(CONNECTIONS):
@@ -42,8 +42,7 @@ async def write_many(host: str, values: Sequence[int]) -> float:
 
 @pytest.mark.interop
 @ensure_deferred
-async def test_a_thousand_writes_are_few_events(sandbox: Sandbox) -> None:
-    """1000 writes at once: no more value events than the bound, others' events arrive, the last value is everywhere."""
+async def test_a_thousand_writes_cause_few_events(sandbox: Sandbox) -> None:
     one, two, three = await sandbox.cluster(3)
     agents = [await sandbox.agent(name).start() for name in ("a1", "a2")]
     for agent in agents:
@@ -80,7 +79,7 @@ async def test_a_thousand_writes_are_few_events(sandbox: Sandbox) -> None:
 
 
 async def refuses_writes(node: Node) -> Answer:
-    """Write until a write is answered with 503. Earlier ones may find room in the journal's file."""
+    """Write until the response is 503. Earlier writes may still fit into the journal's file."""
     for value in range(500, 2500):
         answer = await node.set(value)
         if answer.status != 200:
@@ -89,7 +88,7 @@ async def refuses_writes(node: Node) -> Answer:
 
 
 async def assert_serves_despite_disk_error(node: Node, other: Node) -> Any:
-    """Its own writes are 503, it learns and serves, and says what is wrong; returns the state that it has learnt."""
+    """Check that writes fail with 503 while replication and reads continue. Return the replicated state."""
     refusal = await refuses_writes(node)
     assert refusal.status == 503, refusal.text
     held = await node.get()
@@ -111,8 +110,6 @@ async def assert_serves_despite_disk_error(node: Node, other: Node) -> Any:
 
 
 async def works_again(node: Node, learnt: Any) -> None:
-    """Without a restart it takes writes; what it has learnt and written since is there after one."""
-
     async def takes_writes() -> bool:
         return (await node.set(8000)).status == 200
 
@@ -130,7 +127,6 @@ async def works_again(node: Node, learnt: Any) -> None:
 
 @ensure_deferred
 async def test_a_full_disk_stops_own_writes_only(sandbox: Sandbox) -> None:
-    """Own writes are 503, learning and reading go on, also after a kill; with space again, so do writes."""
     other = await sandbox.node("other").start()
     skip_if_missing(why_no_small_disk())
     folder = sandbox.folder / "small"
@@ -151,7 +147,7 @@ async def test_a_full_disk_stops_own_writes_only(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_a_file_that_cannot_grow_stops_own_writes_only(sandbox: Sandbox) -> None:
-    """The same where nobody may mount a disk: the system lets the node's files grow no more, and then again."""
+    """A file size limit replaces the full disk where mounting is not permitted."""
     other = await sandbox.node("other").start()
     node = await sandbox.node("n", join=[other]).start()
     assert (await node.set(1)).status == 200
@@ -164,18 +160,14 @@ async def test_a_file_that_cannot_grow_stops_own_writes_only(sandbox: Sandbox) -
 
 
 class Writers:
-    """Writers that write until the node is gone, and what was acknowledged to them."""
-
     def __init__(self, node: Node) -> None:
         self._node = node
         self.acknowledged: dict[int, int] = {}
 
     async def are_busy(self) -> bool:
-        """Wait until some writes have been acknowledged."""
         return len(self.acknowledged) >= 20
 
     async def write(self, first: int, step: int) -> None:
-        """One writer: values of its own, one after the other."""
         value = first
         while True:
             try:
@@ -192,7 +184,6 @@ class Writers:
 
 @ensure_deferred
 async def test_no_acknowledged_write_is_lost_when_a_node_is_killed(sandbox: Sandbox) -> None:
-    """After kill -9 in the midst of writes the generation of every acknowledged one is there again."""
     node = await sandbox.node("n").start()
     rng = random.Random(5)
     for _ in range(KILLS):
@@ -213,7 +204,6 @@ async def test_no_acknowledged_write_is_lost_when_a_node_is_killed(sandbox: Sand
 @ensure_deferred
 @pytest.mark.alone
 async def test_a_node_stops_in_time_while_a_peer_hangs(sandbox: Sandbox) -> None:
-    """SIGTERM beside a peer that is stopped and answers nothing: it ends within its budget, and others see it leave."""
     one, two, hung = await sandbox.cluster(3)
     assert hung.process is not None
     hung.process.signal("STOP")
@@ -229,7 +219,6 @@ async def test_a_node_stops_in_time_while_a_peer_hangs(sandbox: Sandbox) -> None
 
 @ensure_deferred
 async def test_twist_runs_a_node_too(sandbox: Sandbox) -> None:
-    """`twist onevalue` starts one that answers, takes writes, and ends when it is told to."""
     node = sandbox.node("n", host=free_address(), keep=False, forked=False)
     twist = str(Path(TWISTD).with_name("twist"))
     options = ["--name", "n", "--advertise", node.host, "--no-journal"]

@@ -1,4 +1,4 @@
-"""Hosts that get another address while their node runs, or that boot without a network."""
+"""Hosts whose address changes while their node runs, or that boot without a network."""
 
 import pytest
 
@@ -14,29 +14,26 @@ LOOPBACK = "127.0.0.1"
 
 
 class Finder(HostNode):
-    """A node that finds its address itself. Its programs speak to it on loopback."""
+    """A node that detects its own address. Its programs connect on loopback."""
 
     def command(self) -> list[str]:
-        """Return the command that starts the node."""
         words = super().command()
         at = words.index("--advertise")
         return words[:at] + words[at + 2 :]
 
 
 async def unplug(host: Host) -> None:
-    """Leave a host with its loopback addresses alone, as before its network is up."""
+    """Leave a host only its loopback addresses, as before its network is up."""
     await host.ip("link set eth0 down")
     await host.ip("address flush dev eth0")
 
 
 async def plug(host: Host) -> None:
-    """Give the host back what `unplug` took."""
     await host.ip("link set eth0 up")
     await readdress(host, host.address)
 
 
 def finder(sandbox: Sandbox, host: Host, name: str, join: list[str], release: str | None = None) -> Finder:
-    """Return a node on a host, of an earlier release if one is named."""
     environ = {} if release is None else {"PYTHONPATH": code_of(release)}
     node = Finder(name, LOOPBACK, sandbox.folder, join, environ=environ, prefix=host.enter, without=sandbox.without)
     sandbox.nodes.append(node)
@@ -44,7 +41,7 @@ def finder(sandbox: Sandbox, host: Host, name: str, join: list[str], release: st
 
 
 class Names:
-    """What a host knows of names: its own /etc/hosts, which a test fills. The name server is out of reach."""
+    """A private /etc/hosts for one host. The name server is unreachable."""
 
     def __init__(self, sandbox: Sandbox, host: Host) -> None:
         self.path = sandbox.folder / f"hosts-{host.address}"
@@ -53,18 +50,15 @@ class Names:
 
     @property
     def enter(self) -> list[str]:
-        """The words before a command that runs on the host and sees these names."""
         script = 'mount --bind "$0" /etc/hosts && exec "$@"'
         return [*self._host.enter, "unshare", "--mount", "sh", "-c", script, str(self.path)]
 
     def tell(self, name: str, *addresses: str) -> None:
-        """Let the host know a name from now on."""
         with self.path.open("a", encoding="ascii") as file:
             file.writelines(f"{address} {name}\n" for address in addresses)
 
 
 async def readdress(host: Host, address: str) -> None:
-    """Give a host another IPv4 address in its network, as DHCP does."""
     network, _, _ = host.address.rpartition(".")
     await host.ip("-4 address flush dev eth0")
     await host.ip(f"address add {address}/24 dev eth0")
@@ -72,8 +66,6 @@ async def readdress(host: Host, address: str) -> None:
 
 
 async def lists(member: Finder | SerfAgent, name: str, address: str) -> None:
-    """Wait until a member lists another as alive at this address."""
-
     async def check() -> bool:
         seen = (await member.members()).get(name, {})
         assert seen.get("status") == "alive", seen
@@ -86,7 +78,6 @@ async def lists(member: Finder | SerfAgent, name: str, address: str) -> None:
 @pytest.mark.interop
 @ensure_deferred
 async def test_all_members_follow_a_host_that_gets_another_address(sandbox: Sandbox, network: Network) -> None:
-    """Nodes of today and of earlier releases, and a Serf agent: each lists it at its new address, and alive."""
     hosts = [await network.host() for _ in range(3 + len(RELEASES))]
     moving, other, *olds, last = hosts
     join = [other.address]
@@ -114,7 +105,6 @@ async def test_all_members_follow_a_host_that_gets_another_address(sandbox: Sand
 async def test_a_host_that_boots_without_network_serves_its_value_and_joins_later(
     sandbox: Sandbox, network: Network
 ) -> None:
-    """Its programs read at once what the disk holds. With the network comes what was written meanwhile."""
     hosts = [await network.host() for _ in range(2)]
     here, there = (finder(sandbox, host, f"n{i + 1}", [each.address for each in hosts]) for i, host in enumerate(hosts))
     await at_once(here.start(), there.start())
@@ -135,7 +125,6 @@ async def test_a_host_that_boots_without_network_serves_its_value_and_joins_late
 
 @ensure_deferred
 async def test_a_port_waits_for_the_address_that_its_host_does_not_have_yet(sandbox: Sandbox, network: Network) -> None:
-    """The node serves the value of its disk, says what it lacks, and joins once that is there."""
     hosts = [await network.host() for _ in range(2)]
     here, there = (finder(sandbox, host, f"n{i + 1}", [each.address for each in hosts]) for i, host in enumerate(hosts))
     there.options = ["--bind", hosts[1].address, "--http", f"{LOOPBACK}:{HTTP_PORT}"]
@@ -165,7 +154,6 @@ async def test_a_port_waits_for_the_address_that_its_host_does_not_have_yet(sand
 
 @ensure_deferred
 async def test_all_other_ports_wait_for_their_address_too(sandbox: Sandbox, network: Network) -> None:
-    """HTTP, Redis and the agent RPC: HTTP answers as soon as the host has the address."""
     host = await network.host()
     options = ["--http", f"{host.address}:{HTTP_PORT}"]
     node = HostNode("n1", host.address, sandbox.folder, options=options, prefix=host.enter, without=sandbox.without)
@@ -184,7 +172,6 @@ async def test_all_other_ports_wait_for_their_address_too(sandbox: Sandbox, netw
 
 @ensure_deferred
 async def test_a_node_begins_before_its_name_has_an_address(sandbox: Sandbox, network: Network) -> None:
-    """It joins from where it is, and moves to the address of its name as soon as that is known."""
     hosts = [await network.host() for _ in range(2)]
     here, there = (finder(sandbox, host, f"n{i + 1}", [hosts[0].address]) for i, host in enumerate(hosts))
     names = Names(sandbox, hosts[1])
@@ -200,7 +187,6 @@ async def test_a_node_begins_before_its_name_has_an_address(sandbox: Sandbox, ne
 
 @ensure_deferred
 async def test_a_name_with_an_ipv6_address_that_is_gone_does_no_harm(sandbox: Sandbox, network: Network) -> None:
-    """The node joins over IPv4 at once, and tells its own IPv4 address before anybody misses it."""
     hosts = [await network.host() for _ in range(2)]
     here, there = finder(sandbox, hosts[0], "n1", []), finder(sandbox, hosts[1], "n2", ["all.example"])
     here.options = ["--advertise", hosts[0].address]

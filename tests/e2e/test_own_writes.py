@@ -1,4 +1,4 @@
-"""`onevalue watch --own-writes`: the same line on all hosts tells each write once."""
+"""`onevalue watch --own-writes`, run on all hosts, reports each write exactly once."""
 
 import html
 import json
@@ -24,7 +24,6 @@ STARTED: list[Command] = []
 
 @pytest.fixture(autouse=True)
 def _end_commands() -> Iterator[None]:
-    """End the commands of a test, also if it fails."""
     yield
     while STARTED:
         if (command := STARTED.pop()).running:
@@ -32,7 +31,7 @@ def _end_commands() -> Iterator[None]:
 
 
 async def watching(sandbox: Sandbox, node: Node, *program: str) -> Command:
-    """Start the line on the host of a node, and wait until it tells what is written from now on."""
+    """Start the command on a node's host, and wait until it is following new writes."""
     cursor_file = sandbox.folder / f"{node.name}.cursor"
     command = Command(node.url, sandbox.folder, "watch", "--own-writes", str(cursor_file), "--exec", *program)
     STARTED.append(command)
@@ -46,13 +45,11 @@ async def watching(sandbox: Sandbox, node: Node, *program: str) -> Command:
 
 
 def lines_in(path: Path) -> list[str]:
-    """Return the lines of a file; none if it is not there yet."""
     return path.read_text().splitlines() if path.exists() else []
 
 
 @ensure_deferred
 async def test_rapid_writes_on_all_hosts_are_each_notified_once(sandbox: Sandbox) -> None:
-    """In the order of each host, also those that were made while its command was not there."""
     nodes = await sandbox.cluster(3)
     assert (await nodes[0].call("PUT", "/v1/value", json={})).status == 200
     await at_once(*(node.holds("{}") for node in nodes))
@@ -89,7 +86,7 @@ async def test_rapid_writes_on_all_hosts_are_each_notified_once(sandbox: Sandbox
 
 @ensure_deferred
 async def test_the_recipe_posts_strings_unchanged(sandbox: Sandbox) -> None:
-    """No shell, no markup and no mention of the chat reads what people write; what the chat refuses is posted again."""
+    """Neither the shell nor the chat's markup may interpret user text. Rejected posts are retried."""
     posts: list[object] = []
     answers, times = [429, 400, 200], []
 

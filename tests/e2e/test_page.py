@@ -32,7 +32,6 @@ HOLD_REVIEW_TIMER = """
 
 @ensure_deferred
 async def test_the_page_shows_the_value_and_the_hosts(sandbox: Sandbox, browser: Browser) -> None:
-    """Show the value, its author and the hosts, and follow remote writes and crashes."""
     nodes = await sandbox.cluster(3, options=["--cluster-name", "shop", "--tag", "rack=b"])
     browser.open(nodes[0].url + JSON_VIEW)
     await browser.says("connection", "live")
@@ -89,7 +88,6 @@ async def test_a_failed_host_can_be_removed(sandbox: Sandbox, browser: Browser) 
 
 @ensure_deferred
 async def test_edit_and_undo_by_keyboard(sandbox: Sandbox, browser: Browser) -> None:
-    """A shortcut opens the editor, which shows a diff and takes a reason before it writes."""
     nodes = await sandbox.cluster(2)
     browser.open(nodes[0].url)
     await browser.says("value", "42")
@@ -229,7 +227,6 @@ async def test_a_busy_button_keeps_the_focus(sandbox: Sandbox, browser: Browser)
 
 @ensure_deferred
 async def test_a_large_value_folds_and_can_be_searched(sandbox: Sandbox, browser: Browser) -> None:
-    """The page fetches it, edits one field, and reports a failed fetch as an alert."""
     node = await sandbox.node("n1").start()
     value = {"flags": {f"f{number:04}": {"on": False} for number in range(1500)}, "name": "x"}
     await node.call("PUT", "/v1/value", json=value)
@@ -260,7 +257,6 @@ async def test_a_large_value_folds_and_can_be_searched(sandbox: Sandbox, browser
 
 @ensure_deferred
 async def test_an_unreachable_node_is_reported(sandbox: Sandbox, browser: Browser) -> None:
-    """Detect a stopped node at once and a stalled one soon. Stale data is read-only until the page reconnects."""
     node = await sandbox.node("n1").start()
     browser.open(node.url)
     await browser.says("connection", "live")
@@ -319,7 +315,6 @@ async def test_hidden_tabs_release_their_connections(sandbox: Sandbox, browser: 
 )
 @ensure_deferred
 async def test_the_json_view_is_accessible(sandbox: Sandbox, browser: Browser, looks: list[tuple[int, bool]]) -> None:
-    """Axe finds nothing at any width, in light and dark, with long values and values that look like markup."""
     node = await sandbox.node("n1").start()
     hostile = "<img src=x onerror=alert(1)>" + "x" * 300
     await node.call("PUT", "/v1/value", json={hostile: [hostile, {"a": list(range(50))}]})
@@ -345,7 +340,6 @@ async def test_the_json_view_is_accessible(sandbox: Sandbox, browser: Browser, l
 
 @ensure_deferred
 async def test_the_javascript_unit_tests_pass(sandbox: Sandbox, browser: Browser) -> None:
-    """Test the modules that need no DOM: event parsing, backoff, JSON and formatting."""
     node = await sandbox.node("n1").start()
     browser.open(node.url)
     assert browser.driver.execute_async_script(LOGIC) == []
@@ -353,7 +347,6 @@ async def test_the_javascript_unit_tests_pass(sandbox: Sandbox, browser: Browser
 
 @ensure_deferred
 async def test_a_value_that_the_schema_refuses_can_be_forced(sandbox: Sandbox, browser: Browser) -> None:
-    """The page shows the node's error, and the button says that it overrides the schema."""
     schema = sandbox.folder / "schema.json"
     schema.write_text('{"maximum": 100}')
     node = await sandbox.node("n1", options=["--schema", str(schema)]).start()

@@ -20,7 +20,6 @@ pytestmark = NEEDS_BROWSER
 
 @asynccontextmanager
 async def proxied(sandbox: Sandbox, node: Node) -> AsyncIterator[str]:
-    """Yield the address of the node below a path of nginx."""
     assert NGINX is not None
     host = free_address()
     folders = "".join(f"{kind}_temp_path {kind};\n" for kind in KINDS_OF_UPSTREAMS)
@@ -55,7 +54,6 @@ async def proxied(sandbox: Sandbox, node: Node) -> AsyncIterator[str]:
 @pytest.mark.without("value-dir")  # with a scalar value, the page would report a stale directory
 @ensure_deferred
 async def test_the_page_works_below_a_path(sandbox: Sandbox, browser: Browser) -> None:
-    """It has its styles, shows each change, and writes, takes back and removes as it does elsewhere."""
     skip_if_missing(None if NGINX else "install Debian's package nginx")
     nodes = await sandbox.cluster(2)
     async with proxied(sandbox, nodes[0]) as url:

@@ -21,7 +21,6 @@ pytestmark = NEEDS_BROWSER
 @pytest.mark.without("key-file")  # the test speaks as another node does
 @ensure_deferred
 async def test_an_overwritten_change_can_be_restored(sandbox: Sandbox, browser: Browser) -> None:
-    """Show the conflict and both authors. Restoring it shows a diff, and clears the conflict."""
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value?author=ann", json={"retries": 3})
     await node.call("PATCH", "/v1/value?author=ann&for=3600", json={"release": "v1.5"})

@@ -1,4 +1,4 @@
-"""The live page when something goes wrong: others write at the same moment, answers fail, the node is silent."""
+"""The page under failures: concurrent writes, failed requests and an unresponsive node."""
 
 import shutil
 
@@ -45,7 +45,6 @@ TOM_WINS = """
 
 @ensure_deferred
 async def test_an_untouched_key_is_preserved(sandbox: Sandbox, browser: Browser) -> None:
-    """One person inserts a key, while another changes the one above it."""
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"checkout": True, "limit": 100, "payments": True})
     browser.open(node.url + JSON_VIEW)
@@ -101,7 +100,6 @@ async def test_an_overwritten_write_names_the_winner(sandbox: Sandbox, browser: 
 
 @ensure_deferred
 async def test_the_editor_retries_a_failed_fetch(sandbox: Sandbox, browser: Browser) -> None:
-    """The typed text can still be saved afterwards."""
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={**LARGE, "a": 1, "b": 1})
     browser.open(node.url + JSON_VIEW)
@@ -149,7 +147,6 @@ async def test_forcing_applies_only_to_the_refused_text(sandbox: Sandbox, browse
 
 @ensure_deferred
 async def test_a_failed_fetch_of_a_large_value_is_retried(sandbox: Sandbox, browser: Browser) -> None:
-    """The page shows the error, and recovers without another write."""
     node = await sandbox.node("n1").start()
     browser.open(node.url + JSON_VIEW)
     await browser.says("value", "42")
@@ -186,7 +183,6 @@ async def test_a_value_that_is_being_fetched_cannot_be_copied_yet(sandbox: Sandb
 @pytest.mark.without("cluster-name")  # the title of the tab begins with the name of the node then
 @ensure_deferred
 async def test_a_tab_that_was_hidden_says_how_old_its_value_is(sandbox: Sandbox, browser: Browser) -> None:
-    """It was hidden for an hour. The node does not answer when it is shown, and then it is gone."""
     node = await sandbox.node("n1").start()
     try:
         browser.open_tab(node.url)
@@ -210,7 +206,6 @@ async def test_a_tab_that_was_hidden_says_how_old_its_value_is(sandbox: Sandbox,
 
 @ensure_deferred
 async def test_saving_an_invalid_flag_shows_a_warning(sandbox: Sandbox, browser: Browser) -> None:
-    """The value is written, and the dialog stays open so that the user can fix it."""
     node = await sandbox.node("n1", options=["--ofrep"]).start()
     flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
     await node.call("PUT", "/v1/value", json={"flags": {"sale": flag}})
@@ -232,7 +227,6 @@ async def test_saving_an_invalid_flag_shows_a_warning(sandbox: Sandbox, browser:
 
 @ensure_deferred
 async def test_a_host_that_returns_with_another_key_is_listed_first(sandbox: Sandbox, browser: Browser) -> None:
-    """As a member it has only left."""
     two = await sandbox.node("n2").start()
     one = await sandbox.node("n1", join=[two]).start()
     await one.sees({"n1": "alive", "n2": "alive"})
@@ -247,7 +241,6 @@ async def test_a_host_that_returns_with_another_key_is_listed_first(sandbox: San
 
 @ensure_deferred
 async def test_an_unhealthy_host_is_listed_first_with_its_reason(sandbox: Sandbox, browser: Browser) -> None:
-    """On the page of another host, which says what mends it. So does a host that never came."""
     missing = free_address()
     one = await sandbox.node("n1", join=[missing]).start()
     folder = sandbox.folder / "values"

@@ -32,7 +32,6 @@ SLOW_PREVIEWS = """
 
 @ensure_deferred
 async def test_a_switch_counts_the_hosts_and_can_be_undone(sandbox: Sandbox, browser: Browser) -> None:
-    """Rows describe their keys. A change is announced, and a host that is down is not counted."""
     nodes, page = await shop(sandbox, 3), Switchboard(browser)
     await patch(nodes[0], {"pay": {"retries": 3}})  # a write without a difference, which is not announced
     browser.open(nodes[0].url)
@@ -65,7 +64,6 @@ async def test_a_switch_counts_the_hosts_and_can_be_undone(sandbox: Sandbox, bro
 
 @ensure_deferred
 async def test_each_kind_of_key_can_be_changed(sandbox: Sandbox, browser: Browser) -> None:
-    """Flags, numbers, strings, enums and lists, with validation; and keys can be added and removed."""
     [node], page = await shop(sandbox), Switchboard(browser)
     browser.open(node.url)
     await page.click(switch(".shop.flags.one_click"))
@@ -166,7 +164,6 @@ async def test_other_writers_do_not_get_in_the_way(sandbox: Sandbox, browser: Br
 
 @ensure_deferred
 async def test_overrides_and_rollouts_are_badges(sandbox: Sandbox, browser: Browser) -> None:
-    """An override counts down, and can be extended, made permanent or ended."""
     [node], page = await shop(sandbox), Switchboard(browser)
     await patch(node, {"shop": {"flags": {"one_click": {"defaultVariant": "off"}}}}, "for=600")
     await node.call("PUT", "/v1/rollout", json={"id": "r", "on": ["n1"], "next": {**await value_of(node), "v": 2}})
@@ -198,7 +195,6 @@ async def test_overrides_and_rollouts_are_badges(sandbox: Sandbox, browser: Brow
 
 @ensure_deferred
 async def test_every_view_has_a_url(sandbox: Sandbox, browser: Browser) -> None:
-    """Keys with their audit trail, the search, the filters, and the history, which is filtered and paged."""
     [node], page = await shop(sandbox), Switchboard(browser)
     for number in range(30):
         await patch(node, {"pay": {"retries": 10 + number}}, "author=tom")
@@ -239,7 +235,6 @@ async def test_every_view_has_a_url(sandbox: Sandbox, browser: Browser) -> None:
 
 @ensure_deferred
 async def test_the_page_recovers_from_failed_requests(sandbox: Sandbox, browser: Browser) -> None:
-    """The rows, the audit trail and the preview are retried. Typed text survives a restart of the node."""
     [node], page = await shop(sandbox), Switchboard(browser)
     browser.open(f"{node.url}/?key=.shop")
     await page.shows("#audit-entries li")

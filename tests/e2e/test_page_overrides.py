@@ -14,7 +14,6 @@ pytestmark = NEEDS_BROWSER
 
 @ensure_deferred
 async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> None:
-    """List an override until it expires. An undo on the page recreates it."""
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"debug": False, "log": {"level": 1}})
     browser.open(node.url + JSON_VIEW)

@@ -16,7 +16,6 @@ OLD, NEXT = {"release": "v1.2", "percent": 10}, {"release": "v1.3", "percent": 1
 
 
 async def begin(sandbox: Sandbox, *hosts: str) -> Node:
-    """Return a node n1 whose value is rolled out on these hosts."""
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json=OLD)
     await stage(node, *hosts)
@@ -24,13 +23,11 @@ async def begin(sandbox: Sandbox, *hosts: str) -> Node:
 
 
 async def stage(node: Node, *hosts: str) -> None:
-    """Begin a stage."""
     await node.call("PUT", "/v1/rollout?author=ann&message=INC-412", json={"on": hosts, "next": NEXT})
 
 
 @ensure_deferred
 async def test_a_rollout_is_shown_and_rolled_back(sandbox: Sandbox, browser: Browser) -> None:
-    """Show the old value, the change and the hosts that have it. Roll back by keyboard."""
     node = await begin(sandbox, "n1")
     browser.open(node.url + JSON_VIEW)
     await browser.says("rollout-where", "n1 has the new value, 1 of 1 host.")
@@ -107,7 +104,6 @@ async def test_a_large_value_is_shown_without_its_rollout(sandbox: Sandbox, brow
 
 @ensure_deferred
 async def test_a_host_where_a_program_failed_is_marked_with_the_reason(sandbox: Sandbox, browser: Browser) -> None:
-    """Other hosts learn it when they ask who has the value."""
     nodes = await sandbox.cluster(2)
     [etag] = (await nodes[1].call("GET", "/v1/value.json")).headers.getRawHeaders("etag")
     await nodes[1].call("POST", "/v1/applied", json={"etag": etag, "ok": False, "reason": "no database"})
@@ -121,7 +117,6 @@ async def test_a_host_where_a_program_failed_is_marked_with_the_reason(sandbox: 
 
 @ensure_deferred
 async def test_other_writes_leave_a_rollout_with_an_id_running(sandbox: Sandbox, browser: Browser) -> None:
-    """The page edits and undoes another key, and rolls back although that key changes while the dialog is open."""
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json=OLD)
     await node.call("PUT", "/v1/rollout?author=ann", json={"id": "r1", "on": ["n1"], "next": NEXT})

@@ -14,7 +14,6 @@ STORED = "return JSON.stringify([document.cookie, localStorage, location.href])"
 
 @ensure_deferred
 async def test_the_page_offers_what_the_token_allows(sandbox: Sandbox, browser: Browser) -> None:
-    """An unknown, a read-only, a rollout-only, a scoped, a revoked and an administrator's token."""
     node, page = await secured(sandbox, f"write {ADMIN} ann\nread {READER}\n"), Switchboard(browser)
     scoped, staged = await issue(node, "storefront", write=[".shop"]), await issue(node, "ci", rollout=[".shop"])
     browser.open(node.url)
@@ -60,7 +59,6 @@ async def test_the_page_offers_what_the_token_allows(sandbox: Sandbox, browser: 
 
 @ensure_deferred
 async def test_tabs_share_a_sign_in(sandbox: Sandbox, browser: Browser) -> None:
-    """With anonymous reads, a switch asks for a token. A link in a new tab has it, and both notice a revocation."""
     node, page = await secured(sandbox, f"write {ADMIN} ann\n"), Switchboard(browser)
     scoped = await issue(node, "storefront", write=[".shop"])
     browser.open(node.url)

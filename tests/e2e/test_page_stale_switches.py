@@ -18,7 +18,6 @@ DAY_S = 86400
 
 
 async def is_durable(node: Node, generation: object) -> bool:
-    """Return whether the history has a state of this generation."""
     history = (await node.call("GET", "/v1/history")).json()["history"]
     return any(each["generation"] == generation for each in history)
 
@@ -26,7 +25,6 @@ async def is_durable(node: Node, generation: object) -> bool:
 @pytest.mark.without("key-file")  # the test speaks as another node does
 @ensure_deferred
 async def test_a_stale_switch_is_listed(sandbox: Sandbox, browser: Browser) -> None:
-    """List it in the summary and as a badge on its row, until someone turns it on."""
     node = await sandbox.node("n1").start()
     begun = time.time() - 5.5 * DAY_S
     past = {"cluster": begun, "seen": {"n2": 1}, "parts": [[begun, 1, "n2", "bob", [["checkout"], ["rate"], []]]]}

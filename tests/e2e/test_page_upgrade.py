@@ -1,4 +1,4 @@
-"""The live page of an earlier release in a browser, while its node is replaced by one of today."""
+"""The page of an earlier release stays open in a browser while its node is upgraded."""
 
 import pytest
 
@@ -14,8 +14,7 @@ pytestmark = NEEDS_BROWSER
 @pytest.mark.without("value-dir")  # with a scalar value, the page would report a stale directory
 @pytest.mark.parametrize("before", LATEST_IN_CI, indirect=True)
 @ensure_deferred
-async def test_a_page_that_was_open_says_that_it_is_old(sandbox: Sandbox, browser: Browser, before: str) -> None:
-    """It goes on to show the value until somebody loads it again, and then it is the new page."""
+async def test_an_open_page_reports_that_it_is_outdated(sandbox: Sandbox, browser: Browser, before: str) -> None:
     node = await sandbox.node("n1", environ={"PYTHONPATH": before}).start()
     browser.open(node.url)
     await browser.says("value", "42")

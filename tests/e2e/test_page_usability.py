@@ -69,7 +69,6 @@ async def test_a_kill_switch_takes_three_taps_on_a_phone(sandbox: Sandbox, brows
 
 @ensure_deferred
 async def test_keys_are_changed_by_keyboard_alone(sandbox: Sandbox, browser: Browser) -> None:
-    """The focus returns to the control after each dialog, and Escape discards an edit."""
     [node], page = await shop(sandbox), Switchboard(browser)
 
     async def tab_to(selector: str) -> None:
@@ -101,7 +100,6 @@ async def test_keys_are_changed_by_keyboard_alone(sandbox: Sandbox, browser: Bro
 
 @ensure_deferred
 async def test_names_descriptions_and_messages_stay_text(sandbox: Sandbox, browser: Browser) -> None:
-    """Markup is shown as it is, and names with dots, quotes or spaces have working rows and links."""
     odd = {"description": MARKUP, "x-owner": MARKUP, "additionalProperties": {"description": MARKUP, "maximum": 9}}
     [node], page = await shop(sandbox, schema={"properties": {MARKUP: odd}}), Switchboard(browser)
     names = [MARKUP, "a.b", 'say "hi"', "", "__proto__", "$&", "a&b#c", "ü\\"]
@@ -135,7 +133,6 @@ async def test_names_descriptions_and_messages_stay_text(sandbox: Sandbox, brows
 )
 @ensure_deferred
 async def test_axe_finds_nothing(sandbox: Sandbox, browser: Browser, looks: tuple[tuple[int, bool], ...]) -> None:
-    """In each view and dialog, with an override, a rollout, an invalid field and a receipt."""
     [node], page = await shop(sandbox), Switchboard(browser)
     await patch(node, {"pay": {"refunds": False}}, "for=600&author=ann")
     await node.call("PUT", "/v1/rollout", json={"id": "r", "on": ["n1"], "next": {**await value_of(node), "v": 2}})
@@ -183,7 +180,6 @@ async def with_2000_keys(sandbox: Sandbox) -> Node:
 @pytest.mark.without("value-dir")  # 2,000 files take seconds to write
 @ensure_deferred
 async def test_a_change_touches_only_its_row(sandbox: Sandbox, browser: Browser) -> None:
-    """Among 2,000 keys, whoever makes it."""
     node, page = await with_2000_keys(sandbox), Switchboard(browser)
     browser.open(node.url)
     await page.shows("#switches-count", "1000 on")

@@ -1,8 +1,4 @@
-"""A network that is cut for longer than every timeout of the protocol: it heals by itself, members and value.
-
-The timeouts are shortened by --setting. The only join address is of a node that is gone by then, so that no node is
-found by dialling what it was told to join.
-"""
+"""A partition that outlasts every protocol timeout heals by itself. --setting shortens the timeouts."""
 
 from collections.abc import Sequence
 
@@ -33,8 +29,6 @@ HEALED_WITHIN_S = 20.0
 
 
 async def forgets(node: HostNode, names: Sequence[str]) -> None:
-    """Wait until the node lists none of these any more."""
-
     async def check() -> bool:
         members = await node.members()
         assert not any(name in members for name in names), sorted(members)
@@ -44,14 +38,13 @@ async def forgets(node: HostNode, names: Sequence[str]) -> None:
 
 
 async def cut(network: Network, left: Sequence[Host], right: Sequence[Host]) -> None:
-    """Nothing passes between the two sides."""
     for one in left:
         for other in right:
             await network.drop(one, other)
 
 
 async def remedy(network: Network, left: Sequence[Host], right: Sequence[Host]) -> None:
-    """All passes again."""
+    """Heal the partition."""
     for one in left:
         for other in right:
             await network.heal(one, other)
@@ -60,7 +53,7 @@ async def remedy(network: Network, left: Sequence[Host], right: Sequence[Host]) 
 @pytest.mark.long
 @ensure_deferred
 async def test_a_partition_longer_than_every_timeout_heals_by_itself(sandbox: Sandbox, network: Network) -> None:
-    """Each side forgets the other and goes on; one node of a side even restarts; then all have the last value."""
+    """The only join address belongs to a node that is gone by then, so redialling it cannot heal the partition."""
     hosts = [await network.host() for _ in range(5)]
     seed, *rest = hosts
     nodes = [
@@ -99,7 +92,6 @@ async def test_a_partition_longer_than_every_timeout_heals_by_itself(sandbox: Sa
 
 @ensure_deferred
 async def test_a_restarted_node_finds_its_cluster_without_join(sandbox: Sandbox) -> None:
-    """From its journal: the members that it knew, those too that had failed by then and are back."""
     nodes = await sandbox.cluster(3)
     n1, n2, n3 = nodes
     await n2.kill()

@@ -1,4 +1,4 @@
-"""Prometheus finds the nodes by `GET /v1/targets`, with the lines that docs/monitoring.md shows."""
+"""Prometheus discovers the nodes through `GET /v1/targets`, configured as in docs/monitoring.md."""
 
 import json
 import shutil
@@ -19,7 +19,6 @@ TIME_MAX_S = 60
 
 @ensure_deferred
 async def test_prometheus_finds_all_nodes_by_one_of_them(sandbox: Sandbox) -> None:
-    """Its own tool reads the configuration, asks the node and relabels."""
     promtool = shutil.which("promtool")
     if promtool is None:
         skip_if_missing("no promtool: install Debian's package prometheus")

@@ -1,4 +1,4 @@
-"""What programs rely on is still there: docs/promises.md."""
+"""The interfaces of docs/promises.md still exist."""
 
 import os
 
@@ -17,8 +17,7 @@ PYTHON_PAGE = promises.ROOT / "docs" / "python-client.md"
 
 
 @ensure_deferred
-async def test_all_that_was_promised_is_there_and_all_that_is_new_is_recorded(sandbox: Sandbox) -> None:
-    """Compare today's product, as a node and the command show it, with tests/data/promised.txt."""
+async def test_all_promised_interfaces_exist_and_new_ones_are_recorded(sandbox: Sandbox) -> None:
     node = await sandbox.node("n1").start()
     voter = await sandbox.node("n2", options=["--voters", "n1,n2,n3"]).start(ready=False)
     described = {*promises.routes((await node.call("GET", "/v1/openapi.json")).json())}
@@ -50,14 +49,12 @@ async def test_all_that_was_promised_is_there_and_all_that_is_new_is_recorded(sa
 
 
 async def printed(node: Node, sandbox: Sandbox, command: str) -> str:
-    """Return what the command prints in a pipe."""
     status, output, errors = await run(node, sandbox, *command.split())
     assert status == 0, errors
     return output
 
 
 async def first_line_of_watch(node: Node, sandbox: Sandbox) -> str:
-    """Return what `onevalue watch` prints of the present value."""
     watch = Command(node.url, sandbox.folder, "watch")
 
     async def has_printed() -> bool:

@@ -65,7 +65,6 @@ ASK = "from fastapi.testclient import TestClient\nprint(TestClient(app).get('/')
 
 
 async def runs(program: str, node: Node, sandbox: Sandbox) -> str:
-    """Run a Python program at a node, and return its output. It must end with status 0."""
     environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url, "HOME": str(sandbox.folder)}
     # From Python 3.12 on, a fork warns if the process has threads. The client's thread lets programs fork.
     command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", program]
@@ -79,7 +78,6 @@ async def runs(program: str, node: Node, sandbox: Sandbox) -> str:
 
 @ensure_deferred
 async def test_a_plain_program_never_loads_twisted(sandbox: Sandbox) -> None:
-    """It reads, writes, watches, forks, and does the same with asyncio."""
     node = await sandbox.node("n").start()
     assert await runs(PLAIN, node, sandbox) == "the child has heard it\ndone\n"
 

@@ -1,4 +1,4 @@
-"""Fast reads of a real node: remembered answers over real sockets, beside writes and a client that does not read."""
+"""The response cache over real sockets, with concurrent writes and a client that does not read."""
 
 import re
 from typing import Any
@@ -22,18 +22,15 @@ _HEAD = re.compile(rb"HTTP/1\.1 200 OK\r\n.*?\r\n\r\n", re.DOTALL)
 
 
 def values(raw: Raw) -> list[int]:
-    """Return the answers of a client in their order, all with status 200."""
     return [int(part) for part in _HEAD.split(raw.received)[1:]]
 
 
 async def count(node: Node) -> int:
-    """How many remembered answers it has given."""
     return int((await node.call("GET", "/v1/status")).json()["http"]["requests_remembered"])
 
 
 @ensure_deferred
 async def test_a_read_after_a_write_shows_it_on_every_connection(sandbox: Sandbox) -> None:
-    """As soon as it is acknowledged; and many of the answers were remembered ones."""
     node = await sandbox.node("n1").start()
     writer, *readers = [await connect(node.host) for _ in range(CLIENTS + 1)]
     for number in range(WRITES):
@@ -49,7 +46,6 @@ async def test_a_read_after_a_write_shows_it_on_every_connection(sandbox: Sandbo
 @pytest.mark.long
 @ensure_deferred
 async def test_a_client_that_does_not_read_costs_no_memory_and_gets_all_in_order(sandbox: Sandbox) -> None:
-    """It has sent tens of thousands of requests; others are answered meanwhile."""
     node = await sandbox.node("n1", keep=False).start()
     assert node.process is not None
     before_mb = resident_mb(node.process.pid)

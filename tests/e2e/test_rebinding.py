@@ -1,4 +1,4 @@
-"""DNS rebinding, off loopback, in a real browser: a page whose name comes to lead to a node."""
+"""DNS rebinding in a real browser, on an address other than loopback."""
 
 import re
 from pathlib import Path
@@ -50,10 +50,9 @@ while not served:  # a browser also opens connections on which it asks for nothi
     ("name", "expected", "value"),
     [("evil.example", "421 .*; 421 ", "42"), pytest.param(None, "200 42; 200 ", "666", marks=pytest.mark.extended)],
 )
-async def test_a_page_uses_a_node_by_its_address_alone(
+async def test_a_page_served_under_another_name_can_neither_read_nor_write(
     sandbox: Sandbox, network: Network, tmp_path: Path, name: str | None, expected: str, value: str
 ) -> None:
-    """A page that was served under another name before the node had the address neither reads nor writes."""
     skip_if_missing(None if CHROMIUM else "no browser on this machine: install Debian's package chromium")
     host = await network.host()
     server = Process(

@@ -1,4 +1,4 @@
-"""Programs read and write the value with the Redis client that they have: each program is an unchanged real client."""
+"""Unmodified Redis clients read and write the value."""
 
 import json
 import os
@@ -160,7 +160,6 @@ PROGRAMS = {
 
 
 async def node_with_redis(sandbox: Sandbox, *lines: str) -> Node:
-    """Start a node with the Redis protocol, and tokens if there are lines for their file."""
     options = []
     if lines:
         file = sandbox.folder / "tokens"
@@ -173,7 +172,6 @@ async def node_with_redis(sandbox: Sandbox, *lines: str) -> Node:
 
 
 async def output(command: Sequence[str], **environ: str) -> str:
-    """Return what a program prints; it must end well."""
     out, err, code = await getProcessOutputAndValue(
         str(shutil.which(command[0])), command[1:], env={"PATH": os.environ["PATH"], **environ}
     )
@@ -184,7 +182,6 @@ async def output(command: Sequence[str], **environ: str) -> str:
 @pytest.mark.parametrize("name", PROGRAMS)
 @ensure_deferred
 async def test_a_client_reads_writes_and_is_notified_of_changes(sandbox: Sandbox, name: str) -> None:
-    """Its password is a token, whose comment is the author."""
     environ = {"NODE_PATH": str(node_modules())} if PROGRAMS[name][0] == "node" else {}
     if find_spec("redis") is None or find_spec("txredisapi") is None:
         skip_if_missing("no client of Redis: pip install redis txredisapi")
@@ -197,7 +194,6 @@ async def test_a_client_reads_writes_and_is_notified_of_changes(sandbox: Sandbox
 
 @ensure_deferred
 async def test_redis_cli(sandbox: Sandbox) -> None:
-    """What people type."""
     if shutil.which("redis-cli") is None:
         skip_if_missing("no `redis-cli` on this machine: install Debian's package redis-tools")
     node = await node_with_redis(sandbox)

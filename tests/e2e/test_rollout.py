@@ -20,21 +20,17 @@ BACK_TIME_MAX_S = 1.0
 
 
 class Fleet:
-    """Nodes whose programs work with the release v1."""
-
     def __init__(self, sandbox: Sandbox, nodes: Sequence[Node]) -> None:
         self.nodes = nodes
         self._folder = sandbox.folder
         self.commands: list[Command] = []
 
     def begin(self, node: Node, *arguments: str) -> Command:
-        """Begin a command at a node."""
         command = Command(node.url, self._folder, *arguments)
         self.commands.append(command)
         return command
 
     async def works(self) -> None:
-        """Write the first release, start the programs, and wait until each has reported that it works with it."""
         assert (await self.nodes[0].call("PUT", "/v1/value", data=b'{"release":"v1"}')).status == 200
         await self.reads("v1")
         for node in self.nodes:
@@ -48,8 +44,6 @@ class Fleet:
         await eventually(reported, 40, "all programs work with the first release")
 
     async def reads(self, release: str, *nodes: Node) -> None:
-        """Wait until programs on these hosts, or on all, read a release."""
-
         async def all_read() -> bool:
             values = [json.loads(await node.get()) for node in nodes or self.nodes]
             return all(isinstance(value, dict) and value["release"] == release for value in values)
@@ -57,14 +51,12 @@ class Fleet:
         await eventually(all_read, 20, f"{release} is read")
 
     def runs(self) -> list[tuple[float, str, str]]:
-        """Return time, host and release of each run of a program."""
         lines = [line.split(" ", 2) for line in (self._folder / "applied").read_text().splitlines()]
         return [(float(when), host, json.loads(value)["release"]) for when, host, value in lines]
 
 
 @asynccontextmanager
 async def fleet(sandbox: Sandbox, nodes: Sequence[Node]) -> AsyncIterator[Fleet]:
-    """Yield the fleet of these nodes, and end its programs."""
     found = Fleet(sandbox, nodes)
     try:
         await found.works()
@@ -78,7 +70,6 @@ async def fleet(sandbox: Sandbox, nodes: Sequence[Node]) -> AsyncIterator[Fleet]
 @pytest.mark.alone
 @ensure_deferred
 async def test_a_release_that_fails_everywhere_reaches_two_of_twelve_hosts(sandbox: Sandbox) -> None:
-    """All hosts have the old value back within a second, also if the commanding host was killed."""
     async with fleet(sandbox, await sandbox.cluster(12)) as found:
         for killed in (False, True):
             before = len(found.runs())
@@ -109,7 +100,6 @@ async def _says(command: Command, text: str) -> bool:
 
 @ensure_deferred
 async def test_a_release_that_works_reaches_all_hosts_in_stages(sandbox: Sandbox) -> None:
-    """Ctrl-C and a closed terminal take it back before the end. A check that fails does so, too."""
     async with fleet(sandbox, await sandbox.cluster(3)) as found:
         n1, n2, n3 = found.nodes
         for signal in ("INT", "TERM", "HUP"):
@@ -173,7 +163,7 @@ async def test_a_rollout_runs_on_while_another_team_writes_at_another_node(sandb
 async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten(
     sandbox: Sandbox, network: Network
 ) -> None:
-    """The rollout writes nothing while hosts are silent that it has not touched."""
+    """The rollout writes nothing while hosts outside its stage are unreachable."""
     hosts = [await network.host() for _ in range(3)]
     seeds = [host.address for host in hosts]
     nodes = [HostNode(f"n{i + 1}", h.address, sandbox.folder, join=seeds, prefix=h.enter) for i, h in enumerate(hosts)]

@@ -1,4 +1,4 @@
-"""Debian's `serf` command line at a real agent and at our node, side by side: what ends and reads alike."""
+"""The `serf` command gives the same status and output at a real agent and at a node."""
 
 import base64
 import json
@@ -33,18 +33,16 @@ OWN = {"http": f"http:{HTTP_PORT}", VERSION_TAG: __version__, CALLS_TAG: "gossip
 
 @dataclass
 class Pair:
-    """A member whose RPC is tried, and two agents beside it, one of them not joined yet."""
+    """The member under test and two agents, one of which has not joined yet."""
 
     one: Node | SerfAgent
     two: SerfAgent
     three: SerfAgent
 
     async def serf(self, *words: str) -> tuple[str, int]:
-        """Output and exit status of the command at the first member."""
         return await serf(self.one.host, *words)
 
     def named(self, words: Sequence[str]) -> list[str]:
-        """Return the words with the addresses of this cluster."""
         return [word.format(two=self.two.host, three=self.three.host) for word in words]
 
 
@@ -59,17 +57,15 @@ def shape(text: str) -> list[str]:
 
 
 def sections(text: str) -> list[str]:
-    """Return the lines of `serf info` without their values."""
     return [line.partition(" = ")[0] for line in text.splitlines()]
 
 
 def first_words(text: str) -> list[str]:
-    """Return the last line up to its colon. The reason behind it differs between the programs."""
+    """Return the last line up to its colon. The reason after it differs between the programs."""
     return [line.partition(":")[0] for line in text.splitlines() if line and not line.startswith("\t")][-1:]
 
 
 async def pairs(sandbox: Sandbox) -> list[Pair]:
-    """Return a cluster around a real agent, and one around our node, alike otherwise."""
     key = base64.b64encode(os.urandom(32)).decode()
     file = sandbox.folder / "keys"
     file.write_text(key)
@@ -93,7 +89,7 @@ async def pairs(sandbox: Sandbox) -> list[Pair]:
 
 
 async def compare(both: list[Pair], *words: str, by: Callable[[str], list[str]] = shape) -> None:
-    """Run the command at both; expect the same status, and the same output as `by` shortens it."""
+    """Run the command at both, and expect the same status and, after applying `by`, the same output."""
     (at_agent, status), (at_ours, our_status) = await at_once(*(each.serf(*each.named(words)) for each in both))
     assert our_status == status, (words, at_agent, at_ours)
     assert by(at_ours) == by(at_agent), words
@@ -132,8 +128,7 @@ REFUSALS = [
 
 
 @ensure_deferred
-async def test_every_command_ends_and_reads_alike(sandbox: Sandbox) -> None:
-    """The same status, and the same lines but for numbers; of an error of our own the beginning."""
+async def test_every_command_has_the_same_status_and_output(sandbox: Sandbox) -> None:
     both = await pairs(sandbox)
     for options in MEMBERS:
         await compare(both, "members", *options)
@@ -153,7 +148,6 @@ async def test_every_command_ends_and_reads_alike(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_members_come_and_go_alike(sandbox: Sandbox) -> None:
-    """join, force-leave of who has failed, and leave, which ends the process with status 0."""
     both = await pairs(sandbox)
     await compare(both, "join", "{three}")
     await at_once(*(each.one.sees({"two": "alive", "three": "alive"}) for each in both))
@@ -175,7 +169,6 @@ async def test_members_come_and_go_alike(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_keys_are_rotated_alike(sandbox: Sandbox) -> None:
-    """list, install, use and remove, over both kinds of members; the last key cannot be removed."""
     both = await pairs(sandbox)
     new = base64.b64encode(os.urandom(32)).decode()
     old = (sandbox.folder / "keys").read_text()
@@ -190,7 +183,6 @@ async def test_keys_are_rotated_alike(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_a_monitor_and_streams_report_events(sandbox: Sandbox) -> None:
-    """`serf monitor` shows lines of the log as Serf writes them, old ones first; an event is among them."""
     both = await pairs(sandbox)
     assert SERF is not None
     monitors = [
@@ -221,8 +213,7 @@ async def test_a_monitor_and_streams_report_events(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
-async def test_the_tag_of_a_node_stays_its_own(sandbox: Sandbox) -> None:
-    """Nobody sets or deletes `http`, by which members reach it, and nothing else of such a request is done."""
+async def test_the_http_tag_cannot_be_changed(sandbox: Sandbox) -> None:
     host = free_address()
     await sandbox.node("n", host=host, options=["--rpc", host]).start()
     for words in (["-delete", "http"], ["-set", "http=-"], ["-set", "a=b", "-delete", "http"]):
@@ -282,7 +273,6 @@ REFUSED = {
 
 @ensure_deferred
 async def test_a_client_is_refused_byte_for_byte_as_an_agent_does_it(sandbox: Sandbox, tmp_path: Path) -> None:
-    """Also when the connection is closed; and `serf` with a wrong key, or none, says the same."""
     config, file = tmp_path / "agent.json", tmp_path / "auth"
     config.write_text(json.dumps({"rpc_auth": AUTH}))
     file.write_text(f"{AUTH}\n")

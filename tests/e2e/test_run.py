@@ -1,4 +1,4 @@
-"""`onevalue run`: a node in the foreground, for people."""
+"""`onevalue run`: a node in the foreground."""
 
 import re
 import sys
@@ -16,7 +16,6 @@ LINE = re.compile(r"\d\d:\d\d:\d\d \S.*")
 @ensure_deferred
 @pytest.mark.smoke
 async def test_the_same_line_on_two_hosts_makes_a_cluster(sandbox: Sandbox) -> None:
-    """Each log is a few short lines, and ends with the address of the page; nothing is left but the data folder."""
     hosts = [free_address(), free_address()]
     environ = {"HOME": str(sandbox.folder)}
     nodes = []
@@ -53,7 +52,6 @@ async def test_the_same_line_on_two_hosts_makes_a_cluster(sandbox: Sandbox) -> N
 
 @ensure_deferred
 async def test_a_closed_terminal_ends_a_node(sandbox: Sandbox) -> None:
-    """It stops as with Ctrl-C, so that its ports are free, and others see it leave."""
     other = await sandbox.node("other", without=OF_AGENTS).start()
     words = ["--join", other.host, "--bind", free_address(), "--name", "n"]
     command = [sys.executable, "-m", "onevalue", "run", *words]

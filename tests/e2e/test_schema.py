@@ -1,4 +1,4 @@
-"""A schema in a real node: it refuses bad values, can be forced, is read again, and stands in no way back."""
+"""A schema in a real node refuses bad values, can be overridden and reloaded, and never blocks a rollback."""
 
 import json
 
@@ -10,13 +10,11 @@ REFUSAL = "onevalue: 422 .percent must be at most {}, not 250 (schema). To write
 
 
 def limited_to(percent: int) -> str:
-    """Return the text of a schema."""
     return json.dumps({"type": "object", "properties": {"percent": {"maximum": percent}}})
 
 
 @ensure_deferred
 async def test_a_schema_refuses_bad_values_of_clients(sandbox: Sandbox) -> None:
-    """Also after SIGHUP, by the new schema; a broken one changes nothing."""
     path = sandbox.folder / "schema.json"
     path.write_text(f'{{"maxium": 1, {limited_to(100)[1:]}')
     node = await sandbox.node("n", options=["--schema", str(path)]).start()
@@ -58,7 +56,6 @@ async def test_a_schema_refuses_bad_values_of_clients(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_a_node_does_not_start_with_a_broken_schema(sandbox: Sandbox) -> None:
-    """One line says what is wrong, and where."""
     path = sandbox.folder / "schema.json"
     path.write_text('{"$ref": "http://127.0.0.1:9/schema"}')
     node = sandbox.node("n", options=["--schema", str(path)])

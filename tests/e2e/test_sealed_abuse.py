@@ -1,4 +1,4 @@
-"""What strangers try at an encrypted cluster: each is refused and counted, the value stays, and the node goes on."""
+"""An encrypted cluster refuses and counts forged input, and keeps its value."""
 
 import base64
 import itertools
@@ -29,12 +29,10 @@ PLAIN = Envelope()
 
 
 def envelope(key: bytes, label: str = LABEL) -> Envelope:
-    """Of somebody with this key and label."""
     return Envelope(label.encode(), Keyring([key], os.urandom))
 
 
 async def one_node(sandbox: Sandbox, key: bytes) -> Node:
-    """Start an encrypted node that holds 7 at generation 1."""
     path = sandbox.folder / "keys"
     path.write_bytes(base64.b64encode(key))
     path.chmod(0o600)
@@ -45,24 +43,20 @@ async def one_node(sandbox: Sandbox, key: bytes) -> Node:
 
 
 async def counters(node: Node) -> dict[str, Any]:
-    """Return the counters of gossip."""
     return dict((await node.call("GET", "/v1/status")).json()["engine"]["swim"]["counters"])
 
 
 def packet(*messages: Any) -> bytes:
-    """One datagram, not sealed."""
     return encode_packet([encode_message(message) for message in messages], compress=False, crc=False)
 
 
 def alive(name: str, host: str, tags: dict[str, str], incarnation: int = 1) -> Alive:
-    """News of a member."""
     addr = bytes(map(int, host.split(".")))
     return Alive(Incarnation(incarnation), name, addr, GOSSIP_PORT, encode_tags(tags), VSN)
 
 
 @ensure_deferred
 async def test_unauthenticated_packets_and_streams_are_rejected_and_counted(sandbox: Sandbox) -> None:
-    """Wrong key, wrong label, none, cut short, changed: counted by kind, and no member comes of it."""
     key = os.urandom(32)
     node = await one_node(sandbox, key)
     ours, before = envelope(key), await counters(node)
@@ -104,8 +98,7 @@ async def test_unauthenticated_packets_and_streams_are_rejected_and_counted(sand
 
 
 @ensure_deferred
-async def test_packets_that_are_sent_again_change_nothing(sandbox: Sandbox) -> None:
-    """A suspicion that was refuted, news that is old, a push/pull: once or a hundred times is the same."""
+async def test_replayed_packets_change_nothing(sandbox: Sandbox) -> None:
     key = os.urandom(32)
     node = await one_node(sandbox, key)
     ours = envelope(key)
@@ -133,7 +126,7 @@ async def test_packets_that_are_sent_again_change_nothing(sandbox: Sandbox) -> N
 
 
 class Impostor(Resource):
-    """Answers `POST /notify` with a state far above; how it signs that, the test says."""
+    """Responds to `POST /notify` with a much later state, signed as the test chooses."""
 
     isLeaf = True
 
@@ -145,7 +138,6 @@ class Impostor(Resource):
         self.first: tuple[bytes, dict[str, str]] | None = None
 
     def render_POST(self, request: Request) -> bytes:
-        """One answer."""
         self.seen += 1
         sync_message = SyncMessage("peer", learning=False, state=State(Generation(1000 + self.seen), 666))
         body = encode_response(sync_message, changed=False, refused=None)
@@ -166,7 +158,6 @@ class Impostor(Resource):
 
 @ensure_deferred
 async def test_forged_and_replayed_answers_of_a_member_change_nothing(sandbox: Sandbox) -> None:
-    """Somebody between the nodes answers in the place of a member: only a right signature for this request counts."""
     key = os.urandom(32)
     node = await one_node(sandbox, key)
     host = free_address()

@@ -1,4 +1,4 @@
-"""Real Serf agents and our nodes as members of one cluster: each takes the other for one of its own."""
+"""Serf agents and nodes interoperate as members of one cluster."""
 
 import os
 import time
@@ -20,19 +20,16 @@ Member = Node | SerfAgent
 
 
 async def all_see(members: list[Member], wanted: dict[str, str], within_s: float = 30.0) -> None:
-    """Every one of these members lists these statuses, in time."""
     await at_once(*(each.sees(wanted, within_s) for each in members))
 
 
 def monitor_of(agent: SerfAgent) -> Process:
-    """`serf monitor` runs at this agent, until it is killed."""
     assert SERF is not None
     command = [SERF, "monitor", f"-rpc-addr={agent.host}:{RPC_PORT}", "-log-level=debug"]
     return Process(f"monitor of {agent.name}", command, {"PATH": os.environ["PATH"]}, agent.folder)
 
 
 async def throughout(seconds: float, check: Callable[[], Awaitable[object]]) -> None:
-    """Check again each second, until the check passes or the time is up."""
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         await check()
@@ -40,7 +37,6 @@ async def throughout(seconds: float, check: Callable[[], Awaitable[object]]) -> 
 
 
 async def assert_alive(member: Member, tags: dict[str, dict[str, str]]) -> None:
-    """Check that this member lists exactly these names, alive and not suspected, with at least these tags."""
     seen = await member.members()
     assert sorted(seen) == sorted(tags), (member.name, seen)
     for name, wanted in tags.items():
@@ -52,7 +48,6 @@ async def assert_alive(member: Member, tags: dict[str, dict[str, str]]) -> None:
 @ensure_deferred
 @pytest.mark.long
 async def test_nodes_and_agents_list_each_other_alive_for_30_seconds(sandbox: Sandbox) -> None:
-    """Whoever joined whom, for 30 s each lists all others alive with their tags, and nobody suspects anybody."""
     # Three clusters side by side: an agent joined a node, a node joined an agent, and three of each in a chain.
     ours = {"http": f"http:{HTTP_PORT}", "kind": "ours"}
     theirs = {"kind": "theirs"}
@@ -93,8 +88,7 @@ async def test_nodes_and_agents_list_each_other_alive_for_30_seconds(sandbox: Sa
 
 
 @ensure_deferred
-async def test_ends_and_returns_are_seen_alike_by_both_kinds(sandbox: Sandbox) -> None:
-    """Killed members are failed and leavers left, for a node as for an agent; whom an agent forces out may return."""
+async def test_agents_and_nodes_see_failures_departures_and_returns_alike(sandbox: Sandbox) -> None:
     watch_agent = await sandbox.agent("watch-agent").start()
     watch_node = await sandbox.node("watch-node", join=[watch_agent]).start()
     killed_node, left_node = (
@@ -125,7 +119,6 @@ async def test_ends_and_returns_are_seen_alike_by_both_kinds(sandbox: Sandbox) -
 
 @ensure_deferred
 async def test_events_pass_between_a_node_and_an_agent(sandbox: Sandbox) -> None:
-    """`serf event` reaches our node; our value event shows in `serf monitor`, and in the hands of an event handler."""
     heard = sandbox.folder / "heard"
     agent = await sandbox.agent("agent", f"-event-handler=user:onevalue=cat >> {heard}; echo >> {heard}").start()
     node = await sandbox.node("node", join=[agent]).start()
@@ -151,7 +144,7 @@ async def test_events_pass_between_a_node_and_an_agent(sandbox: Sandbox) -> None
 
 @ensure_deferred
 async def test_a_node_that_knows_only_an_agent_is_ready_in_bounded_time(sandbox: Sandbox) -> None:
-    """A plain agent cannot say what the cluster holds: the node waits for its join timeout, and then takes writes."""
+    """An agent does not know the value, so the node waits for its join timeout."""
     agent = await sandbox.agent("agent").start()
     node = await sandbox.node("node", join=[agent]).start(ready=False)
     up = time.monotonic()
@@ -167,7 +160,6 @@ async def test_a_node_that_knows_only_an_agent_is_ready_in_bounded_time(sandbox:
 @pytest.mark.parametrize("family", [pytest.param("IPv4", marks=pytest.mark.extended), "IPv6"])
 @ensure_deferred
 async def test_a_value_crosses_through_agents_alone(sandbox: Sandbox, network: Network, family: str) -> None:
-    """Two nodes between which the network drops everything hold one value and stay alive, because agents pass on."""
     hosts = [await network.host() for _ in range(4)]
     addresses = [host.address if family == "IPv4" else f"[{host.address6}]" for host in hosts]
     await network.drop(hosts[0], hosts[1])

@@ -1,4 +1,4 @@
-"""A node that has stood still calls nobody failed for what passed meanwhile."""
+"""A node that has stalled declares no member failed because of the pause."""
 
 from tests.support.harness import Node, Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause
@@ -16,13 +16,12 @@ SUSPICION_MAX_S = 4.0
 
 
 async def suspects(node: Node, name: str) -> bool:
-    """Return whether the node suspects a member now."""
     return bool((await node.members())[name]["suspect"])
 
 
 @ensure_deferred
 async def test_a_stalled_node_declares_no_member_failed(sandbox: Sandbox) -> None:
-    """It suspected one that has refuted while it slept for longer than the suspicion was to last."""
+    """The member refuted a suspicion during a stall that outlasted the suspicion timeout."""
     settings = [f"--setting={name}={value}" for name, value in TIMING.items()]
     nodes = await sandbox.cluster(5, options=["--debug-interval", "0", *settings])
     sleeper, suspect, *others = nodes

@@ -75,29 +75,26 @@ VSN = bytes([1, 5, 2, 2, 5, 4])
 
 
 def address(index: int) -> bytes:
-    """Of a host that does not exist."""
     return NOWHERE + index.to_bytes(2, "big")
 
 
 def forged(count: int, incarnation: int = 1, status: NodeStatus = NodeStatus.ALIVE) -> tuple[NodeState, ...]:
-    """Members that do not exist."""
     number = Incarnation(incarnation)
     return tuple(NodeState(f"m-{i}", address(i), GOSSIP_PORT, b"", number, status, VSN) for i in range(count))
 
 
 def push_pull(nodes: Sequence[NodeState], state: SerfState | bytes = b"") -> bytes:
-    """Return a push/pull stream."""
     return encode_stream(PushPull(False, tuple(nodes), state), compress=False)
 
 
 def push_pull_head(nodes: int = 0, user_state_size: int = 0) -> bytes:
-    """Return the beginning of a push/pull that claims so many nodes, and so many bytes of user state."""
+    """Return the start of a push/pull that claims this many nodes and bytes of user state."""
     header = {b"Join": False, b"Nodes": nodes, b"UserStateLen": user_state_size}
     return bytes([MessageId.PUSH_PULL]) + pack(header)
 
 
 def claims() -> list[bytes]:
-    """Streams that announce far more than they bring."""
+    """Return streams that announce far more than they contain."""
     return [
         push_pull_head(nodes=1_000_000) + bytes(1000),
         push_pull_head(user_state_size=100_000_000) + bytes(1000),
@@ -106,19 +103,17 @@ def claims() -> list[bytes]:
 
 
 def half_stream() -> bytes:
-    """As many members as are admitted, as short as can be, but for the last."""
+    """Return a stream with the maximum number of minimal members, except the last."""
     node = b"\x81\xa4Addr\xc4\x04" + address(1)
     return push_pull_head(PUSH_PULL_NODES_MAX) + node * (PUSH_PULL_NODES_MAX - 1)
 
 
 def serf_state(**fields: Any) -> SerfState:
-    """Return a state of Serf with these fields, and nothing else."""
     nothing: dict[str, Any] = dict.fromkeys(("ltime", "event_ltime", "query_ltime"), LamportTime(1))
     return SerfState(**{**nothing, "status_ltimes": {}, "left_members": (), "events": (), **fields})
 
 
 def large_states() -> dict[str, SerfState]:
-    """About as many entries of each kind as are admitted."""
     count = STATE_ENTRIES_MAX - 10
     names = [f"m-{index}" for index in range(count)]
     half = names[: count // 2]
@@ -136,12 +131,11 @@ def large_states() -> dict[str, SerfState]:
 
 
 def stream_bomb() -> bytes:
-    """Return a few kilobytes that expand to the largest size admitted, and are no message then."""
+    """Return a few kilobytes that expand to the maximum size and are not a valid message."""
     return encode_compressed(bytes([MessageId.USER]) * (STREAM_SIZE_MAX - 1))
 
 
 def packet(messages: Sequence[PacketMessage]) -> bytes:
-    """Return a datagram with all messages: a compound of compounds, compressed."""
     parts = [encode_message(message) for message in messages]
     half = len(parts) // 2
     inner = [
@@ -153,13 +147,12 @@ def packet(messages: Sequence[PacketMessage]) -> bytes:
 
 
 def query(number: int, filters: tuple[bytes, ...]) -> User:
-    """One that wants an ack."""
     fields = (LamportTime(7), number, address(1), GOSSIP_PORT, "m-1", filters, 1, 0, 10**9, "q", b"")
     return User(encode_serf(Query(*fields)))
 
 
 def packet_bombs(count: int) -> list[bytes]:
-    """Datagrams of a few kilobytes at most that mean as much work as is admitted, of all kinds by turns."""
+    """Return small datagrams of every kind that cause the maximum amount of work."""
     numbers = range(PACKET_PARTS_MAX - 10)
     costly = (encode_filter(TagFilter("http", "(x*){300}x")),) * 8
     bombs: list[bytes] = []
@@ -183,7 +176,7 @@ def packet_bombs(count: int) -> list[bytes]:
 
 
 def fixed_work() -> float:
-    """Return how long a computation takes that is always the same: the median of five times."""
+    """Return the median duration of five runs of a fixed computation."""
 
     def once() -> float:
         begun = time.perf_counter()
@@ -195,7 +188,7 @@ def fixed_work() -> float:
 
 @dataclass(frozen=True, slots=True)
 class Figures:
-    """What was measured in one step. `slowness` is 1 on a machine that needs REFERENCE_S for the fixed work."""
+    """The measurements of one step. `slowness` is 1 on a machine that needs REFERENCE_S for the fixed work."""
 
     step: str
     took_s: float
@@ -213,13 +206,13 @@ class Figures:
 
 
 def own_share_s(sample: Sample, control: Sequence[Sample]) -> float:
-    """Return the time of the answer without the machine's share (see the module)."""
+    """Return the latency without the machine's share (see the module docstring)."""
     meanwhile = [each.took_s for each in control if each.sent < sample.came and each.came > sample.sent]
     return sample.took_s - max(sample.queued_s, *meanwhile, 0.0)
 
 
 class Watch:
-    """A node that is harmed, its control, and what both answered when."""
+    """The attacked node, a control node, and the latencies of both."""
 
     def __init__(self, sandbox: Sandbox) -> None:
         self.node = sandbox.node("node", options=["--debug-interval", "1"])
@@ -230,7 +223,6 @@ class Watch:
         self._prober: Process | None = None
 
     async def __aenter__(self) -> Self:
-        """Both nodes run, and are measured."""
         await at_once(self.node.start(), self._control.start())
         hosts = [f"{node.host}={_pid(node)}" for node in (self.node, self._control)]
         command = [sys.executable, "-m", "tests.support.prober", str(self._path), *hosts]
@@ -247,7 +239,7 @@ class Watch:
             await self._prober.kill()
 
     async def during(self, step: str, harm: Coroutine[Any, Any, object], ways: Sequence[str] = (UDP, HTTP)) -> None:
-        """Do the step, and measure until the node is at rest again."""
+        """Run the step, and measure until the node is idle again."""
         begun = time.monotonic()
         await harm
         await eventually(self._at_rest, AT_REST_WITHIN_S, f"{step}: the node is at rest again")
@@ -268,7 +260,6 @@ class Watch:
         self.figures.append(figures)
 
     async def was_never_held_up(self) -> None:
-        """Check that the bounds held in all steps, and that the node is well."""
         stall_max_s = STALL_MAX_S * max(each.slowness for each in self.figures)
         assert [each for each in self.figures if each.over_s > stall_max_s] == []
         assert [each for each in self.figures if each.resident_mb > RESIDENT_MAX_MB] == []
@@ -277,7 +268,6 @@ class Watch:
         assert "Traceback" not in self.node.output
 
     async def counters(self) -> dict[str, int]:
-        """All that the engine has counted."""
         engine = await self._engine()
         return {**engine["counters"], **engine["swim"]["counters"]}
 
@@ -289,8 +279,6 @@ class Watch:
         return bool(engine["unmerged"] == engine["swim"]["unmerged"] == engine["inbound_streams"] == 0)
 
     async def send(self, *streams: bytes) -> None:
-        """All at once; the node has closed each."""
-
         async def send_one(data: bytes) -> None:
             raw = await connect(self.node.host, GOSSIP_PORT, data)
             await raw.closed(STREAM_WITHIN_S)
@@ -305,7 +293,6 @@ def _pid(node: Node) -> int:
 
 @ensure_deferred
 async def test_false_claims_and_bombs_on_streams(sandbox: Sandbox) -> None:
-    """Claims of members, bytes and keys, half streams, bombs, and user messages of 8 MiB: refused, and counted."""
     async with Watch(sandbox) as watch:
         await watch.during("nothing", pause(1.0))
         await watch.during("false claims", watch.send(*claims()))
@@ -342,7 +329,6 @@ async def test_forged_members_and_a_long_state(sandbox: Sandbox) -> None:
 @pytest.mark.extended
 @ensure_deferred
 async def test_forged_members_and_long_states(sandbox: Sandbox) -> None:
-    """As many as are admitted, plain and compressed, in a row and at once; then all kinds of states."""
     async with Watch(sandbox) as watch:
         few = push_pull(forged(16_000))
         await watch.during("16000 members", watch.send(few))
@@ -364,8 +350,8 @@ async def test_forged_members_and_long_states(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 @pytest.mark.extended
-async def test_packets_that_mean_much_work(sandbox: Sandbox) -> None:
-    """Of all kinds, more than the node can take. Pings queue behind them, so that only HTTP is measured meanwhile."""
+async def test_expensive_packets_do_not_stall_http(sandbox: Sandbox) -> None:
+    """Pings queue behind these packets, so only HTTP is measured."""
     async with Watch(sandbox) as watch:
         await watch.during("8000 members", watch.send(push_pull(forged(8000))))
         bombs = packet_bombs(70) * 3
@@ -381,7 +367,6 @@ async def test_packets_that_mean_much_work(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_large_values(sandbox: Sandbox) -> None:
-    """Statements and writes whose values take long to read, many at once; and many who read a large value."""
     deep: Value = []
     for _ in range(VALUE_DEPTH_MAX - 2):
         deep = [deep]
@@ -412,6 +397,5 @@ async def test_large_values(sandbox: Sandbox) -> None:
 
 
 async def send_datagrams_slowly(host: str, datagrams: Sequence[bytes]) -> None:
-    """Evenly, at BOMBS_PER_S."""
     for datagram in datagrams:
         await send_datagrams(host, [datagram], per_s=50 * BOMBS_PER_S)

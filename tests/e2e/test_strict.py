@@ -21,7 +21,6 @@ REPLACED_S = 30.0
 
 
 async def strict_cluster(sandbox: Sandbox, count: int = 4) -> list[Node]:
-    """Start nodes of which the first three are voters, and wait until they decide."""
     hosts = [free_address() for _ in range(count)]
     options = ["--voters", "n1,n2,n3"]
     nodes = [sandbox.node(f"n{i + 1}", host=host, join=hosts, options=options) for i, host in enumerate(hosts)]
@@ -33,7 +32,6 @@ async def strict_cluster(sandbox: Sandbox, count: int = 4) -> list[Node]:
 
 
 async def decides(node: Node, value: Value) -> bool:
-    """Return whether the voters take a write."""
     answer = await node.call("PUT", "/v1/value", data=json.dumps(value).encode(), timeout_s=10)
     assert answer.status == 200, answer.text
     return True
@@ -41,7 +39,6 @@ async def decides(node: Node, value: Value) -> bool:
 
 @ensure_deferred
 async def test_of_all_hosts_one_wins_and_lost_disks_are_replaced(sandbox: Sandbox) -> None:
-    """A minority refuses writes in time, and goes on reading."""
     nodes = await strict_cluster(sandbox)
     n1, n2, n3, n4 = nodes
     tag = (await n4.value())["tag"]
@@ -79,7 +76,6 @@ async def test_of_all_hosts_one_wins_and_lost_disks_are_replaced(sandbox: Sandbo
 
 
 async def is_primary(sandbox: Sandbox, node: Node, lines: str) -> bool:
-    """Run lines of docs/strict.md on the host of a node. Return whether it becomes the primary."""
     folder = sandbox.folder / f"host of {node.name}"
     folder.mkdir(exist_ok=True)
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
@@ -93,7 +89,6 @@ async def is_primary(sandbox: Sandbox, node: Node, lines: str) -> bool:
 @pytest.mark.skipif(shutil.which("jq") is None, reason="the page uses jq")
 @ensure_deferred
 async def test_one_host_becomes_the_primary(sandbox: Sandbox) -> None:
-    """Run the lines of docs/strict.md on all hosts at once, and again."""
     nodes = await strict_cluster(sandbox)
     page = (ROOT / "docs" / "strict.md").read_text(encoding="utf-8")
     [lines] = re.findall(r"^    me=.*?\./be-primary\.sh$", page, re.DOTALL | re.MULTILINE)
@@ -106,7 +101,6 @@ async def test_one_host_becomes_the_primary(sandbox: Sandbox) -> None:
 @pytest.mark.long
 @ensure_deferred
 async def test_an_open_cluster_becomes_strict_and_open_again(sandbox: Sandbox) -> None:
-    """The value stays."""
     nodes = await sandbox.cluster(3)
     assert (await nodes[2].set(7)).status == 200
     await at_once(*(node.holds(7) for node in nodes))

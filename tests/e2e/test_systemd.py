@@ -1,4 +1,4 @@
-"""A real node under what behaves as systemd does: it hears datagrams, and hands over sockets. And the units."""
+"""A real node under an imitation of systemd (notifications and socket activation), and the unit files."""
 
 import os
 import re
@@ -37,7 +37,7 @@ os.execv(command[0], command)
 
 
 class Systemd:
-    """Hears what a node tells its manager."""
+    """Receives a node's sd_notify messages."""
 
     def __init__(self, folder: Path) -> None:
         self.address = str(folder / "notify")
@@ -47,7 +47,6 @@ class Systemd:
         self._socket.bind(self.address)
 
     def hear(self) -> list[str]:
-        """All assignments until now, in order."""
         while True:
             try:
                 self.notifications += self._socket.recv(65536).decode().split("\n")
@@ -55,8 +54,6 @@ class Systemd:
                 return self.notifications
 
     async def until(self, text: str, within_s: float = 15.0) -> None:
-        """Wait for an assignment that begins so."""
-
         async def check() -> bool:
             assert any(each.startswith(text) for each in self.hear()), self.notifications
             return True
@@ -64,26 +61,22 @@ class Systemd:
         await eventually(check, within_s, f"systemd receives {text}")
 
     def forget(self) -> None:
-        """Forget earlier messages."""
         self.hear()
         self.notifications = []
 
 
 def watched(sandbox: Sandbox, systemd: Systemd) -> Node:
-    """Return a node that knows its manager, and a watchdog."""
     environ = {"NOTIFY_SOCKET": systemd.address, "WATCHDOG_USEC": str(int(WATCHDOG_S * 1e6))}
     return sandbox.node("n1", environ=environ, prefix=AS_MAIN_PROCESS)
 
 
 def activated(sandbox: Sandbox, host: str, names: str, http: str) -> Node:
-    """Start a node with open sockets of these names, which serves HTTP on one of them."""
     launch = [sys.executable, "-c", LAUNCH, host, names]
     return sandbox.node("n1", host=host, prefix=launch, options=["--http", http])
 
 
 @ensure_deferred
-async def test_a_life_under_systemd(sandbox: Sandbox) -> None:
-    """Ready, status, a watchdog that is fed while the reactor turns and not while it stands, reload, stopping."""
+async def test_readiness_watchdog_reload_and_stop_are_notified(sandbox: Sandbox) -> None:
     systemd = Systemd(sandbox.folder)
     node = watched(sandbox, systemd)
     await node.start()
@@ -123,7 +116,6 @@ async def test_a_life_under_systemd(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_a_node_that_learns_is_not_ready_yet(sandbox: Sandbox) -> None:
-    """Its status says so, and it is ready when its join timeout is over."""
     systemd = Systemd(sandbox.folder)
     node = watched(sandbox, systemd)
     node.join = [f"127.0.0.1:{refusing_port()}"]
@@ -138,7 +130,6 @@ async def test_a_node_that_learns_is_not_ready_yet(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_a_socket_of_systemd_serves_http(sandbox: Sandbox) -> None:
-    """Others are told where it is, and reach it; who looks is told what is open; it is left when the node stops."""
     other = await sandbox.node("n2").start()
     node = activated(sandbox, sandbox.node("spare").host, "other:http", "systemd:domain=INET:name=http")
     node.join = [other.host]
@@ -157,8 +148,7 @@ async def test_a_socket_of_systemd_serves_http(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
-async def test_a_socket_that_is_not_there_is_one_clear_line(sandbox: Sandbox) -> None:
-    """One of another name, of another kind, or one of two: the node ends at once, with status 1."""
+async def test_a_missing_socket_gives_a_one_line_error(sandbox: Sandbox) -> None:
     host = sandbox.node("spare").host
     for names, http, words in [
         ("gossip", "systemd:domain=INET:name=http", "its .socket unit must be running"),
@@ -172,36 +162,33 @@ async def test_a_socket_that_is_not_there_is_one_clear_line(sandbox: Sandbox) ->
 
 
 def analyze(*arguments: str) -> subprocess.CompletedProcess[str]:
-    """Return what systemd-analyze says. Skip where it is missing; in CI fail."""
     program = shutil.which("systemd-analyze")
     if program is None:
         (pytest.fail if os.environ.get("CI") else pytest.skip)("no systemd-analyze: install Debian's package systemd")
     return subprocess.run([program, *arguments], capture_output=True, text=True, check=False)
 
 
-def test_the_unit_leaves_little_to_the_service() -> None:
-    """`systemd-analyze security` is content."""
+def test_the_unit_passes_the_security_analysis() -> None:
     shown = analyze("security", "--offline=true", "--no-pager", str(DEPLOY / "onevalue.service")).stdout
     found = re.search(r"Overall exposure level for onevalue.service: ([0-9.]+)", shown)
     assert found is not None, shown
     assert float(found[1]) <= SECURITY_MAX, shown
 
 
-def test_the_service_is_tried_for_ever() -> None:
-    """A start that fails takes a second: systemd's own limit of five in ten seconds would end it for good."""
+def test_the_service_is_restarted_indefinitely() -> None:
+    """A failed start takes a second, so the default limit of five starts in ten seconds would be reached."""
     assert "\nStartLimitIntervalSec=0\n" in (DEPLOY / "onevalue.service").read_text().partition("[Service]")[0]
 
 
 def test_the_service_starts_without_a_key_and_tokens() -> None:
-    """Where a file is missing, something must stand in for it: without, systemd does not start the service."""
+    """A service does not start if a credential has neither a file nor a fallback."""
     unit = (DEPLOY / "onevalue.service").read_text()
     files = re.findall(r"^LoadCredential=(.+?):/etc/", unit, re.MULTILINE)
     assert files == ["onevalue.key", "onevalue.tokens"]
     assert re.findall(r"^SetCredential=(.+):none$", unit, re.MULTILINE) == files
 
 
-def test_the_units_are_understood() -> None:
-    """Every line of them; only what they start need not be here."""
+def test_systemd_accepts_every_line_of_the_units() -> None:
     shown = analyze("verify", str(DEPLOY / "onevalue.service"), str(DEPLOY / "onevalue.socket")).stderr
     ours = [line for line in shown.splitlines() if "onevalue" in line and "/opt/onevalue/bin/onevalue" not in line]
     assert ours == []

@@ -64,8 +64,8 @@ async def test_overrides_behave_like_timers_on_keys(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
-async def test_another_host_takes_it_back(sandbox: Sandbox) -> None:
-    """The one where it was made is killed at once, and starts again much later."""
+async def test_another_host_expires_the_override(sandbox: Sandbox) -> None:
+    """The writing host is killed immediately, and restarts much later."""
     one, two, three = await sandbox.cluster(3)
     await printed(one, sandbox, "set", '{"debug": false}')
     await two.holds('{"debug":false}')

@@ -16,7 +16,6 @@ VALUE = '{"shop": {"banner": "", "release": "v1"}, "pay": {"rps": 10}}'
 
 
 def token_file(sandbox, name, text):
-    """Write a token file, and return the option that names it."""
     path = sandbox.folder / f"{name}.tokens"
     path.touch(0o600)
     path.write_text(text)
@@ -24,12 +23,10 @@ def token_file(sandbox, name, text):
 
 
 def bearer(token):
-    """Return the headers for a token."""
     return {"Authorization": f"Bearer {token.strip()}"}
 
 
 async def secured(sandbox, *options):
-    """Start three nodes with a value. Return them, and the option with the administrator's token."""
     admin = token_file(sandbox, "admin", f"write {ADMIN} root\n")
     nodes = await sandbox.cluster(3, options=[*admin, *options])
     await printed(nodes[0], sandbox, "set", VALUE, "--ack", "all", *admin)
@@ -37,14 +34,12 @@ async def secured(sandbox, *options):
 
 
 async def writes(node, token, patch=b'{"shop": {"banner": "b"}}'):
-    """Return the status of a write."""
     return (await node.call("PATCH", "/v1/value", data=patch, headers=bearer(token))).status
 
 
 @pytest.mark.parametrize("options", [(), ("--voters", "n1,n2,n3")], ids=["open", "strict"])
 @ensure_deferred
 async def test_a_token_works_on_all_hosts_until_it_is_revoked(sandbox, options):
-    """A host that was down learns of the revocation when it returns, and keeps it through a crash."""
     (n1, n2, n3), admin = await secured(sandbox, *options)
     token = await printed(n1, sandbox, "token", "create", "support", "--write", ".shop.banner", *admin)
     assert [await writes(node, token) for node in (n1, n2, n3)] == [200] * 3
@@ -73,7 +68,6 @@ async def test_a_token_works_on_all_hosts_until_it_is_revoked(sandbox, options):
 
 @ensure_deferred
 async def test_status_names_an_older_node_and_another_token_file(sandbox):
-    """The older node keeps replicating the value."""
     admin, other = token_file(sandbox, "admin", f"write {ADMIN}\n"), token_file(sandbox, "other", f"write {'x' * 16}\n")
     n1, _ = await sandbox.cluster(2, options=admin)
     await sandbox.node("odd", join=[n1], options=other).start()
@@ -89,7 +83,6 @@ async def test_status_names_an_older_node_and_another_token_file(sandbox):
 @pytest.mark.extended
 @ensure_deferred
 async def test_a_pipeline_releases_in_stages_of_a_minute(sandbox):
-    """A faster rollout is rolled back."""
     (n1, _, n3), admin = await secured(sandbox)
     token = await printed(
         n1, sandbox, "token", "create", "ci", "--write", ".shop", "--rollout", ".shop.release", *admin

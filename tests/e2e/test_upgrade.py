@@ -67,7 +67,6 @@ class Writers:
 
 
 async def restart(node: Node, nodes: list[Node], environ: dict[str, str]) -> None:
-    """Restart a node on other code, and wait until all nodes list its version."""
     await node.stop()
     node.environ = environ
     await node.start()
@@ -80,19 +79,15 @@ async def restart(node: Node, nodes: list[Node], environ: dict[str, str]) -> Non
 
 
 async def status(node: Node) -> Any:
-    """Return the response to /v1/status."""
     return (await node.call("GET", "/v1/status")).json()
 
 
 async def patch(node: Node, change: object, query: str = "") -> None:
-    """Change keys, and wait until all nodes have the change."""
     response = await node.call("PATCH", f"/v1/value?ack=all{query}", json=change)
     assert response.status == 200, response.text
 
 
 async def agreed(nodes: list[Node]) -> Any:
-    """Wait until all nodes hold the same state, and return its value."""
-
     async def check() -> Any:
         values = [await node.value() for node in nodes]
         return len({each["tag"] for each in values}) == 1 and values[0]["value"]
@@ -101,7 +96,6 @@ async def agreed(nodes: list[Node]) -> Any:
 
 
 async def overrides(node: Node) -> list[str]:
-    """Return the paths of the pending overrides."""
     return sorted(each["path"] for each in (await status(node))["temporary"])
 
 

@@ -1,4 +1,4 @@
-"""`--value-dir`: a program that reloads its ConfigMap by Go's usual library, viper, reloads from the node's folder."""
+"""`--value-dir`: a Go program that reloads a ConfigMap with viper also reloads from the node's directory."""
 
 import os
 import shutil
@@ -47,7 +47,6 @@ func main() {
 @ensure_deferred
 @pytest.mark.extended
 async def test_a_configmap_reloader_works_with_the_value_directory(sandbox: Sandbox) -> None:
-    """At each change, and after a restart of the node too. A program whose member is new hears of it."""
     if shutil.which("go") is None or not (GO_LIBRARIES / "src/github.com/spf13/viper").is_dir():
         skip_if_missing("no Go with viper: install Debian's packages golang-go and golang-github-spf13-viper-dev")
     folder = sandbox.folder / "config"

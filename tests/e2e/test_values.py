@@ -15,14 +15,12 @@ LARGE = {"release": "v1.2", "notes": "ü" * 30_000}
 
 
 async def write(node: Node, value: object, query: str = "", **headers: str) -> Answer:
-    """PUT /v1/value; underscores in header names mean dashes."""
     named = {name.replace("_", "-"): text for name, text in headers.items()}
     body = json.dumps(value, ensure_ascii=False).encode()
     return await node.call("PUT", f"/v1/value{query}", data=body, headers=named, timeout_s=30.0)
 
 
 async def all_show(nodes: Sequence[Node], value: Any, within_s: float) -> None:
-    """All nodes show this value, as JSON and as text, in time."""
     text = json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
 
     async def check() -> bool:
@@ -37,7 +35,6 @@ async def all_show(nodes: Sequence[Node], value: Any, within_s: float) -> None:
 @ensure_deferred
 @pytest.mark.smoke
 async def test_values_of_any_kind_are_read_on_all(sandbox: Sandbox) -> None:
-    """Small and large ones, one after the other, by events and by fetching; the same bytes everywhere."""
     nodes = await sandbox.cluster(3)
     values: list[Any] = ["v1.2", 4.5, None, [1, {"b": [], "a": True}], LARGE, "x" * 500, {**LARGE, "n": 2}, 43]
     for turn, value in enumerate(values):
@@ -53,7 +50,6 @@ async def test_values_of_any_kind_are_read_on_all(sandbox: Sandbox) -> None:
 @ensure_deferred
 @pytest.mark.smoke
 async def test_a_large_value_is_soon_everywhere_and_survives_restarts(sandbox: Sandbox) -> None:
-    """Without a round of anti-entropy: all hear of it, and fetch it."""
     nodes = await sandbox.cluster(3, options=["--broadcast-interval", "3600"])
     for count in range(5):
         await write(nodes[0], {**LARGE, "n": count})
@@ -66,7 +62,7 @@ async def test_a_large_value_is_soon_everywhere_and_survives_restarts(sandbox: S
 
 @ensure_deferred
 async def test_an_oversized_value_is_413_and_changes_nothing(sandbox: Sandbox) -> None:
-    """The limit is in the answer and in the status; a node takes more from others than from clients."""
+    """A node accepts larger values from peers than from clients."""
     small = sandbox.node("n1", options=["--value-size-max", "100"])
     await small.start()
     answer = await write(small, "x" * 99)
@@ -81,7 +77,6 @@ async def test_an_oversized_value_is_413_and_changes_nothing(sandbox: Sandbox) -
 @ensure_deferred
 @pytest.mark.smoke
 async def test_writes_wait_for_as_many_nodes_as_they_want(sandbox: Sandbox) -> None:
-    """Small and large values; all, a number, the majority of a size that is known; each then holds it on its disk."""
     nodes = await sandbox.cluster(3, options=["--cluster-size", "3"])
     for ack, needed in (("all", 3), ("3", 3), ("majority", 2), ("2", 2)):
         for value in (ack, {**LARGE, "ack": ack}):
@@ -95,7 +90,6 @@ async def test_writes_wait_for_as_many_nodes_as_they_want(sandbox: Sandbox) -> N
 
 @ensure_deferred
 async def test_too_few_acks_is_504_and_the_write_is_committed(sandbox: Sandbox) -> None:
-    """A member that stands still does not confirm; when it goes on, it gets the write all the same."""
     one, two, three = await sandbox.cluster(3)
     for node in (two, three):
         node.process.signal("STOP")
@@ -113,7 +107,7 @@ async def test_too_few_acks_is_504_and_the_write_is_committed(sandbox: Sandbox) 
 @ensure_deferred
 @pytest.mark.smoke
 async def test_a_confirmed_write_survives_the_loss_of_its_node(sandbox: Sandbox) -> None:
-    """The node is killed in the moment of its answer: of the others, who did not all hear of it, one has the write."""
+    """The node is killed as it responds, before all peers have received the write."""
     one, two, three = await sandbox.cluster(3)
     two.process.signal("STOP")
     answer = await write(one, [1, 2], "?ack=2&timeout=20")
@@ -126,7 +120,6 @@ async def test_a_confirmed_write_survives_the_loss_of_its_node(sandbox: Sandbox)
 @ensure_deferred
 @pytest.mark.smoke
 async def test_of_many_conditional_writers_at_one_node_one_wins(sandbox: Sandbox) -> None:
-    """All name the same tag at the same time; the others get 412 and the state that stands."""
     one, two = await sandbox.cluster(2)
     for round_ in range(10):
         tag = (await one.call("GET", "/v1/value")).header("ETag") or ""
@@ -142,7 +135,6 @@ async def test_of_many_conditional_writers_at_one_node_one_wins(sandbox: Sandbox
 @pytest.mark.interop
 @ensure_deferred
 async def test_a_large_value_is_announced_through_agents_too(sandbox: Sandbox) -> None:
-    """A real agent carries the announcement as it carries any event."""
     heard = sandbox.folder / "heard"
     agent = await sandbox.agent("agent", f"-event-handler=user:onevalue=cat >> {heard}; echo >> {heard}").start()
     one, two = sandbox.node("n1", join=[agent]), sandbox.node("n2", join=[agent])

@@ -1,4 +1,4 @@
-"""A node of an earlier release and a node of today share a cluster, and read the same data folder."""
+"""A node of an earlier release and a current node share a cluster, and open the same data directory."""
 
 import json
 
@@ -12,7 +12,6 @@ from tests.support.waiting import ensure_deferred, eventually
 @pytest.mark.parametrize("before", LATEST_IN_CI, indirect=True)
 @ensure_deferred
 async def test_nodes_of_both_versions_share_a_cluster(sandbox: Sandbox, before: str) -> None:
-    """Writes cross in both directions, with and without author and message, and can be taken back."""
     hosts = [free_address(), free_address()]
     old = await sandbox.node("old", host=hosts[0], join=hosts, environ={"PYTHONPATH": before}).start()
     # Nodes with equal digests exchange states only in every tenth round.
@@ -51,7 +50,6 @@ async def test_nodes_of_both_versions_share_a_cluster(sandbox: Sandbox, before: 
 @pytest.mark.parametrize("before", [WITHOUT_ROLLOUTS], indirect=True)
 @ensure_deferred
 async def test_an_old_node_shows_the_old_value_and_its_writes_end_a_rollout(sandbox: Sandbox, before: str) -> None:
-    """A change at the old node holds at once on the hosts of the stage, too."""
     hosts = [free_address(), free_address()]
     old = await sandbox.node("old", host=hosts[0], join=hosts, environ={"PYTHONPATH": before}).start()
     new = await sandbox.node("new", host=hosts[1], join=hosts).start()
@@ -72,13 +70,10 @@ async def test_an_old_node_shows_the_old_value_and_its_writes_end_a_rollout(sand
 
 
 async def version(node: Node) -> str:
-    """Return the version that a node says it has."""
     return str((await node.call("GET", "/v1/status")).json()["version"])
 
 
 async def shows(node: Node, text: str) -> None:
-    """Wait until a node answers with this value."""
-
     async def check() -> bool:
         return await node.get() == text
 
@@ -86,13 +81,11 @@ async def shows(node: Node, text: str) -> None:
 
 
 async def exchanged(node: Node) -> int:
-    """Return how many exchanges a node has begun."""
     return int((await node.call("GET", "/v1/status")).json()["spread"]["exchanges"])
 
 
 @ensure_deferred
 async def test_each_version_opens_the_data_directory_of_the_other(sandbox: Sandbox, before: str) -> None:
-    """The value and its history stay."""
     node = await sandbox.node("n", environ={"PYTHONPATH": before}).start()
     assert (await node.set(7)).status == 200
     await node.stop()
@@ -117,8 +110,7 @@ async def test_each_version_opens_the_data_directory_of_the_other(sandbox: Sandb
 @pytest.mark.parametrize("before", LATEST_IN_CI, indirect=True)
 @pytest.mark.without("key-file")  # the test speaks as another node does
 @ensure_deferred
-async def test_the_way_back_keeps_a_merged_value(sandbox: Sandbox, before: str) -> None:
-    """An earlier release opens the folder, goes on with the value, and knows nothing of who changed what."""
+async def test_a_downgrade_keeps_a_merged_value(sandbox: Sandbox, before: str) -> None:
     node = await sandbox.node("n").start()
     await node.call("PUT", "/v1/value?author=ann", json={"limit": 100, "release": "v1.5"})
     written = (await node.value())["time"]

@@ -1,4 +1,4 @@
-"""`onevalue watch` with real processes and sockets, at servers that answer as a test says."""
+"""`onevalue watch` with real processes and sockets, against scripted servers."""
 
 import json
 import os
@@ -17,7 +17,6 @@ from tests.support.waiting import ensure_deferred, eventually, pause
 
 @ensure_deferred
 async def test_watch_prints_changes_in_order(sandbox: Sandbox) -> None:
-    """Over two nodes of which one is behind, by whatever ends a stream; SIGTERM ends it with 0."""
     streams = [event(4, 1) + event(5, 2), b"data: nonsense\n\n", event(3, 9) + b": beat\n\n" + event(6, 3)]
     over = threading.Event()
 
@@ -45,14 +44,12 @@ async def test_watch_prints_changes_in_order(sandbox: Sandbox) -> None:
 
 
 async def has_lines(command: Command, count: int) -> bool:
-    """Wait until the command has printed this number of lines."""
     assert command.running, command.errors
     return len(command.lines) >= count
 
 
 @ensure_deferred
 async def test_watch_runs_a_command_and_the_latest_state_wins(sandbox: Sandbox) -> None:
-    """One run at a time; what comes during a run is skipped but for the last; SIGTERM ends the run, too."""
     seen, go = sandbox.folder / "seen", sandbox.folder / "go"
     os.mkfifo(go)
     program = f"echo begin $ONEVALUE_GENERATION $(cat) >> {seen}; read a < {go}; echo end >> {seen}; [ $a = good ]"
@@ -85,8 +82,7 @@ async def test_watch_runs_a_command_and_the_latest_state_wins(sandbox: Sandbox) 
 
 
 @ensure_deferred
-async def test_watch_ends_when_it_cannot_be(sandbox: Sandbox) -> None:
-    """All nodes refuse: status 1. There is no such command: status 2."""
+async def test_watch_exits_if_no_node_or_no_command_is_available(sandbox: Sandbox) -> None:
     with scripted_node(lambda connection, _: connection.sendall(answer(401, {"detail": "a token is wanted"}))) as node:
         for arguments in [[], ["--exec", "cat"]]:
             status, _, err = await run(node.url, sandbox, "watch", *arguments)
@@ -96,8 +92,7 @@ async def test_watch_ends_when_it_cannot_be(sandbox: Sandbox) -> None:
 
 @pytest.mark.parametrize("signal_name", ["TERM", "HUP"])
 @ensure_deferred
-async def test_watch_ends_a_run_with_all_that_it_has_started(sandbox: Sandbox, signal_name: str) -> None:
-    """Also what its program does not wait for: nobody writes on when the command is gone."""
+async def test_watch_terminates_the_whole_process_group_of_a_run(sandbox: Sandbox, signal_name: str) -> None:
     seen = sandbox.folder / "seen"
     child = f"trap 'echo terminated >> {seen}; exit' TERM; echo begin >> {seen}; while :; do sleep 0.1; done"
     over = threading.Event()
@@ -137,7 +132,7 @@ os.fsync = slow
 
 @ensure_deferred
 async def test_a_program_finds_the_value_in_the_file_and_the_directory(sandbox: Sandbox) -> None:
-    """It hears of a change when both have it, also of the first one after the start of the node."""
+    """The program runs only after both are written, also for the first change after a start."""
     (sandbox.folder / "sitecustomize.py").write_text(SLOW_DISK)
     environ = {"PYTHONPATH": f"{sandbox.folder}:{ROOT}"}
     files = ["--value-file", str(sandbox.folder / "value"), "--value-dir", str(sandbox.folder / "members")]

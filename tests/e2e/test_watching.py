@@ -23,19 +23,16 @@ GROWTH_MAX_MB = 2.5
 
 
 async def watch(host: str) -> Raw:
-    """Return a client that watches, and has got the first event."""
     raw = await connect(host, data=WATCH)
     await raw.until(lambda raw: b"data: " in raw.received, 5)
     return raw
 
 
 async def hears(raw: Raw, value: int, within_s: float) -> None:
-    """Wait for an event with the value."""
     await raw.until(lambda raw: b'"value": %d,' % value in raw.received, within_s)
 
 
 async def write_often(host: str, count: int, watcher: Raw) -> bytes:
-    """Write so many long values, each when the watcher has heard of the one before. Return the last."""
     writer, value = await connect(host), b""
     for number in range(count):
         value = b'"%b %d"' % (LONG, number)
@@ -47,7 +44,6 @@ async def write_often(host: str, count: int, watcher: Raw) -> bytes:
 
 
 def stalled(host: str) -> socket.socket:
-    """Return a client that watches and reads nothing."""
     client = socket.socket()
     client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
     client.connect((host, HTTP_PORT))
@@ -57,7 +53,6 @@ def stalled(host: str) -> socket.socket:
 
 
 def read_some(client: socket.socket) -> bytes:
-    """Return what can be read now."""
     data = b""
     try:
         while part := client.recv(65536):
@@ -70,7 +65,6 @@ def read_some(client: socket.socket) -> bytes:
 @ensure_deferred
 @pytest.mark.smoke
 async def test_a_write_on_one_node_reaches_a_watcher_of_another(sandbox: Sandbox) -> None:
-    """Soon, once, with the state that the node then shows."""
     one, two = await sandbox.cluster(2)
     raw = await watch(two.host)
     assert raw.received.startswith(b"HTTP/1.1 200 OK\r\n")
@@ -89,7 +83,6 @@ async def test_a_write_on_one_node_reaches_a_watcher_of_another(sandbox: Sandbox
 @ensure_deferred
 @pytest.mark.alone
 async def test_reads_wait_on_another_node_than_the_write(sandbox: Sandbox) -> None:
-    """For a change, and for the generation of one's own write; or until the time is up."""
     one, two = await sandbox.cluster(2)
     tag = (await two.call("GET", "/v1/value")).header("ETag")
     begun = time.monotonic()
@@ -118,7 +111,6 @@ async def test_reads_wait_on_another_node_than_the_write(sandbox: Sandbox) -> No
 @pytest.mark.without("value-file", "value-dir", "flags-file")  # hundreds of changes would mostly write files
 @ensure_deferred
 async def test_readers_that_do_not_read_cost_little(sandbox: Sandbox) -> None:
-    """Twenty of them while a long value changes hundreds of times; when they read at last, they get the latest."""
     node = await sandbox.node("n1", keep=False).start()
     assert node.process is not None
     clients = [stalled(node.host) for _ in range(STALLED)]
@@ -156,7 +148,6 @@ async def test_readers_that_do_not_read_cost_little(sandbox: Sandbox) -> None:
 @ensure_deferred
 @pytest.mark.alone
 async def test_a_node_that_stops_ends_what_waits(sandbox: Sandbox) -> None:
-    """Streams are complete, long polls answered, and a reader that does not read holds up nothing."""
     node = await sandbox.node("n1").start()
     streams = [await watch(node.host) for _ in range(3)]
     client = stalled(node.host)
@@ -184,8 +175,7 @@ async def test_a_node_that_stops_ends_what_waits(sandbox: Sandbox) -> None:
 
 @pytest.mark.without("redis", "flagd")  # their clients have a part of the connections
 @ensure_deferred
-async def test_the_limits_follow_from_the_files_that_may_be_open(sandbox: Sandbox) -> None:
-    """The soft limit is raised to the hard one, and what is left beside the node's own files is for connections."""
+async def test_connection_limits_follow_from_the_open_file_limit(sandbox: Sandbox) -> None:
     node: Node = sandbox.node("n1", keep=False)
     node.prefix = ["/bin/sh", "-c", 'ulimit -S -n 64; ulimit -H -n 300; exec "$@"', "sh"]
     await node.start()

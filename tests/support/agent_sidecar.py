@@ -9,19 +9,17 @@ from tests.support.harness import HTTP_PORT, Node, SerfAgent
 
 @dataclass
 class Beside(Node):
-    """A node beside an agent of its name and address."""
+    """A node with a Serf agent of the same name and address."""
 
     agent: SerfAgent = field(init=False, repr=False)
     without: Sequence[str] = (*BESIDE_AGENT, *OF_AGENTS)
 
     def command(self) -> list[str]:
-        """As a user types it."""
         words = super().command()
         at = words.index("--advertise")
         there = ["--engine", "agent", "--agent", self.host, "--http", f"tcp:{HTTP_PORT}:interface={self.host}"]
         return [*words[:at], *there, *words[at + 2 :]]
 
     async def engine(self) -> dict[str, object]:
-        """Return the status of the engine."""
         found: dict[str, object] = (await self.call("GET", "/v1/status")).json()["engine"]
         return found

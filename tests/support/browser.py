@@ -40,7 +40,6 @@ class Browser:
         self.driver.set_script_timeout(30 * PATIENCE)
 
     def close(self) -> None:
-        """End the browser."""
         self.driver.quit()
 
     def open(self, url: str, width: int = 1280, *, dark: bool = False, touch: bool = False) -> None:
@@ -52,18 +51,15 @@ class Browser:
         self.driver.get(url)
 
     def open_tab(self, url: str) -> str:
-        """Open the page in a new tab in front of all others, and return its handle."""
         self.driver.switch_to.new_window("tab")
         self.driver.get(url)
         return self.driver.current_window_handle
 
     def show_tab(self, handle: str) -> None:
-        """Bring this tab to the front."""
         self.driver.switch_to.window(handle)
         self.driver.execute_cdp_cmd("Page.bringToFront", {})
 
     def close_tabs(self) -> None:
-        """Close all tabs but the first."""
         first, *others = self.driver.window_handles
         for handle in others:
             self.driver.switch_to.window(handle)
@@ -80,28 +76,23 @@ class Browser:
         self.driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": [scheme, still]})
 
     def text(self, name: str) -> str:
-        """Return the text of the element with this id, as people see it."""
+        """Return the visible text of the element with this id."""
         return str(self.driver.find_element(By.ID, name).text)
 
     def shown(self, name: str) -> bool:
-        """Return whether the element with this id can be seen."""
         return bool(self.driver.find_element(By.ID, name).is_displayed())
 
     def focused(self) -> str:
-        """Return the id of the element that has the focus."""
         return str(self.script("return document.activeElement.id"))
 
     def usable(self, name: str) -> bool:
-        """Return whether the button with this id is enabled."""
         return self.driver.find_element(By.ID, name).get_attribute("aria-disabled") != "true"
 
     def press(self, *keys: str) -> None:
-        """Send keys to the element that has the focus."""
         for key in keys:
             self.driver.switch_to.active_element.send_keys(key)
 
     def tab_to(self, name: str, at_most: int = 30) -> None:
-        """Press Tab until the element with this id has the focus."""
         for _ in range(at_most):
             if self.focused() == name:
                 return
@@ -110,7 +101,6 @@ class Browser:
         raise AssertionError(f"Tab does not lead to {name}")
 
     def script(self, text: str, *arguments: Any) -> Any:
-        """Run a script, and return its result."""
         return self.driver.execute_script(text, *arguments)
 
     def hosts(self) -> dict[str, str]:
@@ -131,7 +121,7 @@ class Browser:
         return [entry["message"] for entry in log if entry["source"] != "network"]
 
     async def says(self, name: str, text: str, within_s: float = 10.0) -> None:
-        """Wait until the element has this text in it."""
+        """Wait until the element contains this text."""
 
         async def check() -> bool:
             found = self.text(name)

@@ -25,8 +25,6 @@ from cryptography.x509.oid import NameOID
 
 @dataclass(frozen=True)
 class Pair:
-    """A certificate file and its key file."""
-
     certificate: Path
     key: Path
 
@@ -59,12 +57,11 @@ class Authority:
 
     @classmethod
     def new(cls, folder: Path, name: str = "authority") -> Self:
-        """Return a new authority, creating the directory if necessary."""
         folder.mkdir(exist_ok=True)
         return cls(folder, name)
 
     def pair(self, name: str, *addresses: str, days: float = 1.0) -> Pair:
-        """Return a certificate for these addresses or host names that ends in `days`; below 0 it has ended already."""
+        """Return a certificate for these addresses or host names that expires in `days`, which may be negative."""
         key = ec.generate_private_key(ec.SECP256R1())
         signed = _sign(name, key, self._certificate, self._key, addresses, days=days)
         pair = Pair(self._folder / f"{name}.crt", self._folder / f"{name}.key")

@@ -65,7 +65,6 @@ class Ask:
 
     @property
     def is_resolved(self) -> bool:
-        """Whether the client knows how the write ended."""
         return self.state is not None or self.error is not None
 
 
@@ -90,7 +89,6 @@ class Clients:
         self.acknowledged: dict[str, State] = {}  # by host: the newest that its disk must hold
 
     def new_value(self) -> int:
-        """Return a value that was never used, larger or smaller than those before."""
         self._count += 1
         assert self._count < 1009, "no value is left"
         return 1000 + self._count * 617 % 1009
@@ -98,7 +96,7 @@ class Clients:
     # What they do
 
     def ask(self, host: Host, precondition: str) -> None:
-        """Write on the node of the host, in a turn of its own."""
+        """Write at the host's node, in a separate reactor turn."""
         node = host.node
         assert node is not None, "a node that takes calls"
         ask = Ask(node, self.new_value(), self._checker.known(node))
@@ -150,7 +148,7 @@ class Clients:
         node.clock.callLater(0, arrive)
 
     def wiped(self, host: Host) -> None:
-        """Expect nothing of the disk of a host any more: it was lost."""
+        """Drop all expectations about a host's disk, which was lost."""
         self.acknowledged.pop(host.name, None)
 
     @property
@@ -161,7 +159,7 @@ class Clients:
     # What they see
 
     def starting(self, node: SimNode) -> None:
-        """Check the state with which a node starts. What its last run had under way may be there or not."""
+        """Check a node's initial state. Writes that were in flight in its last run may or may not be there."""
         ask = self._asks.get(node.current.value)
         if ask is not None and ask.error is not None:
             is_open = isinstance(ask.error, InDoubtError)
@@ -171,7 +169,7 @@ class Clients:
         node.parts.store.observe(lambda change: self._changed(node, change))
 
     def second(self) -> None:
-        """Check after each second that no node is learning for longer than it may."""
+        """Check each second that no node stays in the learning phase for too long."""
         now, most_s = self._cluster.clock.now, self._cluster.settings.spread.join_timeout_s
         for node in self._cluster.nodes:
             if node.parts.replicator.learning and node.service.running:
@@ -201,7 +199,7 @@ class Clients:
             self.violation = f"at {self._cluster.clock.now:.3f} s: {what}"
 
     def unsettled(self) -> str | None:
-        """Return what a client still waits for, or has lost; None if there is nothing."""
+        """Describe a write that is still pending or was lost, or return None."""
         nodes = self._cluster.nodes
         for ask in self._asks.values():
             if ask.node in nodes and not ask.is_resolved:
@@ -224,7 +222,6 @@ class Game:
         self._join = self.cluster.hosts[:join]
 
     def start(self, host: Host) -> None:
-        """Start a node on the host, unless one runs."""
         if host.node is None:
             self.cluster.power_on(host)
             self.cluster.start(host, [each.address for each in self._join])
@@ -253,18 +250,16 @@ class Game:
             self.check()
 
     def check(self) -> None:
-        """Raise the first violation, if there is one."""
         if self.violation is not None:
             raise Violation(self.violation)
 
     @property
     def violation(self) -> str | None:
-        """The first violation; None if there is none."""
         return self.checker.violation or self.clients.violation or next(iter(self.faults_of_ours), None)
 
     @property
     def _disturbed(self) -> bool:
-        """Whether anything keeps nodes from each other now."""
+        """Whether any fault currently separates the nodes."""
         network, now = self.cluster.network, self.cluster.clock.now
         stalled = any(node.clock.stalled_until >= now for node in self.cluster.nodes)
         return stalled or bool(network.cuts) or network.link.loss > CALM_LOSS_MAX
@@ -312,6 +307,6 @@ class Game:
             self.pass_time(0.5)
 
     def look(self, event: Mapping[str, Any]) -> None:
-        """Observe the log: a fault in the nodes' own code is a violation too."""
+        """Observe the log, since an exception in a node is also a violation."""
         if (fault := own_fault(event)) is not None:
             self.faults_of_ours.append(fault)

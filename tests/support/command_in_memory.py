@@ -28,23 +28,16 @@ ANSWER_TIME_MAX_S = 30.0
 
 
 def answer(status: int, obj: object) -> Response:
-    """Return a node's answer."""
     return Response(status, None, json.dumps(obj).encode())
 
 
 class Terminal(io.StringIO):
-    """Standard output that is a terminal."""
-
     def isatty(self) -> bool:
-        """Return True."""
         return True
 
 
 class TypedInput(io.TextIOWrapper):
-    """Standard input that is a terminal."""
-
     def isatty(self) -> bool:
-        """Return True."""
         return True
 
 
@@ -59,7 +52,6 @@ class CommandTestCase(SynchronousTestCase):
         self.environ = {"PATH": os.environ["PATH"]}
 
     def exchange(self, url: str, request: Request, timeout_s: float, ca_file: str | None) -> Outcome:
-        """Answer a request in place of `http.exchange`."""
         self.ca_files.append(ca_file)
         self.asked.append((url, request, timeout_s))
         scripted = self.script.get(f"{request.method} {request.path.partition('?')[0]}")
@@ -73,7 +65,7 @@ class CommandTestCase(SynchronousTestCase):
         return Response(response.status, response.headers.get("etag"), response.body)
 
     def others_answer(self, **hosts: Mapping[str, object]) -> None:
-        """Let these hosts be members, too, and answer each question: they have the value, unless they say otherwise."""
+        """Add these hosts as members that answer health queries. By default they are in sync."""
         membership, clock = self.node.membership, self.node.clock
         membership.set_members(*(make_member(name, http="http:8080") for name in ("n1", *hosts)))
         membership.contact_s = 0.1
@@ -95,7 +87,7 @@ class CommandTestCase(SynchronousTestCase):
     def streaming(
         self, url: str, request: Request, timeout_s: float, *_: object
     ) -> Iterator[Response | Iterator[bytes]]:
-        """Open a stream in place of `http.streaming`. The time of the node passes while the client reads."""
+        """Replace `http.streaming`. The node's clock advances while the client reads."""
         self.asked.append((url, request, timeout_s))
         if scripted := self.script.get(f"{request.method} {request.path}"):
             outcome = scripted.pop(0)
@@ -137,7 +129,7 @@ class CommandTestCase(SynchronousTestCase):
         return status, out.getvalue(), err.getvalue()
 
     def usage(self, *arguments: str, stdin: bytes = b"") -> str:
-        """Return the usage error for these arguments. No node is asked."""
+        """Return the usage error for these arguments, which must not cause a request."""
         status, out, err = self.run_(*arguments, stdin=stdin)
         assert (status, out, self.asked) == (2, "", [])
         return err

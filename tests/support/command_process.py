@@ -28,12 +28,10 @@ class Command(Process):
         self.transport.closeStdin()
 
     def errReceived(self, data: bytes) -> None:
-        """Keep standard error."""
         self.errors += data.decode("utf-8", "replace")
 
     @property
     def lines(self) -> list[str]:
-        """The lines of standard output."""
         return self.output.splitlines()
 
 

@@ -42,22 +42,18 @@ class Watched:
         self.changes += 1
 
     def statuses(self) -> dict[str, str]:
-        """Return the status of each member."""
         return {member.name: member.status.value for member in self.engine.members()}
 
     def stop(self) -> "Deferred[None]":
-        """Stop the engine."""
         return self.engine.stopService()
 
 
 async def embedded(sandbox: Sandbox, name: str, partner: SerfAgent, key: bytes | None) -> Watched:
-    """Return the embedded engine, which joins the partner."""
     del sandbox  # it has no process of its own
     return gossiping(name, free_address(), [partner.host], key)
 
 
 def gossiping(name: str, host: str, join: Sequence[str], key: bytes | None = None, label: bytes = b"") -> Watched:
-    """Return the embedded engine of a node at this address, which has started."""
     envelope = Envelope(label, None if key is None else Keyring([key], random.randbytes))
     serf = Serf(
         name=name,
@@ -86,7 +82,7 @@ def gossiping(name: str, host: str, join: Sequence[str], key: bytes | None = Non
 
 
 async def external(sandbox: Sandbox, name: str, partner: SerfAgent, key: bytes | None) -> Watched:
-    """Return the engine beside an agent that has joined the partner."""
+    """Return an engine attached to an agent that has joined the partner."""
     encrypt = [] if key is None else [option for option in partner.options if option.startswith("-encrypt")]
     agent = await sandbox.agent(name, "-tag", "role=web", *encrypt).start()
     await agent.join(partner.host)

@@ -88,12 +88,11 @@ def every_option(folder: Path, name: str, host: str, without: Sequence[str] = ()
 
 
 def every_option_of_pages(folder: Path) -> dict[str, str]:
-    """Return those for the commands of the documentation, whose clusters have no key at first."""
+    """Return the options for the documentation's commands, whose clusters start without a key."""
     found = every_option(folder, "n1", "127.0.0.1", without=("key-file", "label", "tag"))
     files = {"value-file": "every.value", "value-dir": "every.values", "flags-file": "every.flags"}
     return {**found, **{variables()[option]: name for option, name in files.items()}}
 
 
 def variables() -> dict[str, str]:
-    """Return the variable of each option."""
     return {each.name: each.variable for each in OPTIONS.values()}

@@ -29,7 +29,6 @@ VERSIONS = (1, 5, 2, 2, 5, 5)
 
 
 def agent_member(name: str, last: int, status: str = "alive", **tags: str) -> rpc.RpcMember:
-    """Return a member at 10.0.0.`last`, as an agent describes it."""
     return rpc.RpcMember(name, bytes([10, 0, 0, last]), 7946, tags, status, *VERSIONS)
 
 
@@ -50,35 +49,28 @@ class Wire:
     # As the client's transport
 
     def write(self, data: bytes) -> None:
-        """See ITransport."""
         self._agent.reactor.callLater(0, self._receive, data)
 
     def abortConnection(self) -> None:
-        """See ITCPTransport."""
         self.end(ConnectionAborted())
 
     def pauseProducing(self) -> None:
-        """See IPushProducer."""
         self.paused = True
 
     def resumeProducing(self) -> None:
-        """See IPushProducer."""
         self.paused = False
 
     # As the agent's end
 
     def end(self, reason: Exception | None = None) -> None:
-        """End the connection."""
         if self.open:
             self.open = False
             self._agent.reactor.callLater(0, self._protocol.connectionLost, Failure(reason or ConnectionDone()))
 
     def send(self, data: bytes) -> None:
-        """Send these bytes to the client in the next turn."""
         self._agent.reactor.callLater(0, self._deliver, data)
 
     def record(self, command: str, record: Any) -> None:
-        """Send a record to the client that follows this command."""
         self.send(rpc.encode(rpc.ResponseHeader("", self.followed[command])) + rpc.encode(record))
 
     def _deliver(self, data: bytes) -> None:
@@ -134,7 +126,6 @@ class FakeAgent:
         self.stats: dict[str, str] = {"member_time": "7", "event_time": "5", "query_time": "3", "health_score": "1"}
 
     def connect(self, factory: Any) -> "Deferred[Any]":
-        """See IStreamClientEndpoint."""
         if self.hangs:
             return Deferred(self.cancelled)
         if not self.up:
@@ -145,24 +136,21 @@ class FakeAgent:
 
     @staticmethod
     def cancelled(connecting: "Deferred[Any]") -> None:
-        """Fail as HostnameEndpoint does while it looks up a name."""
+        """Fail the way HostnameEndpoint does when it is cancelled during a lookup."""
         connecting.errback(DNSLookupError("Couldn't find the hostname"))
 
     @property
     def wire(self) -> Wire:
-        """The open connection that follows events."""
+        """The open connection that streams events."""
         return next(wire for wire in self.wires if wire.open and "stream" in wire.followed)
 
     def commands(self) -> list[str]:
-        """Return the commands of all requests."""
         return [command for command, _ in self.requests]
 
     def bodies(self, command: str) -> list[Any]:
-        """Return the bodies of all requests with this command."""
         return [body for each, body in self.requests if each == command]
 
     def asked(self, wire: Wire, header: rpc.RequestHeader, body: Any) -> None:
-        """Answer a request."""
         self.requests.append((header.command, body))
         if header.command in self.silent:
             return
@@ -230,7 +218,6 @@ class EngineTestCase(SynchronousTestCase):
         self.engine = self.make()
 
     def make(self, **settings: Any) -> AgentEngine:
-        """Return an engine with observers."""
         settings = {"auth_file": None, "http_tag": lambda host: self.tag if host else "", **settings}
         settings.setdefault("rng", random.Random(1))
         engine = AgentEngine(reactor=self.reactor, name="n1", endpoint=self.agent, at="127.0.0.1:7373", **settings)
@@ -250,26 +237,22 @@ class EngineTestCase(SynchronousTestCase):
         self.changes += 1
 
     def start(self) -> None:
-        """Start the engine, which must meet its agent."""
         self.engine.startService()
         self.turn()
         assert self.engine.problem() is None, self.engine.problem()
 
     def turn(self, count: int = 30) -> None:
-        """Let some turns of the reactor pass."""
         for _ in range(count):
             self.reactor.advance(0)
 
     def wait(self, seconds: float, step_s: float = 0.25) -> None:
-        """Let time pass."""
         for _ in range(int(seconds / step_s)):
             self.reactor.advance(step_s)
             self.turn(10)
 
     def statuses(self) -> dict[str, Status]:
-        """Return the status of each member."""
         return {member.name: member.status for member in self.engine.members()}
 
     def lines(self, kind: str) -> list[str]:
-        """Return the words for what happened of this kind."""
+        """Return the messages of the member events of this kind."""
         return [each.text for each in self.happened if each.kind == kind]

@@ -30,16 +30,14 @@ class TurnClock(Clock):
     """A clock with reactor turns: a call scheduled in one turn runs in the next, whereas Clock runs it immediately."""
 
     def callLater(self, delay: float, *arguments: Any, **keywords: Any) -> IDelayedCall:
-        """Call in the next turn at the earliest."""
         return super().callLater(max(TURN_S, delay), *arguments, **keywords)
 
     def turn(self, count: int = 1) -> None:
-        """Let the next turns pass."""
         self.pump([TURN_S] * count)
 
 
 def at_once(call: Callable[[], None]) -> None:
-    """Make a call at once, in place of a reactor's next turn."""
+    """Call immediately instead of in the reactor's next turn."""
     call()
 
 
@@ -53,7 +51,6 @@ def make_member(
     is_old: bool = False,
     **tags: str,
 ) -> Member:
-    """Return a member."""
     current = dict([MERGES_BY_KEY]) if HTTP_TAG in tags and not is_old else {}
     return Member(name, address, port, status, suspect, tags | current)
 
@@ -91,16 +88,13 @@ class FakeMembership(Observable):
         self._observers = Observers(reraise)  # a fault of an observer fails the test
 
     def set_members(self, *members: Member) -> None:
-        """Replace the members, and notify observers."""
         self._members = sorted(members, key=lambda member: member.name)
         self._observers.members.send()
 
     def receive_events(self, *events: UserEvent) -> None:
-        """Receive user events that arrive together."""
         self._observers.events.send(events)
 
     def happen(self, member_event: MemberEvent) -> None:
-        """Notify observers of an event."""
         self._observers.begin_turn()
         self._observers.report(lambda: [member_event])
 
@@ -109,102 +103,78 @@ class FakeMembership(Observable):
         self._observers.addresses_tried(nobody_else=only_itself)
 
     def members(self) -> Sequence[Member]:
-        """See IMembership."""
         return tuple(self._members)
 
     def lost(self) -> Sequence[Member]:
-        """See IMembership."""
         return tuple(self.lost_members)
 
     def absent(self) -> Mapping[str, str]:
-        """See IMembership."""
         return self.absent_hosts
 
     def unreached(self) -> str | None:
-        """See IMembership."""
         return self.out_of_reach
 
     def namesakes(self) -> Mapping[str, Sequence[str]]:
-        """See IMembership."""
         return self.shared_names
 
     def last_contact_s(self) -> float | None:
-        """See IMembership."""
         return self.contact_s
 
     def exchanged(self, name: str) -> None:
-        """See IMembership."""
         self.exchanged_with.append(name)
 
     def compare_held(self, held: Callable[[], bytes], heard: Callable[[str, bytes], None]) -> None:
-        """See IMembership."""
         self.held, self.heard_held = held, heard
 
     def problem(self) -> str | None:
-        """See IMembership."""
         return self.reported_problem
 
     def figures(self) -> EngineFigures:
-        """See IMembership."""
         return self.engine_figures
 
     def send_value_event(self, payload: bytes, direct: Sequence[Member]) -> None:
-        """See IMembership."""
         self.sent_values.append((payload, list(direct)))
 
     def relay_value_event(self, raw: bytes, direct: Sequence[Member]) -> None:
-        """See IMembership."""
         self.relayed_values.append((raw, list(direct)))
 
     def copy_value_event(self, direct: Sequence[Member], raw: bytes | None = None) -> None:
-        """See IMembership."""
         self.copied_values.append((raw, list(direct)))
 
     def send_event(self, name: str, payload: bytes, coalesce: bool) -> Deferred[None]:
-        """See IMembership."""
         self.sent_events.append((name, payload, coalesce))
         return succeed(None)
 
     def query(self, request: QueryRequest) -> Deferred[QueryResult]:
-        """See IMembership."""
         self.queries.append(request)
         return self.query_result
 
     def answer_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
-        """See IMembership."""
         self.answers[name] = answer
 
     def change_keys(self, action: str, key: bytes, relay_factor: int) -> Deferred[KeyResult]:
-        """See IMembership."""
         self.key_changes.append((action, key, relay_factor))
         return self.key_result
 
     def force_leave(self, name: str, prune: bool) -> Deferred[None]:
-        """See IMembership."""
         self.forced.append((name, prune))
         return succeed(None)
 
     def rtt_s(self, one: str, other: str) -> float | None:
-        """See IMembership."""
         return 0.0 if one == other else self.round_trips.get((one, other))
 
     def join(self, addresses: Sequence[str]) -> Deferred[int]:
-        """See IMembership."""
         self.joined.extend(addresses)
         return succeed(0)
 
     def clocks(self) -> tuple[int, int, int]:
-        """See IMembership."""
         return (0, 0, 0)
 
     def filter_members(self, member_filter: Any) -> None:
-        """See IEngine."""
         self.member_filter = member_filter
 
     def exposure(self) -> Sequence[str]:
-        """See IEngine."""
         return self.exposed
 
     def status(self) -> dict[str, object]:
-        """See IMembership."""
         return {"kind": "fake"}

@@ -12,8 +12,6 @@ from tests.support.web_node import WebNode
 
 
 class FleetTestCase(SynchronousTestCase):
-    """A node among others."""
-
     def setUp(self):
         self.clock = Clock()
         self.node = WebNode(clock=self.clock, serves=False)
@@ -21,20 +19,17 @@ class FleetTestCase(SynchronousTestCase):
         self.meet("n1", "n2", "n3")
 
     def meet(self, *names, **more):
-        """Let these members be there."""
         self.membership.set_members(*(make_member(name, http="http:8080") for name in names), *more.values())
 
     def write(self, value=7, origin="n1"):
-        """Let a new state come."""
         state = State(Generation(self.store.current.generation + 1), value, origin, 12.5)
         assert self.store.merge(state, Source.EVENT)
         return state
 
     def receive(self, name, state, **more):
-        """Let a host say that it holds a state."""
+        """Deliver a host's report that it holds a state."""
         self.fleet.record(name, HostStatus(state.tag, **more), self.clock.seconds())
 
     def condition(self, name):
-        """Return how a member is."""
         [found] = [member for member in self.fleet.members() if member.name == name]
         return self.fleet.condition(found)

@@ -23,12 +23,11 @@ class Client:
         self.unsent = BLOCK
 
     def send(self) -> None:
-        """Send as much as the system takes."""
         with suppress(BlockingIOError):
             self.unsent = self.unsent[self.socket.send(self.unsent) :] or BLOCK
 
     def receive(self) -> int:
-        """Drop what came; return its size."""
+        """Discard the received bytes, and return their number."""
         with suppress(BlockingIOError):
             return len(self.socket.recv(1 << 20))
         return 0

@@ -43,29 +43,24 @@ def free_address() -> str:
 
 @dataclass
 class Answer:
-    """An HTTP response."""
-
     status: int
     body: bytes
     headers: Any
 
     @property
     def text(self) -> str:
-        """The body as text."""
         return self.body.decode()
 
     def json(self) -> Any:
-        """Return the body, decoded."""
         return json.loads(self.body)
 
     def header(self, name: str) -> str | None:
-        """Return the first header of this name."""
         values = self.headers.getRawHeaders(name)
         return values[0] if values else None
 
 
 async def request(method: str, url: str, *, timeout_s: float = 5.0, **keywords: Any) -> Answer:
-    """Make one HTTP request on a connection of its own. `timeout_s` is enough on an idle machine."""
+    """Make one HTTP request on a new connection. `timeout_s` is sized for an idle machine."""
     timeout_s *= PATIENCE
     agent = Agent(reactor, pool=HTTPConnectionPool(reactor, persistent=False), connectTimeout=timeout_s)
     response = await treq.request(method, url, agent=agent, timeout=timeout_s, allow_redirects=False, **keywords)
@@ -95,12 +90,10 @@ class Node:
 
     @property
     def url(self) -> str:
-        """The address of its HTTP service."""
         return f"http://{self.host}:{HTTP_PORT}"
 
     @property
     def output(self) -> str:
-        """The output of all its runs."""
         return self.earlier_output + (self.process.output if self.process else "")
 
     @property
@@ -110,14 +103,12 @@ class Node:
         return self.prefix[1].removeprefix(NAMESPACE_OPTION) if is_nsenter else None
 
     def command(self) -> list[str]:
-        """Return the command that starts the node."""
         journal = ["--data-dir", str(self.folder / self.name)] if self.keep else ["--no-journal"]
         join = ["--join", ",".join(self.join)] if self.join else []
         node = ["onevalue", "--name", self.name, "--advertise", self.host, *journal, *join, *self.options]
         return [*self.prefix, TWISTD, "--nodaemon", "--pidfile=", *node]
 
     def spawn(self) -> Program:
-        """Start the process, and return it at once."""
         self.earlier_output = self.output
         tree = {name: os.environ[name] for name in ("PATH", "PYTHONPATH") if name in os.environ}  # the one under test
         options = every_option(self.folder, self.name, self.host, self.without)
@@ -130,7 +121,7 @@ class Node:
         return self.process
 
     async def start(self, *, ready: bool = True) -> "Node":
-        """Start the node, and wait until it takes writes, or with `ready` False until it answers."""
+        """Start the node and wait until it accepts writes or, with `ready` False, until it responds."""
         self.spawn()
         await eventually(self.is_ready if ready else self.is_up, START_WITHIN_S, f"{self.name} is up")
         return self
@@ -142,42 +133,35 @@ class Node:
         return (await self.call("GET", "/healthz")).status == 200
 
     async def is_ready(self) -> bool:
-        """Return whether the node takes writes."""
         return await self.is_up() and (await self.call("GET", "/readyz")).status == 200
 
     async def kill(self) -> None:
-        """End the node as a crash does."""
         assert self.process is not None
         await self.process.kill()
 
     async def stop(self, within_s: float = 15.0) -> int:
-        """End the node as systemd does, and return the exit status."""
+        """Stop the node as systemd does, and return the exit status."""
         assert self.process is not None
         self.process.signal("TERM")
         return await self.process.ended(within_s)
 
     async def call(self, method: str, path: str, **keywords: Any) -> Answer:
-        """Make one HTTP request."""
         return await request(method, self.url + path, **keywords)
 
     async def get(self) -> str:
-        """Return the answer to /get."""
         return (await self.call("GET", "/get")).text
 
     async def set(self, value: int) -> Answer:
-        """Return the answer to /set."""
         return await self.call("GET", f"/set/{value}")
 
     async def value(self) -> Any:
-        """Return the answer to /v1/value."""
         return (await self.call("GET", "/v1/value")).json()
 
     async def members(self) -> dict[str, Any]:
-        """Return the members by name."""
         return {m["name"]: m for m in (await self.call("GET", "/v1/members")).json()["members"]}
 
     async def holds(self, value: int | str, within_s: float = 10.0) -> None:
-        """Wait until /get answers with this value."""
+        """Wait until /get returns this value."""
 
         async def check() -> bool:
             return await self.get() == str(value)
@@ -185,8 +169,6 @@ class Node:
         await eventually(check, within_s, f"{self.name} holds {value}")
 
     async def sees(self, wanted: Mapping[str, str], within_s: float = SEEN_WITHIN_S) -> None:
-        """Wait until the members have these statuses."""
-
         async def check() -> bool:
             members = await self.members()
             seen = {name: members.get(name, {}).get("status") for name in wanted}
@@ -197,7 +179,6 @@ class Node:
 
 
 async def run_twistd(folder: Path, *arguments: str) -> tuple[int, str]:
-    """Return the exit status and output of `twistd onevalue` with these arguments."""
     command = [TWISTD, "--nodaemon", "--pidfile=", "onevalue", *arguments]
     environ = {"PATH": os.environ["PATH"], "HOME": str(folder)}
     process = Forked("twistd", *forker("twistd").fork(command, environ, folder))
@@ -214,8 +195,6 @@ async def serf(host: str, command: str, *arguments: str, prefix: Sequence[str] =
 
 @dataclass
 class SerfAgent:
-    """A real Serf agent on its own address."""
-
     name: str
     host: str
     folder: Path
@@ -227,11 +206,9 @@ class SerfAgent:
 
     @property
     def output(self) -> str:
-        """The log of all its runs."""
         return self.earlier_output + (self.process.output if self.process else "")
 
     async def start(self) -> "SerfAgent":
-        """Start the agent, and wait until its RPC answers."""
         assert SERF is not None
         self.earlier_output = self.output
         command = [*self.prefix, SERF, "agent", f"-node={self.name}", f"-bind={self.host}:{GOSSIP_PORT}"]
@@ -244,24 +221,19 @@ class SerfAgent:
         return (await self.run("info"))[1] == 0
 
     async def run(self, command: str, *arguments: str) -> tuple[str, int]:
-        """Return output and exit status of `serf COMMAND` at this agent."""
         auth = [f"-rpc-auth={self.auth}"] if self.auth else []
         return await serf(self.host, command, *auth, *arguments, prefix=self.prefix)
 
     async def kill(self) -> None:
-        """End the agent as a crash does."""
         assert self.process is not None
         await self.process.kill()
 
     async def members(self) -> dict[str, Any]:
-        """Return the members by name, as `serf members -format=json` prints them."""
         text, code = await self.run("members", "-format=json")
         assert code == 0, text
         return {m["name"]: m for m in json.loads(text)["members"] or []}
 
     async def sees(self, wanted: Mapping[str, str], within_s: float = SEEN_WITHIN_S) -> None:
-        """Wait until the members have these statuses."""
-
         async def check() -> bool:
             members = await self.members()
             seen = {name: members.get(name, {}).get("status") for name in wanted}
@@ -271,7 +243,6 @@ class SerfAgent:
         await eventually(check, within_s, f"agent {self.name} sees {wanted}")
 
     async def join(self, host: str) -> None:
-        """Join the member at `host`."""
         text, code = await self.run("join", f"{host}:{GOSSIP_PORT}")
         assert code == 0, text
 
@@ -297,7 +268,6 @@ class Sandbox:
         return node
 
     def agent(self, name: str, *options: str, host: str | None = None) -> SerfAgent:
-        """Return a Serf agent that is not started yet."""
         agent = SerfAgent(name, host or free_address(), self.folder, options)
         self.agents.append(agent)
         return agent
@@ -319,12 +289,10 @@ class Sandbox:
         return [*self.nodes, *self.agents]
 
     async def close(self) -> None:
-        """Kill everything."""
         for each in self._all:
             if each.process is not None:
                 await each.process.kill()
 
     def report(self) -> str:
-        """Return the end of the output of each process."""
         parts = [f"--- {each.name} ({each.host})\n{each.output[-OUTPUT_SHOWN:]}" for each in self._all]
         return "\n".join(parts)

@@ -25,8 +25,6 @@ class MemoryJournal(Journal):
 
 
 class FailingJournal(MemoryJournal):
-    """Fails on demand."""
-
     def fail(self, problem: str | None) -> None:
         """Set the failure, or clear it with None."""
         self._set_problem(problem)
@@ -41,7 +39,6 @@ class SlowJournal(MemoryJournal):
         self.waits: list[tuple[State, Deferred[None]]] = []
 
     def commit(self, *_: object) -> Deferred[None]:  # type: ignore[override]  # nothing is kept
-        """See Journal."""
         self.commits.append(Deferred())
         return self.commits[-1]
 
@@ -49,7 +46,6 @@ class SlowJournal(MemoryJournal):
         """Do nothing."""
 
     def when_durable(self, state: State) -> Deferred[None]:
-        """See Journal."""
         self.waits.append((state, Deferred()))
         return self.waits[-1][1]
 
@@ -77,7 +73,7 @@ class HeldStorage(MemoryStorage):
         self._end: Callable[[Exception | None], None] | None = None
 
     def write(self, transaction: Transaction) -> Deferred[None]:
-        """See Storage. Two transactions at once are a fault of the journal."""
+        """See Storage. The journal must never have two transactions in flight."""
         assert self._end is None
         self.commits.append([entry.state for entry in transaction.entries if entry.source is Source.SET])
         written: Deferred[None] = Deferred()
@@ -93,11 +89,9 @@ class HeldStorage(MemoryStorage):
 
     @property
     def is_busy(self) -> bool:
-        """Whether a transaction is under way."""
         return self._end is not None
 
     def end(self, error: Exception | None = None) -> None:
-        """End the transaction under way."""
         end, self._end = self._end, None
         assert end is not None, "no transaction is under way"
         end(error)

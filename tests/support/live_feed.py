@@ -16,7 +16,6 @@ KINDS = ["access", "node", "state", "hosts", "history"]
 
 
 def events(content: bytes) -> list[tuple[str, Any]]:
-    """Return kind and object of each event in a stream."""
     found = []
     for block in content.decode().split("\n\n"):
         fields = dict(line.split(": ", 1) for line in block.split("\n") if ": " in line and not line.startswith(":"))
@@ -26,27 +25,23 @@ def events(content: bytes) -> list[tuple[str, Any]]:
 
 
 class LiveTestCase(SynchronousTestCase):
-    """A node of three members, and pages that watch it."""
-
     def setUp(self) -> None:
         self.clock = TurnClock()
         self.node = WebNode(clock=self.clock)
         self.node.membership.set_members(*(make_member(name, http="http:8080") for name in ("n1", "n2", "n3")))
 
     def change(self, value: object = 43, origin: str = "n2") -> State:
-        """Have the node learn a new value."""
         generation = Generation(self.node.store.current.generation + 1)
         state = State(generation, value, origin, 12.5)
         assert self.node.store.merge(state, Source.EVENT)
         return state
 
     def settle(self, seconds: float = 0.0) -> None:
-        """Let time pass, then make the calls that are due."""
         self.clock.advance(seconds)
         self.clock.turn(60)  # a pause between two rounds is some twenty
 
     def look(self) -> Wire:
-        """Open a page, and drop the first event of each kind."""
+        """Open a page, and discard the first event of each kind."""
         wire = self.node.dial(LIVE)
         self.settle()
         head, _, body = wire.take_bytes().partition(b"\r\n\r\n")
@@ -59,9 +54,8 @@ class LiveTestCase(SynchronousTestCase):
         return events(unchunked(wire.take_bytes()))
 
     def of_kind(self, wire: Wire, kind: str) -> list[Any]:
-        """Return the events of one kind since the last call."""
         return [found for name, found in self.heard(wire) if name == kind]
 
     def of_kind_after_head(self, wire: Wire, kind: str) -> list[Any]:
-        """Return the events of one kind, from a stream that begins with its head."""
+        """Return the events of one kind from a stream that still has its response headers."""
         return [found for name, found in events(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2])) if name == kind]

@@ -5,8 +5,6 @@ from onevalue.store.store import Source
 
 
 class LocalVoters:
-    """Decides the writes of a strict cluster at once."""
-
     not_ready = None
 
     def __init__(self, store):

@@ -1,4 +1,4 @@
-"""An in-memory reactor for gossip tests: virtual time, recorded UDP packets, and threads that run on demand."""
+"""An in-memory reactor for gossip tests: virtual time, recorded UDP packets, and threads that the test runs."""
 
 from collections.abc import Callable
 from typing import Any
@@ -31,21 +31,17 @@ class UdpPort:
         protocol.makeConnection(self)
 
     def write(self, data: bytes, address: Address) -> None:
-        """See IUDPTransport."""
         if self.fault is not None:
             raise self.fault
         self.written.append((data, address))
 
     def getHandle(self) -> "UdpPort":
-        """See Port."""
         return self
 
     def setsockopt(self, level: int, option: int, value: int) -> None:
-        """See socket."""
         self.options[level, option] = value
 
     def stopListening(self) -> None:
-        """See IListeningPort."""
         self.open = False
 
 
@@ -56,8 +52,6 @@ class Pool:
         self._work: list[Callable[[], None]] = []
 
     def callInThreadWithCallback(self, result: Callable[..., None], work: Callable[..., Any], *args: Any) -> None:
-        """See ThreadPool."""
-
         def do() -> None:
             try:
                 value = work(*args)
@@ -69,7 +63,7 @@ class Pool:
         self._work.append(do)
 
     def run(self) -> int:
-        """Do all the work that waits, and return how many pieces there were."""
+        """Run all pending jobs, and return their number."""
         work, self._work = self._work, []
         for each in work:
             each()
@@ -90,39 +84,33 @@ class GossipReactor(MemoryReactorClock):
         self.pool = Pool()
 
     def listenUDP(self, port: int, protocol: DatagramProtocol, interface: str = "", maxPacketSize: int = 0) -> UdpPort:
-        """See IReactorUDP."""
         assert maxPacketSize >= 65535, (port, interface)
         self.udp_ports.append(UdpPort(self, protocol))
         return self.udp_ports[-1]
 
     def listenTCP(self, port: int, factory: Any, backlog: int = 50, interface: str = "") -> Any:
-        """See IReactorTCP."""
         if self.tcp_taken:
             raise CannotListenError(interface, port, OSError("Address already in use"))
         return super().listenTCP(port, factory, backlog, interface)
 
     def callFromThread(self, work: Callable[..., None], *args: Any) -> None:
-        """See IReactorFromThreads."""
         work(*args)
 
     def getThreadPool(self) -> Pool:
-        """See IReactorThreads."""
         return self.pool
 
 
 class Names:
-    """A resolver that responds on demand."""
+    """A resolver whose lookups the test completes."""
 
     def __init__(self) -> None:
         self.asked: list[tuple[str, IResolutionReceiver]] = []
 
     def resolveHostName(self, receiver: IResolutionReceiver, host: str) -> IHostResolution | None:
-        """See IHostnameResolver."""
         self.asked.append((host, receiver))
         return None
 
     def answer(self, index: int, *hosts: str) -> None:
-        """End the lookup of this index with these hosts."""
         receiver = self.asked[index][1]
         for host in hosts:
             receiver.addressResolved(IPv4Address("TCP", host, 0))

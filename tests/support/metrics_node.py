@@ -18,7 +18,6 @@ class SqliteLike(MemoryJournal):
     """Keeps states, and reports the status of a journal on disk."""
 
     def status(self) -> dict[str, object]:
-        """See Journal."""
         return {**super().status(), "kind": "sqlite", "behind": False, "waiting": 3, "failures": 2}
 
 

@@ -30,7 +30,6 @@ PYTHON = (sys.executable, "-I", "-S", "-c")
 
 
 async def run(*command: str) -> str:
-    """Return the output of a command. Raise AssertionError with its errors if it fails."""
     program = shutil.which(command[0], path=ENVIRON["PATH"])
     assert program is not None, f"no command {command[0]}"
     out, err, code = await getProcessOutputAndValue(program, command[1:], env=ENVIRON)
@@ -39,7 +38,7 @@ async def run(*command: str) -> str:
 
 
 def why_not() -> str | None:
-    """Return why there can be no namespaces on this machine; None if there can."""
+    """Return why this machine cannot create namespaces, or None."""
     if os.geteuid() != 0:
         return "network namespaces need root"
     missing = [each for each in ("ip", "nsenter", "unshare") if shutil.which(each, path=ENVIRON["PATH"]) is None]
@@ -47,7 +46,6 @@ def why_not() -> str | None:
 
 
 def namespace_of(process: int | str) -> Path:
-    """Return what names the network namespace of a process."""
     return Path(f"/proc/{process}/ns/net").readlink()
 
 
@@ -63,15 +61,12 @@ class Host:
         self.enter = (nsenter, f"{NAMESPACE_OPTION}/proc/{holder.pid}/ns/net")
 
     async def run(self, *command: str) -> str:
-        """Return the output of a command that runs on this host."""
         return await run(*self.enter, *command)
 
     async def ip(self, arguments: str) -> None:
-        """Run the command `ip` on this host."""
         await self.run("ip", *arguments.split())
 
     async def reaches(self, address: str, port: int) -> bool:
-        """Return whether a TCP connection to this address opens."""
         try:
             await self.run(*PYTHON, REACHES, address, str(port))
         except AssertionError:
@@ -88,13 +83,11 @@ class Network:
         self._router: Host | None = None
 
     async def open(self) -> None:
-        """Start the router."""
         self._router = await self._namespace(0)
         for switch in ("ipv4/ip_forward", "ipv6/conf/all/forwarding"):
             await self._router.run("sh", "-c", f"echo 1 > /proc/sys/net/{switch}")
 
     async def host(self) -> Host:
-        """Return a new host, which all others reach through the router."""
         router, number = self._router, len(self._hosts) + 1
         assert router is not None
         host = await self._namespace(number)
@@ -118,21 +111,20 @@ class Network:
         await self._router.ip(f"route replace {address}/32 via {host.address}")
 
     async def drop(self, one: Host, other: Host) -> None:
-        """Let the router drop all packets between two hosts, without a word."""
+        """Silently drop all packets between two hosts."""
         assert self._router is not None
         for source, destination in ((one, other), (other, one)):
             await self._router.ip(f"rule add from {source.address} to {destination.address} blackhole")
             await self._router.ip(f"-6 rule add from {source.address6} to {destination.address6} blackhole")
 
     async def heal(self, one: Host, other: Host) -> None:
-        """Undo `drop`."""
         assert self._router is not None
         for source, destination in ((one, other), (other, one)):
             await self._router.ip(f"rule delete from {source.address} to {destination.address} blackhole")
             await self._router.ip(f"-6 rule delete from {source.address6} to {destination.address6} blackhole")
 
     async def admit_only(self, port: int) -> None:
-        """Let the router drop all packets between hosts but those from and to this port, UDP and TCP."""
+        """Drop all packets between hosts, except UDP and TCP from and to this port."""
         assert self._router is not None
         for family, all_hosts in (("-4", "10.77.0.0/16"), ("-6", "fd77::/16")):
             for side in ("ipproto tcp dport", "ipproto tcp sport", "ipproto udp dport", "ipproto udp sport"):
@@ -140,7 +132,7 @@ class Network:
             await self._router.ip(f"{family} rule add pref 200 from {all_hosts} to {all_hosts} blackhole")
 
     async def close(self) -> None:
-        """Delete all namespaces. What ran in them must have ended."""
+        """Delete all namespaces. Their processes must have exited."""
         for host in [*self._hosts, *([self._router] if self._router else [])]:
             await host.holder.kill()
 

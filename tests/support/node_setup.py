@@ -17,7 +17,6 @@ ADVERTISED = ("--advertise", "127.0.0.1")
 
 
 def parse(*arguments: str, **environ: str) -> NodeConfig:
-    """Return the configuration of a node."""
     options = Options({"HOME": "/home/x", **environ})
     options.parseOptions(list(arguments))
     config: NodeConfig = options["config"]
@@ -25,7 +24,6 @@ def parse(*arguments: str, **environ: str) -> NodeConfig:
 
 
 def node_of(clock: Clock, children: list[Service], stop_order: list[Any]) -> Node:
-    """Return a node with these children."""
     node = Node(clock)
     node.add(*children)
     node.stop_order = stop_order

@@ -47,5 +47,4 @@ def _install(folder: Path) -> None:
 
 
 def require_package(name: str, package: str) -> None:
-    """Skip the test if a package is missing."""
     skip_if_missing(None if find_spec("openfeature") and find_spec(name) else f"no OpenFeature: pip install {package}")

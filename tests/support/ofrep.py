@@ -10,13 +10,11 @@ ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}
 
 
 def holding(value: object, **more: Any) -> WebNode:
-    """Return a node with --ofrep that holds this value."""
     node = WebNode(options=["--ofrep"], **more)
     assert node.put(json.dumps(value).encode()).status == 200
     return node
 
 
 def ask(node: WebNode, key: str = "", body: str = "", **headers: str) -> Response:
-    """Ask for one flag, or for all."""
     named = {name.replace("_", "-"): value for name, value in headers.items()}
     return node.request("POST", f"{FLAGS}/{key}" if key else FLAGS, body.encode(), named)

@@ -22,12 +22,11 @@ ANSWER_TIMEOUT_S = 60.0
 
 
 def state(generation: int, value: int = 0, origin: str = "n1") -> State:
-    """Make a state as a node writes it."""
     return State(Generation(generation), value, origin, 1.5)
 
 
 class HalfClock(Clock):
-    """A clock for the time of the test; all else comes from the real reactor."""
+    """Virtual time, with everything else delegated to the real reactor."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -40,10 +39,7 @@ class HalfClock(Clock):
 
 
 class Opened(TestCase):
-    """A journal for each test, closed after it."""
-
     def setUp(self) -> None:
-        """Open a new journal."""
         self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
         # A thread that was abandoned may still be tidying up.
         self.addCleanup(shutil.rmtree, self.folder, ignore_errors=True)
@@ -51,14 +47,12 @@ class Opened(TestCase):
         self.journal = self.open()
 
     def open(self, history_max: int = HISTORY_MAX_DEFAULT) -> Journal:
-        """Open the journal in this test's folder."""
         journal = open_journal(self.folder, self.clock, history_max)
         self.addCleanup(journal.close)
         return journal
 
     @inlineCallbacks
     def reopen(self) -> Steps:
-        """Close the journal and open it again."""
         yield self.journal.close()
         self.journal = self.open()
 
@@ -71,12 +65,11 @@ class Opened(TestCase):
         return self.in_thread(lambda _: None)
 
     def hang(self) -> Callable[[], None]:
-        """Let the disk hang until the returned function is called."""
+        """Block the disk until the returned function is called."""
         answer = threading.Event()
         self.addCleanup(answer.set)  # before the close, which was added earlier
         self.in_thread(lambda _: answer.wait(ANSWER_TIMEOUT_S))
         return answer.set
 
     def commits(self) -> object:
-        """Return the number of transactions."""
         return self.journal.status()["commits"]

@@ -44,7 +44,6 @@ class Original:
         self._port: Any = None
 
     async def start(self) -> "Original":
-        """Start the agent, the HTTP service and the notifications."""
         await self.agent.start()
         site = Site(_Routes(self))
         site.noisy = False
@@ -53,7 +52,6 @@ class Original:
         return self
 
     async def close(self) -> None:
-        """Stop everything but the agent, which the sandbox stops."""
         if self._rounds.running:
             self._rounds.stop()
         if self._ended is not None:
@@ -62,11 +60,9 @@ class Original:
             await self._port.stopListening()
 
     def set(self, value: int) -> None:
-        """Do as /set does."""
         self.value, self.generation = value, self.generation + 1
 
     def notify(self, value: int, generation: int) -> None:
-        """Do as /notify does."""
         if generation > self.generation:
             self.value, self.generation = value, generation
 
@@ -91,7 +87,6 @@ class _Routes(Resource):
         self._original = original
 
     def render(self, request: Request) -> bytes:
-        """Answer any method."""
         original = self._original
         match request.path.decode().split("/")[1:]:
             case ["get"]:

@@ -38,5 +38,5 @@ for name, missing in {names!r}.items():
 
 
 def as_on(system: str) -> str:
-    """Return the first lines of a Python program that runs as on this system."""
+    """Return a Python prelude that imitates this operating system."""
     return PROGRAM.format(modules=MODULES[system], names=dict(NAMES[system]))

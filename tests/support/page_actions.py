@@ -92,11 +92,9 @@ async def shop(sandbox: Sandbox, hosts: int = 1, schema: Any = SCHEMA, options: 
 
 
 async def patch(node: Node, body: object, query: str = "") -> None:
-    """Write a merge patch."""
     response = await node.call("PATCH", f"/v1/value?{query}", json=body)
     assert response.status == 200, response.text
 
 
 async def value_of(node: Node) -> Any:
-    """Return the document."""
     return (await node.value())["value"]

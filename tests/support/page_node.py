@@ -12,8 +12,6 @@ RULES = {**ON_OFF, "defaultVariant": "off", "targeting": {"fractional": [["on", 
 
 
 class PageNode(WebNode):
-    """Starts with `value`, written by ci."""
-
     def __init__(self, value, schema=None, **more):
         super().__init__(**more)
         self.write("PUT", value, author="ci", message="first")

@@ -56,13 +56,11 @@ class Running:
         _wait(printed, lambda: f"it has not printed {text!r}")
 
     def interrupt(self) -> None:
-        """Press Ctrl-C, and wait for the end."""
         os.killpg(self._process.pid, signal.SIGINT)
         if self._process.wait(PATIENCE_S) not in {0, -signal.SIGINT}:  # Twisted ends by the signal itself
             raise PageError(f"it ended with {self._process.returncode} when it was interrupted")
 
     def end(self) -> None:
-        """Kill all its processes, and show the output."""
         with suppress(ProcessLookupError):
             os.killpg(self._process.pid, signal.SIGKILL)
         self._process.wait()
@@ -80,18 +78,17 @@ class Reader:
         self._running: list[Running] = []
 
     def follow(self, blocks: Sequence[Block]) -> None:
-        """Run all blocks; raise PageError if one does not do what the page says."""
+        """Run all blocks. Raise PageError if one does not behave as documented."""
         for block in blocks:
             sys.stderr.write(f"--- {block.how} {block.what}\n{block.code}")
             self._do(block)
 
     def stop(self) -> None:
-        """End all that runs in the background."""
         while self._running:
             self._running.pop().end()
 
     def _do(self, block: Block) -> None:
-        """Do what the mark of a block says, unless this machine lacks the program for its language."""
+        """Run a block according to its mark, unless its interpreter is missing."""
         if block.how == "afresh:":
             self.stop()
             self.follow(setup(block.what))
@@ -147,7 +144,6 @@ def _on_host(name: str, code: str) -> Running:
 
 
 def _run(block: Block, *, options: str = "", environ: dict[str, str] | None = None) -> None:
-    """Run a block, which must end with status 0 and print what the page says."""
     done = _ended(f"{block.code.rstrip()} {options}".rstrip(), block.language, environ)
     if done.returncode != 0:
         raise PageError(f"it ended with {done.returncode}")
@@ -156,7 +152,6 @@ def _run(block: Block, *, options: str = "", environ: dict[str, str] | None = No
 
 
 def _repeat(block: Block) -> None:
-    """Run a block again and again until its output matches."""
     said = ""
 
     def says() -> bool:
@@ -177,7 +172,6 @@ def _ended(code: str, language: str, environ: dict[str, str] | None = None) -> s
 
 
 def _command(code: str, language: str) -> list[str]:
-    """Return the command that runs the code of a block."""
     match language:
         case "" | "sh":
             return [*BASH, code]
@@ -195,7 +189,6 @@ def _command(code: str, language: str) -> list[str]:
 
 
 def _missing_program(language: str) -> str | None:
-    """Return the program that a language needs, if this machine has none. Python and bash are always there."""
     program = {"js": "node", "go": "go", "php": "php"}.get(language)
     return program if program and shutil.which(program) is None else None
 
@@ -210,7 +203,6 @@ def _wait(done: Callable[[], bool], problem: Callable[[], str]) -> None:
 
 
 def main() -> int:
-    """Follow the page. Return 1, and say why, if it does not do what it says."""
     reader = Reader()
     # Whatever runs in the background of a shell ignores it, and all that it starts, too; a terminal does not.
     signal.signal(signal.SIGINT, signal.default_int_handler)

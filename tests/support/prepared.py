@@ -113,7 +113,7 @@ def _note_ends(outputs: dict[int, str]) -> None:
 
 
 def _become(order: Order, errors_suffix: str) -> None:
-    """Take over what a new process would have been given."""
+    """Adopt the environment that a new process would have been given."""
     if order.namespace is not None:
         enter(order.namespace)
     appending = os.O_WRONLY | os.O_CREAT | os.O_APPEND

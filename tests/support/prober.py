@@ -52,12 +52,11 @@ class Sample:
 
     @property
     def took_s(self) -> float:
-        """Seconds from the question to the answer."""
+        """The latency in seconds."""
         return self.came - self.sent
 
 
 def read_samples(path: Path) -> list[Sample]:
-    """Return all samples that the file has now."""
     text = path.read_text(encoding="ascii") if path.exists() else ""
     lines = text[: text.rfind("\n") + 1].splitlines()
     split = (line.split() for line in lines)
@@ -77,14 +76,13 @@ class RunQueue:
         self._ticks_per_s = os.sysconf("SC_CLK_TCK")
 
     def look(self) -> None:
-        """Count threads that have begun since the last look."""
+        """Include threads that have started since the last call."""
         for thread in self._folder.iterdir():
             if thread.name not in self._files:
                 with suppress(OSError):  # it has ended already, or the system does not count
                     self._files[thread.name] = os.open(thread / "schedstat", os.O_RDONLY)
 
     def total_s(self) -> float:
-        """Return the seconds so far."""
         total_ns = 0
         for file in self._files.values():
             with suppress(OSError):  # the thread has ended
@@ -111,7 +109,6 @@ class Host:
 
     @classmethod
     def connected(cls, name: str, pid: int) -> "Host":
-        """Return a host to which both sockets are connected."""
         udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         udp.connect((name, GOSSIP_PORT))
         http = socket.create_connection((name, HTTP_PORT))
@@ -120,19 +117,18 @@ class Host:
         return cls(name, udp, http, RunQueue(pid))
 
     def ping(self, number: int) -> None:
-        """Send a ping without the name of a node, so that any node answers."""
+        """Send a ping without a node name, so that any node responds."""
         self.asked[number] = time.monotonic(), self.queue.total_s()
         with suppress(OSError):
             self.udp.send(encode_message(Ping(SequenceNumber(number), "")))
 
     def get(self) -> None:
-        """Send a request, unless one waits for its answer."""
+        """Send a request, unless one is in flight."""
         if self.get_asked is None:
             self.get_asked = time.monotonic(), self.queue.total_s()
             self.http.send(b"GET /get HTTP/1.1\r\nHost: localhost\r\n\r\n")
 
     def answered(self, sock: socket.socket) -> list[Sample]:
-        """Return the samples of what came on one of the sockets."""
         try:
             data = sock.recv(RECEIVE_BUFFER)
         except OSError:  # the port is closed
@@ -148,14 +144,12 @@ class Host:
 
 
 class Every:
-    """A repeating interval."""
-
     def __init__(self, period_s: float) -> None:
         self._period_s = period_s
         self.due_at = 0.0
 
     def is_over(self, now: float) -> bool:
-        """Return whether the period is over; if so, begin the next."""
+        """Return whether the interval has elapsed, and if so start the next."""
         over = now >= self.due_at
         if over:
             self.due_at = now + self._period_s
@@ -163,7 +157,6 @@ class Every:
 
 
 def main(path: Path, names: Sequence[str]) -> None:
-    """Measure until this process is killed."""
     hosts = [Host.connected(name, int(pid)) for name, _, pid in (each.partition("=") for each in names)]
     selector = selectors.DefaultSelector()
     for host in hosts:
@@ -189,7 +182,6 @@ def main(path: Path, names: Sequence[str]) -> None:
 
 
 def line_of(sample: Sample) -> str:
-    """Return a sample as `read_samples` reads it."""
     return f"{sample.host} {sample.way} {sample.sent:.6f} {sample.came:.6f} {sample.queued_s:.6f}\n"
 
 

@@ -43,16 +43,14 @@ class Program(ABC):
 
     @property
     def running(self) -> bool:
-        """Whether the program has not ended yet."""
         return self.status is None
 
     def assert_running(self) -> None:
-        """Raise HopelessError if the program has ended: who waits for something of it waits in vain."""
+        """Raise HopelessError if the program has exited, so that callers stop waiting for it."""
         if not self.running:
             raise HopelessError(f"{self.name} has ended with {self.status}: {self.output[-OUTPUT_SHOWN:]}")
 
     def signal(self, name: str) -> None:
-        """Send KILL, TERM, STOP or CONT, unless the program has ended."""
         if self.running:
             with suppress(ProcessLookupError):
                 os.kill(self.pid, getattr(signal, f"SIG{name}"))
@@ -68,7 +66,6 @@ class Program(ABC):
         return self.status
 
     async def kill(self) -> None:
-        """Kill the program, and wait for its end."""
         self.signal("KILL")
         await self.ended()
 
@@ -109,17 +106,14 @@ class Forked(Program):
 
     @property
     def output(self) -> str:
-        """See Program."""
         return self._output.read_text(encoding="utf-8", errors="replace")
 
     @property
     def errors(self) -> str:
-        """The standard error of a command."""
         return self._output.with_suffix(ERRORS_SUFFIX).read_text(encoding="utf-8", errors="replace")
 
     @property
     def status(self) -> int | None:
-        """See Program."""
         return int(self._status.read_text(encoding="ascii")) if self._status.exists() else None
 
 

@@ -52,12 +52,11 @@ def promised() -> set[str]:
 
 
 def record(lines: set[str]) -> None:
-    """Add lines to the recorded ones."""
     PROMISED.write_text(HEAD + "".join(f"{line}\n" for line in sorted(promised() | lines)), encoding="utf-8")
 
 
 def difference(recorded: set[str], today: set[str]) -> str:
-    """Return which lines have gone and which are new, and what to do; "" if they are the same."""
+    """Describe removed and added lines and what to do about them, or return an empty string."""
     parts = (
         ("Programs rely on this, and it has gone. Bring it back:", recorded - today),
         ("This is new. If it is to be permanent, record it with `make promises`:", today - recorded),
@@ -121,7 +120,7 @@ def rows(command: str, output: str) -> Iterator[str]:
 
 
 def routes(document: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the routes of an OpenAPI document with parameters, bodies, statuses, and the fields of their answers."""
+    """Yield the routes of an OpenAPI document with their parameters, bodies, statuses and response fields."""
     parts = document["components"]
     for path, operations in document["paths"].items():
         for method, operation in operations.items():
@@ -150,7 +149,7 @@ def _contents(described: Mapping[str, Any], parts: Mapping[str, Any], place: str
 
 
 def _fields(schema: Mapping[str, Any], parts: Mapping[str, Any], place: str) -> Iterator[str]:
-    """Yield the fields of a JSON Schema, those that may be missing with a `?`, and the words that a field may hold."""
+    """Yield the fields of a JSON Schema, with `?` for optional ones, and their enum values."""
     schema = _whole(schema, parts)
     for each in (*schema.get("allOf", ()), *schema.get("anyOf", ())):
         yield from _fields(each, parts, place)
@@ -168,13 +167,13 @@ def _fields(schema: Mapping[str, Any], parts: Mapping[str, Any], place: str) -> 
 
 
 def _whole(schema: Mapping[str, Any], parts: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return the schema that a reference names."""
+    """Resolve a schema reference."""
     found: Mapping[str, Any] = parts["schemas"][schema["$ref"].rpartition("/")[2]] if "$ref" in schema else schema
     return found
 
 
 def status(answer: Mapping[str, Any], described: set[str]) -> Iterator[str]:
-    """Yield the fields in an answer to GET /v1/status that its description leaves open, but for those of `engine`."""
+    """Yield the fields of GET /v1/status that its schema leaves open, except those of `engine`."""
     known = {line.rpartition(" ")[0].rstrip("?") for line in described}
     fields = _names({**answer, "engine": None}, "GET /v1/status answers ")
     yield from (field for field in fields if field not in known)
@@ -196,7 +195,7 @@ def metrics(scraped: str) -> Iterator[str]:
 
 
 def protocols() -> Iterator[str]:
-    """Yield what clients of Serf's RPC and of Redis may ask."""
+    """Yield the commands of Serf's RPC and of the Redis protocol."""
     yield from (f"rpc {name}" for name in RPC_COMMANDS)
     yield from (f"redis {name.decode()}" for name in REDIS_COMMANDS)
 
@@ -205,7 +204,7 @@ def protocols() -> Iterator[str]:
 
 
 def python(page: str) -> Iterator[str]:
-    """Yield what programs import, with parameters, and with those members of classes that the page shows."""
+    """Yield the importable names with their parameters, and the documented members of classes."""
     loaded_later = re.findall(r"import (\w+) as \1$", inspect.getsource(onevalue), re.MULTILINE)
     errors = [name for name in client.__all__ if name.endswith("Error")]
     modules = {
@@ -242,7 +241,7 @@ def _members(name: str, kind: type, page: str) -> Iterator[str]:
 
 
 def _parameters(name: str, function: Any) -> Iterator[str]:
-    """Yield the parameters, with their places if they may be given without a name."""
+    """Yield the parameters, with the position of those that can be positional."""
     given = [each for each in inspect.signature(function).parameters.values() if each.name != "self"]
     for place, each in enumerate(given, 1):
         default = "" if each.default is each.empty else f" = {each.default!r}"

@@ -12,18 +12,12 @@ from tests.support.web_node import WebNode
 
 
 class Terminal(io.StringIO):
-    """An output that is a terminal."""
-
     def isatty(self) -> bool:
         return True
 
 
 class PromptTestCase(CommandTestCase):
-    """A node whose value is an object, and somebody who may write at the same time.
-
-    Attributes:
-        rival: called once, just before the next write of the command reaches the node.
-    """
+    """A node whose value is an object. `rival` is called once, just before the command's next write arrives."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -33,7 +27,6 @@ class PromptTestCase(CommandTestCase):
         self.run_("set", ".on=false", "-m", "INC-412")
 
     def exchange(self, url: str, request: Request, timeout_s: float, ca_file: str | None) -> Outcome:
-        """Let the rival be faster."""
         if request.method != "GET" and self.rival is not None:
             rival, self.rival = self.rival, None
             rival()
@@ -41,9 +34,7 @@ class PromptTestCase(CommandTestCase):
 
     @property
     def value(self) -> Value:
-        """The value of the node."""
         return self.node.store.current.value
 
     def write(self, *assignments: str) -> str:
-        """Write parts of the value, and return the tag."""
         return self.run_("set", *assignments)[1].strip()

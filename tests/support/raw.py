@@ -49,24 +49,21 @@ class Raw(Protocol):
         self._look()
 
     def send(self, data: bytes) -> None:
-        """Send bytes, if the connection is open."""
         if self.closed_at is None and self.transport is not None:
             self.transport.write(data)
 
     def end(self) -> None:
-        """Send nothing more. The other side still gets what was sent."""
+        """Half-close the connection. The peer still receives what was sent."""
         transport: Any = self.transport
         if self.closed_at is None:
             transport.loseWriteConnection()
 
     def abort(self) -> None:
-        """Close the connection at once."""
         transport: Any = self.transport
         transport.abortConnection()
 
     @property
     def life_s(self) -> float:
-        """How long the connection was open, or has been open until now."""
         return (self.closed_at or time.monotonic()) - self.opened_at
 
     async def until(self, check: Callable[["Raw"], bool], within_s: float) -> None:
@@ -80,7 +77,6 @@ class Raw(Protocol):
             await waiter.addTimeout(PATIENCE * within_s, reactor)
 
     async def closed(self, within_s: float) -> None:
-        """Wait until the other side has closed the connection."""
         await self.until(lambda raw: raw.closed_at is not None, within_s)
 
     def _look(self) -> None:
@@ -91,7 +87,6 @@ class Raw(Protocol):
 
 
 async def connect(host: str, port: int = HTTP_PORT, data: bytes = b"") -> Raw:
-    """Open a connection, and send `data` on it."""
     raw: Raw = await connectProtocol(TCP4ClientEndpoint(reactor, host, port, CONNECT_TIME_MAX_S), Raw())
     raw.send(data)
     return raw
@@ -105,7 +100,7 @@ async def exchange(host: str, port: int, data: bytes, within_s: float = 15.0) ->
 
 
 async def send_datagrams(host: str, datagrams: Sequence[bytes], per_s: float = 10_000.0) -> None:
-    """Send datagrams to the gossip port, at most at this rate. The system may lose some."""
+    """Send datagrams to the gossip port at no more than this rate. The kernel may drop some."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
         sender.setblocking(False)
         for start in range(0, len(datagrams), BATCH):
@@ -118,7 +113,7 @@ async def send_datagrams(host: str, datagrams: Sequence[bytes], per_s: float = 1
 
 
 def drawn(strategy: SearchStrategy[T], count: int) -> list[T]:
-    """Return up to `count` examples, the same ones in each run."""
+    """Return up to `count` examples, the same in every run."""
     examples: list[T] = []
 
     @seed(1)
@@ -138,7 +133,7 @@ def drawn(strategy: SearchStrategy[T], count: int) -> list[T]:
 
 
 def mutated(data: bytes, rng: random.Random) -> bytes:
-    """Return the bytes with a few of them changed, missing, repeated or cut off."""
+    """Return the bytes with a few changed, dropped, repeated or truncated."""
     result = bytearray(data)
     for _ in range(rng.randint(1, 3)):
         at = rng.randrange(len(result) + 1)
@@ -160,12 +155,11 @@ def mutated(data: bytes, rng: random.Random) -> bytes:
 
 
 def processor_s(pid: int) -> float:
-    """Return the processor time that a process has used. Unlike the time of day it does not depend on other work."""
+    """Return the CPU time of a process, which unlike wall time does not depend on load."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
 def resident_mb(pid: int) -> float:
-    """Return the memory of a process that is really there, in MB."""
     pages = int(Path(f"/proc/{pid}/statm").read_text().split()[1])
     return pages * resource.getpagesize() / 1e6

@@ -37,12 +37,10 @@ class Client(StalledWire):
         """See ITCPTransport."""
 
     def abortConnection(self) -> None:
-        """Close the connection at once."""
         self.disconnected = True
         super().abortConnection()
 
     def lose(self) -> None:
-        """End the connection."""
         if not self.lost:
             self.lost = True
             self.connection.connectionLost()
@@ -53,12 +51,10 @@ class Client(StalledWire):
         return self.drain()
 
     def ask(self, *words: str | bytes) -> bytes:
-        """Send a request as clients do, and return what the node has written."""
         return self.send(request(*words))
 
 
 def request(*words: str | bytes) -> bytes:
-    """Return a request as clients send it."""
     encoded = [word.encode() if isinstance(word, str) else word for word in words]
     return b"*%d\r\n" % len(encoded) + b"".join(b"$%d\r\n%b\r\n" % (len(text), text) for text in encoded)
 
@@ -66,7 +62,6 @@ def request(*words: str | bytes) -> bytes:
 def make_service(
     reactor: TurnReactor, node: WebNode, tokens: Callable[[], Tokens | None] = lambda: None, connections_max: int = 20
 ) -> RedisService:
-    """Return the Redis protocol of a node, which listens."""
     database = Database(
         store=node.store,
         writer=node.context.writer,
@@ -81,7 +76,6 @@ def make_service(
 
 
 def connect(service: RedisService, host: str = "127.0.0.1") -> Client | None:
-    """Return a new client from this host, or None if the node refuses it."""
     client = Client(service.reactor, host)
     connection = service.buildProtocol(client.peer)
     if connection is None:
@@ -92,21 +86,17 @@ def connect(service: RedisService, host: str = "127.0.0.1") -> Client | None:
 
 
 class RedisTestCase(SynchronousTestCase):
-    """A node with the value 42."""
-
     tokens: Tokens | None = None
 
     def setUp(self) -> None:
         self.make()
 
     def make(self, journal: Journal | None = None) -> None:
-        """Make the node, with this journal."""
         self.reactor = TurnReactor()
         self.node = WebNode(journal, clock=self.reactor)
         self.service = make_service(self.reactor, self.node, lambda: self.tokens)
 
     def client(self, *, resp3: bool = False) -> Client:
-        """Return a new client. With `resp3` it has chosen version 3."""
         client = connect(self.service)
         assert client is not None
         if resp3:

@@ -23,25 +23,22 @@ TURNS_MAX = 10_000
 
 
 def state(generation: int, value: Value = 0) -> State:
-    """Return a state without origin and time."""
     return State(Generation(generation), value)
 
 
 def member(
     name: str, http: str | None = "http:8080", status: Status = Status.ALIVE, address: str = "10.0.0.1"
 ) -> Member:
-    """Return a member with this tag `http`, or with none."""
     tags: Mapping[str, str] = {} if http is None else {"http": http}
     return Member(name, address, 7946, status, suspect=False, tags=tags)
 
 
 def members(count: int) -> list[Member]:
-    """Return members that are OneValue nodes, sorted by name."""
     return [member(f"m{number:05}") for number in range(count)]
 
 
 class Node:
-    """Store and replication core of one node, at the time `now`."""
+    """The store and replication core of one node, at the time `now`."""
 
     def __init__(
         self,
@@ -74,35 +71,32 @@ class Node:
     # The world
 
     def start(self, *, has_peers: bool = True) -> None:
-        """Start the node, which sees only itself."""
         self.replicator.start(self.now, has_peers=has_peers)
         self.meet()
 
     def meet(self, *others: Member) -> None:
-        """Replace the other members."""
         everybody = sorted([*others, member(self.replicator.name)], key=lambda one: one.name)
         self.replicator.members_changed(everybody, self.now)
         self.turn()
 
     def write(self, value: Value) -> None:
-        """Write a value, which is durable at once."""
+        """Write a value, which is durable immediately."""
         above = Generation(self.store.current.generation + 1)
         written = State(above, value, self.replicator.name, time=self.now)
         self.store.merge(apply_write(self.store.current, written, self.store.writer), Source.SET)
 
     def answer(self, name: str, held: State | None, *, learning: bool = False) -> None:
-        """Answer for a member that was asked. With None it answers as the original program does."""
+        """Respond for a member. With None, respond as the original program does."""
         said = None if held is None else SyncMessage(name, learning, held)
         self.replicator.answered(self.under_way.pop(name), said, self.now)
         self.turn()
 
     def fail(self, name: str) -> None:
-        """Let the exchange with this member fail."""
         self.replicator.failed(self.under_way.pop(name), self.now)
         self.turn()
 
     def round(self) -> list[str]:
-        """Make a round of anti-entropy, and return the members that it asks."""
+        """Run a round of anti-entropy, and return the members that it contacts."""
         before = len(self.asked)
         self.replicator.round(self.now)
         self.turn()
@@ -111,7 +105,7 @@ class Node:
     # The shell
 
     def turn(self) -> None:
-        """Make one turn of the shell: pull all outputs, and check that the next deadline is later than now."""
+        """Run one turn of the shell: pull all outputs, and check that the next deadline is in the future."""
         wakes = self.wakes
         expected = wakes > self._wakes_seen or (self._deadline is not None and self._deadline <= self.now)
         pulled = len(self.asked) + len(self.raised)
@@ -132,7 +126,6 @@ class Node:
         self._wakes_seen, self._deadline = wakes, deadline
 
     def run(self, seconds: float) -> None:
-        """Let time pass, with a turn at each deadline."""
         end = self.now + seconds
         for _ in range(TURNS_MAX):
             deadline = self.replicator.next_deadline()

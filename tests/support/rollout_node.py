@@ -18,21 +18,17 @@ NODES = ("n1", "n2", "n3", "n4")
 
 
 class RolloutTestCase(SynchronousTestCase):
-    """A node n1 whose value can be rolled out."""
-
     def setUp(self) -> None:
         self.node = WebNode(state=State(Generation(5), dict(OLD), "n2", 12.5)).start_features()
         nodes = [make_member(name, http="http:8080") for name in NODES]
         self.node.membership.set_members(make_member("agent"), make_member("new", http="http:8080", ov="0.2.0"), *nodes)
 
     def send(self, method: str, path: str, document: Mapping[str, Any] | None = None, **headers: str) -> Response:
-        """Send a request with a JSON body."""
         body = b"" if document is None else json.dumps(document).encode()
         named = {name.replace("_", "-"): value for name, value in headers.items()}
         return self.node.request(method, path, body, {"Content-Type": "application/json", **named})
 
     def begin(self, *hosts: str, **headers: str) -> Response:
-        """Begin a stage on these hosts."""
         return self.send("PUT", "/v1/rollout", {"on": hosts, "next": NEXT}, **headers)
 
     def report(self, value: object, *, ok: bool, reason: str = "") -> Response:
@@ -42,5 +38,4 @@ class RolloutTestCase(SynchronousTestCase):
 
     @property
     def value(self) -> Any:
-        """The whole value."""
         return self.node.store.current.whole

@@ -47,44 +47,38 @@ class Client:
 
     @property
     def is_closed(self) -> bool:
-        """Whether the node has closed the connection."""
         return bool(self.transport.disconnecting)
 
     @property
     def is_cut_off(self) -> bool:
-        """Whether the node has closed the connection at once."""
+        """Whether the node has aborted the connection."""
         return bool(self.transport.disconnected)
 
     def send(self, data: bytes) -> list[Any]:
-        """Send bytes, and return the objects that come back in the next turns."""
+        """Send bytes, and return the objects received in the next turns."""
         self.protocol.dataReceived(data)
         return self.more()
 
     def ask(self, command: str, seq: int, body: object | None = None) -> list[Any]:
-        """Send a request, and return what comes back in the next turns, without a header that reports success."""
+        """Send a request, and return the response without its success header."""
         found = self.send(encode_request(command, seq, body))
         return found[1:] if found[:1] == [{"Error": "", "Seq": seq}] else found
 
     def more(self) -> list[Any]:
-        """Return the objects that come in the next turns."""
         self._bench.turn()
         self._unpacker.feed(self.transport.value())
         self.transport.clear()
         return list(self._unpacker)
 
     def greet(self) -> "Client":
-        """Do the handshake."""
         assert self.send(encode_request("handshake", 0, rpc.Handshake())) == [{"Error": "", "Seq": 0}]
         return self
 
     def lose(self) -> None:
-        """End the connection."""
         self.protocol.connectionLost(Failure(ConnectionError()))
 
 
 class RpcTestCase(SynchronousTestCase):
-    """A running node, n1 at 10.0.0.1, with its RPC."""
-
     key = ""
     keys: tuple[bytes, ...] = ()
 
@@ -128,15 +122,13 @@ class RpcTestCase(SynchronousTestCase):
         self.addCleanup(self.rpc.stopService)
 
     def leave(self) -> None:
-        """Count, in place of ending the process."""
+        """Count the call instead of exiting."""
         self.leaves += 1
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
-        """Return the sections of `stats`, as `tap` does."""
         return sections(self.gossip.serf_side, encrypted=bool(self.keys), version="1")
 
     def client(self) -> Client:
-        """Return a client that has done its handshake."""
         return Client(self).greet()
 
     def turn(self) -> None:
@@ -155,17 +147,15 @@ class RpcTestCase(SynchronousTestCase):
         return [data for data, address in written if address != OWN]
 
     def receive(self, data: bytes, source: Address = OTHER) -> None:
-        """Receive a packet."""
         self.reactor.udp_ports[0].protocol.datagramReceived(data, source)
 
     def hear_of(self, name: str, last: int = 2, **tags: str) -> None:
-        """Receive the news that a member is alive at 10.0.0.`last`."""
+        """Deliver an alive message for a member at 10.0.0.`last`."""
         meta = encode_tags(tags)
         alive = Alive(Incarnation(1), name, bytes([10, 0, 0, last]), OTHER[1], meta, VSN)
         self.receive(self.envelope.seal_packet(encode_message(alive)))
 
     def wait(self, seconds: float) -> None:
-        """Let time pass."""
         for _ in range(int(seconds * 10)):
             self.reactor.advance(0.1)
             self.deliver()

@@ -14,14 +14,13 @@ LONGEST_S = {"wait": WAIT_MAX_S, "timeout": ACK_TIMEOUT_MAX_S, "timeout_s": QUER
 
 @schemathesis.hook
 def before_load_schema(_context: schemathesis.HookContext, raw_schema: dict[str, Any]) -> None:
-    """Delete the endless routes from the description."""
     for path in ENDLESS:
         del raw_schema["paths"][path]
 
 
 @schemathesis.hook
 def before_call(_context: schemathesis.HookContext, case: schemathesis.Case[Any], _keywords: dict[str, Any]) -> None:
-    """Shorten each time that the node would accept. A time that it would refuse stays."""
+    """Shorten valid durations. Invalid ones stay, so that the node still refuses them."""
     for asked in (case.query, case.body):
         if isinstance(asked, dict):
             for name, longest in LONGEST_S.items():
@@ -36,7 +35,7 @@ def before_call(_context: schemathesis.HookContext, case: schemathesis.Case[Any]
 
 
 def _seconds(given: object, longest: float) -> bool:
-    """Return whether this is a time that the node would accept, as a number or as text."""
+    """Return whether this number or string is a valid duration."""
     if isinstance(given, bool) or not isinstance(given, int | float | str):
         return False
     try:

@@ -37,14 +37,11 @@ def state_json(generation: int, value: Value, time: float = 12.5) -> dict[str, A
 
 
 def event(generation: int, value: Value) -> bytes:
-    """Return a state as an event of a stream."""
     body = state_json(generation, value)
     return f"id: {body['tag']}\ndata: {json.dumps(body)}\n\n".encode()
 
 
 class Peer(StringTransport):
-    """A server's end of one connection."""
-
     def __init__(self, client: Protocol) -> None:
         super().__init__(lenient=True)
         self.client = client
@@ -53,34 +50,30 @@ class Peer(StringTransport):
 
     @property
     def request(self) -> bytes:
-        """What the client has sent."""
         data: bytes = self.value()
         return data
 
     @property
     def closed(self) -> bool:
-        """Whether the client has closed the connection."""
         return self.disconnecting or self.disconnected
 
     def answer(self, status: int, obj: object, **headers: str) -> None:
-        """Send this JSON as the whole answer, and close the connection."""
+        """Send this JSON as the complete response, and close the connection."""
         body = json.dumps(obj).encode()
         lines = {"Content-Length": str(len(body)), **headers}
         self.send(f"HTTP/1.1 {status} X\r\n" + "".join(f"{k}: {v}\r\n" for k, v in lines.items()) + "\r\n", body)
         self.lose()
 
     def stream(self, *pieces: bytes) -> None:
-        """Send the head of an answer without end, and these bytes of it."""
+        """Send the headers and the first bytes of a streaming response."""
         self.send("HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n", *pieces)
 
     def send(self, head: str, *pieces: bytes) -> None:
-        """Send a head and further bytes."""
         for piece in (head.encode(), *pieces):
             if piece:
                 self.client.dataReceived(piece)
 
     def lose(self) -> None:
-        """End the connection."""
         if not self.lost:
             self.lost = True
             self.client.connectionLost(Failure(ConnectionLost()))
@@ -90,7 +83,6 @@ class Loopback:
     """Resolves every name at once. The MemoryReactor of older releases of Twisted would use a thread."""
 
     def resolveHostName(self, receiver: IResolutionReceiver, _host: str, portNumber: int = 0, **_: object) -> None:
-        """See IHostnameResolver."""
         receiver.addressResolved(IPv4Address("TCP", "127.0.0.1", portNumber))
         receiver.resolutionComplete()
 
@@ -106,11 +98,10 @@ class Net(MemoryReactorClock):
 
     @property
     def attempts(self) -> list[int]:
-        """The port of each connection that was asked for. All hosts are the same here."""
+        """The port of each connection attempt. Host names are ignored."""
         return [port for _, port, *_ in self.tcpClients]
 
     def accept(self) -> Peer:
-        """Accept the next connection."""
         self.advance(0)
         _, _, factory, _, _ = self.tcpClients[self.taken]
         self.taken += 1
@@ -119,7 +110,6 @@ class Net(MemoryReactorClock):
         return peer
 
     def refuse(self, error: Exception | None = None) -> None:
-        """Refuse the next connection."""
         self.advance(0)
         factory = self.tcpClients[self.taken][2]
         self.taken += 1
@@ -132,7 +122,6 @@ TIME_MAX_S = 30.0
 
 
 def answer(status: int, obj: object) -> bytes:
-    """Return a whole answer in JSON."""
     body = json.dumps(obj).encode()
     return f"HTTP/1.1 {status} X\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n".encode() + body
 
@@ -162,11 +151,9 @@ class ScriptedNode:
 
     @property
     def url(self) -> str:
-        """The address for clients."""
         return f"http{'' if self.tls is None else 's'}://127.0.0.1:{self.port}"
 
     def serve(self, listener: socket.socket) -> None:
-        """Serve clients until the listener is closed."""
         with suppress(OSError):
             while True:
                 connection, _ = listener.accept()
@@ -175,7 +162,6 @@ class ScriptedNode:
                 threading.Thread(target=self._answer, args=[connection], daemon=True).start()
 
     def close(self) -> None:
-        """End all connections."""
         for connection in self._open:
             with suppress(OSError):
                 connection.shutdown(socket.SHUT_RDWR)
@@ -196,7 +182,6 @@ class ScriptedNode:
 
 @contextmanager
 def scripted_node(script: Script, tls: ssl.SSLContext | None = None) -> Generator[ScriptedNode, None, None]:
-    """Run a server meanwhile."""
     node = ScriptedNode(script, tls)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         node.port = listener.getsockname()[1]
@@ -229,7 +214,7 @@ def _read_request(connection: socket.socket) -> bytes:
 
 
 def certified(folder: Path) -> tuple[ssl.SSLContext, Path]:
-    """Return the TLS of a server on 127.0.0.1, and the file of the certificate that clients must trust."""
+    """Return a TLS context for a server on 127.0.0.1, and the certificate file that clients must trust."""
     authority = Authority.new(folder)
     pair = authority.pair("scripted", "127.0.0.1")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -52,7 +52,6 @@ class SecuredNode(WebNode):
         return self.request(*route.split(), text, {"Authorization": f"Bearer {token}"} if token else {})
 
     def create(self, name, **fields):
-        """Create a token, and return it."""
         response = self.call(ADMIN, "POST /v1/tokens", {"name": name, **fields})
         assert response.status == 200, response.body
         return response.json["token"]

@@ -20,7 +20,6 @@ AS_ADMIN = {"Authorization": f"Bearer {ADMIN}"}
 
 
 def token_file(sandbox: Sandbox, *lines: str) -> Path:
-    """Write a file for `--token-file`."""
     path = sandbox.folder / "tokens"
     path.write_text("".join(f"{line}\n" for line in lines))
     path.chmod(0o600)
@@ -34,11 +33,9 @@ class TlsNode(Node):
 
     @property
     def url(self) -> str:
-        """Of its HTTP service."""
         return f"https://{self.host}:8443"
 
     async def call(self, method: str, path: str, **keywords: Any) -> Answer:
-        """One HTTP request, by a client that trusts the authority."""
         root = Certificate.loadPEM(self.authority.file.read_bytes())
         pool = HTTPConnectionPool(reactor, persistent=False)
         agent = Agent(reactor, BrowserLikePolicyForHTTPS(root), connectTimeout=5 * PATIENCE, pool=pool)
@@ -60,12 +57,10 @@ def tls_node(
 
 
 def new_key() -> str:
-    """As `serf keygen` prints it."""
     return base64.b64encode(os.urandom(32)).decode()
 
 
 def key_file(sandbox: Sandbox, *keys: str, mode: int = 0o600) -> str:
-    """Write a file for `--key-file`."""
     path = sandbox.folder / "keys"
     path.write_text("".join(f"{key}\n" for key in keys))
     path.chmod(mode)
@@ -73,7 +68,6 @@ def key_file(sandbox: Sandbox, *keys: str, mode: int = 0o600) -> str:
 
 
 async def secured(sandbox: Sandbox, tokens: str) -> Node:
-    """Start a node with this token file."""
     file = sandbox.folder / "tokens"
     file.touch(mode=0o600)
     file.write_text(tokens, encoding="ascii")
@@ -83,5 +77,4 @@ async def secured(sandbox: Sandbox, tokens: str) -> Node:
 
 
 async def issue(node: Node, name: str, **scopes: list[str]) -> str:
-    """Create a scoped token."""
     return str((await node.call("POST", "/v1/tokens", json={"name": name, **scopes}, headers=AS_ADMIN)).json()["token"])

@@ -24,7 +24,6 @@ _Event = TypeVar("_Event", bound=SerfEvent)
 
 
 def time_of(number: int) -> LamportTime:
-    """Return a number as a Lamport time."""
     return LamportTime(number)
 
 
@@ -41,7 +40,6 @@ def make_serf(  # noqa: PLR0913  # one per setting of a Serf
     envelope: Envelope | None = None,
     lost: Sequence[SerfMember] = (),
 ) -> Serf:
-    """Return a Serf at 10.0.0.`index` that is not started."""
     return Serf(
         name=name or f"n{index}",
         addr=bytes([10, 0, 0, index]),
@@ -58,7 +56,6 @@ def make_serf(  # noqa: PLR0913  # one per setting of a Serf
 
 
 def member(serf: Serf, name: str) -> SerfMember | None:
-    """Return what a Serf knows of a member."""
     return next((each for each in serf.members() if each.name == name), None)
 
 
@@ -70,14 +67,12 @@ def receive_alive(serf: Serf, name: str, index: int, now: float = 0.0, *, incarn
 
 
 def deliver(serf: Serf, message: SerfMessage | bytes, now: float = 0.0) -> bytes:
-    """Send a Serf message to a Serf by gossip, and return its bytes."""
     raw = message if isinstance(message, bytes) else encode_serf(message)
     serf.receive_datagram(encode_packet([encode_message(User(raw))], compress=False, crc=False), UNKNOWN_ADDRESS, now)
     return raw
 
 
 def emitted(serf: Serf) -> list[SerfEvent]:
-    """Return all events that the Serf has now."""
     found: list[SerfEvent] = []
     while (event := serf.next_event()) is not None:
         found.append(event)
@@ -108,7 +103,6 @@ class SerfNet(Net):
 
     @property
     def names(self) -> list[str]:
-        """The names of all nodes."""
         return list(self.serfs)
 
     def begin(
@@ -118,7 +112,7 @@ class SerfNet(Net):
         envelope: Envelope | None = None,
         lost: Sequence[SerfMember] = (),
     ) -> None:
-        """Start the node of this number alone. It remembers nothing but these clocks and lost members."""
+        """Start this node alone, with only these clocks and lost members restored."""
         serf = make_serf(
             index,
             seed=self._seed,
@@ -133,17 +127,14 @@ class SerfNet(Net):
         self.add(serf.name, serf, (f"10.0.0.{index}", PORT), envelope)
 
     def join(self, name: str, other: str) -> None:
-        """Let a node begin to join another."""
         self.call(name, lambda _, now: self.serfs[name].join(self.nodes[other].address, now))
 
     def join_all(self) -> None:
-        """Let all nodes join the first, until they know each other."""
         for name in self.names[1:]:
             self.join(name, "n1")
         assert self.run_until(lambda: self.all_see(Status.ALIVE, self.names), 40.0), "all find each other"
 
     def move(self, name: str, address: Address) -> None:
-        """Move a node to another address, and notify it."""
         self.readdress(name, address)
         self.announce_address(name, address)
 
@@ -152,29 +143,24 @@ class SerfNet(Net):
         self.call(name, lambda _, now: self.serfs[name].move(address, {"http": "http:8080"}, now))
 
     def all_list(self, name: str, address: Address) -> bool:
-        """Return whether every node that is up lists a member as alive at this address."""
         seen = [member(self.serfs[node.name], name) for node in self.nodes.values() if node.up]
         return all(m is not None and (m.status, m.gossip_address) == (Status.ALIVE, address) for m in seen)
 
     def status(self, at: str, name: str) -> Status | None:
-        """Return the status of a member, as the node `at` sees it."""
         known = member(self.serfs[at], name)
         return None if known is None else known.status
 
     def all_see(self, status: Status, names: Sequence[str]) -> bool:
-        """Return whether every node that is up sees all these members in this status."""
         return all(self.status(node.name, name) is status for node in self.nodes.values() if node.up for name in names)
 
     def emitted(self, at: str, kind: type[_Event]) -> list[_Event]:
-        """Return all events of one kind that a node has emitted."""
         return [event for event in self.nodes[at].events if isinstance(event, kind)]
 
     def clear_events(self) -> None:
-        """Forget the events of all nodes."""
         for node in self.nodes.values():
             node.events.clear()
 
 
 def quick(settings: SwimSettings = LAN) -> SwimSettings:
-    """Return settings under which dead members are soon forgotten."""
+    """Return settings that reap dead members quickly."""
     return replace(settings, gossip_to_the_dead_s=5.0)

@@ -25,21 +25,18 @@ def envelope(*keys: bytes, label: bytes = b"", incoming: bool = True, outgoing: 
 
 
 class Answer:
-    """A response as treq returns it."""
-
     def __init__(self, response: Response) -> None:
         self.code = response.status
         self.headers = Headers({name: [value] for name, value in response.headers.items()})
         self._body = response.body
 
     def deliverBody(self, protocol: Protocol) -> None:
-        """See IResponse."""
         protocol.dataReceived(self._body)
         protocol.connectionLost(Failure(ResponseDone()))
 
 
 class Between:
-    """The connection. `on_request` and `on_answer` change the messages, and all messages are kept."""
+    """A connection that records all messages. `on_request` and `on_answer` may tamper with them."""
 
     def __init__(self, node: WebNode) -> None:
         self.node = node
@@ -49,7 +46,6 @@ class Between:
         self.answers: list[Response] = []
 
     def post(self, url: Any, *, data: bytes = b"", headers: Headers | None = None, **_: Any) -> "Deferred[Any]":
-        """See treq."""
         lines = {name.decode(): values[0].decode() for name, values in (headers or Headers()).getAllRawHeaders()}
         self.requests.append(("/" + "/".join(url.path), data, lines))
         path, body, lines = self.on_request(self.requests[-1])

@@ -20,7 +20,6 @@ class Bug:
     def answer(
         self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call
     ) -> tuple[Vote, VoterReply]:
-        """Answer as a voter should."""
         return register.handle_call(vote, me, names, held, era, call)
 
 
@@ -181,7 +180,7 @@ class WritesAgain(Bug):
 
 class _Unkept(Node):
     def withdraw(self, operation: Operation) -> None:
-        """Forget to."""
+        """Do nothing, which is the bug."""
 
 
 class WritesWhatWasWithdrawn(Bug):

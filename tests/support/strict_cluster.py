@@ -32,15 +32,12 @@ class StrictCluster(SynchronousTestCase):
         self.run_for(8)
 
     def start(self, host: Host) -> None:
-        """Start the node of a host."""
         self.cluster.start(host, [each.address for each in self.cluster.hosts])
 
     def run_for(self, seconds: float) -> None:
-        """Let time pass."""
         self.cluster.clock.run_until(self.cluster.clock.now + seconds)
 
     def write(self, index: int, value: Value, base: State | None = None) -> Deferred[Any]:
-        """Let a client write at a node."""
         node = self.cluster.hosts[index].node
         assert node is not None
         written: Deferred[Any] = Deferred()
@@ -49,13 +46,11 @@ class StrictCluster(SynchronousTestCase):
         return written
 
     def current(self, index: int) -> State:
-        """Return the state of a node."""
         node = self.cluster.hosts[index].node
         assert node is not None
         return node.current
 
     def decider(self, index: int) -> Decider:
-        """Return the decider of a node."""
         node = self.cluster.hosts[index].node
         assert node is not None
         decider = node.parts.writer.voters
@@ -63,7 +58,7 @@ class StrictCluster(SynchronousTestCase):
         return decider
 
     def why_not(self, index: int) -> str:
-        """Return why a node takes no writes; "" if it does."""
+        """Return why a node refuses writes, or an empty string."""
         node = self.cluster.hosts[index].node
         assert node is not None
         return node.parts.writer.not_ready or ""

@@ -67,11 +67,9 @@ class Node:
 
     @property
     def me(self) -> Voter:
-        """Its name, and the id of its disk."""
         return Voter(self.name, f"{self.name} {self.disks}")
 
     def start(self) -> None:
-        """Start with what is on the disk."""
         self.operations: list[Operation] = []
         self.round: Round | None = None
         self.asked: Asked | None = None
@@ -82,7 +80,7 @@ class Node:
         self.proposer = make(self.me, self.game.names, self.vote.era, self.game.new_id, self.vote.promised)
 
     def receive(self, era: int, call: Call) -> VoterReply:
-        """Answer a call. The vote is on the disk by then."""
+        """Handle a call. The vote is on disk before the response."""
         before = self.vote.era.number
         self.vote, answer = self.game.answer(self.vote, self.me, self.game.names, self.store, era, call)
         if self.vote.era.number > before:
@@ -90,7 +88,6 @@ class Node:
         return answer
 
     def withdraw(self, operation: Operation) -> None:
-        """Keep a write out of later proposals."""
         operation.withdrawn = True
 
     def enter(self, era: Epoch) -> None:
@@ -100,7 +97,7 @@ class Node:
             self.entered()
 
     def entered(self) -> None:
-        """Drop what belongs to the era before."""
+        """Drop the state of the previous epoch."""
         assert self.vote.era.base is not None
         self.store = max(self.store, self.vote.era.base)
         self.round = self.asked = None
@@ -141,14 +138,13 @@ class Game:
         self._ids = 0
 
     def new_id(self) -> str:
-        """Return an id."""
         self._ids += 1
         return str(self._ids)
 
     # The schedule -----------------------------------------------------------------------------------------------------
 
     def play(self, steps: int = 400) -> int:
-        """Play a random schedule. Return how many operations have ended. Raise Violation if a promise is broken."""
+        """Play a random schedule, and return the number of completed operations. Raise Violation on an anomaly."""
         if self.rng.random() < 0.8:  # else the strict era begins among faults
             self._ask()
             self.settle()
@@ -160,7 +156,7 @@ class Game:
         return self.ended
 
     def settle(self) -> int:
-        """Let all operations end, without faults. Return how many have ended. Raise Violation if one does not."""
+        """Complete all operations without faults, and return their number. Raise Violation if one hangs."""
         for _ in range(4000):
             if self.messages:
                 self._deliver()
@@ -174,7 +170,6 @@ class Game:
         raise Violation("operations do not end")
 
     def _ask(self) -> None:
-        """A client asks any voter."""
         node = self.rng.choice(self.nodes)
         reads = self.rng.random() < 0.3
         condition = Condition.of(node.store.tag) if self.rng.random() < 0.4 else None
@@ -196,7 +191,7 @@ class Game:
             self._on_reply(message.asked.voter, message.to, message.answer)
 
     def _on_reply(self, node: Node, other: Node, answer: VoterReply) -> None:
-        """Bring the side up that is in an older era."""
+        """Bring the side with the older epoch up to date."""
         received, known = answer.vote.era, node.vote.era
         if received.number > known.number:
             node.enter(received)
@@ -212,7 +207,6 @@ class Game:
             self.messages.append(self.rng.choice(self.messages))
 
     def _give_up(self) -> None:
-        """A voter waits no longer for answers."""
         waiting = [node for node in self.nodes if node.asked is not None]
         if waiting:
             self._answered(self.rng.choice(waiting))
@@ -230,7 +224,7 @@ class Game:
         self.rng.choice(self.nodes).start()
 
     def _wipe(self) -> None:
-        """A voter loses its disk, if a majority of the voters of each era that may still count keeps theirs."""
+        """Wipe a voter's disk, provided that a majority of every epoch that may still count keeps theirs."""
         node = self.rng.choice(self.nodes)
         current = [each.me for each in self.nodes if each is not node]
         eras = [each.vote.era for each in self.nodes]
@@ -246,7 +240,7 @@ class Game:
     # Voters -----------------------------------------------------------------------------------------------------------
 
     def _go_on(self, node: Node, *, begins: bool) -> None:
-        """Begin a round, or end a question that is answered."""
+        """Start a round, or complete one that has enough responses."""
         if node.asked is not None:
             needed, yes = node.asked.question.needed, sum(answer.yes for answer in node.asked.answers.values())
             left = len(self.names) - len(node.asked.answers)
@@ -308,7 +302,7 @@ class Game:
         self.acknowledged_generation = max(self.acknowledged_generation, generation)
 
     def _keep(self, state: State) -> None:
-        """Check that a generation has one value, and a value one generation; and that no refused write is there."""
+        """Check that generations and values map one to one, and that no refused write was applied."""
         if not state.is_strict:
             return
         if self.written.setdefault(state.generation, state.value) != state.value:

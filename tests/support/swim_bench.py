@@ -11,17 +11,15 @@ UNKNOWN_ADDRESS: Address = ("192.0.2.9", 4000)
 
 
 def addr_of(name: str) -> bytes:
-    """Return the address of a peer of one letter: that of b is 10.0.0.2."""
+    """Return the address of a one-character peer: b is 10.0.0.2."""
     return bytes([10, 0, 0, ord(name) - ord("a") + 1])
 
 
 def address_of(name: str) -> Address:
-    """Return the same address as sockets want it."""
     return (f"10.0.0.{ord(name) - ord('a') + 1}", PORT)
 
 
 def alive(name: str, incarnation: int = 1, *, meta: bytes = b"", addr: bytes | None = None, vsn: bytes = VSN) -> Alive:
-    """Return an alive message about a peer."""
     return Alive(Incarnation(incarnation), name, addr_of(name) if addr is None else addr, PORT, meta, vsn)
 
 
@@ -41,14 +39,12 @@ class Bench:
         self.sent()
 
     def deliver(self, *messages: PacketMessage, source: Address = UNKNOWN_ADDRESS) -> None:
-        """Receive one packet with these messages."""
         if messages:
             data = encode_packet([encode_message(message) for message in messages], compress=False, crc=False)
             self.swim.receive_datagram(data, source, self.now)
         self._drain()
 
     def wait(self, seconds: float) -> None:
-        """Let time pass, with every timer on time."""
         end = self.now + seconds
         while (deadline := self.swim.next_deadline()) is not None and deadline <= end:
             self.now = max(self.now, deadline)
@@ -57,7 +53,7 @@ class Bench:
         self.now = end
 
     def wait_for(self, kind: type, seconds: float = 3.0) -> tuple[PacketMessage, Address]:
-        """Return the next message of this kind that the Swim sends, with its destination. Forget those before it."""
+        """Return the next sent message of this kind with its destination, discarding earlier ones."""
         end = self.now + seconds
         while (deadline := self.swim.next_deadline()) is not None and deadline <= end:
             self.now = max(self.now, deadline)

@@ -24,8 +24,6 @@ IP_AND_UDP_HEADERS = 28
 
 
 class Engine(Protocol):
-    """A node of the network: Swim, or Serf on top of it."""
-
     def start(self, now: float) -> None: ...
     def receive_datagram(self, data: bytes, source: Address, now: float) -> None: ...
     def receive_stream(self, message: StreamMessage, now: float) -> Outgoing | None: ...
@@ -53,7 +51,7 @@ class Node:
         self.bytes_sent = 0
 
     def read(self, data: Outgoing, *, is_request: bool) -> StreamMessage | None:
-        """Return the message on a stream; None if the node refuses it."""
+        """Return the message on a stream, or None if the node refuses it."""
         try:
             message = StreamDecoder(self.envelope, is_request=is_request).feed(data.encode())
         except RemoteProtocolError:
@@ -77,7 +75,6 @@ class Net:
         self._count = 0
 
     def add(self, name: str, engine: Engine, address: Address, envelope: Envelope | None = None) -> Node:
-        """Start an engine as a node of the network."""
         node = Node(name, engine, address, envelope or Envelope())
         self.nodes[name] = self._by_address[address] = node
         engine.start(self.now)
@@ -85,11 +82,10 @@ class Net:
         return node
 
     def crash(self, name: str) -> None:
-        """Take a node off the network without a word."""
         self.nodes[name].up = False
 
     def readdress(self, name: str, address: Address) -> None:
-        """Give a node another address, of which it does not know yet."""
+        """Change a node's address without notifying it."""
         node = self.nodes[name]
         del self._by_address[node.address]
         node.address = address
@@ -100,20 +96,18 @@ class Net:
         self.nodes[name].paused_until = self.now + seconds
 
     def cut(self, left: list[str], right: list[str]) -> None:
-        """Let nothing pass between the two sides, in either direction."""
+        """Partition the two sides in both directions."""
         self._cut |= {(a, b) for a in left for b in right} | {(b, a) for a in left for b in right}
 
     def heal(self) -> None:
-        """Heal all partitions."""
         self._cut = set()
 
     def call(self, name: str, action: Callable[[Engine, float], object]) -> None:
-        """Call `action(engine, now)` on a node, and send what comes of it."""
+        """Call `action(engine, now)` on a node, and send its output."""
         action(self.nodes[name].engine, self.now)
         self.drain(self.nodes[name])
 
     def drain(self, node: Node) -> None:
-        """Send what the engine has to send, and keep its events."""
         for data, address in node.engine.datagrams_to_send():
             node.packets_sent += 1
             node.bytes_sent += len(data) + IP_AND_UDP_HEADERS
@@ -124,7 +118,6 @@ class Net:
             node.events.append(event)
 
     def run(self, seconds: float) -> None:
-        """Let virtual time pass."""
         end = self.now + seconds
         while (step := self._next_step()) is not None and step[0] <= end:
             at, action = step
@@ -133,7 +126,7 @@ class Net:
         self.now = end
 
     def run_until(self, holds: Callable[[], bool], seconds: float) -> bool:
-        """Let time pass until the condition holds, for `seconds` at most. Return whether it holds."""
+        """Advance time until the condition holds, for at most `seconds`. Return whether it holds."""
         end = self.now + seconds
         while not holds() and self.now < end:
             self.run(min(0.1, end - self.now))
@@ -218,7 +211,6 @@ class Net:
 
 
 def decode_stream(data: bytes | Outgoing | None) -> StreamMessage:
-    """Return the one message in these bytes."""
     assert data is not None, "there is a message"
     message = StreamDecoder().feed(data if isinstance(data, bytes) else data.encode())
     assert message is not None, "a whole message"
@@ -269,7 +261,6 @@ def make_swim(
     port: int = PORT,
     delegate: QuietDelegate | None = None,
 ) -> Swim:
-    """Return a Swim that is not started."""
     return Swim(
         name=name,
         addr=addr,
@@ -295,33 +286,26 @@ class SwimNet(Net):
             self.add(name, swim, (f"10.0.0.{index}", PORT))
 
     def join(self, name: str, other: str) -> None:
-        """Let a node begin to join another."""
         address = self.nodes[other].address
         self.call(name, lambda _, now: self.swims[name].join(address, now))
 
     def join_all(self) -> None:
-        """Let all nodes join the first, until they know each other."""
         for name in self.names[1:]:
             self.join(name, self.names[0])
         assert self.run_until(self.all_alive, 40.0), "all nodes find each other"
 
     def record(self, at: str, name: str) -> MemberRecord | None:
-        """Return what the node `at` knows of a member."""
         return self.swims[at].member(name)
 
     def status(self, at: str, name: str) -> NodeStatus | None:
-        """Return the status of a member, as the node `at` sees it."""
         record = self.record(at, name)
         return None if record is None else record.status
 
     def all_see(self, status: NodeStatus, names: list[str]) -> bool:
-        """Return whether every node that is up sees all these members in this status."""
         return all(self.status(node.name, name) is status for node in self.nodes.values() if node.up for name in names)
 
     def all_alive(self) -> bool:
-        """Return whether every node that is up sees all nodes of the start alive."""
         return self.all_see(NodeStatus.ALIVE, self.names)
 
     def emitted(self, kind: type) -> list[tuple[str, object]]:
-        """Return all events of one kind, each with the name of its node."""
         return [(node.name, event) for node in self.nodes.values() for event in node.events if isinstance(event, kind)]

@@ -58,15 +58,12 @@ class Switchboard:
         self.browser = browser
 
     async def until(self, condition: str, *arguments: object, within_s: float = 5.0) -> None:
-        """Wait until a JavaScript expression is true."""
-
         async def check() -> bool:
             return bool(self.browser.script(f"return {condition}", *arguments))
 
         await eventually(check, within_s, f"{condition} {arguments}", poll_max_s=0.2)
 
     def get(self, selector: str, name: str) -> Any:
-        """Return a DOM property of an element."""
         return self.browser.script("return document.querySelector(arguments[0])[arguments[1]]", selector, name)
 
     async def shows(self, selector: str, text: str = "", within_s: float = 5.0) -> None:
@@ -82,12 +79,9 @@ class Switchboard:
         await eventually(check, within_s, f"{selector} shows {text!r}", poll_max_s=0.2)
 
     async def lacks(self, selector: str) -> None:
-        """Wait until an element is missing or hidden."""
         await self.until("!document.querySelector(arguments[0])?.checkVisibility()", selector)
 
     async def lists(self, *paths: str) -> None:
-        """Wait until the page has exactly these rows."""
-
         async def check() -> bool:
             found = self.browser.script("return [...document.querySelectorAll('.key')].map((e) => e.dataset.path)")
             assert sorted(found) == sorted(paths), found
@@ -96,7 +90,6 @@ class Switchboard:
         await eventually(check, 5, f"the page lists {paths}")
 
     def is_locked(self, selector: str) -> bool:
-        """Return whether a control is disabled or read-only."""
         return bool(self.get(selector, "ariaDisabled") or self.get(selector, "readOnly"))
 
     async def click(self, selector: str) -> None:
@@ -113,12 +106,10 @@ class Switchboard:
             self.browser.driver.execute_cdp_cmd("Input.dispatchTouchEvent", {"type": kind, "touchPoints": points})
 
     def fill(self, selector: str, text: str) -> None:
-        """Replace the text in a field by typing."""
         field = self.browser.driver.find_element(By.CSS_SELECTOR, selector)
         field.send_keys(Keys.CONTROL + "a" + Keys.NULL + (text or Keys.BACKSPACE))
 
     def choose(self, selector: str, label: str) -> None:
-        """Choose an option of a select."""
         Select(self.browser.driver.find_element(By.CSS_SELECTOR, selector)).select_by_visible_text(label)
 
     async def confirm(self, diff: str = "") -> None:
@@ -128,6 +119,5 @@ class Switchboard:
         await self.lacks("#change")
 
     async def sign_in(self, token: str) -> None:
-        """Submit a token in the sign-in form."""
         await self.shows("#gate")
         self.fill("#gate-token", token + Keys.ENTER)

@@ -31,7 +31,6 @@ class TaskCluster:
         self.wait(3)
 
     def start(self, name: str, voters: Sequence[str] = (), **options: Any) -> None:
-        """Start or restart a node."""
         self.kill(name)
         clock = self._clocks[name] = NodeClock(self.clock)
         node = self.nodes[name] = Tasks(
@@ -48,20 +47,16 @@ class TaskCluster:
         node.startService()
 
     def kill(self, name: str) -> None:
-        """Kill a node, if it runs."""
         if self.nodes.pop(name, None) is not None:
             self._clocks[name].is_dead = True
 
     def call(self, name: str, body: bytes, *, once: bool = False) -> Deferred[bytes]:  # noqa: ARG002  # no connections
-        """See strict.voting.Calls."""
         return Deferred.fromCoroutine(self.nodes[name].receive(body)) if name in self.nodes else fail(ConnectError())
 
     def is_present(self, name: str) -> bool:
-        """See strict.voting.Calls."""
         return name in self.nodes
 
     def wait(self, seconds: float) -> None:
-        """Advance virtual time."""
         self.clock.run_until(self.clock.now + seconds)
 
     def result(self, coroutine: Coroutine[Any, Any, T]) -> T:
@@ -76,9 +71,7 @@ class TaskCluster:
         return found
 
     def begin(self, task: str, at: str = "n1", **fields: Any) -> Run | None:
-        """Begin a task."""
         return self.result(self.nodes[at].ask(TaskRequest("begin", task, self.rng.randbytes(6).hex(), **fields)))
 
     def listed(self, at: str) -> list[str]:
-        """Return the names of all tasks."""
         return sorted(self.result(self.nodes[at].all()))

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 @contextmanager
 def as_nobody() -> Iterator[None]:
-    """Run the body as a user without root's rights."""
+    """Run the body as an unprivileged user."""
     root = os.geteuid() == 0
     if root:
         os.seteuid(65534)

@@ -24,26 +24,20 @@ from tests.support.open_journal import ANSWER_TIMEOUT_S, HalfClock, Steps
 
 
 def state(generation: int, value: Value = 0) -> State:
-    """Make a state that a node has learnt."""
     return State(Generation(generation), value)
 
 
 class Folder(TestCase):
-    """A folder for each test, and a path in it."""
-
     def setUp(self) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
         self.addCleanup(shutil.rmtree, self.folder)
         self.path = self.folder / "value"
 
     def names(self) -> list[str]:
-        """Return the names of all files in the folder."""
         return sorted(each.name for each in self.folder.iterdir())
 
 
 class Followed(Folder):
-    """A store, and a file that follows it."""
-
     def setUp(self) -> None:
         super().setUp()
         self.clock = HalfClock()
@@ -52,11 +46,11 @@ class Followed(Folder):
         self.addCleanup(self.service.stopService)
 
     def quiet(self) -> "Deferred[Any]":
-        """Fire when the writing under way has ended."""
+        """Fire when the write in progress has finished."""
         return deferToThreadPool(cast("Any", self.clock), self.service._threads, lambda: None)
 
     def hang(self) -> Callable[[], None]:
-        """Let the disk hang until the returned function is called."""
+        """Block the disk until the returned function is called."""
         answer = threading.Event()
         patch = mock.patch("os.fsync", side_effect=lambda _: answer.wait(ANSWER_TIMEOUT_S))
         patch.start()
@@ -65,16 +59,14 @@ class Followed(Folder):
         return answer.set
 
     def pauses(self) -> list[float]:
-        """Return how long it is until each delayed call."""
         return [each.getTime() - self.clock.seconds() for each in self.clock.getDelayedCalls()]
 
     @inlineCallbacks
     def after(self, pause_s: float) -> Steps:
-        """Let the next look or try come after this pause, not earlier, and wait for its end."""
+        """Check that the next attempt comes after this pause and no earlier, and wait for it."""
         assert self.pauses() == [pytest.approx(pause_s)]
         self.clock.advance(pause_s + 1e-6)
         yield self.quiet()
 
     def healthy(self) -> object:
-        """Return the health that /v1/status shows."""
         return self.service.status()["healthy"]

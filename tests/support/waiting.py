@@ -29,7 +29,6 @@ class HopelessError(AssertionError):
 
 
 async def pause(seconds: float) -> None:
-    """Let the reactor run for so long."""
     await deferLater(reactor, seconds, lambda: None)
 
 
@@ -58,12 +57,12 @@ async def eventually(
 
 
 def started(work: Coroutine[Any, Any, T]) -> "Deferred[T]":
-    """Start a coroutine now, so that it runs beside others."""
+    """Start a coroutine now, so that it runs concurrently."""
     return Deferred.fromCoroutine(work)
 
 
 async def at_once(*work: Coroutine[Any, Any, Any]) -> list[Any]:
-    """Run coroutines side by side, and return their results. Raise the first failure as itself."""
+    """Run coroutines concurrently, and return their results. Raise the first failure unwrapped."""
     try:
         return list(await gatherResults([started(each) for each in work], consumeErrors=True))
     except FirstError as error:

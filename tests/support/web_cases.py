@@ -13,16 +13,11 @@ from tests.support.web_node import Response, WebNode, Wire
 
 
 class FullJournal(MemoryJournal):
-    """Fails to read its history."""
-
     def history(self, limit: int) -> Deferred[list[HistoryEntry]]:  # noqa: ARG002  # as above
-        """See Journal."""
         return fail(JournalError("/d/journal.sqlite: the disk has not answered for 10 s"))
 
 
 class ProblemTestCase(SynchronousTestCase):
-    """Checks errors."""
-
     def assert_problem(self, response: Response, status: int, about: str = "") -> None:
         """Check that the response is a problem document of RFC 9457."""
         assert response.status == status, response.body
@@ -34,7 +29,7 @@ class ProblemTestCase(SynchronousTestCase):
 
 
 class Cluster:
-    """A node with other members, which hold what the test says."""
+    """A node with other members, whose states the test controls."""
 
     def __init__(self, *names: str, cluster_size: int | None = None, journal: MemoryJournal | None = None) -> None:
         self.node = WebNode(journal or MemoryJournal(on_disk=True), cluster_size=cluster_size)
@@ -44,11 +39,10 @@ class Cluster:
             self.node.replicator.failed(exchange, self.node.context.now)
 
     def put(self, query: str, body: bytes = b"7") -> Wire:
-        """Send a write that waits for others."""
         return self.node.start_request("PUT", f"/v1/value{query}", body)
 
     def say(self, held: State | None = None) -> int:
-        """Answer for all members that are asked, and return how many there were."""
+        """Respond for all members with a pending request, and return their number."""
         self.node.replicator.handle_timer(self.node.context.now)
         exchanges = [each for each in self.node.replicator.exchanges_to_start() if each.confirm]
         for exchange in exchanges:
@@ -59,7 +53,6 @@ class Cluster:
         return len(exchanges)
 
     def wait(self, seconds: float) -> None:
-        """Let time pass."""
         self.node.clock.advance(seconds)
         self.node.replicator.handle_timer(self.node.context.now)
         self.node.clock.advance(0)

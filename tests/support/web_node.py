@@ -81,7 +81,6 @@ class Response:
 
     @property
     def json(self) -> Any:
-        """The decoded body."""
         return json.loads(self.body)
 
 
@@ -101,18 +100,16 @@ class Wire(StringTransport):
         self._clock = clock
 
     def loseConnection(self) -> None:
-        """Close the connection when the client has read all."""
+        """Close the connection once the client has read everything."""
         super().loseConnection()
         if self.reads:
             self._clock.callLater(0, self.lose)
 
     def abortConnection(self) -> None:
-        """Close the connection whatever the client does."""
         self.disconnecting = True
         self._clock.callLater(0, self.lose)
 
     def lose(self) -> None:
-        """End the connection."""
         if not self.lost and self.channel is not None:
             self.lost = True
             self.channel.connectionLost(Failure(ConnectionDone()))
@@ -147,12 +144,10 @@ class PausingWire(Wire):
     """A slow client: after each write, the transport is full until the test resumes it."""
 
     def write(self, data: bytes) -> None:
-        """Write, and leave no room for more."""
         super().write(data)
         self._full()
 
     def writeSequence(self, data: list[bytes]) -> None:
-        """Write, and leave no room for more."""
         StringTransport.write(self, b"".join(data))
         self._full()
 
@@ -241,7 +236,6 @@ class WebNode:
         return fail(ConnectError(string=f"{name} is unreachable"))
 
     def start_features(self) -> "WebNode":
-        """Start the services of features, and return the node."""
         for feature in self.features:
             for service in feature.services:
                 service.startService()
@@ -258,14 +252,13 @@ class WebNode:
         return wire
 
     def dial(self, data: bytes = b"", peer: str = "10.0.0.9") -> Wire:
-        """Connect a client that the server must take, and send `data`."""
+        """Connect a client that the server must accept, and send `data`."""
         wire = self.connect(peer)
         assert wire is not None, "the server refused the connection"
         self.send(wire, data)
         return wire
 
     def send(self, wire: Wire, data: bytes) -> None:
-        """Send bytes from a client."""
         assert wire.channel is not None
         wire.channel.dataReceived(data)
         self.clock.advance(0)
@@ -279,13 +272,12 @@ class WebNode:
         *,
         peer: str = "10.0.0.9",
     ) -> Wire:
-        """Send a whole request on a new connection."""
         lines = {"Host": "n1:8080", **({"Content-Length": str(len(body))} if body else {}), **(headers or {})}
         head = f"{method} {path} HTTP/1.1\r\n" + "".join(f"{name}: {value}\r\n" for name, value in lines.items())
         return self.dial(head.encode("latin-1") + b"\r\n" + body, peer)
 
     def request(self, method: str, path: str, body: bytes = b"", headers: dict[str, str] | None = None) -> Response:
-        """Return the one response to a request, which must come at once."""
+        """Return the response to a request, which must be immediate."""
         [response] = self.start_request(method, path, body, headers).take_responses(head=method == "HEAD")
         return response
 
@@ -304,7 +296,7 @@ LAST_CHUNK = b"0\r\n\r\n"
 
 
 def start_service(node: WebNode) -> WebService:
-    """Start the HTTP service of a node on a reactor in memory. From then on the service has the node's connections."""
+    """Start a node's HTTP service on an in-memory reactor. The service then owns the node's connections."""
     reactor = MemoryReactorClock()
     node.clock = reactor
     service = WebService(reactor, TCP4ServerEndpoint(reactor, 8080, interface="127.0.0.1"), node.context, node.features)
@@ -322,24 +314,20 @@ class StalledWire(Wire):
     bufferSize = 65536
 
     def write(self, data: bytes) -> None:
-        """Write, and pause the producer if too much is unsent."""
         super().write(data)
         self._look()
 
     def writeSequence(self, data: list[bytes]) -> None:
-        """Write, and pause the producer if too much is unsent."""
         super().writeSequence(data)
         self._look()
 
     def drain(self) -> bytes:
-        """Let the client take all, and return it."""
         data = self.take_bytes()
         if self.producer is not None:
             self.producer.resumeProducing()
         return data
 
     def unsent(self) -> int:
-        """Return how many bytes wait."""
         return len(self.value())
 
     def _look(self) -> None:
@@ -348,7 +336,6 @@ class StalledWire(Wire):
 
 
 def unchunked(data: bytes) -> bytes:
-    """Return the content of whole chunks."""
     content = b""
     while data:
         size, _, data = data.partition(b"\r\n")
@@ -359,7 +346,6 @@ def unchunked(data: bytes) -> bytes:
 
 
 def events(content: bytes) -> list[tuple[str, int]]:
-    """Return id and value of each event in the content of a stream."""
     found = []
     for block in content.decode().split("\n\n")[:-1]:
         lines = dict(line.split(": ", 1) for line in block.split("\n") if ": " in line and not line.startswith(":"))
@@ -371,27 +357,23 @@ def events(content: bytes) -> list[tuple[str, int]]:
 
 
 class WatchTestCase(SynchronousTestCase):
-    """A node with clients that watch its value."""
-
     def setUp(self) -> None:
         self.clock = TurnClock()
         self.node = WebNode(clock=self.clock)
 
     def change(self, value: int) -> State:
-        """Let the node learn a new value."""
         state = State(Generation(self.node.store.current.generation + 1), value, "n2", 12.5)
         assert self.node.store.merge(state, Source.EVENT)
         return state
 
     def settle(self) -> None:
-        """Let enough turns pass for all watchers."""
         turns = self.node.site.traffic.watchers // DONE_PER_TURN + 3
         self.clock.turn(turns)
         self.clock.advance(PAUSE_PER_WATCHER_S * self.node.site.traffic.watchers)
         self.clock.turn(turns)
 
     def watch(self, request: bytes = WATCH, *, taken: bool = True) -> Wire:
-        """Return a client that watches. With `taken` it has taken head, preamble and first event."""
+        """Return a watching client. With `taken`, it has consumed the headers, the preamble and the first event."""
         wire = self.node.dial(request, peer="127.0.0.1")
         if taken:
             assert wire.take_bytes().startswith(b"HTTP/1.1 200 OK\r\n")
@@ -402,7 +384,7 @@ class WatchTestCase(SynchronousTestCase):
         return [value for _, value in events(unchunked(wire.take_bytes()))]
 
     def stall(self) -> StalledWire:
-        """Return a client that watches, and takes nothing after the first event."""
+        """Return a watching client that stops reading after the first event."""
         wire = self.node.connect(kind=StalledWire)
         assert isinstance(wire, StalledWire)
         self.node.send(wire, WATCH)

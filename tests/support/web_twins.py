@@ -34,36 +34,30 @@ class Twins:
         self._wires: list[tuple[Wire | None, Wire | None]] = []
 
     def connect(self) -> int:
-        """Return the number of a new connection."""
         self._wires.append((self.ordinary.connect(kind=self._kind), self.remembering.connect(kind=self._kind)))
         self.check()
         return len(self._wires) - 1
 
     def send(self, number: int, data: bytes) -> None:
-        """Send bytes from a client, unless its connection is gone."""
         for node, wire in zip((self.ordinary, self.remembering), self._wires[number], strict=True):
             if wire is not None and not wire.lost:
                 node.send(wire, data)
         self.check()
 
     def send_cut(self, number: int, data: bytes, cuts: Sequence[int]) -> None:
-        """Send bytes from a client, cut into pieces."""
         for start, end in pairwise(sorted({0, len(data), *(min(cut, len(data)) for cut in cuts)})):
             self.send(number, data[start:end])
 
     def read(self, number: int) -> None:
-        """Let a client read again, if it had stopped."""
         for wire in self._wires[number]:
             if wire is not None and not wire.lost and wire.channel is not None and wire.channel.paused:
                 wire.channel.resumeProducing()
         self.check()
 
     def pass_time(self, seconds: float) -> None:
-        """Let so much time pass at once."""
         self._each(lambda node: node.clock.advance(seconds))
 
     def learn(self, value: int) -> None:
-        """Learn a newer state from a peer."""
         generation = Generation(self.ordinary.store.current.generation + 1)
         self._each(lambda node: node.store.merge(State(generation, value), Source.EVENT))
 
@@ -77,7 +71,7 @@ class Twins:
         self.check()
 
     def finish(self) -> None:
-        """Let the deadlines of all phases pass. No connection may be left then."""
+        """Let all timeouts expire, and check that no connection remains."""
         for _ in Phase:
             self.pass_time(IDLE_TIME_MAX_S)
             self.pass_time(0.0)
@@ -89,7 +83,7 @@ class Twins:
         self.check()
 
     def check(self) -> None:
-        """Check that both have sent the same, and count the same."""
+        """Check that both servers have sent the same bytes and have the same counters."""
         for wires in self._wires:
             ordinary, remembering = (_seen(wire) for wire in wires)
             assert ordinary == remembering

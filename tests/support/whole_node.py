@@ -24,7 +24,7 @@ POLL_S = 0.02
 
 
 def configured(*arguments: str, host: str) -> NodeConfig:
-    """Return a node at this address. The system chooses the port of HTTP."""
+    """Return the configuration of a node at this address, with an ephemeral HTTP port."""
     options = Options({})
     http = f"tcp{'6' if ':' in host else ''}:0:interface={host.replace(':', chr(92) + ':')}"
     shown = f"[{host}]" if ":" in host else host
@@ -34,14 +34,13 @@ def configured(*arguments: str, host: str) -> NodeConfig:
 
 
 def build_node(config: NodeConfig) -> Any:
-    """Return a node on the real reactor."""
     options = Options({})
     options["config"] = config
     return makeService(options, reactor)
 
 
 class WholeNodeTestCase(TestCase):
-    """Trial itself sees to it that no port, connection or delayed call is left."""
+    """Trial itself checks that no port, connection or delayed call is left."""
 
     def setUp(self) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
@@ -49,7 +48,6 @@ class WholeNodeTestCase(TestCase):
         self.nodes: list[Any] = []
 
     def start(self, name: str, *arguments: str, host: str) -> Any:
-        """Run a node with its journal in a folder of its own."""
         config = configured(f"--name={name}", f"--data-dir={self.folder / name}", *arguments, host=host)
         node: Any = build_node(config)
         assert verifyObject(IService, node)
@@ -59,12 +57,10 @@ class WholeNodeTestCase(TestCase):
         return node
 
     def part(self, node: Any, kind: type[Any]) -> Any:
-        """Return the part of this kind."""
         [part] = [each for each in node if isinstance(each, kind)]
         return part
 
     def address(self, node: Any) -> str:
-        """Where it is joined."""
         [me] = [
             m for m in self.part(node, GossipService).members() if m.name == self.part(node, GossipService).local_name
         ]
@@ -72,7 +68,6 @@ class WholeNodeTestCase(TestCase):
 
     @inlineCallbacks
     def until(self, check: Any, what: str) -> Steps:
-        """Wait until the check is true."""
         for _ in range(int(60 / POLL_S)):
             if check():
                 return

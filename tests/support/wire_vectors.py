@@ -109,7 +109,6 @@ class Vector:
 
 
 def vectors(transport: str) -> list[Vector]:
-    """Return all captures of gossip by "udp" or "tcp"."""
     items = json.loads((DATA / f"gossip_{transport}.json").read_text())["vectors"]
     return [
         Vector(
@@ -123,7 +122,7 @@ def vectors(transport: str) -> list[Vector]:
 
 
 def leaves(decoded: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    """Yield the messages inside the wrappers, in their order."""
+    """Yield the messages inside the wrappers, in order."""
     if "inner" in decoded and "msg" in decoded:
         yield from leaves(decoded["inner"])
     elif "parts" in decoded:
@@ -134,7 +133,7 @@ def leaves(decoded: dict[str, Any]) -> Iterator[dict[str, Any]]:
 
 
 def wrappers(decoded: dict[str, Any]) -> list[dict[str, Any]]:
-    """Return the wrappers around the messages, the outermost first."""
+    """Return the wrappers around the messages, outermost first."""
     found = []
     while "inner" in decoded or "parts" in decoded:
         found.append(decoded)
@@ -159,20 +158,18 @@ def expected(decoded: dict[str, Any]) -> Any:
 
 
 def expected_coordinate(payload: dict[str, Any]) -> Coordinate:
-    """Return the coordinate of an ack."""
     fields = payload["coordinate"]
     return Coordinate(tuple(fields["Vec"]), fields["Error"], fields["Adjustment"], fields["Height"])
 
 
 def expected_filter(decoded: dict[str, Any]) -> NodeFilter | TagFilter:
-    """Return one filter of a query."""
     if decoded["filter"] == "node":
         return NodeFilter(tuple(decoded["value"]))
     return TagFilter(decoded["value"]["Tag"], decoded["value"]["Expr"])
 
 
 def octets(value: Any) -> bytes:
-    """Return the bytes that {"hex": ...} stands for."""
+    """Decode {"hex": ...}."""
     return bytes.fromhex(value["hex"])
 
 

@@ -27,15 +27,13 @@ from tests.support.replication_node import state
 
 
 class WriterRig(SynchronousTestCase):
-    """A writer whose disk answers when the test says so."""
+    """A writer whose commits the test completes."""
 
     def setUp(self) -> None:
-        """Make a ready node at generation 5."""
         self.disk = HeldStorage()
         self.make(self.disk)
 
     def make(self, storage: Storage, soon: Callable[[Callable[[], None]], object] = at_once) -> None:
-        """Make the writer of a node with this storage."""
         self.clock: Any = Clock()
         self.journal = Journal(storage, self.clock)
         self.store = Store(state(5, 50))
@@ -50,11 +48,10 @@ class WriterRig(SynchronousTestCase):
         )
 
     def pending(self, done: Deferred[Any]) -> None:
-        """Check that `done` has not fired yet."""
         self.assertNoResult(done)
 
     def refused(self, done: Deferred[State], kind: type[WriteRefusedError]) -> BaseException:
-        """Check that `done` has failed with this kind of error; return the error."""
+        """Check that `done` has failed with this kind of error, and return the error."""
         failure: Failure = self.failureResultOf(done, kind)
         assert failure.value is not None
         return failure.value
