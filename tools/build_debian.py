@@ -31,7 +31,6 @@ Description: one JSON value, the same on every host of a fleet
 
 
 def output(*command: str | Path) -> str:
-    """Run a command and return its output. Exit if it fails or is missing."""
     try:
         done = subprocess.run(command, cwd=CLONE, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
     except FileNotFoundError:
@@ -59,7 +58,6 @@ def make_environment(root: Path, wheel: Path) -> None:
 
 
 def put(root: Path, path: str, text: str, mode: int = 0o644) -> None:
-    """Write a file under `root`."""
     file = root / path
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(text)
@@ -75,7 +73,6 @@ def add_scripts(root: Path) -> None:
 
 
 def main() -> None:
-    """Build the package, and print its path."""
     python = output(PYTHON, "--version").strip()
     if not python.startswith("Python 3.11."):
         sys.exit(f"{PYTHON} is {python}. The package is for Debian 12 and its Python 3.11: build it there")

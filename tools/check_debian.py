@@ -88,11 +88,9 @@ class Host:
         return self.run("sh", "-c", '"$@" >/dev/null 2>&1; echo $?', "sh", *command) == "0\n"
 
     def log(self) -> str:
-        """Return the journal of the service."""
         return self.run("journalctl", "--unit=onevalue", "--output=cat")
 
     def install(self, package: Path) -> None:
-        """Install a package non-interactively, and wait until its node is ready."""
         shutil.copy(package, self.root / "root")
         self.run("apt-get", "install", "--yes", "--allow-downgrades", f"/root/{package.name}")
         self.expect_version(package)
@@ -103,7 +101,6 @@ class Host:
         expect(self.status()["version"], version_of(package), "version of the node")
 
     def status(self) -> dict[str, Any]:
-        """Return the node's status."""
         return json.loads(self.run("onevalue", "status", "--json"))
 
     def listening_addresses(self) -> set[str]:
@@ -126,7 +123,6 @@ def until(check: Callable[[], bool], what: str) -> None:
 
 
 def version_of(package: Path) -> str:
-    """Return the version of a package."""
     return package.name.split("_")[1]
 
 
@@ -339,7 +335,6 @@ def build(release: str | None = None) -> Path:
 
 
 def main() -> None:
-    """Build the current package and the released ones, and check them."""
     released, current = [build(release) for release in RELEASES], build()
     before = released[-1]
     check_settings(released, current)

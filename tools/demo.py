@@ -37,7 +37,6 @@ Press Ctrl-C here to stop the nodes. Their data and logs remain in {directory}/.
 
 
 def command(name: str) -> list[str]:
-    """Return the command line of one node."""
     where = ["--bind", GOSSIP[name], "--http", str(HTTP_PORTS[name]), "--join", ",".join(GOSSIP.values())]
     serves = ["--flagd", str(FLAGD_PORTS[name]), "--ofrep", "--schema", SCHEMA]
     return [str(ONEVALUE), "run", "--name", name, *where, "--data-dir", str(DIRECTORY / name), *serves]

@@ -52,7 +52,6 @@ LARGE = {
 
 
 def wait_until(check: Callable[[], bool], what: str) -> None:
-    """Poll until `check` is true."""
     end = time.monotonic() + WAIT_MAX_S
     while time.monotonic() < end:
         try:
@@ -73,7 +72,6 @@ class Cluster:
         self.nodes: dict[int, subprocess.Popen[bytes]] = {}
 
     def url(self, number: int) -> str:
-        """Return the address of a node's page."""
         return f"http://127.3.0.{number}:8080/"
 
     def start(self, *numbers: int, join: str = "127.3.0.1,127.3.0.2,127.3.0.3", ready: bool = True) -> None:
@@ -88,7 +86,6 @@ class Cluster:
             wait_until(lambda n=number: urlopen(self.url(n) + path, timeout=1).status == 200, f"web-{number} is up")
 
     def write(self, value: object, author: str = "", message: str = "", number: int = 1) -> None:
-        """Write the value at a node."""
         self.request("PUT", "v1/value", value, author, message, number)
 
     def open_shop(self) -> None:
@@ -100,7 +97,6 @@ class Cluster:
     def request(
         self, method: str, path: str, body: object, author: str = "", message: str = "", number: int = 1
     ) -> bytes:
-        """Send a request with a JSON body to a node, and return the response."""
         about = urlencode({"author": author, "message": message})
         headers = {"Authorization": f"Bearer {WRITE}", "Content-Type": "application/json"}
         url = f"{self.url(number)}{path}{'&' if '?' in path else '?'}{about}"
@@ -108,7 +104,6 @@ class Cluster:
             return response.read()
 
     def kill(self, *numbers: int) -> None:
-        """Kill these nodes with SIGKILL."""
         for number in numbers:
             self.nodes[number].kill()
             self.nodes.pop(number).wait()
@@ -377,7 +372,6 @@ def film(cluster: Cluster, camera: Camera) -> None:
 
 @contextmanager
 def camera_in(directory: Path) -> Iterator[Camera]:
-    """Yield a camera, and close its browser afterwards."""
     browser = Browser(directory)
     try:
         yield Camera(browser)
@@ -389,7 +383,6 @@ SCENES = (healthy, suspect, learning, single, tokens, large, rollout, fourteen, 
 
 
 def main() -> None:
-    """Capture the named scenes, or all of them."""
     wanted = [scene for scene in (film, *SCENES) if scene.__name__ in sys.argv[1:]] or SCENES
     OUT.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory() as directory, camera_in(Path(directory) / "browser") as camera:

@@ -58,7 +58,7 @@ DRILLS = (
 
 
 def run(drill: Drill, pace: Pace, emit: Callable[[str], None]) -> list[str]:
-    """Carry out the drill on a cluster of its own, clean up, and return what did not hold."""
+    """Run the drill on its own cluster, clean up, and return the violations."""
     with tempfile.TemporaryDirectory(prefix="onevalue-drill-") as place:
         report = Report(emit, Path(place))
         exercise = Exercise(Path(place), report, pace)

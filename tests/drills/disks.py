@@ -26,7 +26,6 @@ def _command(name: str) -> str | None:
 
 
 def why_no_small_disk() -> str | None:
-    """Why nothing can be mounted here, or None."""
     if os.geteuid() != 0:
         return "mounting a small disk needs root"
     if not _command("mount"):
@@ -35,7 +34,6 @@ def why_no_small_disk() -> str | None:
 
 
 def why_no_failing_disk() -> str | None:
-    """Why no ext4 can be made to fail here, or None."""
     reason = why_no_small_disk()
     if reason is None and not Path("/dev/loop-control").exists():
         reason = "there are no loop devices (/dev/loop-control)"
@@ -96,7 +94,6 @@ class FailingDisk:
         self.mount()
 
     def mount(self) -> None:
-        """Mount the disk, to read and write."""
         run(["mount", "-o", "loop,errors=remount-ro", str(self._image), str(self.folder)])
         found = subprocess.run(
             ["findmnt", "-no", "SOURCE", str(self.folder)], check=True, capture_output=True, text=True
@@ -107,7 +104,7 @@ class FailingDisk:
             raise DrillError(f"there is no {self._trigger}")
 
     def fail(self) -> None:
-        """Report an error of the disk, after which the system admits no more writes."""
+        """Inject a disk error, after which the kernel refuses writes."""
         try:
             self._trigger.write_text("1")
         except OSError as error:
@@ -120,7 +117,6 @@ class FailingDisk:
         self.mount()
 
     def close(self) -> None:
-        """Unmount the disk."""
         if self.folder.is_mount():
             _unmount(self.folder)
 

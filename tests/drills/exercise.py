@@ -94,7 +94,7 @@ class Exercise:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """End processes and threads, then undo what the scene made."""
+        """Stop processes and threads, then undo the scene's setup."""
         with self.at_end:
             for node in self.nodes:
                 node.kill()  # first: who waits for one of them waits no longer
@@ -103,13 +103,12 @@ class Exercise:
                 reader.end()
 
     def new_nodes(self, count: int = 3) -> list[Node]:
-        """Nodes n1, n2, ... that are to know each other, not started yet."""
         hosts = [reserve_address() for _ in range(count)]
         options = ("--history-max", str(HISTORY_MAX), "--debug-interval", "0", *self.pace.options)
         return [Node(f"n{i}", host, self.folder, hosts, options) for i, host in enumerate(hosts, start=1)]
 
     def open(self, nodes: Sequence[Node]) -> None:
-        """They run and know each other, and each is read from now on."""
+        """Start the nodes, wait until they know each other, and start a reader for each."""
         self.nodes += nodes
         for node in nodes:
             node.start()
@@ -122,7 +121,7 @@ class Exercise:
             self._readers[node] = reader
 
     def all_alive(self, within_s: float = START_WITHIN_S) -> float:
-        """Every node lists every node as alive; how long that took."""
+        """Wait until all nodes list each other as alive, and return the elapsed time."""
         wanted = {node.name: "alive" for node in self.nodes}
 
         def holds(node: Node) -> bool:
@@ -131,7 +130,6 @@ class Exercise:
         return sum(until(partial(holds, node), within_s, f"{node.name} sees all members alive") for node in self.nodes)
 
     def sees(self, node: Node, other: Node, status: str, within_s: float = NOTICE_WITHIN_S) -> float:
-        """Wait until the node lists the other with this status; return the time."""
         what = f"{node.name} lists {other.name} as {status}"
         return until(lambda: node.statuses().get(other.name) == status, within_s, what)
 
@@ -143,7 +141,7 @@ class Exercise:
             self._writers.append(writer)
 
     def open_written(self) -> list[Node]:
-        """Start three nodes, read from all, and write to two of them for a while."""
+        """Start three nodes, with readers on all and writers on two."""
         nodes = self.new_nodes()
         self.open(nodes)
         self.report.done("clients write continuously through n1 and n2")
@@ -157,7 +155,7 @@ class Exercise:
         self.report.seen(f"{node.name}, /readyz", f"{node.ask('/readyz').text}, {took_s:.1f} s after its start")
 
     def write(self, node: Node) -> int:
-        """One write was acknowledged by the node; returns its value. DrillError if it was not."""
+        """Write once and return the value. Raise DrillError unless it is acknowledged."""
         value = next(self._values)
         if not self._writes.write(node, value):
             raise DrillError(f"{node.name} did not accept a write: {self._writes.refusal or 'no answer'}")
@@ -172,7 +170,6 @@ class Exercise:
             yield
 
     def end_writers(self) -> None:
-        """Stop all writers."""
         for writer in self._writers:
             writer.end()
 
@@ -199,7 +196,7 @@ class Exercise:
         self._readers[node].expect_answers()
 
     def comes_back(self, node: Node) -> float:
-        """Start a node again with its disk, and wait until it takes writes; return the time."""
+        """Restart a node with its disk, and return how long it took to accept writes."""
         acknowledged = max(self.acknowledged_by(node), default=None)
         shown = self._readers[node].forget()
         begun = time.monotonic()
@@ -218,7 +215,7 @@ class Exercise:
         return took_s
 
     def held_at_start(self, node: Node) -> tuple[int, int]:
-        """Return the generation and value that the node read from its disk, by the first line of its log."""
+        """Return the generation and value that the node loaded, according to the first line of its log."""
         for line in node.lines("at generation"):
             found = _HELD.search(line)
             if found:
@@ -226,21 +223,18 @@ class Exercise:
         raise DrillError(f"the log of {node.name} does not say what it holds")
 
     def disk_lost(self, node: Node) -> None:
-        """Remove the disk of a node that is away."""
         self._lost.append(node)
         self._readers[node].forget()
 
     @property
     def acknowledged(self) -> list[Written]:
-        """All writes that were acknowledged until now."""
         return [each for writes in self._all_writes for each in list(writes.acknowledged)]
 
     def acknowledged_by(self, node: Node) -> list[Written]:
-        """Those that this node has acknowledged."""
         return [each for each in self.acknowledged if each.node == node.name]
 
     def failed_lines(self, *admitted: Node) -> list[str]:
-        """Return what the logs say of failed members, except the admitted ones."""
+        """Return the log lines about failed members, except the expected ones."""
         names = [node.name for node in admitted]
         return [
             f"{node.name}: {line}"

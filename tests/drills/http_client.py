@@ -19,14 +19,11 @@ HERE: Place = nullcontext
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """An HTTP response."""
-
     status: int
     body: bytes
 
     @property
     def text(self) -> str:
-        """The body, without the line feed at its end."""
         return self.body.decode("utf-8", "replace").strip()
 
     def json(self) -> Any:
@@ -35,7 +32,6 @@ class Answer:
 
 
 def connect(host: str, place: Place = HERE, timeout_s: float = ANSWER_TIME_MAX_S) -> HTTPConnection:
-    """Return an open connection, which the caller closes. Raise OSError if none can be had."""
     connection = HTTPConnection(host, HTTP_PORT, timeout=timeout_s)
     connection.auto_open = 0  # it would reconnect outside `place`
     with place():
@@ -50,7 +46,7 @@ def ask_on(
     body: bytes | None = None,
     headers: Mapping[str, str] | None = None,
 ) -> Answer:
-    """Return the answer to one request. Raise OSError or HTTPException if none comes."""
+    """Return the response to one request. Raise OSError or HTTPException if there is none."""
     connection.request(method, path, body, headers or {})
     response = connection.getresponse()
     return Answer(response.status, response.read())
@@ -66,6 +62,5 @@ def ask(
     timeout_s: float = ANSWER_TIME_MAX_S,
     headers: Mapping[str, str] | None = None,
 ) -> Answer:
-    """Return the answer to one request on a new connection. Raise OSError or HTTPException if none comes."""
     with closing(connect(host, place, timeout_s)) as connection:
         return ask_on(connection, path, method, body, headers)

@@ -50,7 +50,7 @@ class Evidence:
 
 
 def faults(evidence: Evidence) -> list[str]:
-    """Return a sentence for each promise that was broken."""
+    """Return a sentence for each violated guarantee."""
     return [*_disagreement(evidence), *_lost(evidence), *_forgotten(evidence), *_reading(evidence)]
 
 

@@ -24,12 +24,10 @@ _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
 def ip_command() -> str | None:
-    """Where the command ip is, or None."""
     return shutil.which("ip", path=f"{os.environ.get('PATH', '')}:{SBIN}")
 
 
 def why_not() -> str | None:
-    """Why there can be no namespaces here, or None."""
     if os.geteuid() != 0:
         return "network namespaces need root"
     if not ip_command():
@@ -59,7 +57,7 @@ class Namespace:
             self._file = os.open(_OWN, os.O_RDONLY | os.O_CLOEXEC)
 
     def inside(self) -> AbstractContextManager[None]:
-        """Sockets and processes that this thread makes belong to this network."""
+        """Create this thread's sockets and processes in this namespace."""
         return inside(f"/proc/self/fd/{self._file}")
 
     def ip(self, arguments: str) -> None:
@@ -69,11 +67,9 @@ class Namespace:
 
     @property
     def path(self) -> str:
-        """By what other programs find it."""
         return f"/proc/{os.getpid()}/fd/{self._file}"
 
     def close(self) -> None:
-        """Remove the namespace. It is gone when its processes and sockets are."""
         if self._file >= 0:
             os.close(self._file)
             self._file = -1
@@ -90,7 +86,6 @@ class Network:
             self._switch.ip(f"link set {half} up")
 
     def host(self) -> tuple[str, Place]:
-        """Make a host; return its address, and the command that enters it."""
         host, number = Namespace(), len(self._hosts) + 1
         self._hosts.append(host)
         address = f"10.77.0.{number}"
@@ -107,11 +102,9 @@ class Network:
         self._plug(addresses, "right")
 
     def heal(self, addresses: Sequence[str]) -> None:
-        """Undo `cut`."""
         self._plug(addresses, "left")
 
     def close(self) -> None:
-        """All is gone, once what runs in it has ended."""
         for namespace in (*self._hosts, self._switch):
             namespace.close()
 

@@ -53,11 +53,9 @@ class Node:
 
     @property
     def log(self) -> Path:
-        """What all its runs printed."""
         return self.folder / f"{self.name}.log"
 
     def start(self) -> None:
-        """Start the process."""
         assert self.process is None or self.process.poll() is not None, f"{self.name} runs already"
         node = ["onevalue", "--name", self.name, "--advertise", self.host, "--data-dir", str(self.data_dir)]
         node += [*(["--join", ",".join(self.join)] if self.join else []), *self.options]
@@ -76,7 +74,6 @@ class Node:
             )
 
     def signal(self, number: signal.Signals) -> None:
-        """Send the process a signal, if it runs."""
         if self.process is not None:
             self.process.send_signal(number)
 
@@ -89,13 +86,11 @@ class Node:
             raise DrillError(f"{self.name} did not end within {within_s:g} s") from None
 
     def kill(self) -> None:
-        """Kill the process, as a crash does, if it runs."""
         if self.process is not None:
             self.process.kill()
             self.process.wait()
 
     def stop(self) -> int:
-        """Stop the node as systemd does; return its exit status."""
         self.signal(signal.SIGTERM)
         return self.ended()
 
@@ -107,24 +102,19 @@ class Node:
         timeout_s: float = ANSWER_TIME_MAX_S,
         headers: Mapping[str, str] | None = None,
     ) -> Answer:
-        """Return the answer to one request. Raise OSError or HTTPException if none comes."""
         return ask(self.host, path, method, body, place=self.place, timeout_s=timeout_s, headers=headers)
 
     def put(self, value: int) -> Answer:
-        """Return the answer to a write."""
         return self.ask("/v1/value", "PUT", b"%d" % value)
 
     def state(self) -> dict[str, Any]:
-        """Return the answer to GET /v1/value."""
         found: dict[str, Any] = self.ask("/v1/value").json()
         return found
 
     def statuses(self) -> dict[str, str]:
-        """Return the status of each member that the node lists."""
         return {member["name"]: member["status"] for member in self.ask("/v1/members").json()["members"]}
 
     def is_ready(self) -> bool:
-        """Return whether the node takes writes. Raise DrillError if it has ended."""
         if self.process is None or self.process.poll() is not None:
             raise DrillError(f"{self.name} has ended: {' | '.join(self.lines()[-LOG_LINES_SHOWN:])}")
         try:
@@ -133,15 +123,13 @@ class Node:
             return False
 
     def first_line(self) -> str:
-        """Return the first line of its log since the last start."""
         return next(iter(self.lines("at generation")), "nothing")
 
     def last_line(self, containing: str) -> str:
-        """Return the newest line with this text since the last start."""
         return next(reversed(self.lines(containing)), "nothing")
 
     def lines(self, containing: str = "", *, all_runs: bool = False) -> list[str]:
-        """Lines of its log since it was started last, without time and system, that contain the text."""
+        """Return the log lines since the last start that contain `text`, without their prefix."""
         if not self.log.exists():
             return []
         data = self.log.read_bytes()[0 if all_runs else self._log_begins :]

@@ -19,7 +19,7 @@ INTERRUPTED = 130
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the drills. Return 0 if all hold, 1 if one does not or none could run, 2 for wrong usage."""
+    """Run the drills. Return 0 if all pass, 1 if one fails or none could run, and 2 for a usage error."""
     names = [drill.name for drill in DRILLS]
     parser = argparse.ArgumentParser(prog="python -m tests.drills", description=ABOUT)
     parser.add_argument("names", nargs="*", metavar="NAME", help=f"{', '.join(names)}; or all")
@@ -44,7 +44,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _interrupt(*_: object) -> None:
-    """Undo what runs, and ignore a second Ctrl-C meanwhile."""
+    """Clean up, ignoring a second Ctrl-C."""
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)
     raise KeyboardInterrupt

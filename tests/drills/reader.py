@@ -36,11 +36,9 @@ class Reader(Thread):
         self._newest: tuple[int, int] | None = None
 
     def expect_silence(self) -> None:
-        """Expect that the node goes down."""
         self._away = True
 
     def expect_answers(self) -> None:
-        """Expect answers of the node from now on."""
         self._away = False
 
     def forget(self) -> tuple[int, int] | None:
@@ -54,13 +52,11 @@ class Reader(Thread):
         return shown
 
     def end(self) -> Reads:
-        """Stop asking, and return what was seen."""
         self._ended.set()
         self.join()
         return self.reads
 
     def run(self) -> None:
-        """Asks, until it is ended."""
         with self.node.place():  # once: to change the network takes long
             while not self._ended.wait(POLL_S):
                 self._read()

@@ -37,12 +37,11 @@ class Report:
         self._line("value", what)
 
     def require(self, holds: object, otherwise: str) -> None:
-        """If it does not hold, that is a fault of the drill, in these words."""
+        """Record the failure `otherwise` unless the condition holds."""
         if not holds:
             self.fault(otherwise)
 
     def fault(self, what: str) -> None:
-        """Report a failed check."""
         self.faults.append(what)
         self._line("FAULT", what)
 

@@ -82,8 +82,6 @@ class Checker:
 
 
 class Drill:
-    """The nodes, their clients and the faults."""
-
     def __init__(self, folder: Path, stack: ExitStack, seed: int) -> None:
         self.checker = Checker()
         self._over = Event()
@@ -103,7 +101,6 @@ class Drill:
             node.start()
 
     def play(self, seconds: float) -> None:
-        """Run the clients and the faults for so long."""
         self._wait(lambda: all(node.is_ready() for node in self.nodes), 40, "the voters decide")
         clients = [Thread(target=self._client, args=(number,), daemon=True) for number in range(CLIENTS)]
         for client in clients:
@@ -172,7 +169,7 @@ class Drill:
         ballast.unlink()
 
     def _lose(self) -> None:
-        """Empty the disk of a voter, once all voters are there, and wait until the new one votes."""
+        """Wipe a voter's disk while all voters are up, and wait until it votes again."""
         node = self._rng.choice(self.nodes[:3])
         other = next(each for each in self.nodes[:3] if each is not node)
         self._wait(self._is_whole, SETTLE_S, "all voters answer")
@@ -189,7 +186,7 @@ class Drill:
         return int(node.ask("/v1/status").json()["strict"]["era"])
 
     def _is_whole(self) -> bool:
-        """Return whether all voters are in one era, and a write succeeds."""
+        """Return whether all voters are in one epoch and a write succeeds."""
         return len({self._era(node) for node in self.nodes[:3]}) == 1 and self.nodes[0].is_ready()
 
     def _wait(self, check: Callable[[], bool], seconds: float, what: str) -> None:
@@ -203,7 +200,6 @@ class Drill:
 
 
 def main() -> int:
-    """Run the drill. Return 1 if a promise was broken."""
     parser = argparse.ArgumentParser(prog="python -m tests.drills.strict", description=__doc__)
     parser.add_argument("--minutes", type=float, default=30.0)
     parser.add_argument("--seed", type=int, default=1)

@@ -31,7 +31,7 @@ class Writes:
     unanswered: int = 0
 
     def write(self, node: Node, value: int) -> bool:
-        """One write was tried, and is recorded; True if it was acknowledged."""
+        """Attempt and record one write. Return whether it was acknowledged."""
         try:
             answer = node.put(value)
             document = answer.json()
@@ -63,13 +63,11 @@ class Writer(Thread):
         self.in_request = Lock()
 
     def end(self) -> Writes:
-        """Stop writing, and return what came of the writes."""
         self._ended.set()
         self.join()
         return self.writes
 
     def run(self) -> None:
-        """Write until the end."""
         pause_s = PAUSE_S
         for _ in range(WRITES_MAX):
             if self._ended.wait(pause_s):

@@ -32,7 +32,6 @@ _FOUND = re.compile(r"Test unit written to (\S+)")
 
 
 def main(arguments: list[str]) -> int:
-    """The exit code of the process."""
     parser = argparse.ArgumentParser(
         prog="python -m tests.fuzz", description="Fuzz the code that handles network input."
     )

@@ -58,7 +58,6 @@ class _Step:
 
 
 def step(what: int, data: bytes, pause: int = 0, source: int = 0) -> bytes:
-    """How a step is spelled."""
     return bytes([what | pause << 3 | source << 6]) + len(data).to_bytes(2, "big") + data
 
 
@@ -74,8 +73,6 @@ def _steps(data: bytes) -> Iterator[_Step]:
 
 
 class _Node:
-    """The node and its shell."""
-
     def __init__(self, setup: int) -> None:
         self.now = 100.0
         self.envelope = Envelope(keyring=seeds.keyring() if setup & 1 else None)
@@ -89,7 +86,6 @@ class _Node:
         self.drain()
 
     def do(self, each: _Step) -> None:
-        """The step has happened, and what came of it is drained."""
         self.wait(each.pause_s)
         if each.what < _FOREIGN:
             self.serf.receive_datagram(self.envelope.seal_packet(each.data), each.source, self.now)
@@ -106,7 +102,6 @@ class _Node:
         self.check()
 
     def wait(self, seconds: float) -> None:
-        """So much time has passed."""
         end = self.now + seconds
         for _ in range(WAKES_MAX):
             deadline = self.serf.next_deadline()
@@ -209,7 +204,7 @@ class _Node:
 
 
 def run(data: bytes) -> None:
-    """The input is a setup and its steps; afterwards some time passes."""
+    """Interpret the input as a setup followed by steps, then let time pass."""
     if not data:
         return
     node = _Node(data[0])
@@ -228,7 +223,7 @@ def _impossible_times() -> bytes:
 
 
 def _seeds() -> list[bytes]:
-    """Each packet and stream to two nodes; and courses of many, one kind of step after the other."""
+    """Each packet and stream for two nodes, and long sequences of every kind of step."""
     datagrams, streams = seeds.plain("udp"), seeds.plain("tcp")
     found = [bytes([setup]) + step(0, data) for setup in (0, 3) for data in datagrams]
     found.append(bytes([0]) + b"".join(step(0, data) for data in seeds.edges()[-STEPS_MAX:]))

@@ -66,7 +66,7 @@ _PAYLOADS: list[tuple[Callable[[bytes], Any], Callable[[Any], bytes]]] = [
 
 
 def run(data: bytes) -> None:
-    """The rest of the input is a datagram, or is put into one."""
+    """Use the rest of the input as a datagram, or wrap it in one."""
     if not data:
         return
     envelope, wrap = _WAYS[data[0] % len(_WAYS)]

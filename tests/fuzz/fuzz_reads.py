@@ -50,7 +50,6 @@ OTHERS = [
 
 
 def step(what: int, data: bytes = b"", number: int = 0) -> bytes:
-    """How a step is spelled."""
     return bytes([what | number << 3]) + len(data).to_bytes(2, "big") + data
 
 
@@ -66,7 +65,7 @@ def _steps(data: bytes) -> Iterator[tuple[int, int, bytes]]:
 
 
 def run(data: bytes) -> None:
-    """The input is what the clients are like, and the steps; at the end all connections have gone."""
+    """Interpret the input as client types followed by steps. No connection may remain."""
     if not data:
         return
     twins = Twins(_KINDS[data[0] & 1])
@@ -87,7 +86,6 @@ def run(data: bytes) -> None:
 
 
 def _seeds() -> list[bytes]:
-    """Each request between reads of the value, in a read of its own and in one with them; and what comes between."""
     found = []
     for kind in range(len(_KINDS)):
         head = bytes([kind])

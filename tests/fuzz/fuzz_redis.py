@@ -15,7 +15,7 @@ WORDS = ("value", "3", '{"a": 1}', "ON")
 
 
 def answers(data: bytes, size: int) -> tuple[bytes, bytes]:
-    """Return what a node writes to a client that sends the input in pieces of this size, and its value then."""
+    """Return the node's output and final value for a client that sends the input in chunks of this size."""
     reactor = TurnReactor()
     node = WebNode(clock=reactor, serves=False)
     service = make_service(reactor, node)
@@ -28,14 +28,12 @@ def answers(data: bytes, size: int) -> tuple[bytes, bytes]:
 
 
 def run(data: bytes) -> None:
-    """See Target."""
     written, value = answers(data, max(1, len(data)))
     assert b"-ERR internal error" not in written
     assert (written, value) == answers(data, PIECE_SIZE)
 
 
 def _seeds() -> list[bytes]:
-    """Each command with up to four words, by itself and behind the choice of version 3; and lines that people type."""
     found = [request(name, *WORDS[:count]) for name in COMMANDS for count in range(len(WORDS) + 1)]
     greeted = [request("HELLO", "3") + each for each in found]
     return [

@@ -19,7 +19,7 @@ PIECE_SIZE = 13
 
 
 def objects(data: bytes, size: int) -> tuple[list[bytes], bool]:
-    """The objects in pieces of this size, and whether all of it was taken."""
+    """Return the objects decoded from chunks of this size, and whether all input was accepted."""
     splitter, found = Splitter(SIZE_MAX), list[bytes]()
     try:
         for start in range(0, len(data), size):
@@ -30,7 +30,6 @@ def objects(data: bytes, size: int) -> tuple[list[bytes], bool]:
 
 
 def run(data: bytes) -> None:
-    """See Target."""
     whole, taken = objects(data, max(1, len(data)))
     assert (whole, taken) == objects(data, PIECE_SIZE)
     assert not taken or data.startswith(b"".join(whole))
@@ -59,7 +58,6 @@ def _read(kind: type, item: bytes) -> Any:
 
 
 def _seeds() -> list[bytes]:
-    """What was captured, whole and each object, and some edges."""
     captured = [bytes.fromhex(each["hex"]) for each in json.loads((DATA / "rpc.json").read_text())["vectors"]]
     single = [item for data in captured for item in objects(data, len(data))[0]]
     return list(dict.fromkeys(each for each in [*captured, *single, *seeds.edges()] if len(each) <= SIZE_MAX))

@@ -33,7 +33,7 @@ _REQUEST, _SEALED, _COMPRESSED, _SMALL = 4, 8, 16, 32
 
 
 def run(data: bytes) -> None:
-    """What follows the head is a stream, or is put into one."""
+    """Use the input after the header as a stream, or wrap it in one."""
     if len(data) < HEAD_SIZE:
         return
     way, sizes, stream = data[0], data[1:HEAD_SIZE], data[HEAD_SIZE:]
@@ -66,7 +66,7 @@ def _cut(stream: bytes, sizes: bytes) -> list[bytes]:
 def _decode(
     decoder: StreamDecoder, pieces: list[bytes], size_max: int
 ) -> StreamMessage | type[RemoteProtocolError] | None:
-    """The message, the kind of the error, or None where more is awaited."""
+    """Return the message, the kind of error, or None if the input is incomplete."""
     for piece in pieces:
         try:
             message = decoder.feed(piece)

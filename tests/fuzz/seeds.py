@@ -28,23 +28,20 @@ _EDGES += [bytes([lead]) + b"\xff" * 8 for lead in (0xC4, 0xC6, 0xC7, 0xCA, 0xCB
 
 @cache
 def keys() -> tuple[bytes, ...]:
-    """All keys of the vectors."""
     found = [vector.key for transport in ("udp", "tcp") for vector in vectors(transport) if vector.key is not None]
     return tuple(dict.fromkeys(found))
 
 
 def keyring() -> Keyring:
-    """All keys of the vectors; what it encrypts is the same each time."""
+    """All keys of the vectors, with deterministic encryption."""
     return Keyring(keys(), bytes)
 
 
 def raw(transport: str) -> list[bytes]:
-    """Every datagram ("udp") or stream ("tcp") as it was captured."""
     return [vector.data for vector in vectors(transport)]
 
 
 def plain(transport: str) -> list[bytes]:
-    """What is inside label and encryption, with and without checksum and compression."""
     found: list[bytes] = []
     for vector in vectors(transport):
         layer: bytes | None = _opened(vector, transport)
@@ -55,7 +52,7 @@ def plain(transport: str) -> list[bytes]:
 
 
 def edges() -> list[bytes]:
-    """Messages that are as small as they can be, each by itself and nested as deep as it may be; one deeper."""
+    """Minimal messages: alone, nested to the maximum depth, and one level deeper."""
     bodies = [bytes([message_id]) + body for message_id in range(14) for body in (b"", b"\x80", b"\x90")]
     bodies += [bytes([MessageId.USER, kind]) + body for kind in range(10) for body in (b"", b"\x80", b"\x90")]
     relay = encode_serf(Relay(bytes(4), 1, "", bytes([SerfMessageId.QUERY_RESPONSE, 0x80])))
@@ -71,7 +68,7 @@ def _nested(body: bytes, depth: int) -> bytes:
 
 
 def words() -> list[bytes]:
-    """What a fuzzer may put in anywhere: keys and names of the vectors as they are spelled, and edges of msgpack."""
+    """The fuzzer's dictionary: encoded keys and names from the vectors, and msgpack edge cases."""
     found = {word for transport in ("udp", "tcp") for data in plain(transport) for word in _SHORT_TEXT.findall(data)}
     return sorted(word for word in found if len(word) == word[0] - _SHORT_TEXT_LEAD + 1) + _EDGES
 

@@ -1,7 +1,4 @@
-"""The judge of the failure drills, and those who collect its evidence: what is broken is found.
-
-The drills themselves are run in tests/e2e/test_drills.py.
-"""
+"""The checker of the failure drills and its readers and writers detect violations. tests/e2e runs the drills."""
 
 import json
 from collections.abc import Iterator
@@ -33,7 +30,6 @@ WITHIN_S = 60.0
 
 
 def written(generation: int, value: int, node: str = "n1") -> Written:
-    """Return a state as the node has acknowledged it."""
     return Written(generation, value, f"{generation}-{value}", node)
 
 
@@ -47,38 +43,31 @@ KEPT = Evidence(
 
 
 class JudgeTests(SynchronousTestCase):
-    """A sentence for each promise that was broken."""
-
     def test_kept_promises_have_no_faults(self) -> None:
-        """An acknowledged write that another has overtaken is not lost."""
         assert faults(KEPT) == []
 
     def test_nodes_must_agree(self) -> None:
-        """In the end."""
         [fault] = faults(replace(KEPT, final={"n1": written(2, 21), "n2": written(3, 5)}))
         assert "same state" in fault
 
     def test_an_acknowledged_write_must_be_on_the_nodes_disk(self) -> None:
-        """That others have it is not enough, unless the disk itself was lost."""
+        """Copies on other nodes are not enough, unless the disk was lost."""
         histories = {**KEPT.histories, "n1": frozenset({"1-10", "2-21"})}
         [fault] = faults(replace(KEPT, histories=histories))
         assert "n1 acknowledged 2-20" in fault
         assert faults(replace(KEPT, histories={"n2": histories["n2"]})) == []
 
     def test_the_final_state_may_not_be_below_an_acknowledged_one(self) -> None:
-        """Also where the generation is the same, and the value smaller."""
         final = {"n1": written(2, 20), "n2": written(2, 20)}
         found = faults(replace(KEPT, final=final))
         assert len(found) == 2
         assert all("below it" in fault for fault in found)
 
     def test_a_node_may_not_come_back_with_less_than_it_acknowledged(self) -> None:
-        """From its disk."""
         [fault] = faults(replace(KEPT, restarts=[Restart("n1", held=(2, 19), acknowledged=(2, 20))]))
         assert "n1 came back" in fault
 
     def test_reads_must_succeed_and_be_monotonic(self) -> None:
-        """And there must have been some."""
         broken = Reads(answered=5, failures=["no answer"] * 9, steps_back=["went back"])
         found = faults(replace(KEPT, reads={"n1": broken, "n2": Reads()}))
         assert found[0] == "n1: went back"
@@ -86,13 +75,10 @@ class JudgeTests(SynchronousTestCase):
 
 
 class Scripted(BaseHTTPRequestHandler):
-    """Shows the generation that the test wants, or fails."""
-
     protocol_version = "HTTP/1.1"
     generation: int | None = 1
 
     def do_GET(self) -> None:
-        """Of /get and /v1/value."""
         if self.generation is None:
             self.send_error(500)
             return
@@ -108,11 +94,8 @@ class Scripted(BaseHTTPRequestHandler):
 
 
 class ReaderTests(SynchronousTestCase):
-    """A reader against a server that breaks the promises."""
-
     @contextmanager
     def reading(self) -> Iterator[Reader]:
-        """Start a reader."""
         host = reserve_address()
         server = ThreadingHTTPServer((host, HTTP_PORT), Scripted)
         serving = Thread(target=server.serve_forever)
@@ -129,13 +112,11 @@ class ReaderTests(SynchronousTestCase):
             server.server_close()
 
     def shows(self, reader: Reader, generation: int | None) -> None:
-        """Have the server show the state, and wait for the next read."""
         Scripted.generation = generation
         before = reader.tried
         until(lambda: reader.tried > before + 1, WITHIN_S, "it reads on")
 
     def test_a_step_back_is_found(self) -> None:
-        """Once for each."""
         with self.reading() as reader:
             for generation in (2, 1, 3):
                 self.shows(reader, generation)
@@ -143,7 +124,6 @@ class ReaderTests(SynchronousTestCase):
         assert "from value 5 at generation 2 to 5 at 1" in reader.reads.steps_back[0]
 
     def test_a_failure_is_found(self) -> None:
-        """Unless the node is down by intention."""
         with self.reading() as reader:
             reader.expect_silence()
             self.shows(reader, None)
@@ -153,7 +133,6 @@ class ReaderTests(SynchronousTestCase):
         assert reader.reads.failures
 
     def test_a_node_that_ended_may_begin_with_less(self) -> None:
-        """It says then what the node had shown."""
         with self.reading() as reader:
             self.shows(reader, 7)
             reader.expect_silence()
@@ -164,26 +143,18 @@ class ReaderTests(SynchronousTestCase):
 
 
 class WritesTests(SynchronousTestCase):
-    """What came of writes."""
-
     def test_a_write_without_a_response_is_not_acknowledged(self) -> None:
-        """Nor refused: it is open."""
         writes = Writes()
         assert not writes.write(Node("n1", reserve_address(), Path()), 5)
         assert (writes.acknowledged, writes.refused, writes.unanswered) == ([], {}, 1)
 
 
 class ProgramTests(SynchronousTestCase):
-    """The operator's program."""
-
     def run_drill(self, *drills: Drill) -> tuple[int, str]:
-        """Exit status and output when these are the only drills."""
         with mock.patch.object(program, "DRILLS", drills), mock.patch("sys.stdout", StringIO()) as output:
             return program.main([drill.name for drill in drills]), output.getvalue()
 
     def test_a_failed_drill_exits_with_1(self) -> None:
-        """And the fault is told."""
-
         def broken(exercise: Exercise) -> None:
             exercise.report.require([], "there is nothing")
 
@@ -193,8 +164,6 @@ class ProgramTests(SynchronousTestCase):
         assert "broken: DOES NOT HOLD" in output
 
     def test_an_aborted_drill_fails(self) -> None:
-        """What was waited for is told."""
-
         def stuck(exercise: Exercise) -> None:
             until(lambda: exercise.nodes, 0.0, "there are nodes")
 
@@ -203,7 +172,6 @@ class ProgramTests(SynchronousTestCase):
         assert "not within 0 s: there are nodes" in output
 
     def test_a_drill_with_missing_requirements_is_skipped(self) -> None:
-        """With the reason; that is no failure where others ran, but by itself it shows nothing."""
         absent = Drill("absent", "nothing", lambda _: None, lambda: "it needs the moon")
         status, output = self.run_drill(absent)
         assert status == 1
@@ -213,7 +181,6 @@ class ProgramTests(SynchronousTestCase):
         assert "absent: skipped: it needs the moon" in output
 
     def test_an_unknown_name_is_wrong_usage(self) -> None:
-        """Nothing runs."""
         with redirect_stderr(StringIO()) as violation, pytest.raises(SystemExit) as ended:
             program.main(["flood"])
         assert ended.value.code == 2
@@ -221,11 +188,7 @@ class ProgramTests(SynchronousTestCase):
 
 
 class WaitingTests(SynchronousTestCase):
-    """Waiting."""
-
     def test_a_timeout_names_what_was_awaited(self) -> None:
-        """With what came last, also if that is an error."""
-
         def fails() -> bool:
             raise OSError("refused")
 
@@ -233,7 +196,6 @@ class WaitingTests(SynchronousTestCase):
             until(fails, 0.0, "peace")
 
     def test_an_excerpt_is_bounded_and_hides_paths(self) -> None:
-        """Of a drill, which is another each time."""
         lines: list[str] = []
         report = Report(lines.append, Path("/somewhere"))
         report.seen("n1, log", "/somewhere/n1/journal.sqlite: " + "full " * 200)

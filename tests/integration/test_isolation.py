@@ -15,8 +15,6 @@ from tools.loopback import refusing_port, reserve_address, reserve_port
 
 
 class IsolationTests(SynchronousTestCase):
-    """What `isolated` reports."""
-
     def test_a_socket_and_a_real_timer_are_violations(self) -> None:
         with isolated() as violations, socket.socket() as server:
             server.bind(("127.0.0.1", 0))
@@ -37,8 +35,6 @@ class IsolationTests(SynchronousTestCase):
 
 
 class ReservationTests(SynchronousTestCase):
-    """Addresses and ports from tools/loopback.py."""
-
     def test_processes_that_start_at_the_same_block_get_different_addresses(self) -> None:
         ours = {reserve_address() for _ in range(300)}
         code = "import os, sys; os.getpid = os.getppid; from tools.loopback import *; print(reserve_address())"

@@ -10,7 +10,6 @@ from tests.simulation.campaign import FRESH_SEEDS, again, campaign
 
 
 def main(arguments: Iterable[str] | None = None) -> int:
-    """Run what the arguments say. Return 1 if there was a violation."""
     parser = argparse.ArgumentParser(prog="python -m tests.simulation", description=__doc__)
     parser.add_argument("--seed", type=int, help="replay this seed and show the logs of its nodes")
     parser.add_argument("--seeds", type=int, default=200, help="number of seeds to run (default: 200)")

@@ -71,7 +71,7 @@ def campaign(seeds: Sequence[int], jobs: int, out: TextIO, *, rollouts: bool = F
 
 
 def again(seed: int, out: TextIO, *, rollouts: bool = False) -> Verdict:
-    """Run one seed, and write each line of the nodes' logs with its virtual time. For `rollouts` see `draw`."""
+    """Replay one seed, and print the nodes' logs with virtual times. For `rollouts` see `draw`."""
     _note_missing_release([seed], out)
     run = Run(draw(seed, rollouts=rollouts))
 
@@ -95,7 +95,7 @@ def _note_missing_release(seeds: Sequence[int], out: TextIO) -> None:
 
 
 def prepare() -> None:
-    """Prepare a process of a campaign: no logs, and little search for garbage."""
+    """Prepare a worker process: no logging, and infrequent garbage collection."""
     quiet()
     gc.set_threshold(*GC_THRESHOLDS)
     gc.freeze()

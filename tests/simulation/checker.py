@@ -34,8 +34,6 @@ class Violation(AssertionError):  # noqa: N818  # what a checker makes
 
 @dataclass(slots=True)
 class _Watched:
-    """The checker's last observation of a running node."""
-
     node: SimNode
     host: Host
     current: State
@@ -87,7 +85,7 @@ class Checker:
         self._wipe_observers.append(observer)
 
     def wiped(self, host: Host) -> None:
-        """Expect nothing of the disk of a host any more: it was lost."""
+        """Drop all expectations about a host's disk, which was lost."""
         for observer in self._wipe_observers:
             observer(host)
         self._durable.pop(host.name, None)
@@ -124,7 +122,7 @@ class Checker:
             self.report_violation(line)
 
     def disturbed(self) -> None:
-        """Expect less from now on: something keeps nodes from each other, or did so a moment ago."""
+        """Relax the checks, because a fault separates nodes or just did."""
         self._whole_s = 0
         self._held.clear()
 
@@ -135,7 +133,7 @@ class Checker:
     # What must hold
 
     def after(self, clock: NodeClock) -> None:
-        """Check after a step of a node that nothing has shrunk which can only grow."""
+        """Check the monotonic invariants after a step of a node."""
         if self.violation is not None:
             raise Violation(self.violation)
         watched = self._watched.get(clock)
@@ -175,7 +173,7 @@ class Checker:
                 self._held.append(max((node.current for node in nodes), key=lambda state: state.order))
 
     def unsettled(self) -> str | None:
-        """Return why the nodes do not agree yet, as a sentence; None if they agree in everything."""
+        """Describe why the nodes have not converged, or return None."""
         nodes = self._cluster.nodes
         for node in nodes:
             if node.parts.replicator.learning:
@@ -195,7 +193,7 @@ class Checker:
         return self.unsettled_members()
 
     def unsettled_members(self) -> str | None:
-        """Return why the nodes do not know each other, as a sentence; None if each knows which nodes run, and where."""
+        """Describe why the member lists have not converged, or return None."""
         running = {host.name: host.address for host in self._cluster.hosts if host.node is not None}
         for node in self._cluster.nodes:
             members = node.embedded.service.members()  # those of an old release have its own `Status`

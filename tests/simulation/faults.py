@@ -59,21 +59,17 @@ class Faults:
         self._down_for_good: dict[str, None] = {}
 
     def disturbed(self) -> bool:
-        """Return whether anything keeps nodes from each other, or has done so since the last call."""
+        """Return whether a fault has separated nodes at any time since the last call."""
         link = self._cluster.network.link
         lately, self._lately = self._lately, False
         return lately or bool(self._at_work) or link.loss > CALM_LOSS_MAX or link.spikes > 0
 
     def begin(self) -> None:
-        """Make faults from now on."""
         if self._scenario.faults:
             self._next()
 
     def stop(self) -> None:
-        """End all faults: the network loses nothing, disks and hosts work, nodes run.
-
-        A node that stands still does so to the end of its time.
-        """
+        """End all network, disk and host faults, and start all nodes. A stall still runs to its end."""
         self._trace("the faults stop")
         self._stopped = True
         network = self._cluster.network

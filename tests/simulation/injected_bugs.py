@@ -214,7 +214,6 @@ A campaign has found the first one, but fewer than 1 in 200 of its scenarios do,
 
 @contextmanager
 def injected(name: str) -> Iterator[None]:
-    """Keep the bug in the code meanwhile."""
     with ExitStack() as stack:
         for target, attribute, instead in BUGS[name]:
             stack.enter_context(patch.object(target, attribute, instead))
@@ -222,18 +221,17 @@ def injected(name: str) -> Iterator[None]:
 
 
 def scenario_of(name: str, seed: int) -> Scenario:
-    """Return the scenario of a seed in which this bug is looked for. Old nodes would not have the bug."""
+    """Return the scenario of a seed without old nodes, which would not have the bug."""
     return replace(draw(seed, rollouts=name in OF_ROLLOUTS), old=0.0, **NARROWED.get(name, {}))
 
 
 def play(name: str, seed: int) -> Verdict:
-    """Return the verdict of one run with the bug."""
     with injected(name):
         return Run(scenario_of(name, seed)).play()
 
 
 def hunt(name: str, first: int, seeds: int) -> tuple[str, int, Verdict | None]:
-    """Return the bug, the number of seeds that were tried, and the verdict that found the bug; None if none did."""
+    """Return the bug, the number of seeds tried, and the verdict that found it or None."""
     for tried in range(1, seeds + 1):
         verdict = play(name, first + tried - 1)
         if verdict.violation is not None:

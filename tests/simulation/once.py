@@ -65,13 +65,10 @@ FAULTS = ("calm", "kill_client", "crash", "crash", "power", "cut", "cut", "one_w
 
 @dataclass(frozen=True)
 class Calls:
-    """Calls from one node to the others, by name."""
-
     cluster: Cluster
     node: SimNode
 
     def call(self, name: str, body: bytes, *, once: bool = False) -> Deferred[bytes]:  # noqa: ARG002  # as in the simulator
-        """See strict.voting.Calls."""
         contact, endpoint = self.node.parts.replicator.contact_of(name), self.node.endpoint
         if contact is None or endpoint.network.is_cut(endpoint.host, contact.host):
             lost: Deferred[bytes] = Deferred()
@@ -86,7 +83,6 @@ class Calls:
         return endpoint.network.post(endpoint, contact.host, TASKS, body, CALL_S).addCallback(answered)
 
     def is_present(self, name: str) -> bool:
-        """See strict.voting.Calls."""
         return self.node.parts.replicator.is_present(name)
 
 
@@ -106,7 +102,6 @@ class Client:
 
     @property
     def was_killed(self) -> bool:
-        """Whether it was killed before its end."""
         return self.clock.is_dead and self.status is None
 
     @property
@@ -196,7 +191,6 @@ class Game:
         self._pass(rng.uniform(0, 10))
 
     def _play(self, name: str, clients: list[Client]) -> None:
-        """Let these clients begin now, and wait for the end of all."""
         for client in clients:
             self.cluster.clock.call(CALLED_S + self.rng.uniform(0, 0.01), client.clock, self._go_on, client)
         until = self.cluster.clock.now + ROUND_S
@@ -220,7 +214,6 @@ class Game:
     # Clients ----------------------------------------------------------------------------------------------------------
 
     def _go_on(self, client: Client, result: Any = None) -> None:
-        """Carry out the next steps of a client."""
         clock = client.clock
         while True:
             try:
@@ -248,7 +241,6 @@ class Game:
                     client.said.append(sentence)
 
     def _ask(self, client: Client, request: Mapping[str, Any]) -> None:
-        """Send a request to the node of the client's host."""
         over: list[None] = []
 
         def end(result: Any) -> None:
@@ -292,7 +284,6 @@ class Game:
         self.cluster.clock.call(self.rng.uniform(0.5, 15), None, self._start, host)
 
     def _power(self, clients: list[Client]) -> None:
-        """Switch a host off, with the client on it."""
         before = [host.node for host in self.cluster.hosts]
         self._crash(clients, power=True)
         for client, node in zip(clients, before, strict=True):
@@ -342,7 +333,6 @@ def play(seed: int, rounds: int) -> tuple[int, str | None, int, int]:
 
 
 def main() -> int:
-    """Run a campaign. Return 1 if there was a violation."""
     parser = parser_for("once", __doc__, 100)
     parser.add_argument("--rounds", type=int, default=10, help="rounds with each seed (10)")
     options = parser.parse_args()

@@ -27,7 +27,6 @@ class Parts:
         return overlay(value, {path: canonical(number)})
 
     def acknowledged(self, host: Host, path: Path, number: int) -> None:
-        """Expect this number or a later one at the path."""
         self._acknowledged.setdefault(host, {})[path] = number
 
     def wiped(self, host: Host) -> None:
@@ -35,7 +34,7 @@ class Parts:
         self._acknowledged.pop(host, None)
 
     def unsettled(self) -> str | None:
-        """Return which acknowledged change is missing, as a sentence; None if none is."""
+        """Describe a missing acknowledged change, or return None."""
         for host, changes in self._acknowledged.items():
             for path, number in changes.items():
                 if host.node is None:  # the only copy may be on the disk of a stopped host

@@ -26,7 +26,6 @@ def _key(value: Value, name: str) -> Value:
 
 
 def fails_on(value: Value) -> Collection[str]:
-    """Return the names of the hosts whose programs do not work with a value."""
     match value:
         case {"fails_on": list(names)}:
             return [name for name in names if isinstance(name, str)]
@@ -51,7 +50,6 @@ class RolloutChecker:
         self._written: dict[State, None] = {}  # by all nodes for their clients
 
     def starting(self, node: SimNode) -> None:
-        """Watch the value of a node that is about to start."""
         ended: set[str] = set()
         node.parts.store.observe(lambda change: self._changed(node, change))
         node.parts.store.observe(lambda change: self._check_id(node, change, ended))
@@ -65,7 +63,7 @@ class RolloutChecker:
             self._failed.setdefault(release, node.name)
 
     def goes_on(self, on: Collection[str], reporting: Collection[str], value: Value) -> None:
-        """Check that the next stage may begin: on each of these hosts a program has said that it works."""
+        """Check that the next stage may begin: a program on each of these hosts has reported success."""
         silent = [name for name in on if name in reporting and (name, _key(value, RELEASE)) not in self._works]
         if silent:
             self._report_violation(f"a rollout goes on, and {' '.join(silent)} never said that the new value works")

@@ -142,7 +142,6 @@ class Commander:
         return self.id or tag_of(canonical(self._new))
 
     async def roll_out(self, changes: Mapping[str, Value], wanted: Sequence[str], every_s: float) -> None:
-        """Change members of the value in stages."""
         before = self._node.current
         if not isinstance(before.whole, dict) or ROLLOUT in before.whole:
             self.outcome = f"{REFUSED}the value is not an object, or a rollout is in progress"
@@ -159,7 +158,6 @@ class Commander:
             self.outcome = await self._take_back(str(error))
 
     async def _prepare(self, wanted: Sequence[str]) -> Generator[Step, Any, None]:
-        """Ask the members, and return the plan."""
         answers = (await self._ask()).answers
         self._hosts = list(answers)
         self._reporting = [name for name, answer in answers.items() if answer.report is not None]
@@ -169,7 +167,6 @@ class Commander:
         return plan(stages, self._hosts, self._reporting, self._key)
 
     async def _follow(self, steps: Generator[Step, Any, None], every_s: float) -> str:
-        """Take one step after the other. Return how the rollout has ended."""
         outcome: Any = None
         while not self.end:
             step = steps.send(outcome)
@@ -193,7 +190,6 @@ class Commander:
         return KILLED if self.end == KILLED else await self._take_back("stopped by hand")
 
     def _look(self) -> None:
-        """Raise ConflictError if the rollout has ended."""
         current = self._node.current
         if (current.stage is None or current.stage.id != self.id) if self.id else current.tag != self._tag:
             raise ConflictError("another client has written")
@@ -287,14 +283,12 @@ class Rollouts:
         self._stopped = False
 
     def starting(self, node: SimNode, host: Host) -> None:
-        """Watch a node that is about to start, and start the program of its host."""
         if self._scenario.rollouts:
             self._of_rollouts.starting(node)
             if host.name in self._programs:
                 Program(node, Random(f"{self._scenario.seed} program {host.name} {host.runs}"), self._of_rollouts)
 
     def begin(self) -> None:
-        """Roll values out from now on."""
         if self._scenario.rollouts:
             self._next()
 
@@ -303,7 +297,6 @@ class Rollouts:
         self._stopped = True
 
     def unsettled(self) -> str | None:
-        """See RolloutChecker."""
         return self._of_rollouts.unsettled()
 
     def finale(self) -> Iterator[None]:
@@ -319,7 +312,7 @@ class Rollouts:
             yield from self._good_value()
 
     def _kill_switch(self) -> Iterator[None]:
-        """Write a value while another one is rolled out, and expect it on all hosts."""
+        """Write a value during a rollout, and expect it on all hosts."""
         if not isinstance(self._cluster.nodes[0].current.value, dict):  # only an object can be rolled out
             self._change(self._any_node())
             for _ in range(HOLD_S):
@@ -352,7 +345,6 @@ class Rollouts:
         self._back(self._any_node())
 
     def _settle(self) -> Iterator[None]:
-        """Expect all nodes to agree soon after the kill switch."""
         for _ in range(HOLD_S):
             yield
         why = self._checker.unsettled()
@@ -386,7 +378,7 @@ class Rollouts:
         self._later(self._rng.expovariate(1 / PAUSE_S), self._roll_out_some)
 
     def _roll_out_some(self) -> None:
-        """Let one person roll a value out, or two at once, and others interfere a while later."""
+        """Start one rollout or two concurrent ones, with interfering writes later."""
         if self._cluster.nodes:
             for _ in range(self._rng.choice((1, 1, 2))):
                 self._roll_out(self._any_node(), self._rng.uniform(0, 30))
@@ -438,7 +430,6 @@ class Rollouts:
         self._change(self._any_node())
 
     def _change(self, node: SimNode) -> None:
-        """Change one key of the value."""
         number = self._number()
         self._trace(f"{node.name} changes a part: {number}")
         self._play(self._write(node, self._patch(node, number)))
@@ -464,7 +455,6 @@ class Rollouts:
         )
 
     async def _write(self, node: SimNode, write: Awaitable[State]) -> State:
-        """Carry a write out, and have the checker check it."""
         known = self._checker.known(node)
         state = await write
         host = next(host for host in self._cluster.hosts if host.name == node.name)
@@ -472,8 +462,6 @@ class Rollouts:
         return state
 
     def _play(self, doing: Coroutine[Any, Any, Any], done: Callable[[Any], object] = lambda _: None) -> None:
-        """Do something. A refusal ends it."""
-
         def bug(failure: Failure) -> None:
             self._checker.report_violation(f"a fault: {failure.getTraceback()}")
 

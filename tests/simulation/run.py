@@ -101,7 +101,7 @@ class Run:
         self._of_writes = Random(f"{scenario.seed} of writes")
 
     def play(self) -> Verdict:
-        """Run the scenario to its end, or to the first violation. A fault in the nodes' own code is a violation too."""
+        """Run the scenario to its end or its first violation. An exception in a node is a violation too."""
         broken: list[str] = []
 
         def look(event: Mapping[str, Any]) -> None:

@@ -85,19 +85,17 @@ class Scenario:
 
     @property
     def fault_free(self) -> bool:
-        """Whether nothing is done to the network and the nodes."""
         return not self.faults and not self.old and not self.link.loss and not self.link.spikes
 
     @property
     def settings(self) -> Settings:
-        """The settings of all nodes."""
         spread = SpreadSettings(direct_members_max=3) if self.heads else SpreadSettings()
         swim = replace(PROFILES[self.profile], compression=self.compressed)
         return Settings(swim=swim, spread=spread, keys=(KEY,) if self.encrypted else ())
 
 
 def draw(seed: int, *, rollouts: bool = False) -> Scenario:
-    """Return the scenario of a seed. With `rollouts` it has some, whatever the seed says."""
+    """Return the scenario of a seed. `rollouts` forces it to include rollouts."""
     rng, of_writes, of_rollouts = Random(f"{seed} scenario"), Random(f"{seed} writes"), Random(f"{seed} rollouts")
     style = rng.choices(list(STYLES), list(STYLES.values()))[0]
     profile = rng.choices(("lan", "local", "wan"), (12, 6, 1))[0]

@@ -47,7 +47,7 @@ class VoterFaults(Faults):
             host.disk.wipe()
 
     def _may_lose(self, lost: Host) -> bool:
-        """Return whether every era that counts keeps a majority of its disks without this one."""
+        """Return whether every relevant epoch keeps a majority of its disks without this one."""
         deciders = {
             host.name: host.node.parts.writer.voters
             for host in self._cluster.hosts
@@ -69,7 +69,7 @@ class Wiped:
     """Replaces the checker of ordinary clusters, to receive the fault injector's reports of lost disks."""
 
     def wiped(self, host: Host) -> None:
-        """Do nothing: `VoterFaults` sees to it that no promise is lost."""
+        """Do nothing: `VoterFaults` preserves a majority."""
 
 
 class Run:
@@ -165,7 +165,6 @@ class Run:
             node.clock.callLater(0, self._call, node)
 
     def _call(self, node: SimNode) -> None:
-        """As a client: write a new value, perhaps under a condition, or read."""
         self._number += 1
         number, floor, decider = self._number, self._observed, node.parts.writer.voters
         assert decider is not None
@@ -247,7 +246,6 @@ def play(seed: int) -> tuple[int, str | None, int, int]:
 
 
 def main() -> int:
-    """Run a campaign. Return 1 if there was a violation."""
     options = parser_for("strict", __doc__, 200).parse_args()
     return play_all(options, play, "{} operations, {} open")
 

@@ -83,7 +83,7 @@ class Run:
             raise Violation(f"a is {self._value()['a']}")
 
     def _settle(self, within_s):
-        """Wait until nothing goes back any more."""
+        """Wait until no override is pending."""
         clock = self.cluster.clock
         clock.run_until(clock.now + within_s + 5)
         if self._early:
@@ -161,7 +161,6 @@ def play(seed):
 
 
 def main():
-    """Run a campaign. Return 1 if there was a violation."""
     return play_all(parser_for("temporary", __doc__, 100).parse_args(), play, "{} writes made, {} overrides attempted")
 
 

@@ -28,7 +28,6 @@ EXTENDED_SEEDS = (0, 1, 3, 5, 11, 12, 15, 17)
     ],
 )
 def test_no_invariant_is_violated(seed: int) -> None:
-    """Keep every promise at every step, and agree in time."""
     verdict = play(seed)
     assert verdict.violation is None, f"python -m tests.simulation --seed {seed}"
     assert verdict.settled_s is not None
@@ -50,7 +49,6 @@ def test_first_writes_after_a_restart_merge_by_key() -> None:
 
 
 def test_the_seeds_have_all_kinds_of_faults_and_none() -> None:
-    """Draw plain and encrypted clusters, small and large ones, near and far."""
     scenarios = [draw(seed) for seed in range(200)]
     assert sorted({kind for each in scenarios for kind in each.faults}) == sorted(FAULTS)
     assert any(each.fault_free for each in scenarios)
@@ -61,8 +59,8 @@ def test_the_seeds_have_all_kinds_of_faults_and_none() -> None:
     assert (min(each.nodes for each in scenarios), max(each.nodes for each in scenarios)) == (5, 30)
 
 
-def test_one_seed_gives_one_run_in_every_process() -> None:
-    """Write the same log, with the same virtual times, though texts have other hashes."""
+def test_a_seed_is_deterministic_across_processes() -> None:
+    """The processes have different string hashes."""
     seen = []
     for hash_seed in ("1", "2"):
         command = [sys.executable, "-m", "tests.simulation", "--seed", "13"]
@@ -78,7 +76,6 @@ def test_one_seed_gives_one_run_in_every_process() -> None:
 
 
 def test_a_campaign_reports_what_failed_and_how_to_reproduce_it(capsys: pytest.CaptureFixture[str]) -> None:
-    """Write figures to standard output, and progress to standard error."""
     out = io.StringIO()
     assert campaign((8, 18), 2, out) == []
     assert out.getvalue().startswith("2 seeds from 8: 0 failed; ")

@@ -48,7 +48,6 @@ def case(*values: object, seed: int) -> object:
 
 @pytest.mark.parametrize(("bug", "seed"), [case(bug, seed, seed=seed) for bug, seed in KNOWN.items()])
 def test_an_injected_bug_causes_a_violation(bug: str, seed: int) -> None:
-    """Find the bug within one run."""
     assert injected.play(bug, seed).violation is not None
 
 
@@ -56,12 +55,10 @@ def test_an_injected_bug_causes_a_violation(bug: str, seed: int) -> None:
     "scenario", [case(each, seed=each.seed) for each in SCENARIOS], ids=lambda scenario: str(scenario.seed)
 )
 def test_without_the_bug_there_is_no_violation(scenario: Scenario) -> None:
-    """Show that the violation is about the bug."""
     assert Run(scenario).play().violation is None
 
 
 def test_each_bug_has_its_seed() -> None:
-    """Leave out no bug."""
     assert sorted(KNOWN) == sorted(injected.BUGS)
 
 

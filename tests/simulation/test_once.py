@@ -15,25 +15,21 @@ from tests.simulation.once import Game, play
 
 @pytest.mark.parametrize("seed", range(3))
 def test_each_command_runs_once(seed: int) -> None:
-    """Regardless of kills and partitions."""
     _, violation, runs, _ = play(seed, 2)
     assert (violation, runs) == (None, 2), f"python -m tests.simulation.once --seeds 1 --rounds 2 --first {seed}"
 
 
 def careless(document: Document, request: TaskRequest, host: str, now: int) -> Document:
-    """Give the task to everybody who asks."""
+    """Grant the task to every caller."""
     return decide({} if request.do == "begin" else document, request, host, now)
 
 
 def test_a_second_run_would_be_found() -> None:
-    """If the rules had a fault."""
     with patch("onevalue.features.tasks.service.decide", careless):
         assert "task-0 has run 5 times" in str(play(0, 1)[1])
 
 
 class CallTests(SynchronousTestCase):
-    """Calls between nodes."""
-
     def test_a_call_to_the_voters_of_the_value_is_refused(self) -> None:
         """It may be a replay. The signature does not cover the route."""
         tasks = Game(0).tasks["n00000"]

@@ -11,7 +11,6 @@ from tests.simulation.temporary import play
 
 @pytest.mark.parametrize("seed", [0, 4])  # 4 has crashes and power failures
 def test_each_override_expires(seed):
-    """And nothing else does, whatever happens to hosts, network and clocks."""
     _, violation, made, _ = play(seed)
     assert (violation, made > 20) == (None, True), f"python -m tests.simulation.temporary --seeds 1 --first {seed}"
 

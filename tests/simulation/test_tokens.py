@@ -10,7 +10,6 @@ from tests.simulation.tokens import play
 
 @pytest.mark.parametrize("seed", range(5))
 def test_no_revoked_token_returns(seed):
-    """Regardless of partitions, crashes and lost disks."""
     _, violation, tokens, revocations = play(seed)
     assert (violation, bool(tokens), bool(revocations)) == (None, True, True)
 

@@ -40,7 +40,6 @@ def update_page(page: Path, name: str, text: str) -> None:
 
 
 def render(name: str, section: Section, directory: Path, page: Path) -> None:
-    """Render the plot and the tables from the JSON."""
     path = directory / f"{name}.json"
     results = load(path, section)
     section.draw(results, directory / f"{name}.png")
@@ -60,7 +59,6 @@ def points_of(section: Section, options: argparse.Namespace) -> list[tuple[Point
 
 
 def main() -> None:
-    """Run the simulations, save the results and render them."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("sections", nargs="*", metavar="section", help=f"any of {', '.join(SECTIONS)} (default: all)")
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="parallel processes (default: all cores)")

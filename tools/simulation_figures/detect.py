@@ -18,7 +18,6 @@ KINDS = {"killed": "The process is killed, its host refuses", "gone": "The host 
 
 
 def detect_grid() -> Iterator[tuple[Point, int]]:
-    """See Section."""
     for kind in KINDS:
         for lifeguard in MODES:
             for nodes, seeds in DETECT_NODES.items():
@@ -28,7 +27,6 @@ def detect_grid() -> Iterator[tuple[Point, int]]:
 
 
 def detect_plan(point: Point) -> Plan:
-    """See Section."""
     return Plan(
         nodes=point.nodes,
         loss=point.loss,
@@ -56,7 +54,6 @@ def detect_cell(results: Results, point: Point) -> str:
 
 
 def detect_draw(results: Results, path: Path) -> None:
-    """See Section."""
     figure = picture(9.0, 4.2)
     over_size, over_loss = figure.subplots(1, 2, sharey=True)
     for kind, description in KINDS.items():

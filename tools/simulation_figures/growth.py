@@ -15,18 +15,15 @@ GROWTH_S = {100: 60.0, 320: 60.0, 1000: 60.0, 3200: 20.0}
 
 
 def growth_grid() -> Iterator[tuple[Point, int]]:
-    """See Section."""
     for nodes, duration_s in GROWTH_S.items():
         yield Point("crash", nodes, 0.05, duration_s=duration_s), 1
 
 
 def growth_plan(point: Point) -> Plan:
-    """See Section."""
     return Plan(nodes=point.nodes, loss=point.loss, duration_s=point.duration_s)
 
 
 def growth_tables(results: Results) -> str:
-    """See Section."""
     head = ["nodes", "virtual s", "real s", "CPU s", "CPU s per virtual s", "steps", "steps per CPU s"]
     head += ["peak memory, MiB"]
     rows = []
@@ -72,7 +69,6 @@ def growth_guess(results: Results) -> str:
 
 
 def growth_draw(results: Results, path: Path) -> None:
-    """See Section."""
     figure = picture(9.0, 3.6)
     points = sorted(results, key=lambda point: point.nodes)
     time_axes, memory_axes = figure.subplots(1, 2)

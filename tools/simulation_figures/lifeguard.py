@@ -13,5 +13,4 @@ MODES = (True, False)
 
 
 def settings(*, lifeguard: bool) -> Settings:
-    """Return the settings for all nodes."""
     return Settings(with_journal=False, swim=LAN if lifeguard else BARE)

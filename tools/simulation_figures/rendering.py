@@ -18,7 +18,6 @@ OURS, OTHER = "tab:blue", "tab:orange"
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """Format a Markdown table."""
     lines = [" | ".join(head), "|".join("---" for _ in head), *(" | ".join(row) for row in rows)]
     return "".join(f"| {line} |\n".replace("| ---", "|---").replace("--- |", "---|") for line in lines)
 

@@ -153,7 +153,6 @@ def run(
 
 
 def save(path: Path, section: Section, results: Results) -> None:
-    """Write the results as JSON, one point a line."""
     lines = []
     for point, by_seed in sorted(results.items()):
         seeds = sorted(by_seed)
@@ -166,7 +165,6 @@ def save(path: Path, section: Section, results: Results) -> None:
 
 
 def load(path: Path, section: Section) -> Results:
-    """Read what `save` wrote."""
     results: Results = {}
     for each in json.loads(path.read_text())["points"]:
         point = Point(**{name: each[name] for name in Point._fields})
@@ -177,7 +175,6 @@ def load(path: Path, section: Section) -> Results:
 
 
 def machine() -> str:
-    """Describe the machine and the date."""
     model = next(
         (line.split(":")[1].strip() for line in Path("/proc/cpuinfo").read_text().splitlines() if "model name" in line),
         platform.machine(),
@@ -202,17 +199,14 @@ def worst(numbers: Sequence[float | None]) -> float | None:
 
 
 def values(results: Results, point: Point, name: str) -> list[float | None]:
-    """Return one measurement for all seeds of a point."""
     return [figures[name] for figures in results.get(point, {}).values()]
 
 
 def middles(results: Results, points: Sequence[Point], name: str) -> list[float | None]:
-    """Return the median of each point."""
     return [median(values(results, point, name)) if point in results else None for point in points]
 
 
 def worsts(results: Results, points: Sequence[Point], name: str) -> list[float | None]:
-    """Return the worst seed of each point."""
     return [worst(values(results, point, name)) if point in results else None for point in points]
 
 

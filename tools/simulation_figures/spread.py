@@ -44,7 +44,6 @@ def spread_point(kind: str, nodes: int, loss: float) -> Point:
 
 
 def spread_grid() -> Iterator[tuple[Point, int]]:
-    """See Section."""
     for nodes, seeds in SPREAD_NODES.items():
         for loss in LOSSES:
             runs = HEAVY_SEEDS.get(nodes, seeds) if loss >= HEAVY_LOSS else seeds
@@ -54,7 +53,6 @@ def spread_grid() -> Iterator[tuple[Point, int]]:
 
 
 def spread_plan(point: Point) -> Plan:
-    """See Section."""
     return Plan(
         nodes=point.nodes, loss=point.loss, duration_s=point.duration_s, crash=False, plain=point.kind == "plain"
     )
@@ -107,7 +105,6 @@ def spread_targets(results: Results) -> str:
 
 
 def spread_draw(results: Results, path: Path) -> None:
-    """See Section."""
     figure = picture(8.2, 6.4)
     panels = figure.subplots(2, 2, sharex=True, sharey=True)
     for axes, loss in zip(panels.flat, LOSSES, strict=True):

@@ -19,7 +19,6 @@ STALLS_DURATION_S = 300.0
 
 
 def stalls_grid() -> Iterator[tuple[Point, int]]:
-    """See Section."""
     for lifeguard in MODES:
         for loss in STALLS_LOSSES:
             yield Point("loss", STALLS_NODES, loss, lifeguard, 0.0, STALLS_DURATION_S), STALLS_SEEDS
@@ -28,7 +27,6 @@ def stalls_grid() -> Iterator[tuple[Point, int]]:
 
 
 def stalls_plan(point: Point) -> Plan:
-    """See Section."""
     return Plan(
         nodes=point.nodes,
         loss=point.loss,
@@ -48,7 +46,6 @@ def rate(results: Results, point: Point, name: str) -> float | None:
 
 
 def stalls_tables(results: Results) -> str:
-    """See Section."""
     text = ""
     for kind, description in (("loss", "loss"), ("stalls", "stalls of up to")):
         rows = []
@@ -74,7 +71,6 @@ def stalls_tables(results: Results) -> str:
 
 
 def stalls_draw(results: Results, path: Path) -> None:
-    """See Section."""
     figure = picture(9.0, 3.8)
     by_loss, by_stall = figure.subplots(1, 2)
     for lifeguard in MODES:

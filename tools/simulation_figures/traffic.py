@@ -12,14 +12,12 @@ TRAFFIC_S = {3: 120.0, 10: 120.0, 32: 120.0, 100: 60.0, 320: 30.0, 1000: 15.0}
 
 
 def traffic_grid() -> Iterator[tuple[Point, int]]:
-    """See Section."""
     for kind in ("idle", "writes"):
         for nodes, duration_s in TRAFFIC_S.items():
             yield Point(kind, nodes, duration_s=duration_s), 3
 
 
 def traffic_plan(point: Point) -> Plan:
-    """See Section."""
     return Plan(
         nodes=point.nodes,
         duration_s=point.duration_s,
@@ -30,7 +28,6 @@ def traffic_plan(point: Point) -> Plan:
 
 
 def traffic_tables(results: Results) -> str:
-    """See Section."""
     head = ["nodes", "virtual s", "idle: packets", "bytes", "one write a second: packets", "bytes"]
     rows = []
     for nodes, duration_s in TRAFFIC_S.items():
@@ -44,7 +41,6 @@ def traffic_tables(results: Results) -> str:
 
 
 def traffic_draw(results: Results, path: Path) -> None:
-    """See Section."""
     figure = picture(9.0, 3.6)
     for axes, name in zip(figure.subplots(1, 2), SENT, strict=True):
         for kind, label, color in (("idle", "idle", OURS), ("writes", "one write a second in the cluster", OTHER)):

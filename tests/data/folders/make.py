@@ -32,7 +32,6 @@ OVERRIDE = {"checkout": False, "log": {"level": {"app": "debug"}}}
 
 
 def ask(name: str, path: str, method: str = "GET", body: Any = None) -> Any:
-    """Return the answer of a node."""
     data = None if body is None else json.dumps(body).encode()
     headers = {"Content-Type": "application/json"}
     request = urllib.request.Request(f"http://{HOSTS[name]}:8080{path}", data, headers, method=method)
@@ -41,7 +40,6 @@ def ask(name: str, path: str, method: str = "GET", body: Any = None) -> Any:
 
 
 def until(check: Any) -> None:
-    """Wait until a node says what it should."""
     deadline = time.monotonic() + START_TIME_MAX_S
     while True:
         try:
@@ -54,7 +52,6 @@ def until(check: Any) -> None:
 
 
 def start(name: str, code: Path, options: list[str]) -> "subprocess.Popen[bytes]":
-    """Start a node of the version whose code lies in `code`."""
     command = [str(Path(sys.executable).with_name("twistd")), "--nodaemon", "--pidfile=", "onevalue", f"--name={name}"]
     command += [f"--advertise={HOSTS[name]}", f"--join={','.join(HOSTS.values())}", f"--data-dir={code / name}"]
     environ = {"PATH": os.environ["PATH"], "PYTHONPATH": str(code), "HOME": str(code)}
@@ -63,7 +60,6 @@ def start(name: str, code: Path, options: list[str]) -> "subprocess.Popen[bytes]
 
 
 def main(commit: str, name: str, *options: str) -> None:
-    """Make the folder."""
     with TemporaryDirectory() as folder:
         code = Path(folder)
         archive = subprocess.run(["git", "archive", commit, "onevalue", "twisted"], capture_output=True, check=True)

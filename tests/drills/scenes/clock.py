@@ -13,12 +13,10 @@ LIBRARIES = ("lib*/faketime/libfaketimeMT.so.1", "lib/*/faketime/libfaketimeMT.s
 
 
 def library() -> Path | None:
-    """Where Debian or another distribution has libfaketime, or None."""
     return next((path for pattern in LIBRARIES for path in sorted(Path("/usr").glob(pattern))), None)
 
 
 def why_no_clock() -> str | None:
-    """Why no clock can be set here, or None."""
     return None if library() else "libfaketime is missing (Debian's package libfaketime)"
 
 
@@ -71,7 +69,7 @@ def _word(hours: int) -> str:
 
 
 def _written_ahead_s(node: Node) -> float:
-    """By how much the time of a write through the node is ahead of ours, seconds."""
+    """Return how many seconds the timestamp of a write through this node is ahead of our clock."""
     times: list[float] = []
 
     def written() -> bool:

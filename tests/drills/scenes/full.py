@@ -14,7 +14,7 @@ REPAIRED_WITHIN_S = 45.0
 
 
 def full(exercise: Exercise) -> None:
-    """Fill the disk of a node: it refuses own writes and says why, and recovers when there is room."""
+    """Fill a node's disk. It refuses local writes with the reason, and recovers when space is freed."""
     report = exercise.report
     nodes = exercise.new_nodes()
     one, two, _ = nodes
@@ -38,7 +38,7 @@ def full(exercise: Exercise) -> None:
 
 
 def goes_on_without_its_disk(exercise: Exercise, node: Node, other: Node) -> None:
-    """Check that a node with a full disk refuses own writes only, and says so."""
+    """Check that a node with a full disk refuses only local writes, and reports why."""
     report = exercise.report
     until(lambda: "writes are refused" in node.ask("/readyz").text, REFUSED_WITHIN_S, f"{node.name} refuses writes")
     refusal = node.put(1)

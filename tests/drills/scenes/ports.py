@@ -17,7 +17,7 @@ TAKEN = (
 
 
 def ports(exercise: Exercise) -> None:
-    """Start a node whose port is taken: it ends with one clear line and status 1."""
+    """Start a node whose port is in use. It exits with status 1 and a one-line error."""
     report = exercise.report
     nodes = exercise.new_nodes()
     exercise.open(nodes)
@@ -48,7 +48,6 @@ def ports(exercise: Exercise) -> None:
 
 
 def _ends(report: Report, node: Node) -> None:
-    """Check that the node ended by itself, with one clear line."""
     status = node.ended()
     lines = node.lines("cannot listen")
     report.seen(f"{node.name}, log, exit status {status}", node.last_line("cannot listen"))

@@ -1,4 +1,4 @@
-"""Test `onevalue init`, which makes a key and tokens, and `onevalue completion`."""
+"""`onevalue init`, which creates a key and tokens, and `onevalue completion`."""
 
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -11,8 +11,6 @@ from tests.support.command_in_memory import CommandTestCase
 
 
 class InitTests(CommandTestCase):
-    """The files, and what to do with them."""
-
     def setUp(self) -> None:
         super().setUp()
         folder = TemporaryDirectory()
@@ -21,13 +19,12 @@ class InitTests(CommandTestCase):
         self.key, self.tokens = self.folder / "onevalue.key", self.folder / "onevalue.tokens"
 
     def init(self, *arguments: str) -> str:
-        """Return what `onevalue init` prints for this folder."""
         status, out, err = self.run_("init", "--dir", str(self.folder), *arguments)
         assert (status, err, self.asked) == (0, "", [])
         return out
 
     def test_the_files_are_private_and_valid(self) -> None:
-        """Make a key, and a token to write. Reads need none until somebody takes the mark off the next line."""
+        """Reads need no token until the read token's line is uncommented."""
         out = self.init()
         assert [path.stat().st_mode & 0o777 for path in (self.key, self.tokens)] == [0o600, 0o600]
         assert [len(key) for key in key_file(self.key).read()] == [32]
@@ -67,7 +64,6 @@ class InitTests(CommandTestCase):
         assert {path: path.read_text() for path in self.folder.iterdir()} == before
 
     def test_existing_files_are_kept(self) -> None:
-        """Print the same advice again. Refuse files that no node would take."""
         first = self.init()
         before = self.key.read_bytes(), self.tokens.read_bytes()
         assert self.init() == first.replace("made", "kept")
@@ -85,7 +81,7 @@ class InitTests(CommandTestCase):
         assert "--cluster-name" in self.usage("init", "--cluster-name", "a/b", "--dir", str(self.folder))
 
     def test_the_advice_fits_the_hosts(self) -> None:
-        """Copy to the others only: a file that is copied onto itself is empty. Quote what a shell would change."""
+        """Copying a file onto itself would empty it, so the advice skips this host."""
         self.folder = self.folder / "a b"
         lines = self.init(
             "--cluster-name", "eu shop", "--join", "127.0.0.1:7947,192.0.2.77", "--join", "[2001:db8::7]:1"
@@ -102,7 +98,6 @@ class InitTests(CommandTestCase):
         ]
 
     def test_the_service_needs_no_options_for_files_in_etc(self) -> None:
-        """It finds them there, and nowhere else."""
         hosts = ["10.0.0.1", "10.0.0.2"]
         etc, elsewhere = (
             init._next_steps(Path(folder, "onevalue.key"), *[Path(folder, "onevalue.tokens")] * 2, "shop", hosts, [])
@@ -114,7 +109,6 @@ class InitTests(CommandTestCase):
         assert "systemctl" not in elsewhere
 
     def test_usage_errors_create_no_file(self) -> None:
-        """Name the option."""
         assert "--join" in self.usage("init", "--join", "a:b", "--dir", str(self.folder))
         assert list(self.folder.iterdir()) == []
         self.key.write_text("")
@@ -122,7 +116,6 @@ class InitTests(CommandTestCase):
         assert (status, "--dir" in err) == (1, True)
 
     def test_root_keeps_secrets_in_etc(self) -> None:
-        """Others keep them in their home folders."""
         with patch.object(init, "_create", return_value=True) as make, patch("os.geteuid", return_value=0):
             self.run_("init")
             assert make.call_args_list[0].args[0] == Path("/etc/onevalue.key")
@@ -133,10 +126,7 @@ class InitTests(CommandTestCase):
 
 
 class CompletionTests(CommandTestCase):
-    """`onevalue completion`."""
-
     def test_each_shell_completes_all_subcommands_and_options(self) -> None:
-        """Those of `onevalue run`, too."""
         for shell in ("bash", "zsh", "fish"):
             status, out, err = self.run_("completion", shell)
             assert (status, err) == (0, "")

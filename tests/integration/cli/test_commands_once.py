@@ -1,4 +1,4 @@
-"""Test the verb `once` with answers that a node gives."""
+"""`onevalue once` against scripted responses."""
 
 import json
 import os
@@ -28,7 +28,7 @@ ENDED = {
 
 
 class OnceTests(CommandTestCase):
-    """`onevalue once`, at a node that gives each task to the first who asks."""
+    """The node grants each task to the first caller."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -38,18 +38,15 @@ class OnceTests(CommandTestCase):
         self.log = self.directory / "log"
 
     def program(self, name: str, text: str) -> str:
-        """Write an executable file, and return its path."""
         path = self.directory / name
         path.write_text(text)
         path.chmod(0o755)
         return str(path)
 
     def disposition(self, number: int, handler: signal.Handlers) -> None:
-        """Set what the caller of `once` has done with a signal."""
         self.addCleanup(signal.signal, number, signal.signal(number, handler))
 
     def exchange(self, url: str, request: Request, timeout_s: float, ca_file: str | None) -> Outcome:
-        """Do as a node with tasks does."""
         if request.body is None or self.script:
             return super().exchange(url, request, timeout_s, ca_file)
         self.requests.append(json.loads(request.body))
@@ -60,19 +57,17 @@ class OnceTests(CommandTestCase):
         return answer(200, {"task": {**ENDED, "run": self.requests[-1]["run"], "status": None}})
 
     def test_it_exits_with_the_status_of_the_command(self) -> None:
-        """Also if a signal has ended that."""
         assert self.run_("once", "migrate", "sh", "-c", "exit 3")[0] == 3
         assert self.run_("once", "migrate", "--", "sh", "-c", "kill -9 $$")[0] == 128 + signal.SIGKILL
         assert [each["status"] for each in self.requests if each["do"] == "end"] == [3, 137]
 
     def test_a_long_command_sends_heartbeats(self) -> None:
-        """So that the others do not take this host for lost."""
+        """Otherwise the other hosts would consider this one lost."""
         with patch("onevalue.client.task_attempt.LIVE_INTERVAL_S", 0.01):
             assert self.run_("once", "migrate", "sleep", "0.1")[0] == 0
         assert [each["do"] for each in self.requests[:2]] == ["begin", "live"]
 
     def test_a_signal_is_passed_on_to_the_command(self) -> None:
-        """The command decides when both end."""
         line = "trap 'exit 9' TERM; kill -TERM $PPID; while :; do sleep 0.01; done"
         before = signal.getsignal(signal.SIGTERM)
         assert self.run_("once", "migrate", "sh", "-c", line)[0] == 9
@@ -110,7 +105,6 @@ class OnceTests(CommandTestCase):
         assert (forget["do"], forget["over"], self.log.exists()) == ("forget", begin["run"], False)
 
     def test_a_command_that_cannot_start_releases_the_task(self) -> None:
-        """With the exit statuses of shells."""
         for text, status in (
             ("#!/no/such/shell\n", 127),
             ("#!/usr/bin/env no-such-shell\n", 127),
@@ -132,12 +126,10 @@ class OnceTests(CommandTestCase):
         assert self.run_("once", "migrate", self.program("plain", "exit $1\n"), "4")[0] == 4
 
     def test_a_name_that_looks_like_a_command_draws_a_warning(self) -> None:
-        """The command still runs."""
         status, _, err = self.run_("once", "bash", "true")
         assert (status, "warning" in err) == (0, True)
 
     def test_keep_is_sent_in_seconds(self) -> None:
-        """With the claim."""
         self.run_("once", "--keep", "2h", "backup", "true")
         assert self.requests[0]["keep"] == 7200
 
@@ -155,7 +147,6 @@ class OnceTests(CommandTestCase):
         assert json.loads(self.asked[1][1].body or b"") == {"do": "forget", "name": "backup-old", "over": ENDED["run"]}
 
     def test_the_list_says_who_ran_what_and_how_it_ended(self) -> None:
-        """The node gives the order."""
         tasks = [{**ENDED, "status": None}, {**ENDED, "name": "b", "status": 3}, ENDED]
         self.script["GET /v1/tasks"] = [answer(200, {"tasks": tasks}), answer(200, {"tasks": []})]
         status, out, _ = self.run_("once", "--list")
@@ -167,7 +158,6 @@ class OnceTests(CommandTestCase):
         assert self.run_("once", "--list")[1] == "no host has run a task\n"
 
     def test_a_node_without_task_voters_gets_a_hint(self) -> None:
-        """Nothing is run."""
         nothing = Response(404, None, b"there is nothing at this path")
         self.script = {"POST /v1/tasks": [nothing], "GET /v1/tasks": [nothing]}
         for words, status in ((["migrate", "false"], FAILED), (["--list"], 1)):
@@ -175,7 +165,6 @@ class OnceTests(CommandTestCase):
             assert (found, "start all nodes with --task-voters" in err) == (status, True)
 
     def test_usage_errors_are_explained(self) -> None:
-        """No node is asked."""
         check_wording(self.usage("once"))
         check_wording(self.usage("once", "--list", "migrate", "true"))
         check_wording(self.usage("once", "migrate"))

@@ -1,4 +1,4 @@
-"""Test `onevalue watch --own-writes`: which writes it tells, in which order, and how often."""
+"""`onevalue watch --own-writes`: which writes it reports, in which order and how often."""
 
 import json
 import signal
@@ -49,7 +49,6 @@ class OwnWritesTests(CommandTestCase):
         self.history: list[dict[str, Any]] = []
 
     def exchange(self, url: str, request: Request, timeout_s: float, ca_file: str | None) -> Outcome:
-        """Answer as `GET /v1/history` does."""
         path, _, query = request.path.partition("?")
         if path != "/v1/history" or self.script.get("GET /v1/history"):
             return super().exchange(url, request, timeout_s, ca_file)
@@ -58,7 +57,6 @@ class OwnWritesTests(CommandTestCase):
         return answer(200, {"history": entries[: int(parse_qs(query)["limit"][0])], "history_max": 1000})
 
     def write(self, generation: int, value: Value, source: str = "set", time: float = 0.0, **more: object) -> None:
-        """Let the node accept a write."""
         state = state_json(generation, value, time or 1000.0 + len(self.history))
         self.history.append({**state, "message": f"m{generation}", "source": source, **more})
 
@@ -75,13 +73,11 @@ class OwnWritesTests(CommandTestCase):
         return err
 
     def lines(self) -> list[str]:
-        """Return what the program has written down since the last call."""
         text = self.posts.read_text() if self.posts.exists() else ""
         self.posts.write_text("")
         return text.splitlines()
 
     def test_each_local_write_is_handled_once(self) -> None:
-        """From the first start on, also those that are made while the command is not there, however many."""
         self.write(1, {"a": 1})
         assert "starting with the next write at http://127.0.0.1:8080" in self.watch()
         assert self.lines() == []
@@ -97,7 +93,6 @@ class OwnWritesTests(CommandTestCase):
         assert self.lines() == []
 
     def test_the_program_gets_the_changed_keys_as_json(self) -> None:
-        """Beside who made the write, when and why."""
         self.watch()
         self.write(1, {"a": 1, "b": {"c": 2}}, author="ann@web-1")
         self.watch()
@@ -110,7 +105,7 @@ class OwnWritesTests(CommandTestCase):
         assert posted == {**state, "changes": parts, "value": {"a": 1, "b": {"d": [3]}}}
 
     def test_changes_by_other_hosts_are_excluded(self) -> None:
-        """Their nodes tell it. But if nothing else is known of a write, that is better than nothing."""
+        """The other host reports them, unless nothing else is known about the write."""
         self.write(1, {"a": 1, "b": 1})
         self.watch()
         by_bob = [{"path": ".a", "author": "bob", "origin": "n2", "generation": 2, "time": 1.0}]
@@ -123,7 +118,6 @@ class OwnWritesTests(CommandTestCase):
         assert self.lines() == ["m7 .a: 3 -> 4; .b: 2 -> 3; (or 1 earlier write that this node has not seen)"]
 
     def test_a_write_that_changes_nothing_is_skipped(self) -> None:
-        """Not even later. With --all-writes it is."""
         self.write(1, {"a": 1})
         self.watch()
         self.write(2, {"a": 1})
@@ -140,7 +134,6 @@ class OwnWritesTests(CommandTestCase):
         assert self.lines() == [f"m{5 + 2 * own_writes.LIMIT_MIN} no change"]
 
     def test_a_failed_run_is_retried_before_the_next(self) -> None:
-        """Also after a restart."""
         self.watch()
         self.write(1, 1)
         self.write(2, 2)
@@ -151,7 +144,7 @@ class OwnWritesTests(CommandTestCase):
         assert self.lines() == ["m1 1", "m2 1 -> 2"]
 
     def test_a_replaced_history_resumes_by_time(self) -> None:
-        """After a reset of the cluster the tags begin anew; in a restored folder all is old."""
+        """Tags start again after a reset of the cluster, and all entries of a restored directory are old."""
         self.write(7, 1, time=50.0)
         self.watch()
         self.history.clear()
@@ -164,7 +157,6 @@ class OwnWritesTests(CommandTestCase):
         assert self.lines() == ["m4 3 -> 4"]
 
     def test_strict_writes_are_handled_by_their_origin(self) -> None:
-        """The node may have heard of them by any way, and before its history has them."""
         self.write(ERA_SIZE + 1, 1, "vote")
         self.watch()
         self.write(ERA_SIZE + 2, 2, "event")
@@ -177,7 +169,6 @@ class OwnWritesTests(CommandTestCase):
         assert self.lines() == [f"m{ERA_SIZE + 2} 1 -> 2", f"m{ERA_SIZE + 4} 3 -> 4"]
 
     def test_a_failed_history_read_is_retried(self) -> None:
-        """Unless the node refuses."""
         self.write(1, 1)
         self.script["GET /v1/history"] = [answer(503, {"detail": "the disk does not answer"})]
         err = self.watch(beats=2)
@@ -187,7 +178,6 @@ class OwnWritesTests(CommandTestCase):
         assert "not with this token" in self.watch(beats=2)
 
     def test_a_full_disk_does_not_repeat_a_run(self) -> None:
-        """Go on, and say what will happen after a restart."""
         self.watch()
         self.write(1, 1)
         self.cursor_file.with_name("cursor.new").mkdir()
@@ -195,7 +185,6 @@ class OwnWritesTests(CommandTestCase):
         assert self.lines() == ["m1 1"]
 
     def test_a_signal_waits_for_the_run(self) -> None:
-        """What the program has done is not done again. A run that does not end is killed."""
         self.watch()
         self.write(1, 1)
         self.write(2, 2)
@@ -211,14 +200,12 @@ class OwnWritesTests(CommandTestCase):
         assert json.loads(self.cursor_file.read_text())["tag"] == self.history[0]["tag"]
 
     def test_a_signal_ends_a_pause_at_once(self) -> None:
-        """Nothing runs then."""
         teller = own_writes.WriteNotifier(Program(["true"], {}), own_writes.OwnWrites(None, None, print), print)  # type: ignore[arg-type]
         with pytest.raises(own_writes.EndedError):
             teller.end()
         assert signal.alarm(0) == 0
 
     def test_usage_errors_come_before_any_request(self) -> None:
-        """A file of something else, several nodes, and no program."""
         line = ("watch", "--own-writes", str(self.cursor_file))
         check_wording(self.usage(*line))
         check_wording(self.usage(*line, "--url", "a,b", "--exec", "true"))

@@ -1,4 +1,4 @@
-"""Test `onevalue watch`: which changes it yields, and how it runs a program for them."""
+"""Which changes `onevalue watch` yields, and how it runs a program for them."""
 
 import json
 import os
@@ -35,8 +35,6 @@ class EndError(Exception):
 
 
 class ReportsTests(SynchronousTestCase):
-    """How the node of this host learns whether a run has ended well."""
-
     def test_a_failed_report_is_retried(self) -> None:
         refusals: list[Outcome] = [Response(503, None, b""), Lost("no answer in time")]
         sent = SimpleQueue[object]()
@@ -64,7 +62,6 @@ class ScriptedNodes:
 
     @contextmanager
     def stream(self, url: str, path: str, headers: Mapping[str, str]) -> Iterator[Response | Iterator[bytes]]:
-        """See Nodes."""
         assert path == "/v1/watch"
         self.asked.append((url, headers.get("Last-Event-ID")))
         if not self._streams:
@@ -76,8 +73,6 @@ class ScriptedNodes:
 
 
 class SubscriptionTests(SynchronousTestCase):
-    """`states`: the states that nodes send."""
-
     def subscribe(self, nodes: ScriptedNodes) -> tuple[list[int], list[float], list[str], type[Exception]]:
         """Return generations, pauses, messages, and the error at the end."""
         heard: list[int] = []
@@ -91,7 +86,6 @@ class SubscriptionTests(SynchronousTestCase):
         raise AssertionError
 
     def test_it_fails_over_when_a_node_disconnects(self) -> None:
-        """Continue after the last state, skip older ones, and report each loss once."""
         nodes = ScriptedNodes(
             ["a", "b"],
             [event(4, 1), event(5, 2)],
@@ -108,7 +102,6 @@ class SubscriptionTests(SynchronousTestCase):
         assert all(0 < pause <= RETRY_MAX_S for pause in pauses)
 
     def test_a_first_connection_is_not_called_a_reconnection(self) -> None:
-        """Nor is a failure to connect called a lost connection."""
         _, _, messages, _ = self.subscribe(ScriptedNodes(["a"], ConnectionRefusedError(111, "no"), [event(1, 1)]))
         check_wording("\n".join(messages[:2]))
         _, _, messages, _ = self.subscribe(ScriptedNodes(["a"], IncompleteRead(b"")))
@@ -130,7 +123,6 @@ class SubscriptionTests(SynchronousTestCase):
             assert (len(sentences), heard[0]) == (2 * is_reported, 5), later
 
     def test_the_backoff_resets_after_data(self) -> None:
-        """Come back fast to a node that restarts, however often it does."""
         bad: list[Exception | Response | list[bytes]] = [OSError("reset") for _ in range(8)]
         _, pauses, _, _ = self.subscribe(ScriptedNodes(["a"], *bad, [b": beat\n\n"]))
         assert pauses[7] > PAUSE_MAX_S / 2 - 1e-9
@@ -147,11 +139,9 @@ class SubscriptionTests(SynchronousTestCase):
             assert self.subscribe(ScriptedNodes(["a", "b"], refusal, other, refusal))[3] is EndError
 
     def test_a_state_is_one_line(self) -> None:
-        """Print generation, time, origin and value."""
         assert line(reading_of(state_json(5, {"a": "b\n"}))) == '5  1970-01-01T00:00:12Z  n1  {"a": "b\\n"}\n'
 
     def test_a_terminal_shows_who_changed_what(self) -> None:
-        """Show the whole value first, and then what has changed."""
         first, second = (reading_of({**state_json(5 + n, {"a": n, "b": 0}), "author": "ann"}) for n in (0, 1))
         head = "1970-01-01T00:00:12Z  ann\n"
         assert paragraph(first, None) == f'{first.tag}  {head}    {{\n      "a": 0,\n      "b": 0\n    }}\n'
@@ -159,10 +149,7 @@ class SubscriptionTests(SynchronousTestCase):
 
 
 class LatestTests(SynchronousTestCase):
-    """`Latest`: the state that waits for a run."""
-
     def test_a_new_state_replaces_the_waiting_one(self) -> None:
-        """Return each state at most once."""
         latest = Latest()
         readings = [reading_of(state_json(number, number)) for number in range(4)]
         for reading in readings[:3]:
@@ -173,7 +160,6 @@ class LatestTests(SynchronousTestCase):
         assert latest._wakeups.empty()  # else the next `take` would not wait
 
     def test_end_takes_priority_over_a_waiting_state(self) -> None:
-        """Return None, or raise the error of the end."""
         latest = Latest()
         latest.put(reading_of(state_json(1, 1)))
         latest.end()
@@ -202,8 +188,6 @@ PARENT = "import os, subprocess, sys; subprocess.run([sys.executable, '-c', {chi
 
 
 class RunnerTests(SynchronousTestCase):
-    """`Runner`, with real programs."""
-
     def setUp(self) -> None:
         folder = TemporaryDirectory()
         self.addCleanup(folder.cleanup)
@@ -211,12 +195,10 @@ class RunnerTests(SynchronousTestCase):
         self.messages: list[str] = []
 
     def runner(self, program: str, *, all_writes: bool = False) -> Runner:
-        """Return a runner of this Python program, which gets the path of a file as its argument."""
         command, environ = [sys.executable, "-c", program, str(self.path)], {"PATH": os.environ["PATH"]}
         return Runner(command, self.messages.append, environ, all_writes=all_writes)
 
     def see(self, reading: Reading) -> tuple[str, dict[str, str]]:
-        """Run a program, and return its standard input and its environment."""
         program = "import json, os, sys; json.dump([sys.stdin.read(), dict(os.environ)], open(sys.argv[1], 'w'))"
         self.runner(program).run(reading)
         assert self.messages == []
@@ -224,7 +206,6 @@ class RunnerTests(SynchronousTestCase):
         return stdin, {name: value for name, value in environ.items() if name.startswith("ONEVALUE_")}
 
     def test_a_run_receives_the_state(self) -> None:
-        """Pass the value on standard input, and the whole state in the environment."""
         reading = reading_of({**state_json(5, {"a": "é"}), "author": "ann@web1", "message": "INC-4"})
         assert self.see(reading) == (
             '{"a": "é"}\n',
@@ -240,7 +221,6 @@ class RunnerTests(SynchronousTestCase):
         )
 
     def test_control_and_bidirectional_characters_are_escaped(self) -> None:
-        """In every variable that carries a user's text."""
         text = "a\u202eb"
         _, environ = self.see(reading_of({**state_json(5, text), "origin": text, "author": text, "message": text}))
         for name in ("VALUE", "ORIGIN", "AUTHOR", "MESSAGE"):
@@ -253,7 +233,6 @@ class RunnerTests(SynchronousTestCase):
             assert (len(stdin), "ONEVALUE_VALUE" in environ) == (size + 3, there)
 
     def test_a_failed_run_is_only_logged(self) -> None:
-        """Report the failure, also if the program has not read its input."""
         reading = reading_of(state_json(5, "x" * 1_000_000))
         self.runner("import sys; sys.exit(3)").receive(reading)
         self.runner("import os; os.kill(os.getpid(), 9)").receive(reading)
@@ -271,14 +250,13 @@ class RunnerTests(SynchronousTestCase):
         assert self.path.read_text().split() == ["42", "7", "42", "13", "13", "42"]
 
     def test_all_writes_runs_for_every_write(self) -> None:
-        """Run the program again with the same value."""
         runner = self.runner("import sys; open(sys.argv[1], 'a').write(input() + ' ')", all_writes=True)
         for generation, value in enumerate([42, 42, 7]):
             runner.receive(reading_of(state_json(generation, value)))
         assert self.path.read_text().split() == ["42", "42", "7"]
 
     def test_the_end_of_each_run_is_reported(self) -> None:
-        """Say nothing of a run that was told to end: the program may work with the value."""
+        """A run that was terminated is not reported, since the program may work with the value."""
         reported: list[tuple[int, str | None]] = []
         program = "import sys; value = input(); sys.exit(value == '13')"
         command = [sys.executable, "-c", program]
@@ -292,7 +270,6 @@ class RunnerTests(SynchronousTestCase):
         assert reported == [(5, None), (6, f"{sys.executable} failed with status 1")]
 
     def test_a_run_that_starts_after_stop_is_terminated(self) -> None:
-        """Send SIGTERM to a run that was starting. Without a run, do nothing."""
         runner = self.runner("import time; time.sleep(60)")
         runner.kill()
         runner.stop()
@@ -300,7 +277,6 @@ class RunnerTests(SynchronousTestCase):
         assert "signal 15" in self.messages[0]
 
     def test_stop_signals_all_processes_of_a_run(self) -> None:
-        """Wait also for a child that lives longer than the program."""
         runner = self.runner(
             PARENT.format(child=CHILD.format(end="time.sleep(0.2); open(path, 'w').close(); sys.exit()", late=""))
         )
@@ -323,6 +299,5 @@ class RunnerTests(SynchronousTestCase):
             assert pipe.read() == b""
 
     def test_secrets_and_old_states_are_not_passed_on(self) -> None:
-        """Pass on the rest of the environment."""
         self.patch(os, "environ", {"ONEVALUE_TOKEN": "secret", "ONEVALUE_VALUE": "1", "ONEVALUE_URL": "u", "A": "b"})
         assert inherited() == {"ONEVALUE_URL": "u", "A": "b"}

@@ -1,4 +1,4 @@
-"""Test `onevalue.watch()`: the value in the memory of a plain Python program, at nodes that follow a script."""
+"""`onevalue.watch()` in a plain Python program, against scripted nodes."""
 
 import asyncio
 import logging
@@ -32,15 +32,12 @@ class Sender:
             self.pieces.put(piece)
 
     def __call__(self, link: socket.socket, _: bytes) -> None:
-        """Send until the end."""
         link.sendall(STREAM_HEAD)
         while (piece := self.pieces.get(timeout=PATIENCE_S)) is not None:
             link.sendall(piece)
 
 
 class WatchTests(SynchronousTestCase):
-    """`Watched`."""
-
     def watch(self, sender: Sender, *before: str) -> tuple[ScriptedNode, onevalue.Watched]:
         """Return a node, and what watches it."""
         opened = scripted_node(sender)
@@ -52,7 +49,6 @@ class WatchTests(SynchronousTestCase):
         return node, watched
 
     def test_only_the_first_use_blocks(self) -> None:
-        """Nothing is opened before. A change is in memory at once, and an older state never."""
         sender = Sender(event(4, {"a": 1}))
         node, watched = self.watch(sender, NOBODY)
         assert (node.requests, watched.staleness_s) == ([], math.inf)
@@ -86,7 +82,6 @@ class WatchTests(SynchronousTestCase):
         assert warning.call_count == 1
 
     def test_a_stage_on_other_hosts_changes_nothing_here(self) -> None:
-        """Observers hear of new values only."""
         sender = Sender(event(4, {"a": 1}))
         _, watched = self.watch(sender)
         assert watched.value == {"a": 1}
@@ -96,14 +91,12 @@ class WatchTests(SynchronousTestCase):
         assert changed.get(timeout=PATIENCE_S).value == {"a": 3}
 
     def test_the_value_survives_a_disconnect(self) -> None:
-        """With the tag of the last state, so that the node sends only what is newer."""
         sender = Sender(event(4, 1), None, event(5, 2))
         node, watched = self.watch(sender)
         assert [each.generation for each in islice(watched, 2)] == [4, 5]
         assert b"\r\nLast-Event-ID: 4-" in node.requests[1]
 
     def test_without_any_node_there_is_the_default_or_an_error(self) -> None:
-        """The first use waits until all nodes have failed, and no longer."""
         asked = onevalue.Nodes([NOBODY, NOBODY], timeout_s=PATIENCE_S)
         watched, other = asked.watch(default={"a": 0}), asked.watch()
         self.addCleanup(watched.stop)
@@ -115,7 +108,6 @@ class WatchTests(SynchronousTestCase):
                 read()
 
     def test_continuing_without_a_node_is_logged(self) -> None:
-        """With the default, and with a value that may be old. A stream that ends and begins again is no trouble."""
         records = self.logged()
         nobody = onevalue.Nodes([NOBODY, NOBODY]).watch(default=0)
         self.addCleanup(nobody.stop)
@@ -132,7 +124,6 @@ class WatchTests(SynchronousTestCase):
         assert "with the last value" in records.get(timeout=PATIENCE_S).getMessage()
 
     def test_a_stream_without_a_state_is_not_a_recovery(self) -> None:
-        """A node whose streams tell something else leaves the program with the default. That is said once."""
         records, asked = self.logged(), Queue[None]()
 
         def script(link: socket.socket, _: bytes) -> None:
@@ -150,7 +141,6 @@ class WatchTests(SynchronousTestCase):
             assert records.empty()
 
     def logged(self) -> Queue[logging.LogRecord]:
-        """Return where all goes that the client logs from now on."""
         records: Queue[logging.LogRecord] = Queue()
         handler = logging.Handler()
         handler.emit = records.put
@@ -159,7 +149,6 @@ class WatchTests(SynchronousTestCase):
         return records
 
     def test_a_failing_observer_does_not_affect_others(self) -> None:
-        """The error is logged, and the others are called."""
         sender = Sender()
         _, watched = self.watch(sender)
         seen: Queue[Reading] = Queue()
@@ -171,7 +160,6 @@ class WatchTests(SynchronousTestCase):
         assert records.get_nowait().getMessage() == "an observer of the value failed"
 
     def test_stop_wakes_waiters_and_keeps_the_value(self) -> None:
-        """Stopped before the first use, it has none."""
         _, watched = self.watch(Sender(event(1, 1)))
         assert watched.value == 1
         waiting = threading.Thread(target=list, args=[watched])
@@ -185,7 +173,6 @@ class WatchTests(SynchronousTestCase):
             _ = unused.value
 
     def test_asyncio_waits_for_changes_too(self) -> None:
-        """Without a blocked loop."""
         sender = Sender(event(1, 1))
         _, watched = self.watch(sender)
 
@@ -201,7 +188,6 @@ class WatchTests(SynchronousTestCase):
         assert [each.value for each in asyncio.run(asyncio.wait_for(main(), PATIENCE_S))] == [1, 2]
 
     def test_a_forked_process_opens_its_own_stream(self) -> None:
-        """The value from before the fork stays; an observer has the thread begin at once, and else the next use."""
         sender = Sender(event(4, 1))
         _, watched = self.watch(sender)
         assert watched.value == 1
@@ -233,11 +219,7 @@ class WatchTests(SynchronousTestCase):
 
 
 class AioTests(SynchronousTestCase):
-    """`onevalue.aio`."""
-
     def test_it_uses_the_same_nodes_in_threads(self) -> None:
-        """Errors come through, and `watch` has the value when it returns."""
-
         def script(link: socket.socket, request: bytes) -> None:
             if b"/v1/watch" in request:
                 link.sendall(STREAM_HEAD + event(5, "watched"))

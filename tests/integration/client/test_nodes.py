@@ -1,4 +1,4 @@
-"""Test `onevalue.Nodes`, the client of plain Python programs and of the command, at nodes that follow a script."""
+"""`onevalue.Nodes`, the client of plain Python programs and of the command, against scripted nodes."""
 
 import json
 import os
@@ -14,10 +14,7 @@ from tests.support.scripted_node import answer, scripted_node, state_json
 
 
 class RequestTests(SynchronousTestCase):
-    """Requests, answers and errors are those of the Twisted client."""
-
     def test_the_last_responding_node_is_tried_first(self) -> None:
-        """The next one is asked when it fails."""
         with scripted_node(lambda link, _: link.sendall(answer(200, state_json(3, "x")))) as node:
             asked = onevalue.Nodes([NOBODY, node.url], token="a-token")
             assert (asked.get().value, asked.urls[0]) == ("x", node.url)
@@ -29,7 +26,6 @@ class RequestTests(SynchronousTestCase):
         assert "a-token" not in shown
 
     def test_a_write_sends_its_options(self) -> None:
-        """Condition, confirmation, author and message go to the node."""
         with scripted_node(lambda link, _: link.sendall(answer(200, state_json(4, 1)))) as node:
             asked = onevalue.Nodes([node.url])
             written = asked.set([1], if_match="3-00", ack="all", timeout_s=2, author="ann", message="INC 4")
@@ -43,7 +39,6 @@ class RequestTests(SynchronousTestCase):
         assert b"If-Match: *\r\n" in node.requests[1]
 
     def test_each_failure_has_its_exception(self) -> None:
-        """A refusal, a failed condition, a lost write, and no node at all."""
         asked = onevalue.Nodes([NOBODY])
         with pytest.raises(onevalue.UnreachableError):
             asked.set(1)
@@ -57,7 +52,6 @@ class RequestTests(SynchronousTestCase):
             onevalue.Nodes([node.url]).set(1)
 
     def test_addresses_are_parsed_as_in_the_cli(self) -> None:
-        """HOST, HOST:PORT or a URL; a wrong one, a text or no node is an error at once."""
         urls = onevalue.Nodes(["n1", "n2:81", "::1", "https://n3"]).urls
         assert urls == ["http://n1:8080", "http://n2:81", "http://[::1]:8080", "https://n3"]
         urls = onevalue.Nodes(["n1:81/", "n2/v1/value", "http://n3:8080/v1/value", "https://n4/onevalue/v1"]).urls
@@ -72,10 +66,7 @@ class RequestTests(SynchronousTestCase):
 
 
 class PackageTests(SynchronousTestCase):
-    """`import onevalue`."""
-
     def test_the_functions_use_the_environment(self) -> None:
-        """Without any they ask the node of this host."""
         with mock.patch.dict(os.environ, {"ONEVALUE_URL": "n1, n2:81", "ONEVALUE_TOKEN": "t"}):
             assert nodes.here() == onevalue.Nodes(["n1", "n2:81"], "t")
             assert nodes.here() is nodes.here()
@@ -84,7 +75,6 @@ class PackageTests(SynchronousTestCase):
             assert (onevalue.get, onevalue.set) == (nodes.here().get, nodes.here().set)
 
     def test_all_public_names_are_exported(self) -> None:
-        """An unknown one is an AttributeError, as with every module."""
         for name in ("patch", "watch", "aio", "Nodes", "Watched", "Reading", "ClientError"):
             assert getattr(onevalue, name) is not None
         for name in ("nothing", "NoSuchError"):
@@ -92,8 +82,6 @@ class PackageTests(SynchronousTestCase):
 
 
 class PrefixTests(SynchronousTestCase):
-    """A node behind a proxy."""
-
     def test_only_a_route_of_the_api_is_removed_from_a_url(self):
         for base in ("http://h/api/v1/onevalue", "http://h/v1/settings", "http://v1"):
             assert nodes.url_of(base) == nodes.url_of(f"{base}/v1/value") == base

@@ -1,4 +1,4 @@
-"""Test where a node listens, what it advertises, and how addresses are read."""
+"""Parsing of addresses, and the choice of bind and advertise addresses."""
 
 import socket
 from collections.abc import Sequence
@@ -26,10 +26,7 @@ SOURCE = "192.0.2.77"
 
 
 class SplitTests(SynchronousTestCase):
-    """`split_host_port`."""
-
     def test_hosts_and_ports(self) -> None:
-        """Split names, IPv4 and IPv6 with and without brackets, each with and without a port."""
         for text, expected in [
             ("n1", ("n1", 7946)),
             ("n1:80", ("n1", 80)),
@@ -42,7 +39,6 @@ class SplitTests(SynchronousTestCase):
             assert split_host_port(host_port(*expected), 1) == expected
 
     def test_invalid_addresses_are_rejected(self) -> None:
-        """Refuse a missing host or port, a port out of range or in other digits, too many colons, open brackets."""
         for text in [
             *("", ":80", "n1:", "n1:0", "n1:65536", "n1:-1", "n1:x", "n1:\u0663", "n 1"),
             *("10.0.0.1:80:90", "[::1", "[::1]80", "[]:80", "http://n1", "n1/x"),
@@ -52,7 +48,6 @@ class SplitTests(SynchronousTestCase):
 
 
 def placed(bind: str | None, advertise: str | None, join: Sequence[str]) -> GossipAddresses:
-    """Return where a node with these options listens, and what it advertises."""
     nothing = ("", 0)
     return choose_addresses(
         own_address(bind) if bind else nothing, advertised_address(advertise) if advertise else nothing, join
@@ -60,14 +55,11 @@ def placed(bind: str | None, advertise: str | None, join: Sequence[str]) -> Goss
 
 
 class PlaceTests(SynchronousTestCase):
-    """`choose_addresses`, with and without the options."""
-
     def setUp(self) -> None:
         self.patch(socket, "socket", RoutingTable)
         self.patch(socket, "getaddrinfo", lookup)
 
     def test_bind_and_advertise_combinations(self) -> None:
-        """Choose the listening and the advertised address for each combination of --bind, --advertise and --join."""
         for bind, advertise, join, expected in [
             # The default is loopback only.
             (None, None, [], ("127.0.0.1", 7946, "127.0.0.1", 7946)),
@@ -92,7 +84,7 @@ class PlaceTests(SynchronousTestCase):
             assert placed(bind, advertise, join)[:2] == (expected[:2], expected[2:]), (bind, advertise, join)
 
     def test_transient_errors_do_not_prevent_startup(self) -> None:
-        """Without a way, listen where others will come from, and advertise loopback until there is one."""
+        """Without a route, the node advertises loopback until it has one."""
         for join, bind in [
             (["203.0.113.1"], "0.0.0.0"),
             (["203.0.113.1", "unknown.example"], "0.0.0.0"),
@@ -102,7 +94,6 @@ class PlaceTests(SynchronousTestCase):
             assert placed(None, None, join) == ((bind, 7946), ("127.0.0.1", 7946), True), join
 
     def test_a_node_starts_while_its_name_does_not_resolve(self) -> None:
-        """While no name server answers it is as if nobody had named it; but its port counts."""
         for bind, advertise, expected in [
             (None, "ill.example", (("::", 7946), ("127.0.0.1", 7946), True)),
             (None, "ill.example:99", (("::", 99), ("127.0.0.1", 99), True)),
@@ -112,12 +103,10 @@ class PlaceTests(SynchronousTestCase):
             assert placed(bind, advertise, ["198.51.100.1"]) == expected, (bind, advertise)
 
     def test_the_first_routable_join_address_is_used(self) -> None:
-        """A host that is gone from the name server, or out of reach, is not in the way of the others."""
         for join in (["203.0.113.1", "198.51.100.1"], ["unknown.example", "198.51.100.1"]):
             assert placed(None, None, join) == (("0.0.0.0", 7946), (SOURCE, 7946), True), join
 
     def test_only_a_detected_address_is_followed(self) -> None:
-        """Options stay as they are, and so does loopback."""
         for bind, advertise, join, is_found in [
             (None, None, ["198.51.100.1"], True),
             ("0.0.0.0", None, ["198.51.100.1"], True),
@@ -128,7 +117,6 @@ class PlaceTests(SynchronousTestCase):
             assert placed(bind, advertise, join).is_found is is_found, (bind, advertise, join)
 
     def test_an_unresponsive_name_server_does_not_delay_startup(self) -> None:
-        """It counts as ill after a time."""
         self.patch(addresses, "LOOKUP_TIME_MAX_S", 0.01)
         answered = Event()
         self.addCleanup(answered.set)
@@ -136,7 +124,6 @@ class PlaceTests(SynchronousTestCase):
         assert placed(None, None, ["slow.example"])[1] == ("127.0.0.1", 7946)
 
     def test_impossible_combinations_are_rejected(self) -> None:
-        """Name the wrong option in the error, and say what to do if that is not obvious."""
         for bind, advertise, join, words in [
             ("0.0.0.0", None, [], "--bind: .*--advertise"),
             ("::", None, ["127.0.0.1"], "--bind: .*--advertise"),
@@ -148,7 +135,6 @@ class PlaceTests(SynchronousTestCase):
                 placed(bind, advertise, join)
 
     def test_a_bind_name_that_does_not_resolve_is_refused(self) -> None:
-        """Say what the resolver says."""
         with pytest.raises(ValueError, match="not known"):
             own_address("unknown.example")
 
@@ -161,20 +147,16 @@ class PlaceTests(SynchronousTestCase):
         assert placed(None, None, ["unknown.example", "n1.example"])[1] == (SOURCE, 7946)
 
     def test_with_an_advertise_address_no_join_address_is_looked_up(self) -> None:
-        """Start although the name server is dead."""
         assert placed(None, "192.0.2.1", ["unknown.example"])[1] == ("192.0.2.1", 7946)
 
 
 class OwnAddressesTests(SynchronousTestCase):
-    """`has_address` asks the system."""
-
     def test_loopback_is_always_there(self) -> None:
-        """And so is the address that means all."""
         assert has_address("127.0.0.1")
         assert has_address("0.0.0.0")
 
     def test_a_remote_address_is_not_local(self) -> None:
-        """This one is for documentation."""
+        """The address is reserved for documentation."""
         assert not has_address("192.0.2.1")
 
     def test_an_address_that_only_nonlocal_bind_allows_is_missing(self) -> None:
@@ -193,10 +175,7 @@ class OwnAddressesTests(SynchronousTestCase):
 
 
 class HttpTests(SynchronousTestCase):
-    """Where HTTP is served."""
-
     def test_a_port_on_an_address_of_gossip(self) -> None:
-        """Describe the port for strports, and put it into the tag."""
         for host, advertised, expected in [
             ("127.0.0.1", "127.0.0.1", "tcp:8080:interface=127.0.0.1"),
             ("0.0.0.0", "192.0.2.1", "tcp:8080:interface=0.0.0.0"),
@@ -221,23 +200,19 @@ class RoutingTable:
         """Close nothing."""
 
     def connect(self, address: tuple[str, int]) -> None:
-        """See socket."""
         if address[0] == "203.0.113.255":
             raise OSError(13, "Permission denied")  # a broadcast address
         if address[0].startswith("203.0.113."):
             raise OSError(101, "Network is unreachable")
 
     def getsockopt(self, *_: int) -> int:
-        """Take IPv4, too."""
         return 0
 
     def getsockname(self) -> tuple[str, int]:
-        """See socket."""
         return SOURCE, 40000
 
 
 def lookup(host: str, *_: object, **__: object) -> list[tuple[int, int, int, str, tuple[str, int]]]:
-    """Resolve one name, as a name server that knows no other."""
     host.encode("idna")
     if host == "ill.example":
         raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")

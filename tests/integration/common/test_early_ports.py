@@ -21,7 +21,7 @@ HOST = "127.0.0.1"
 
 
 class Refusing(MemoryReactorClock):
-    """A reactor that the system refuses each port, with this error."""
+    """A reactor on which every listen call fails with this error."""
 
     error = errno.EADDRNOTAVAIL
 
@@ -33,10 +33,7 @@ class Refusing(MemoryReactorClock):
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only there a port can wait")
 class EarlyPortsTests(SynchronousTestCase):
-    """Both kinds of ports."""
-
     def listeners(self) -> list[Callable[[], Any]]:
-        """Return what opens a port of each kind."""
         reactor = EarlyPorts(Refusing())
         return [
             lambda: reactor.listenTCP(0, Factory(), interface=HOST),
@@ -45,7 +42,6 @@ class EarlyPortsTests(SynchronousTestCase):
         ]
 
     def test_a_port_opens_although_its_address_is_missing(self) -> None:
-        """The log says that it waits."""
         for listen in self.listeners():
             with capturedLogs() as written:
                 port = listen()
@@ -54,7 +50,6 @@ class EarlyPortsTests(SynchronousTestCase):
             assert [event["where"] for event in written if "where" in event] == [f"{HOST}:0"]
 
     def test_a_port_that_is_taken_is_an_error(self) -> None:
-        """It will not become free by itself."""
         self.patch(Refusing, "error", errno.EADDRINUSE)
         for listen in self.listeners():
             with pytest.raises(CannotListenError):

@@ -18,14 +18,11 @@ TEXT = "systemd:domain=INET:name=http"
 
 
 class InheritedTests(SynchronousTestCase):
-    """Real sockets of this process, as if systemd had opened them."""
-
     def setUp(self) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
         self.addCleanup(shutil.rmtree, self.folder)
 
     def listening(self, family: int, host: str, *, v6only: bool = False) -> socket.socket:
-        """Return a socket that listens."""
         try:
             found = socket.socket(family, socket.SOCK_STREAM)
             self.addCleanup(found.close)
@@ -38,12 +35,10 @@ class InheritedTests(SynchronousTestCase):
         return found
 
     def place(self, found: socket.socket, domain: int | None = None) -> HttpAddress:
-        """Return the place of this socket."""
         endpoint = AdoptedStreamServerEndpoint(None, found.fileno(), found.family if domain is None else domain)
         return inherited(TEXT, endpoint)
 
     def test_a_socket_is_asked_for_its_address(self) -> None:
-        """Tell members and warnings what they would hear if the node had opened the socket."""
         for family, host, is_open in [
             (socket.AF_INET, "127.0.0.1", False),
             (socket.AF_INET, "0.0.0.0", True),
@@ -64,14 +59,12 @@ class InheritedTests(SynchronousTestCase):
         assert http.tag("2001:db8::1").startswith("http:")
 
     def test_a_unix_socket_is_for_this_host(self) -> None:
-        """In the file system, or with a name of the abstract kind."""
         for address in (str(self.folder / "http"), f"\0onevalue-{os.getpid()}"):
             http = self.place(self.listening(socket.AF_UNIX, address))
             assert not http.open_to_others
             assert http.tag("192.0.2.1") == "-"
 
     def test_a_socket_that_cannot_serve_is_refused(self) -> None:
-        """With what to write in the unit."""
         inet = self.listening(socket.AF_INET, "127.0.0.1")
         datagrams = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         deaf = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
@@ -86,14 +79,12 @@ class InheritedTests(SynchronousTestCase):
                 self.place(found, domain)
 
     def test_the_socket_itself_is_left_as_it_was(self) -> None:
-        """It is looked at only: it still takes connections."""
         found = self.listening(socket.AF_INET, "127.0.0.1")
         self.place(found)
         with socket.create_connection(found.getsockname()):
             found.accept()[0].close()
 
     def test_a_missing_socket_is_a_one_line_error(self) -> None:
-        """By its name, its number, or when it was closed since."""
         for text, words in [
             ("systemd:domain=INET:name=http", "did not pass to this process.*FileDescriptorName=http$"),
             ("systemd:domain=INET:index=0", "did not pass to this process"),
@@ -117,14 +108,10 @@ class InheritedTests(SynchronousTestCase):
 
 
 class DescriptionTests(SynchronousTestCase):
-    """Ports and strports descriptions."""
-
     def test_a_bare_port_uses_the_gossip_addresses(self) -> None:
-        """Leave the host open, and the description with it."""
         assert read_http("8081") == HttpAddress("", "http", "", 8081)
 
     def test_the_tag_advertises_a_reachable_address(self) -> None:
-        """Advertise a fixed TCP or TLS port on the advertised address, or on all interfaces of its family."""
         for description, advertised, tag in [
             ("tcp:80", "192.0.2.1", "http:80"),
             ("tcp:port=80", "192.0.2.1", "http:80"),
@@ -145,12 +132,10 @@ class DescriptionTests(SynchronousTestCase):
             assert described(description).tag(advertised) == tag, description
 
     def test_an_address_with_a_port_is_enough(self) -> None:
-        """Nobody needs a description for that."""
         assert read_http("127.0.0.11:8081") == described("tcp:8081:interface=127.0.0.11")
         assert read_http("[::1]:8081") == described(r"tcp6:8081:interface=\:\:1")
 
     def test_exposure(self) -> None:
-        """Count all as open but loopback and Unix sockets, also what is unknown."""
         for description, is_open in [
             ("tcp:80", True),
             ("tcp:80:interface=192.0.2.1", True),

@@ -45,7 +45,6 @@ class OwnAddressTests(SynchronousTestCase):
         )
 
     def start(self, config: NodeConfig) -> GossipService:
-        """Return the engine of a node, which is looked after."""
         serf = Serf(
             name="n1",
             addr=bytes(map(int, config.advertise[0].split("."))),
@@ -72,18 +71,15 @@ class OwnAddressTests(SynchronousTestCase):
         return engine
 
     def add_member(self, engine: GossipService, host: str) -> None:
-        """Have a packet say that there is a member."""
         addr = bytes(map(int, host.split(".")))
         engine._driver.datagram_received(
             encode_message(Alive(Incarnation(1), "n2", addr, PORT, b"", VSN)), (host, PORT)
         )
 
     def tick(self) -> None:
-        """Let the time of one look pass."""
         self.clock.advance(CHECK_INTERVAL_S)
 
     def test_a_new_address_is_advertised_with_the_tags(self) -> None:
-        """As soon as the host has one, and not while it has none."""
         engine = self.start(self.config)
         self.add_member(engine, "10.0.0.2")
         for host, emitted in ((FIRST, FIRST), (None, FIRST), (NEXT, NEXT)):
@@ -93,7 +89,6 @@ class OwnAddressTests(SynchronousTestCase):
         assert engine.serf_side.tags == {"of": "tests", HTTP_TAG: "http:8080"}
 
     def test_an_unreachable_address_is_replaced(self) -> None:
-        """The host may still have it, at a cable that is out."""
         self.patch(own_address, "source_towards", lambda host: host if host == FIRST else NEXT)
         engine = self.start(self.config)
         self.add_member(engine, "10.0.0.2")
@@ -140,7 +135,6 @@ class OwnAddressTests(SynchronousTestCase):
             assert engine.serf_side.address == (FIRST, PORT)
 
     def test_http_that_does_not_listen_there_is_out_of_reach(self) -> None:
-        """It has an address of its own, and stays at that."""
         engine = self.start(replace(self.config, http=http_at(FIRST, 8080)))
         self.add_member(engine, "10.0.0.2")
         self.host = NEXT
@@ -148,7 +142,7 @@ class OwnAddressTests(SynchronousTestCase):
         assert engine.serf_side.tags[HTTP_TAG] == "-"
 
     def test_without_members_the_join_addresses_are_used(self) -> None:
-        """A host that has booted without a network knows nobody yet. Names are not looked up here."""
+        """A host that booted without a network has no members yet. Names are not resolved here."""
         self.host = None
         engine = self.start(replace(self.config, advertise=("127.0.0.1", PORT), join=("web-2", "10.0.0.2:7946")))
         self.tick()
@@ -158,7 +152,7 @@ class OwnAddressTests(SynchronousTestCase):
         assert engine.serf_side.address == (NEXT, PORT)
 
     def test_before_it_joins_a_node_knows_its_address(self) -> None:
-        """Or the other would learn the one on loopback."""
+        """Otherwise the peer would learn the loopback address."""
         engine = self.start(replace(self.config, advertise=("127.0.0.1", PORT)))
         addresses: list[Address] = []
         self.patch(engine.serf_side._serf, "join", lambda *_: addresses.append(engine.serf_side.address))
@@ -174,14 +168,12 @@ class OwnAddressTests(SynchronousTestCase):
         assert engine.serf_side.address == (FIRST, PORT)
 
     def test_a_node_without_ipv6_takes_no_such_address(self) -> None:
-        """It could not listen there."""
         engine = self.start(replace(self.config, join=("2001:db8::2",)))
         self.host = "2001:db8::9"
         self.tick()
         assert engine.serf_side.address == (FIRST, PORT)
 
     def test_being_unreachable_is_logged_once(self) -> None:
-        """With what the engine says."""
         engine = self.start(self.config)
         with capturedLogs() as written:
             for why in (None, "other nodes cannot reach n1", "others do not reach n1", None):
@@ -190,7 +182,6 @@ class OwnAddressTests(SynchronousTestCase):
         assert [event["why"] for event in written] == ["other nodes cannot reach n1"]
 
     def test_a_missing_bind_address_is_reported_until_it_appears(self) -> None:
-        """Whoever has called it failed meanwhile hears from it."""
         there = False
         self.patch(own_address, "has_address", lambda _: there)
         engine = self.start(replace(self.config, bind=(FIRST, PORT), finds_address=False, join=("10.0.0.2",)))
@@ -220,7 +211,6 @@ class OwnAddressTests(SynchronousTestCase):
             assert engine.serf_side.address == (emitted, PORT), answers
 
     def test_an_unresolved_name_is_retried(self) -> None:
-        """Until then the node is where it speaks from. After that it stays, as with an address."""
         names = Names()
         self.clock.nameResolver = names
         with capturedLogs() as written:
@@ -237,5 +227,4 @@ class OwnAddressTests(SynchronousTestCase):
         assert [name for name, _ in names.asked] == ["n1.example"] * 2
 
     def test_it_is_disabled_with_a_serf_agent(self) -> None:
-        """The address is the agent's."""
         assert own_address.own_address(self.config, self.clock, FakeMembership()) == []

@@ -1,4 +1,4 @@
-"""What systemd is told: by real datagrams to a socket of the test's own, in virtual time."""
+"""Notifications to systemd, as real datagrams to the test's socket, in virtual time."""
 
 import os
 import shutil
@@ -32,7 +32,7 @@ from tests.support.web_node import WebNode
 
 
 class Systemd:
-    """A socket that hears what a service tells its manager."""
+    """A socket that receives a service's notifications."""
 
     def __init__(self, address: str) -> None:
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -40,7 +40,6 @@ class Systemd:
         self.socket.bind(f"\0{address[1:]}" if address.startswith("@") else address)
 
     def received(self) -> list[str]:
-        """Return the datagrams since the last call, their lines joined by commas."""
         found = []
         while True:
             try:
@@ -50,27 +49,22 @@ class Systemd:
 
 
 class NotifySocketTests(SynchronousTestCase):
-    """sd_notify itself."""
-
     def setUp(self) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
         self.addCleanup(shutil.rmtree, self.folder)
 
     def listen(self, address: str) -> Systemd:
-        """Return a manager at this address."""
         systemd = Systemd(address)
         self.addCleanup(systemd.socket.close)
         return systemd
 
     def test_both_kinds_of_address_are_reached(self) -> None:
-        """A path, and a name of the abstract kind; all assignments are one datagram."""
         for address in (str(self.folder / "notify"), f"@onevalue-test-{os.getpid()}"):
             systemd = self.listen(address)
             assert NotifySocket(address).send("READY=1", "STATUS=Grüße")
             assert systemd.received() == ["READY=1,STATUS=Grüße"]
 
     def test_a_missing_listener_is_not_an_error(self) -> None:
-        """Nor is an address that cannot be, nor text that is none."""
         for address in (str(self.folder / "nobody"), "/" + "x" * 200, "@\0" + "y" * 200, "/a\0b"):
             assert not NotifySocket(address).send("READY=1")
         systemd = self.listen(str(self.folder / "notify"))
@@ -78,7 +72,6 @@ class NotifySocketTests(SynchronousTestCase):
         assert systemd.received() == ["STATUS=?"]
 
     def test_a_full_queue_does_not_block(self) -> None:
-        """The manager reads nothing: what does not fit is not sent, and the sender says so."""
         address = str(self.folder / "notify")
         self.listen(address)
         sent = [NotifySocket(address).send("STATUS=" + "x" * 1000) for _ in range(3000)]
@@ -86,14 +79,12 @@ class NotifySocketTests(SynchronousTestCase):
         assert not sent[-1]
 
     def test_the_variables_are_removed_from_the_environment(self) -> None:
-        """What is started from here is not told of it."""
         environ = {"NOTIFY_SOCKET": "/run/x", "WATCHDOG_USEC": "30000000", "WATCHDOG_PID": "7", "HOME": "/"}
         assert take_notify_socket(environ, pid=7) == NotifySocket("/run/x", 30.0)
         assert environ == {"HOME": "/"}
         assert take_notify_socket(environ, pid=7) is None
 
     def test_the_watchdog_of_another_process_is_ignored(self) -> None:
-        """Nor is one that nobody can make sense of; without WATCHDOG_PID it is meant for whoever has the variable."""
         for usec, pid, watchdog_s in [
             ("30000000", "8", None),
             ("30000000", "", 30.0),
@@ -106,14 +97,11 @@ class NotifySocketTests(SynchronousTestCase):
             assert take_notify_socket(environ, pid=7) == NotifySocket("@x", watchdog_s), (usec, pid)
 
     def test_other_address_types_are_ignored(self) -> None:
-        """Relative paths, and systemd's vsock."""
         for address in ("", "x", "vsock:2:1", "@", "/"):
             assert take_notify_socket({"NOTIFY_SOCKET": address}) is None
 
 
 class NotifierTests(SynchronousTestCase):
-    """The service."""
-
     def setUp(self) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
         self.addCleanup(shutil.rmtree, self.folder)
@@ -127,12 +115,10 @@ class NotifierTests(SynchronousTestCase):
         self.addCleanup(globalLogPublisher.removeObserver, self.observe)
 
     def observe(self, event: LogEvent) -> None:
-        """Keep the lines of this module."""
         if event.get("log_namespace") == "onevalue.node.systemd.SystemdNotifier":
             self.lines.append(formatEvent(event))
 
     def make(self, watchdog_s: float | None = None) -> SystemdNotifier:
-        """Start a service, and stop it with the test."""
         context = self.node.context
         parts: Any = SimpleNamespace(
             store=context.store,
@@ -146,17 +132,14 @@ class NotifierTests(SynchronousTestCase):
         return notices
 
     def learn(self) -> None:
-        """Let the node learn from now on."""
         self.node.replicator.start(0.0, has_peers=True)
         assert self.node.replicator.learning
 
     def test_a_writable_node_is_ready_at_once(self) -> None:
-        """With one line of what it holds and who is there."""
         self.make()
         assert self.systemd.received() == ["READY=1,STATUS=ready; holds 42 at generation 0; 1 of 1 hosts up"]
 
     def test_a_syncing_node_is_ready_when_it_finishes(self) -> None:
-        """Within a tenth of a second; before, the status says why it is not."""
         self.learn()
         self.make()
         [line] = self.systemd.received()
@@ -169,7 +152,6 @@ class NotifierTests(SynchronousTestCase):
         assert line.startswith("READY=1,STATUS=ready;")
 
     def test_a_node_that_cannot_sync_is_ready_after_a_deadline(self) -> None:
-        """It is called ready in the end, and its status says what is amiss."""
         self.learn()
         self.make()
         self.clock.pump([READY_INTERVAL_S] * int((READY_TIME_MAX_S - 1) / READY_INTERVAL_S))
@@ -179,7 +161,6 @@ class NotifierTests(SynchronousTestCase):
         assert line.startswith("READY=1,STATUS=not ready: this node is still learning")
 
     def test_only_status_changes_are_sent(self) -> None:
-        """At most every two seconds, whatever there is to tell."""
         self.make()
         self.systemd.received()
         self.clock.pump([STATUS_INTERVAL_S] * 10)
@@ -193,7 +174,6 @@ class NotifierTests(SynchronousTestCase):
         assert self.systemd.received() == [f"STATUS=ready; holds {value} at generation 49; 2 of 3 hosts up; n3 is down"]
 
     def test_problems_appear_in_the_status(self) -> None:
-        """A disk that refuses, an agent that is away, or that nobody else is there who was."""
         self.make()
         self.systemd.received()
         self.node.journal.problem = "database or disk is full"
@@ -209,7 +189,6 @@ class NotifierTests(SynchronousTestCase):
         assert "; No other member is reachable: this node is partitioned, or all the others are down; the disk" in line
 
     def test_the_watchdog_is_pinged_at_half_its_timeout(self) -> None:
-        """From the start, also while the node learns and while it stops; not by a reactor that stands still."""
         self.learn()
         notices = self.make(watchdog_s=30.0)
         fed = [line for line in self.systemd.received() if line == "WATCHDOG=1"]
@@ -223,13 +202,11 @@ class NotifierTests(SynchronousTestCase):
         notices.stopService()
 
     def test_without_a_watchdog_there_is_no_such_timer(self) -> None:
-        """WATCHDOG_USEC was not set."""
         self.make()
         self.clock.pump([1.0] * 100)
         assert "WATCHDOG=1" not in self.systemd.received()
 
     def test_a_reload_reports_its_start_and_end(self) -> None:
-        """Around all that is called, also if one of them fails."""
         notices = self.make()
         self.systemd.received()
         reloading = Reloader()
@@ -244,7 +221,7 @@ class NotifierTests(SynchronousTestCase):
         assert self.systemd.received() == ["READY=1"]
 
     def test_a_reload_before_readiness_is_not_reported(self) -> None:
-        """Its end would call it ready."""
+        """The end of a reload would signal readiness."""
         self.learn()
         notices = self.make()
         self.systemd.received()
@@ -253,7 +230,6 @@ class NotifierTests(SynchronousTestCase):
         assert self.systemd.received() == []
 
     def test_stopping_is_the_last_notification(self) -> None:
-        """No status, and no reload, comes after it; after the stop no timer is left."""
         notices = self.make(watchdog_s=30.0)
         self.systemd.received()
         notices.stopping()
@@ -267,7 +243,6 @@ class NotifierTests(SynchronousTestCase):
         assert not self.clock.getDelayedCalls()
 
     def test_a_failed_notification_is_retried(self) -> None:
-        """That the node is ready; and one line of the log says that it could not be told."""
         self.systemd.socket.close()
         (self.folder / "notify").unlink()
         self.make()
@@ -279,7 +254,6 @@ class NotifierTests(SynchronousTestCase):
         assert [line.partition(",")[0] for line in self.systemd.received()] == ["READY=1"]
 
     def test_it_continues_after_an_error(self) -> None:
-        """It is logged, and the next look comes."""
         self.make()
         self.systemd.received()
         with patch.object(Writer, "not_ready", property(lambda _: 1 / 0)):

@@ -1,4 +1,4 @@
-"""The whole node, built as twistd builds it, on the real reactor and loopback; when it has stopped, nothing is left."""
+"""A complete node, built as twistd builds it, on the real reactor. Stopping it leaks nothing."""
 
 import socket
 import stat
@@ -39,11 +39,8 @@ from twisted.plugins.onevalue_plugin import onevalue as plugin
 
 
 class WholeNodeTests(WholeNodeTestCase):
-    """Nodes that meet, write, stop and do not start."""
-
     @inlineCallbacks
     def join_and_write(self, host: str) -> Steps:
-        """Two nodes meet, a write on one is on the other, and one sees the other leave."""
         first = self.start("first", host=host)
         second = self.start("second", f"--join={self.address(first)}", "--join-timeout=0.5", host=host)
         gossip = self.part(first, GossipService)
@@ -61,7 +58,6 @@ class WholeNodeTests(WholeNodeTestCase):
         yield first.stopService()
 
     def test_unknown_variables_are_logged(self) -> None:
-        """In one line, since a container may have many of somebody else's."""
         config = replace(configured("--no-journal", host="127.0.0.1"), ignored=("ONEVALUE_JOIM", "ONEVALUE_PORT"))
         with capturedLogs() as events:
             build_node(config)
@@ -69,11 +65,9 @@ class WholeNodeTests(WholeNodeTestCase):
         assert warning.endswith("variables: ONEVALUE_JOIM, ONEVALUE_PORT")
 
     def test_two_nodes_join_and_leave_over_ipv4(self) -> "Deferred[Any]":
-        """And leave nothing behind."""
         return self.join_and_write("127.0.0.1")
 
     def test_two_nodes_join_and_leave_over_ipv6(self) -> "Deferred[Any]":
-        """And leave nothing behind."""
         try:
             socket.create_server(("::1", 0), family=socket.AF_INET6).close()
         except OSError as error:
@@ -82,7 +76,6 @@ class WholeNodeTests(WholeNodeTestCase):
 
     @inlineCallbacks
     def test_it_stops_while_it_joins(self) -> Steps:
-        """Somebody accepts the connection and says nothing; a name is looked up; nobody is at a third address."""
         self.patch(reactor, "_nameResolver", SimpleNamespace(resolveHostName=lambda *_: None))  # never responds
         with socket.create_server(("127.0.0.1", 0)) as silent:
             port = silent.getsockname()[1]
@@ -93,7 +86,6 @@ class WholeNodeTests(WholeNodeTestCase):
 
     @inlineCallbacks
     def test_it_stops_while_it_exchanges(self) -> Steps:
-        """With a member that answers, and with one that takes the connection and says nothing."""
         with socket.create_server(("127.0.0.1", 0)) as silent:
             nodes: list[Any] = []
             for name, port in [("a", reserve_port()), ("b", reserve_port())]:
@@ -110,14 +102,12 @@ class WholeNodeTests(WholeNodeTestCase):
 
     @inlineCallbacks
     def test_it_stops_in_the_turn_in_which_it_started(self) -> Steps:
-        """Before anything that it began has happened; and twice."""
         node = self.start("n", f"--join=127.0.0.1:{refusing_port()}", host="127.0.0.1")
         stops = [node.stopService(), node.stopService()]
         yield gatherResults(stops)
 
     @inlineCallbacks
     def test_no_thread_of_the_journal_is_left(self) -> Steps:
-        """And its lock is free: the same folder serves again."""
         for _ in range(2):
             node = self.start("n", host="127.0.0.1")
             before = threading.active_count()
@@ -128,7 +118,6 @@ class WholeNodeTests(WholeNodeTestCase):
 
     @inlineCallbacks
     def test_the_value_file_has_what_the_node_held_last(self) -> Steps:
-        """It is there while the node runs, and what came just before the stop is in it."""
         path = self.folder / "value"
         node = self.start("n", f"--value-file={path}", host="127.0.0.1")
         yield self.until(lambda: path.exists() and path.read_text() == "42\n", "the value is in the file")
@@ -140,7 +129,6 @@ class WholeNodeTests(WholeNodeTestCase):
 
     @inlineCallbacks
     def test_clients_of_redis_write_until_the_node_stops(self) -> Steps:
-        """A client that stays connected does not keep the node."""
         port = reserve_port()
         node = self.start("n1", f"--redis={port}", host="127.0.0.1")
         with socket.create_connection(("127.0.0.1", port), timeout=60) as client:
@@ -152,7 +140,6 @@ class WholeNodeTests(WholeNodeTestCase):
 
     @inlineCallbacks
     def test_it_can_be_stopped_after_a_failure_to_listen(self) -> Steps:
-        """The parts that had started are stopped, and nothing is left."""
         node = self.start("first", host="127.0.0.1")
         port = self.address(node).rpartition(":")[2]
         options = Options({})
@@ -166,7 +153,6 @@ class WholeNodeTests(WholeNodeTestCase):
 
     @inlineCallbacks
     def test_tokens_are_read_again(self) -> Steps:
-        """Good ones count from then on, and what they leave open is told; a broken file changes nothing."""
         path = self.folder / "tokens"
         path.write_text("write token-of-sixteen\nread token-of-seventeen\n")
         path.chmod(0o600)
@@ -188,7 +174,6 @@ class WholeNodeTests(WholeNodeTestCase):
 
     @inlineCallbacks
     def test_a_world_writable_data_directory_does_not_prevent_startup(self) -> Steps:
-        """It is closed to them; of one that is shared the log warns."""
         for name, mode, fixed_mode, warnings in [("ours", 0o777, 0o755, 0), ("shared", 0o1777, 0o1777, 1)]:
             folder = self.folder / name
             folder.mkdir()
@@ -201,7 +186,6 @@ class WholeNodeTests(WholeNodeTestCase):
 
     @inlineCallbacks
     def test_a_locked_journal_stops_the_build(self) -> Steps:
-        """Before anything else is there."""
         node = self.start("n", host="127.0.0.1")
         with pytest.raises(JournalError):
             build_node(configured("--name=n", f"--data-dir={self.folder / 'n'}", host="127.0.0.1"))
@@ -209,30 +193,24 @@ class WholeNodeTests(WholeNodeTestCase):
 
 
 class WiringTests(SynchronousTestCase):
-    """What tap hands on."""
-
     def test_the_plugin_makes_a_node(self) -> None:
-        """It is how twistd finds options and service."""
         assert verifyObject(IServiceMaker, plugin)
         assert verifyObject(IPlugin, plugin)
         assert plugin.tapname == "onevalue"
         assert isinstance(plugin.options(), Options)
 
     def test_a_journal_that_cannot_be_used_ends_the_process(self) -> None:
-        """With one line that names the folder."""
         options = Options({})
         options.parseOptions(["--data-dir=/dev/null/x"])
         with pytest.raises(SystemExit, match=r"^onevalue: .*/dev/null/x"):
             daemon.makeService(options)
 
     def test_a_peer_that_is_a_join_address_is_dialled_once(self) -> None:
-        """With and without its port, the default one."""
         config = configured("--no-journal", "--join=127.0.0.2,[::1]:7946", host="127.0.0.1")
         peers = [Peer("n2", "127.0.0.2", 7946), Peer("n3", "::1", 7946), Peer("n4", "127.0.0.2", 7947)]
         assert peer_targets(config.join, peers) == {"n4/127.0.0.2:7947": ("127.0.0.2", 7947)}
 
     def test_peers_of_the_last_run_can_be_contacted(self) -> None:
-        """Where they have told how; an address that somebody has spoilt is left out."""
         peers = [Peer("n2", "127.0.0.2", 1, "http:80"), Peer("n3", "::1", 2), Peer("n4", "nowhere", 3, "http:80")]
         assert remembered(peers) == [
             make_member("n2", "127.0.0.2", http="http:80", port=1, is_old=True),

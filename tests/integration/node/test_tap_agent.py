@@ -1,4 +1,4 @@
-"""The whole node beside a Serf agent that is not there: it starts, takes writes, and reads its keys again."""
+"""A complete node whose Serf agent is missing still starts, accepts writes and reloads its keys."""
 
 import shutil
 import tempfile
@@ -25,7 +25,7 @@ OLD, NEW = bytes(range(16)), bytes(range(32))
 
 
 class NodeBesideAgentTests(TestCase):
-    """Trial itself sees to it that no port, connection or delayed call is left."""
+    """Trial itself checks that no port, connection or delayed call is left."""
 
     def setUp(self) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
@@ -34,12 +34,10 @@ class NodeBesideAgentTests(TestCase):
         self.put(OLD)
 
     def put(self, *keys: bytes) -> None:
-        """Write these keys into the key file."""
         self.file.write_text("".join(f"{b64encode(key).decode()}\n" for key in keys))
         self.file.chmod(0o600)
 
     def start(self) -> Any:
-        """Return a node whose agent does not answer."""
         options = Options({})
         nobody = f"127.0.0.1:{refusing_port()}"
         arguments = ["--engine", "agent", "--agent", nobody, "--name", "n1", "--http", "tcp:0:interface=127.0.0.1"]
@@ -54,18 +52,15 @@ class NodeBesideAgentTests(TestCase):
 
     @staticmethod
     def part(node: Any, kind: type) -> Any:
-        """Return the part of this kind."""
         [found] = [each for each in node if isinstance(each, kind)]
         return found
 
     def keys(self, node: Any) -> tuple[bytes, ...]:
-        """By which it signs."""
         keys: tuple[bytes, ...] = self.part(node, Broadcaster)._exchange_states.args[1].envelope.keyring.keys
         return keys
 
     @inlineCallbacks
     def test_it_starts_and_takes_writes_without_its_agent(self) -> Any:
-        """After the join timeout; it says that the agent is unavailable."""
         node = self.start()
         writer = self.part(node, Broadcaster)._writer
         while writer.not_ready is not None:
@@ -75,7 +70,6 @@ class NodeBesideAgentTests(TestCase):
         assert "is unavailable" in self.part(node, AgentEngine).problem()
 
     def test_its_keys_are_those_of_the_file_and_read_again_at_sighup(self) -> None:
-        """Whatever it kept when it was a member itself; a broken file changes nothing."""
         (self.folder / "n1").mkdir(mode=0o700)
         kept = self.folder / "n1" / KEYRING_NAME
         kept.write_text(f'["{b64encode(NEW).decode()}"]')

@@ -50,7 +50,6 @@ class FaultyReplicator(Replicator):
     turns = 0
 
     def handle_timer(self, now: float) -> None:
-        """See Replicator."""
         self.turns += 1
         if self.faults:
             self.faults -= 1
@@ -58,7 +57,6 @@ class FaultyReplicator(Replicator):
         super().handle_timer(now)
 
     def next_deadline(self) -> float | None:
-        """See Replicator."""
         return 0.0 if self.always_due else super().next_deadline()
 
 
@@ -71,7 +69,6 @@ class SilentClient:
         self.fault: Exception | None = None
 
     def post(self, url: Any, **_: Any) -> "Deferred[Any]":
-        """See treq."""
         self.asked.append(url.to_text())
         if self.fault is not None:
             return fail(self.fault)
@@ -83,8 +80,6 @@ class SilentClient:
 
 
 class BroadcasterTests(SynchronousTestCase):
-    """A broadcaster in virtual time, with requests that the test keeps."""
-
     def setUp(self) -> None:
         self.clock = Clock()
         self.client = SilentClient()
@@ -112,17 +107,14 @@ class BroadcasterTests(SynchronousTestCase):
         self.broadcaster.startService()
 
     def meet(self, *names: str) -> None:
-        """Make these the members, each with an HTTP service at its own address."""
         others = [make_member(name, f"10.0.0.{index}", http="http:8080") for index, name in enumerate(names, 2)]
         self.membership.set_members(make_member("n1"), *others)
         self.clock.advance(0)
 
     def faults_logged(self) -> int:
-        """Return the errors that were logged since the last call."""
         return len(self.flushLoggedErrors(ZeroDivisionError))
 
     def test_a_silent_member_is_asked_once_at_a_time(self) -> None:
-        """Send no second request before the deadline of the first."""
         self.broadcaster._rounds.interval = EXCHANGE_TIME_MAX_S / 4
         self.meet("n2")
         assert len(self.client.asked) == 1
@@ -137,7 +129,6 @@ class BroadcasterTests(SynchronousTestCase):
         assert self.client.cancelled >= 1
 
     def test_the_log_says_why_a_member_is_silent(self) -> None:
-        """Log that the member did not answer in time, or what else went wrong, and where."""
         self.meet("n2")
         with capturedLogs() as logged:
             self.clock.advance(EXCHANGE_TIME_MAX_S)
@@ -146,7 +137,6 @@ class BroadcasterTests(SynchronousTestCase):
         check_wording(line)
 
     def test_the_log_says_that_a_member_is_refused_though_it_was_silent_first(self) -> None:
-        """Log it once. Say nothing more of other errors, however often they come."""
         self.meet("n2")
         with capturedLogs() as logged:
             for fault in (None, UndecipherableError("refused"), OSError("away"), UndecipherableError("refused")):
@@ -175,7 +165,6 @@ class BroadcasterTests(SynchronousTestCase):
         assert len(logged) == LINES_MAX
 
     def test_a_failing_member_never_stops_the_rounds(self) -> None:
-        """Begin the next round after any error."""
         self.client.fault = ZeroDivisionError("a fault of the client")
         self.meet("n2")
         for _ in range(10):
@@ -184,7 +173,6 @@ class BroadcasterTests(SynchronousTestCase):
         assert len(self.client.asked) >= 10
 
     def test_an_internal_error_never_stops_the_rounds(self) -> None:
-        """Log the error, and go on after a pause."""
         self.replicator.faults = 1
         self.meet("n2")
         assert not self.client.asked
@@ -200,7 +188,6 @@ class BroadcasterTests(SynchronousTestCase):
         assert 5 <= self.faults_logged() <= 25
 
     def test_a_deadline_that_is_always_past_does_not_spin(self) -> None:
-        """Call Replicator once in a turn of the reactor."""
         self.clock.advance(0)
         self.replicator.always_due = True
         self.meet("n2")
@@ -209,7 +196,6 @@ class BroadcasterTests(SynchronousTestCase):
         assert self.replicator.turns <= before + 2
 
     def test_a_burst_of_writes_is_one_rumour(self) -> None:
-        """Send only the newest of several states in one turn of the reactor."""
         self.meet("n2")
         turns = self.replicator.turns
         for value in range(100):
@@ -232,7 +218,6 @@ class BroadcasterTests(SynchronousTestCase):
         assert self.membership.sent_values == []
 
     def test_stopping_cancels_running_exchanges(self) -> None:
-        """Leave no exchange and no delayed call. Accept a second stop."""
         self.meet("n2", "n3")
         self.clock.advance(INTERVAL_S)
         self.clock.advance(0)
@@ -260,7 +245,6 @@ class Scripted(Protocol):
         self._close = close
 
     def dataReceived(self, data: bytes) -> None:  # noqa: ARG002  # Twisted's signature
-        """Answer."""
         assert self.transport is not None
         self.transport.write(self._answer)
         self._answer = b""
@@ -268,26 +252,20 @@ class Scripted(Protocol):
             self.transport.loseConnection()
 
     def connectionLost(self, reason: Any = None) -> None:  # noqa: ARG002  # Twisted's signature
-        """Note that the client has closed the connection."""
         self._lost.callback(None)
 
 
 class ScriptedFactory(Factory):
-    """Makes one Scripted."""
-
     noisy = False
 
     def __init__(self, make: Callable[[], Protocol]) -> None:
         self._make = make
 
     def buildProtocol(self, addr: Any) -> Protocol:  # noqa: ARG002  # Twisted's signature
-        """Return the test's protocol."""
         return self._make()
 
 
 class ExchangeTests(TestCase):
-    """One exchange over a real connection. Trial checks that no connection and no delayed call is left."""
-
     def serve(self, answer: bytes, *, close: bool = False) -> tuple[Contact, "Deferred[None]"]:
         """Start a member, and return it with a Deferred that fires when its connection is closed."""
         lost: Deferred[None] = Deferred()
@@ -303,14 +281,12 @@ class ExchangeTests(TestCase):
         return Contact("n2", "127.0.0.1", port.getHost().port, "http", original=False), lost
 
     def exchange(self, contact: Contact) -> "Deferred[SyncMessage | None]":
-        """Begin an exchange."""
         sync_message = SyncMessage("n1", learning=False, state=State(Generation(1), 2))
         exchange = Exchange(contact, Source.ANTI_ENTROPY)
         return exchange_states(quiet_client(reactor, 30.0), Signer(Envelope(), bytes), exchange, sync_message)
 
     @inlineCallbacks
     def test_a_response_is_a_sync_message(self) -> Steps:
-        """Accept an answer with and without a length."""
         theirs = SyncMessage("n2", learning=True, state=State(Generation(7), 8, "n2", 1.5))
         body = encode_sync_message(theirs)
         for length in (b"Content-Length: %d\r\n" % len(body), b""):
@@ -320,7 +296,6 @@ class ExchangeTests(TestCase):
 
     @inlineCallbacks
     def test_a_malformed_response_fails(self) -> Steps:
-        """Refuse another status, another body, a redirect, and bytes that are no HTTP."""
         for answer in [
             b"HTTP/1.1 503 No\r\nContent-Length: 0\r\n\r\n",
             b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}",
@@ -334,7 +309,6 @@ class ExchangeTests(TestCase):
 
     @inlineCallbacks
     def test_an_endless_response_is_aborted(self) -> Steps:
-        """Close the connection when the limit is reached."""
         head = b"HTTP/1.1 200 OK\r\nContent-Length: 10000000\r\n\r\n"
         contact, lost = self.serve(head + b" " * (SYNC_MESSAGE_SIZE_MAX + 1))
         yield self.assertFailure(self.exchange(contact), RemoteProtocolError)
@@ -342,7 +316,6 @@ class ExchangeTests(TestCase):
 
     @inlineCallbacks
     def test_the_deadline_is_over_the_whole_exchange(self) -> Steps:
-        """Close the connection of a silent member, also if it has sent headers."""
         for answer in [b"", b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{"]:
             contact, lost = self.serve(answer)
             clock = Clock()
@@ -355,7 +328,6 @@ class ExchangeTests(TestCase):
 
     @inlineCallbacks
     def test_a_refused_connection_fails(self) -> Steps:
-        """Fail at once."""
         contact, _ = self.serve(b"")
         nobody = Contact("n3", "127.0.0.1", refusing_port(), "http", original=False)
         assert contact.port != nobody.port

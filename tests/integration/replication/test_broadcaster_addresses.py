@@ -33,8 +33,6 @@ THEIRS = SyncMessage("it", learning=False, state=State(Generation(4), 8))
 
 
 class _Member(Resource):
-    """A member that answers as OneValue or as the original program does, and keeps the requests."""
-
     isLeaf = True
 
     def __init__(self, answer: bytes) -> None:
@@ -43,14 +41,11 @@ class _Member(Resource):
         self.asked: list[tuple[bytes, bytes | None]] = []
 
     def render(self, request: Request) -> bytes:
-        """Answer any method."""
         self.asked.append((request.uri, request.getHeader(b"host")))
         return self.answer
 
 
 class AddressTests(TestCase):
-    """IPv4 and IPv6 addresses, with both forms of the request."""
-
     async def _exchanged(self, host: str, *, original: bool) -> None:
         member = _Member(b"" if original else encode_sync_message(THEIRS))
         port = reactor.listenTCP(0, Site(member), interface=host)
@@ -66,12 +61,10 @@ class AddressTests(TestCase):
         assert member.asked == [(path, authority.encode())]
 
     async def test_a_member_is_asked_at_its_ipv4_address(self) -> None:
-        """Take a statement from a OneValue node, and an empty answer from an original."""
         for original in (False, True):
             await self._exchanged("127.0.0.1", original=original)
 
     async def test_a_member_is_asked_at_its_ipv6_address(self) -> None:
-        """Put brackets around the address in the URL."""
         try:
             with socket.create_server(("::1", 0), family=socket.AF_INET6):
                 pass
@@ -82,20 +75,17 @@ class AddressTests(TestCase):
 
 
 class _BrokenClient:
-    """An HTTP client that raises at once, as one does that cannot make a URL of a host."""
+    """An HTTP client that raises synchronously, as it does for a host that is invalid in a URL."""
 
     def __init__(self) -> None:
         self.asked: list[str] = []
 
     def post(self, url: EncodedURL, **_: object) -> None:
-        """See treq."""
         self.asked.append(url.host)
         raise ValueError("no such URL")
 
 
 class FaultTests(SynchronousTestCase):
-    """Errors while an exchange is made."""
-
     def test_members_are_asked_again_although_the_client_raises(self) -> None:
         """Count neither this member nor the next ones of the round as busy."""
         clock, client = Clock(), _BrokenClient()

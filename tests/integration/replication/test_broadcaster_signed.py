@@ -41,15 +41,11 @@ THEIRS = State(Generation(7), 70, "n1", 2.0)
 
 
 def without_signature(headers: Mapping[str, str]) -> dict[str, str]:
-    """Return these headers without the signature."""
     return {name: value for name, value in headers.items() if name.lower() != SIGNATURE_HEADER.lower()}
 
 
 class SignedTests(SynchronousTestCase):
-    """Node `me` asks the member n1."""
-
     def build(self, ours: Envelope, theirs: Envelope, *, learning: bool = False) -> None:
-        """Give the two nodes these keys, and let `me` see n1."""
         self.clock = Clock()
         self.node = WebNode(state=THEIRS, envelope=theirs)
         self.between = Between(self.node)
@@ -76,20 +72,17 @@ class SignedTests(SynchronousTestCase):
         self.addCleanup(self.broadcaster.stopService)
 
     def meet(self) -> None:
-        """Let `me` see n1. It asks n1 at once."""
         self.membership.set_members(make_member("me"), make_member("n1", http="http:8080"))
         self.clock.advance(0)
         assert len(self.between.requests) == 1
 
     def ask_again(self) -> None:
-        """Begin the next round."""
         asked = len(self.between.requests)
         self.clock.advance(INTERVAL_S)
         self.clock.advance(0)
         assert len(self.between.requests) == asked + 1
 
     def counted(self) -> tuple[int, int]:
-        """Return the number of failed exchanges, and of those with an answer that was not authentic."""
         return self.replicator.counters["failures"], self.replicator.counters["answers_unauthenticated"]
 
     def assert_refused(self, on_answer: Callable[[Response], Response]) -> None:
@@ -109,7 +102,6 @@ class SignedTests(SynchronousTestCase):
         assert self.membership.exchanged_with == ["n1"]
 
     def test_members_with_a_key_exchange_states(self) -> None:
-        """Accept any common key, with the same label."""
         for ours, theirs in [
             (envelope(OLD), envelope(OLD)),
             (envelope(OLD, NEW), envelope(NEW, OLD)),
@@ -124,20 +116,17 @@ class SignedTests(SynchronousTestCase):
             assert self.node.store.current.value == 5
 
     def test_a_forged_response_fails(self) -> None:
-        """Refuse another value, another `learning`, other bytes, and no bytes."""
         for old, new in ((b'"value":70', b'"value":71'), (b'"learning":false', b'"learning":true'), (b",", b", ")):
             self.assert_refused(lambda response, o=old, n=new: replace(response, body=response.body.replace(o, n)))
         self.assert_refused(lambda response: replace(response, body=b""))
 
     def test_an_unsigned_response_fails(self) -> None:
-        """Refuse a missing, a cut and an invalid signature."""
         self.assert_refused(lambda response: replace(response, headers=without_signature(response.headers)))
         for odd in ("", "00", "0" * 64, "x" * 64, "0" * 5000):
             headers = {SIGNATURE_HEADER.lower(): odd}
             self.assert_refused(lambda response, h=headers: replace(response, headers={**response.headers, **h}))
 
     def test_a_replayed_response_fails(self) -> None:
-        """Refuse it although the same member has signed the same body."""
         self.build(envelope(OLD), envelope(OLD))
         self.meet()
         earlier = self.between.answers[0]
@@ -151,8 +140,6 @@ class SignedTests(SynchronousTestCase):
         assert self.store.current.value == 90
 
     def test_a_reflected_request_fails(self) -> None:
-        """Check the signed direction."""
-
         def reflect(response: Response) -> Response:
             _, body, headers = self.between.requests[-1]
             return replace(response, body=body, headers={**response.headers, **headers})
@@ -160,7 +147,6 @@ class SignedTests(SynchronousTestCase):
         self.assert_refused(reflect)
 
     def test_a_response_from_another_member_fails(self) -> None:
-        """Refuse it also if this node itself has made it."""
         for name in ("n2", "me"):
 
             def pass_on(_: Response, name: str = name) -> Response:
@@ -174,7 +160,6 @@ class SignedTests(SynchronousTestCase):
             self.assert_refused(pass_on)
 
     def test_a_member_without_our_key_fails_the_exchange(self) -> None:
-        """Change nothing on either side."""
         for theirs, failed in [
             (envelope(NEW), (1, 0)),
             (envelope(OLD, label=b"red"), (1, 0)),
@@ -217,7 +202,6 @@ class SignedTests(SynchronousTestCase):
             assert [headers for _, _, headers in self.between.requests] == [{}, {}]
 
     def test_keys_rotate_during_an_exchange(self) -> None:
-        """Accept an answer under the new key to a request under the old one."""
         ours, theirs = envelope(OLD, NEW), envelope(OLD, NEW)
         self.build(ours, theirs)
 
@@ -235,7 +219,6 @@ class SignedTests(SynchronousTestCase):
         assert self.counted() == (0, 0)
 
     def test_nonces_are_unique(self) -> None:
-        """Make a new nonce for the same body too."""
         self.build(envelope(OLD), envelope(OLD))
         self.meet()
         for _ in range(20):
@@ -244,7 +227,6 @@ class SignedTests(SynchronousTestCase):
         assert len(dict.fromkeys(nonces)) == len(nonces) == 21
 
     def test_an_authentication_failure_is_logged_once(self) -> None:
-        """Log the reason once, from this node or from the member."""
         lines: list[str] = []
 
         @provider(ILogObserver)
@@ -271,10 +253,7 @@ class SignedTests(SynchronousTestCase):
 
 
 class WireTests(TestCase):
-    """The real client and server over a real connection."""
-
     async def test_signatures_cross_the_wire(self) -> None:
-        """Sign both ways, also with names that are not ASCII."""
         node = WebNode(state=THEIRS, envelope=envelope(OLD, label=b"blue"))
         port = reactor.listenTCP(0, node.site, interface="127.0.0.1")
         self.addCleanup(port.stopListening)

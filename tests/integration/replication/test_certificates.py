@@ -36,20 +36,15 @@ HOST = reserve_address()
 
 
 class Member(Resource):
-    """A member that answers as OneValue does, and counts its requests."""
-
     isLeaf = True
     asked = 0
 
     def render(self, _: Request) -> bytes:
-        """Answer any method."""
         self.asked += 1
         return encode_sync_message(THEIRS)
 
 
 class Plain(Protocol):
-    """A server that speaks HTTP without TLS."""
-
     def dataReceived(self, _: bytes) -> None:
         assert self.transport is not None
         self.transport.write(b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n")
@@ -57,10 +52,7 @@ class Plain(Protocol):
 
 
 class ExchangeTests(TestCase):
-    """An exchange over TLS."""
-
     def setUp(self) -> None:
-        """Make two authorities. This node trusts the first."""
         self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
         self.addCleanup(shutil.rmtree, self.folder)
         self.ours = Authority.new(self.folder, "ours")
@@ -69,24 +61,20 @@ class ExchangeTests(TestCase):
         self.member = Member()
 
     async def exchange(self, pair: Pair, host: str = HOST) -> SyncMessage | None:
-        """Start the member with this certificate, and return its answer."""
         return await self.exchange_with(pair.endpoint(host, 0), host)
 
     async def exchange_with(self, description: str, host: str = HOST) -> SyncMessage | None:
-        """Start the member at this endpoint, and return its answer."""
         port: Any = await endpoint_of(reactor, description).listen(Site(self.member))
         self.addCleanup(port.stopListening)
         return await self.ask(host, port.getHost().port)
 
     async def ask(self, host: str, port: int) -> SyncMessage | None:
-        """Return the answer of the member at this address."""
         contact = Contact("it", host, port, "https", original=False)
         client = quiet_client(reactor, 30.0, None if self.trusted is None else read_authorities(self.trusted.file))
         asked = exchange_states(client, Signer(Envelope(), bytes), Exchange(contact, Source.ANTI_ENTROPY), OURS)
         return await asked.addTimeout(30, reactor)
 
     async def assert_refused(self, pair: Pair, *words: str) -> None:
-        """Check that this node refuses the certificate, and has sent nothing."""
         with pytest.raises(UndecipherableError) as caught:
             await self.exchange(pair)
         for word in (f"the certificate of {HOST} is refused", *words):
@@ -94,12 +82,10 @@ class ExchangeTests(TestCase):
         assert self.member.asked == 0
 
     async def test_a_certificate_of_our_ca_for_the_address_is_accepted(self) -> None:
-        """Accept other addresses and names beside the right one."""
         for pair in (self.ours.pair("a", HOST), self.ours.pair("b", "n1.example", "192.0.2.1", HOST)):
             assert await self.exchange(pair) == THEIRS
 
     async def test_an_intermediate_ca_is_accepted(self) -> None:
-        """Send all certificates of a file, with the key in it or beside it. Trust any authority of the chain."""
         issuing = Authority(self.folder, "issuing", above=Authority(self.folder, "middle", above=self.ours))
         pair = issuing.pair("a", HOST)
         both = self.folder / "both.pem"
@@ -119,7 +105,6 @@ class ExchangeTests(TestCase):
         assert await self.exchange(pair) == THEIRS
 
     async def test_an_ipv6_address_is_verified(self) -> None:
-        """Accept any spelling."""
         try:
             socket.create_server(("::1", 0), family=socket.AF_INET6).close()
         except OSError as error:
@@ -127,7 +112,6 @@ class ExchangeTests(TestCase):
         assert await self.exchange(self.ours.pair("a", "0:0:0:0:0:0:0:1"), "::1") == THEIRS
 
     async def test_another_ca_is_refused(self) -> None:
-        """Refuse ours too if this node trusts the platform's authorities only."""
         await self.assert_refused(self.untrusted.pair("a", HOST), "--ca-file")
         self.trusted = None
         await self.assert_refused(self.ours.pair("b", HOST), "--ca-file")
@@ -138,11 +122,9 @@ class ExchangeTests(TestCase):
             await self.assert_refused(self.ours.pair(f"p{number}", *names), "for this address", "alternative name")
 
     async def test_an_expired_certificate_is_refused(self) -> None:
-        """Say that it has expired."""
         await self.assert_refused(self.ours.pair("a", HOST, days=-1), "expired")
 
     async def test_a_plaintext_peer_is_refused(self) -> None:
-        """Never fall back to plain HTTP."""
         port = await serverFromString(reactor, f"tcp:0:interface={HOST}").listen(Factory.forProtocol(Plain))
         self.addCleanup(port.stopListening)
         with pytest.raises(RemoteProtocolError, match="no TLS connection"):
@@ -150,22 +132,17 @@ class ExchangeTests(TestCase):
 
 
 class FileTests(SynchronousTestCase):
-    """The option --ca-file."""
-
     def setUp(self) -> None:
-        """Make a folder for each test."""
         self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
         self.addCleanup(shutil.rmtree, self.folder)
         self.path = self.folder / "ca.pem"
 
     def test_all_certificates_of_a_file_count(self) -> None:
-        """Trust both the old and the new authority while one replaces the other."""
         one, other = (Authority.new(self.folder, name).file.read_text() for name in ("a", "b"))
         self.path.write_text(f"our old one\n{one}\nour new one\n{other}")
         assert len(read_authorities(self.path)) == 2
 
     def test_an_invalid_ca_file_is_refused(self) -> None:
-        """Name the option, the file, and what is wrong."""
         pair = Authority.new(self.folder).pair("a", HOST)
         broken = pair.certificate.read_text().replace("\n", "\nAAAA", 2)
         for content in ("", pair.key.read_text(), broken, "#" * (CA_FILE_SIZE_MAX + 1), None):

@@ -26,7 +26,6 @@ KEYS = [
 
 
 def run(*arguments: str) -> tuple[int, str, str]:
-    """Return exit status, standard output and standard error of the command."""
     out, err = io.StringIO(), io.StringIO()
     with patch.object(sys, "stdout", out), patch.object(sys, "stderr", err), patch.object(command, "quiet"):
         try:
@@ -37,7 +36,6 @@ def run(*arguments: str) -> tuple[int, str, str]:
 
 
 def figures(*arguments: str) -> dict[str, object]:
-    """Return the figures that the command prints with --json, without the real time that it took."""
     status, out, _ = run("--json", *arguments)
     assert (status, out.count("\n"), out[-1]) == (0, 1, "\n")
     found: dict[str, object] = json.loads(out)
@@ -49,10 +47,7 @@ def figures(*arguments: str) -> dict[str, object]:
 
 
 class JsonTests(SynchronousTestCase):
-    """The figures for programs."""
-
     def test_it_measures_a_write_and_a_crash(self) -> None:
-        """Reach all nodes of a small cluster in a trip, and notice the crash within seconds."""
         found = figures("--nodes", "8", "--duration", "40")
         replicator, detect = found["spread_s"], found["detect_s"]
         assert isinstance(replicator, dict)
@@ -68,20 +63,17 @@ class JsonTests(SynchronousTestCase):
         assert 100 < size < 1500
 
     def test_runs_are_deterministic(self) -> None:
-        """Print other figures for another seed."""
         first = figures("--nodes", "5", "--loss", "0.2", "--seed", "7", "--duration", "20")
         assert figures("--nodes", "5", "--loss", "0.2", "--seed", "7", "--duration", "20") == first
         assert figures("--nodes", "5", "--loss", "0.2", "--seed", "8", "--duration", "20") != first
 
     def test_what_was_not_observed_is_null(self) -> None:
-        """Print null for a cluster of one node, and for a crash just before the end."""
         alone = figures("--nodes", "1", "--duration", "5")
         nothing = {"p50": None, "p99": None, "last": None}
         assert (alone["spread_s"], alone["detect_s"]) == (nothing, {"first": None, "last": None})
         assert figures("--nodes", "3", "--duration", "4")["detect_s"] == {"first": None, "last": None}
 
     def test_a_cold_cluster_converges(self) -> None:
-        """Let all nodes join the first three, on both networks."""
         for latency in ("lan", "wan"):
             replicator = figures("--nodes", "6", "--cold", "--latency", latency, "--duration", "60")["spread_s"]
             assert isinstance(replicator, dict)
@@ -89,10 +81,7 @@ class JsonTests(SynchronousTestCase):
 
 
 class TerminalTests(SynchronousTestCase):
-    """The table, the errors and the picture for people."""
-
     def test_the_table_has_the_same_figures(self) -> None:
-        """Print the figures with units, and describe the cluster."""
         status, out, _ = run("--nodes", "8", "--duration", "40")
         assert status == 0
         assert out.startswith("cluster ")
@@ -103,14 +92,12 @@ class TerminalTests(SynchronousTestCase):
         assert "not observed" in run("--nodes", "1", "--duration", "1")[1]
 
     def test_progress_goes_to_standard_error(self) -> None:
-        """Delete the line of progress at the end."""
         with patch.object(command, "PROGRESS_S", 0.0):
             _, out, err = run("--nodes", "4", "--duration", "6", "--json")
         assert "simulated 3 of 6 s" in err
         assert "simulated" not in out
 
     def test_invalid_options_are_usage_errors(self) -> None:
-        """Exit with status 2, and name the option."""
         wrong: Sequence[tuple[str, str]] = [
             ("--nodes", "0"),
             ("--nodes", str(NODES_MAX + 1)),
@@ -130,7 +117,6 @@ class TerminalTests(SynchronousTestCase):
             assert option in err
 
     def test_a_run_that_exceeds_memory_is_refused(self) -> None:
-        """Say how much memory is needed, instead of bringing the machine down."""
         with patch.object(command, "memory_bytes", lambda: 16_000_000_000):
             status, out, err = run("--nodes", "10000")
         assert (status, out) == (2, "")
@@ -138,7 +124,6 @@ class TerminalTests(SynchronousTestCase):
         assert command.memory_bytes() > 100_000_000
 
     def test_the_plot_is_written(self) -> None:
-        """Exit with 1 and the reason if the picture cannot be written, and with 2 without matplotlib."""
         with TemporaryDirectory() as folder:
             path = Path(folder) / "picture.png"
             assert run("--nodes", "4", "--duration", "12", "--plot", str(path))[0] == 0
@@ -153,15 +138,11 @@ class TerminalTests(SynchronousTestCase):
         assert "onevalue[plot]" in err
 
     def test_help(self) -> None:
-        """Explain the options."""
         assert "--loss" in run("--help")[1]
 
 
 class DocumentTests(SynchronousTestCase):
-    """`--document`."""
-
     def test_table(self) -> None:
-        """Print both times and their ratio. Reject options of the other scenario."""
         status, out, _ = run("--nodes", "4", "--document", "2000")
         assert (status, out.count(" ms\n"), "ratio" in out) == (0, 2, True)
         assert run("--document", "2000", "--cold")[0] == 2
@@ -184,17 +165,13 @@ class DocumentTests(SynchronousTestCase):
 
 
 class PlanTests(SynchronousTestCase):
-    """The functions that the figures in docs/simulation.md are made with."""
-
     def test_quantiles(self) -> None:
-        """Return None if too few nodes have it, and for a share of no nodes."""
         times = [0.3, 0.1, 0.2, 0.4]
         assert [reached(times, 4, share) for share in (0.5, 0.75, 0.99, 1.0)] == [0.2, 0.3, 0.4, 0.4]
         assert reached(times, 5, 1.0) is None
         assert reached([], 0, 1.0) is None
 
     def test_plain_gossip_takes_some_intervals(self) -> None:
-        """Reach all nodes, as Serf does with user events."""
         outcome = simulate(Plan(nodes=20, duration_s=18, plain=True, crash=False))
         last = reached(outcome.got_at, 19, 1.0)
         assert last is not None
@@ -212,19 +189,16 @@ class PlanTests(SynchronousTestCase):
 
     @takes_long
     def test_stalled_nodes_are_declared_failed(self) -> None:
-        """Count each incident once."""
         outcome = simulate(Plan(nodes=10, duration_s=120, crash=False, stalling=0.2, stall_s=40))
         assert 0 < outcome.false_failures < 10
 
     def test_traffic_counts_only_running_nodes(self) -> None:
-        """Leave out a node from the second in which it dies."""
         outcome = simulate(Plan(nodes=5, duration_s=40))
         assert len(outcome.traffic) == 40
         assert min(outcome.traffic[10:]) > 50
         assert outcome.traffic_s == 19 * 5 + 21 * 4  # it dies at the end of the 20th
 
     def test_background_writes_are_made(self) -> None:
-        """Send more packets for them."""
         idle = SimulationResult.to_json(simulate(Plan(nodes=5, duration_s=20, crash=False)))
         busy = SimulationResult.to_json(simulate(Plan(nodes=5, duration_s=20, crash=False, writes_per_s=2.0)))
         assert isinstance(idle["packets_per_node_s"], float)

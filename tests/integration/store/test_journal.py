@@ -27,8 +27,6 @@ from tests.support.skips import takes_long
 
 
 class DoubtTests(Opened):
-    """The journal of a copied data folder."""
-
     @inlineCallbacks
     def test_a_lower_state_replaces_a_distrusted_one(self) -> Steps:
         """Say that it is durable only then. Keep what was there in the history, below what came afterwards."""
@@ -49,7 +47,6 @@ class DoubtTests(Opened):
 
     @inlineCallbacks
     def test_an_emptied_history_begins_anew(self) -> Steps:
-        """Take no later write for one that came with the copy."""
         yield self.journal.commit([state(5), state(6)])
         yield self.reopen()
         self.journal.doubt()
@@ -63,7 +60,6 @@ class DoubtTests(Opened):
 
     @inlineCallbacks
     def test_a_distrusted_state_can_be_trusted_again(self) -> Steps:
-        """Keep it as it was, with its history."""
         yield self.journal.commit([state(5)])
         yield self.reopen()
         self.journal.doubt()
@@ -77,7 +73,6 @@ class DoubtTests(Opened):
 
     @inlineCallbacks
     def test_the_identity_is_saved_with_the_next_write(self) -> Steps:
-        """Lose none by a crash after an acknowledged write."""
         self.journal.save_home("n1")
         yield self.journal.commit([state(1)])
         contents = open_file(self.folder / FILE_NAME)
@@ -85,11 +80,8 @@ class DoubtTests(Opened):
 
 
 class CommitTests(Opened):
-    """Own writes, and the history."""
-
     @inlineCallbacks
     def test_acknowledged_writes_survive_reopening(self) -> Steps:
-        """Keep states for which `commit` has fired. A new journal holds nothing."""
         assert self.journal.contents == Contents(None, (), None)
         assert self.journal.durable is None
         result = yield self.journal.commit([state(1), state(2)])
@@ -101,7 +93,6 @@ class CommitTests(Opened):
 
     @inlineCallbacks
     def test_the_causal_context_survives_reopening(self) -> Steps:
-        """Keep it with the state that it belongs to, and who has changed what since the state before."""
         first = with_context(State(Generation(0), {"a": 0}))
         ann = apply_write(first, State(Generation(1), {"a": 1}, "n1", 1.0, "ann"), "n1~1")
         bob = apply_write(ann, State(Generation(2), {"a": 1, "b": 2}, "n2", 2.0, "bob"), "n2~1")
@@ -123,7 +114,6 @@ class CommitTests(Opened):
 
     @inlineCallbacks
     def test_a_state_of_an_earlier_release_has_no_context(self) -> Steps:
-        """That of the state before does not count for it."""
         ann = apply_write(with_context(state(0)), state(1, 5), "n1~1")
         yield self.journal.commit([ann])
         yield self.journal.commit([state(2, 6)])  # it does not know of the table
@@ -133,7 +123,7 @@ class CommitTests(Opened):
 
     @inlineCallbacks
     def test_a_learnt_state_never_replaces_a_write_that_it_may_lack(self) -> Steps:
-        """Write it in a transaction of its own, after the one with the write."""
+        """The replicated state gets its own transaction, after the one with the write."""
         yield self.quiet()
         sent: list[Any] = []
         write = self.journal._storage.write
@@ -150,7 +140,6 @@ class CommitTests(Opened):
 
     @inlineCallbacks
     def test_durable_keeps_the_order_of_states(self) -> Steps:
-        """Keep the larger state durable when a smaller one is committed."""
         yield self.journal.commit([state(2, 5)])
         yield self.journal.commit([state(2, 4)])
         assert self.journal.durable == state(2, 5)
@@ -159,7 +148,6 @@ class CommitTests(Opened):
 
     @inlineCallbacks
     def test_a_saved_vote_is_there_after_reopening(self) -> Steps:
-        """The last one counts. Without a vote the file has no table for it, as in older versions."""
         tables = yield self.in_thread(
             lambda connection: connection.execute("SELECT name FROM sqlite_schema").fetchall()
         )
@@ -171,7 +159,6 @@ class CommitTests(Opened):
 
     @inlineCallbacks
     def test_the_history_is_newest_first_and_limited(self) -> Steps:
-        """Return accepted states with their sources, at most as many as asked for."""
         yield self.journal.commit([state(1), state(2)])
         self.journal.learn(state(5), Source.EVENT)
         yield self.quiet()
@@ -194,7 +181,6 @@ class CommitTests(Opened):
 
     @inlineCallbacks
     def test_history_reads_are_bounded(self) -> Steps:
-        """Fail a reading above HISTORY_READS_MAX, and make later ones."""
         go_on = self.hang()
         readings = [self.journal.history(1) for _ in range(HISTORY_READS_MAX)]
         with pytest.raises(JournalError, match="already waiting"):
@@ -222,7 +208,6 @@ class CommitTests(Opened):
 
     @inlineCallbacks
     def test_a_cancelled_read_leaks_nothing(self) -> Steps:
-        """Leave no delayed call and no error, and make the next reading."""
         reading = self.journal.history(1)
         reading.addErrback(lambda failure: failure.trap(CancelledError) and None)
         reading.cancel()
@@ -231,7 +216,6 @@ class CommitTests(Opened):
 
     @inlineCallbacks
     def test_the_history_length_is_configurable(self) -> Steps:
-        """Keep `history_max` states from the next transaction on, also none."""
         yield self.journal.commit([state(number) for number in range(1, 6)])
         for history_max, kept in [(2, [state(9), state(5)]), (0, [])]:
             yield self.journal.close()
@@ -243,11 +227,8 @@ class CommitTests(Opened):
 
 
 class CreditTests(Opened):
-    """Who wrote a state, and why."""
-
     @inlineCallbacks
     def test_author_and_message_are_kept(self) -> Steps:
-        """Keep those of own writes, of learnt states, and those that become known later."""
         yield self.journal.commit([state(1).changed(author="ann"), state(2)])
         self.journal.learn(state(3).changed(author="bob", message="INC-412"), Source.EVENT)
         yield self.quiet()
@@ -262,7 +243,6 @@ class CreditTests(Opened):
 
     @inlineCallbacks
     def test_they_are_pruned_with_their_states(self) -> Steps:
-        """Keep no more of them than states, also without a history."""
         for first, history_max, kept in ((10, 3, 4), (20, 0, 1)):
             yield self.journal.close()
             self.journal = self.open(history_max)
@@ -273,18 +253,14 @@ class CreditTests(Opened):
 
 
 class BacklogTests(Opened):
-    """The backlog: learnt states, peers and clocks."""
-
     @inlineCallbacks
     def test_a_learnt_state_is_soon_durable(self) -> Steps:
-        """Write the state at once, though nobody waits for it."""
         self.journal.learn(state(3), Source.EVENT)
         yield self.quiet()
         assert self.journal.durable == state(3)
 
     @inlineCallbacks
     def test_only_the_newest_is_written_when_behind(self) -> Steps:
-        """Write the largest of all states that were learnt during a transaction."""
         first = self.journal.commit([state(1)])
         for generation in (5, 9, 7):
             self.journal.learn(state(generation), Source.EVENT)
@@ -297,7 +273,6 @@ class BacklogTests(Opened):
 
     @inlineCallbacks
     def test_what_is_durable_already_is_not_written_again(self) -> Steps:
-        """Make no transaction for a learnt state that is not above the durable one."""
         yield self.journal.commit([state(5)])
         self.journal.learn(state(5), Source.EVENT)
         self.journal.learn(state(4), Source.EVENT)
@@ -307,7 +282,6 @@ class BacklogTests(Opened):
 
     @inlineCallbacks
     def test_local_writes_around_a_learnt_state_all_enter_the_history(self) -> Steps:
-        """Write all in the order of states: all were accepted."""
         yield self.journal.commit([state(1)])
         self.journal.save_clocks(LamportClocks(1, 1, 1))
         self.clock.advance(LAZY_S)  # a transaction is under way
@@ -324,7 +298,6 @@ class BacklogTests(Opened):
 
     @inlineCallbacks
     def test_peers_and_clocks_are_written_lazily(self) -> Steps:
-        """Write the newest of both after LAZY_S, in one transaction."""
         for number in (1, 2):
             self.journal.save_peers([Peer(f"n{number}", "127.0.0.1", 7946)])
             self.journal.save_clocks(LamportClocks(number, number, number))
@@ -339,7 +312,6 @@ class BacklogTests(Opened):
 
     @inlineCallbacks
     def test_peers_and_clocks_join_the_next_write(self) -> Steps:
-        """Write them with the next commit, and leave no delayed call."""
         self.journal.save_clocks(LamportClocks(2**64 - 1, 2, 3))
         yield self.journal.commit([state(1)])
         assert not self.journal.status()["behind"]
@@ -349,7 +321,6 @@ class BacklogTests(Opened):
 
     @inlineCallbacks
     def test_peers_are_bounded(self) -> Steps:
-        """Keep the first PEERS_MAX of a longer list, in memory too."""
         self.journal.save_peers([Peer(str(number), "::1", number) for number in range(PEERS_MAX + 1)])
         assert len(self.journal._backlog.peers or ()) == PEERS_MAX
         yield self.reopen()
@@ -357,11 +328,8 @@ class BacklogTests(Opened):
 
 
 class WaitTests(Opened):
-    """`when_durable`."""
-
     @inlineCallbacks
     def test_it_fires_when_the_state_or_a_larger_one_is_durable(self) -> Steps:
-        """Wait for a commit or a learnt state; write nothing for the waiter."""
         waiting = [self.journal.when_durable(state(number)) for number in (1, 2, 3)]
         yield self.quiet()
         assert self.commits() == 0
@@ -378,7 +346,6 @@ class WaitTests(Opened):
     @takes_long
     @inlineCallbacks
     def test_too_many_waiters_are_refused(self) -> Steps:
-        """Fail one more waiter at once; a cancelled one makes room."""
         waiting = [self.journal.when_durable(state(1)) for _ in range(DURABLE_WAITERS_MAX)]
         with pytest.raises(JournalError, match="already waiting"):
             yield self.journal.when_durable(state(1))
@@ -408,10 +375,7 @@ class WaitTests(Opened):
 
 
 class MemoryTests(SynchronousTestCase):
-    """The journal of a node with --no-journal."""
-
     def test_it_is_synchronous_and_not_durable(self) -> None:
-        """Keep a short history while the node runs, and show `none` as the kind."""
         clock: Any = Clock()
         journal = memory_journal(clock)
         for generation in range(1, MEMORY_HISTORY_MAX + 2):
@@ -426,7 +390,6 @@ class MemoryTests(SynchronousTestCase):
         assert clock.getDelayedCalls() == []
 
     def test_no_history_is_kept_if_none_is_wanted(self) -> None:
-        """Obey --history-max 0."""
         clock: Any = Clock()
         journal = memory_journal(clock, 0)
         self.successResultOf(journal.commit([state(1)]))
@@ -434,8 +397,6 @@ class MemoryTests(SynchronousTestCase):
 
 
 class FeatureRowTests(Opened):
-    """The rows that features store."""
-
     @inlineCallbacks
     def test_rows_are_added_replaced_and_deleted_durably(self) -> Steps:
         first = [Row("a", "1", "old"), Row("a", "2", "gone"), Row("b", "1", "other")]

@@ -22,36 +22,27 @@ from tests.support.unprivileged import as_nobody
 
 
 def large(generation: int) -> list[State]:
-    """Make states that need new pages."""
     return [state(generation + number, number, "x" * 256) for number in range(100)]
 
 
 class Filled(Opened):
-    """A journal whose disk can be full."""
-
     @contextmanager
     def broken(self) -> Iterator[None]:
-        """Keep the thread from opening the file."""
         path = self.folder / "journal.sqlite"
         path.rename(self.folder / "away")
         yield
         (self.folder / "away").rename(path)
 
     def fill(self) -> "Deferred[Any]":
-        """Let SQLite report a full disk."""
         return self.in_thread(lambda connection: connection.execute("PRAGMA max_page_count=1").fetchone())
 
     def repair(self) -> "Deferred[Any]":
-        """Make room on the disk."""
         return self.in_thread(lambda connection: connection.execute("PRAGMA max_page_count=100000").fetchone())
 
 
 class DiskFailureTests(Filled):
-    """A disk that is full, fails or hangs."""
-
     @inlineCallbacks
     def test_a_full_disk_fails_the_commit_and_the_one_after_repair_succeeds(self) -> Steps:
-        """Keep nothing of the failed commit; say why in `problem`, and clear it after the next success."""
         yield self.journal.commit([state(1)])
         yield self.fill()
         with pytest.raises(JournalError, match="full"):
@@ -69,7 +60,7 @@ class DiskFailureTests(Filled):
 
     @inlineCallbacks
     def test_a_vote_that_was_not_stored_fails(self) -> Steps:
-        """A voter answers only when the result fires."""
+        """A voter responds only once the vote is stored."""
         yield self.journal.save_vote("old")
         yield self.fill()
         with pytest.raises(JournalError, match="full"):
@@ -80,7 +71,6 @@ class DiskFailureTests(Filled):
 
     @inlineCallbacks
     def test_observers_are_notified_of_each_problem_change(self) -> Steps:
-        """Call the observer once when the trouble comes, and once when it ends."""
         reports: list[bool] = []
         self.journal.observe_problem(lambda: reports.append(self.journal.problem is not None))
         yield self.fill()
@@ -120,7 +110,6 @@ class DiskFailureTests(Filled):
 
     @inlineCallbacks
     def test_a_commit_skips_the_backoff(self) -> Steps:
-        """Try the next commit at once, with all that was learnt."""
         yield self.fill()
         self.journal.learn(state(50), Source.EVENT)
         with pytest.raises(JournalError):
@@ -133,7 +122,6 @@ class DiskFailureTests(Filled):
 
     @inlineCallbacks
     def test_a_connection_that_cannot_be_made_is_tried_again(self) -> Steps:
-        """Fail the commit if the file cannot be opened, and try again with the next."""
         with self.broken(), pytest.raises(JournalError, match="unable to open"):
             yield self.journal.commit([state(1)])
         yield self.journal.commit([state(1)])
@@ -150,7 +138,6 @@ class DiskFailureTests(Filled):
 
     @inlineCallbacks
     def test_the_journal_recovers_automatically(self) -> Steps:
-        """Try the disk at the pauses of a retry, also with nothing to write."""
         with self.broken():
             with pytest.raises(JournalError):
                 yield self.journal.commit([state(1)])
@@ -166,7 +153,6 @@ class DiskFailureTests(Filled):
 
     @inlineCallbacks
     def test_a_read_only_file_fails_the_commit(self) -> Steps:
-        """Read such a file at the start, and fail commits until it is writable."""
         yield self.journal.commit([state(1)])
         yield self.journal.close()
         self.folder.chmod(0o777)
@@ -185,7 +171,6 @@ class DiskFailureTests(Filled):
 
     @inlineCallbacks
     def test_a_stall_fails_everything_but_the_running_transaction(self) -> Steps:
-        """Fail after STALL_S all that comes; the transaction under way ends as the disk says."""
         go_on = self.hang()
         under_way = self.journal.commit([state(1)])
         self.clock.advance(STALL_S)
@@ -202,7 +187,6 @@ class DiskFailureTests(Filled):
 
     @inlineCallbacks
     def test_a_stall_fails_the_queued_commit(self) -> Steps:
-        """Fail after STALL_S the own writes that the disk has not seen."""
         go_on = self.hang()
         self.journal.learn(state(1), Source.EVENT)
         waiting = self.journal.commit([state(2)])
@@ -217,7 +201,6 @@ class DiskFailureTests(Filled):
 
     @inlineCallbacks
     def test_an_internal_error_is_logged_and_does_not_stop_the_journal(self) -> Steps:
-        """Fail the commit, and log a traceback."""
         with pytest.raises(JournalError):
             yield self.journal.commit([cast("State", object())])
         assert len(cast("Any", self).flushLoggedErrors(AttributeError)) == 1
@@ -226,11 +209,8 @@ class DiskFailureTests(Filled):
 
 
 class WaitTests(Filled):
-    """`when_durable` in trouble."""
-
     @inlineCallbacks
     def test_a_failed_transaction_fails_all_waiters(self) -> Steps:
-        """Give its reason, and write the state later."""
         with self.broken():
             self.journal.learn(state(3), Source.EVENT)
             for waiter in [self.journal.when_durable(state(number)) for number in (2, 3, 4)]:
@@ -243,7 +223,6 @@ class WaitTests(Filled):
 
     @inlineCallbacks
     def test_a_stall_fails_current_and_new_waiters(self) -> Steps:
-        """Give the reason, and let callers wait again after the stall."""
         go_on = self.hang()
         self.journal.learn(state(1), Source.EVENT)
         waiting = self.journal.when_durable(state(1))
@@ -258,7 +237,6 @@ class WaitTests(Filled):
 
     @inlineCallbacks
     def test_a_close_ends_every_wait(self) -> Steps:
-        """Fire if the last transaction brings the state; else fail."""
         self.journal.learn(state(1), Source.EVENT)
         well, not_so = self.journal.when_durable(state(1)), self.journal.when_durable(state(2))
         closing = self.journal.close()
@@ -272,7 +250,6 @@ class WaitTests(Filled):
 
     @inlineCallbacks
     def test_a_close_does_not_wait_for_a_disk_that_hangs(self) -> Steps:
-        """Fail the waiters too."""
         go_on = self.hang()
         self.journal.learn(state(1), Source.EVENT)
         waiting = self.journal.when_durable(state(1))
@@ -288,11 +265,8 @@ class WaitTests(Filled):
 
 
 class CloseTests(Filled):
-    """`close`."""
-
     @inlineCallbacks
     def test_close_flushes_the_backlog(self) -> Steps:
-        """Write all that was committed, learnt or saved before the close."""
         made = self.journal.commit([state(1)])
         self.journal.learn(state(3), Source.EVENT)
         self.journal.save_clocks(LamportClocks(1, 2, 3))
@@ -302,7 +276,6 @@ class CloseTests(Filled):
 
     @inlineCallbacks
     def test_close_leaks_nothing(self) -> Steps:
-        """Leave no thread, no delayed call, no open log, and a free lock."""
         yield self.journal.commit([state(1)])
         threads = threading.active_count()
         yield self.journal.close()
@@ -313,13 +286,11 @@ class CloseTests(Filled):
 
     @inlineCallbacks
     def test_close_is_idempotent(self) -> Steps:
-        """Fire both, whether the second call comes during the first or after it."""
         yield gatherResults([self.journal.close(), self.journal.close()])
         yield self.journal.close()
 
     @inlineCallbacks
     def test_a_closed_journal_rejects_requests(self) -> Steps:
-        """Fail `commit` and `history`, and ignore the rest."""
         closing = self.journal.close()
         for refused in (self.journal.commit([state(1)]), self.journal.history(1)):
             with pytest.raises(JournalError, match="closed"):
@@ -332,7 +303,6 @@ class CloseTests(Filled):
 
     @inlineCallbacks
     def test_close_ends_though_the_disk_is_full(self) -> Steps:
-        """Try once more, then give up what cannot be written."""
         yield self.journal.commit([state(1)])
         yield self.fill()
         failing = self.journal.commit(large(2))
@@ -361,13 +331,11 @@ class CloseTests(Filled):
         assert self.clock.getDelayedCalls() == []
 
     def test_a_second_open_is_refused(self) -> None:
-        """Permit one journal a folder, in the same process too."""
         with pytest.raises(JournalError, match=f"{self.folder}: in use by another"):
             self.open()
 
     @inlineCallbacks
     def test_a_refused_open_frees_the_lock(self) -> Steps:
-        """Open the journal after its damaged file was replaced."""
         yield self.journal.close()
         path = self.folder / "journal.sqlite"
         whole = path.read_bytes()

@@ -14,11 +14,8 @@ from tests.support.open_journal import Opened, Steps, state
 
 
 class MovedFileTests(Opened):
-    """The files of an open journal."""
-
     @inlineCallbacks
     def refuses(self, what: str) -> Steps:
-        """Check that a write fails, and that the error names the file and says what to do."""
         with pytest.raises(JournalError, match=rf"journal\.sqlite\S* was {what} .*Restart the node"):
             yield self.journal.commit([state(9)])
         assert what in str(self.journal.problem)
@@ -26,7 +23,6 @@ class MovedFileTests(Opened):
 
     @inlineCallbacks
     def test_nothing_is_acknowledged_without_the_directory(self) -> Steps:
-        """Fail after `rm -r`."""
         yield self.journal.commit([state(1)])
         shutil.rmtree(self.folder)
         yield self.refuses("removed")
@@ -44,7 +40,6 @@ class MovedFileTests(Opened):
 
     @inlineCallbacks
     def test_nothing_is_acknowledged_into_a_file_that_was_replaced(self) -> Steps:
-        """Fail after somebody has restored a copy while the node runs."""
         yield self.journal.commit([state(1)])
         path = self.folder / "journal.sqlite"
         shutil.copy(path, self.folder / "copy")
@@ -53,7 +48,6 @@ class MovedFileTests(Opened):
 
     @inlineCallbacks
     def test_it_works_again_when_its_files_are_back(self) -> Steps:
-        """Go on when the same files are back, as after two renames."""
         yield self.journal.commit([state(1)])
         away = self.folder.with_name(f"{self.folder.name}-away")
         self.folder.rename(away)

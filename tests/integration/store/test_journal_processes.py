@@ -39,18 +39,15 @@ Job = Callable[[Journal, Path, Any], Coroutine["Deferred[Any]", Any, None]]
 
 
 def state(generation: int) -> State:
-    """Make a state of a node."""
     return State(Generation(generation), generation, "n1" * 100, 1.5)
 
 
 def say(what: object) -> None:
-    """Write a line for the test."""
     sys.stdout.write(f"{json.dumps(what)}\n")
     sys.stdout.flush()
 
 
 async def run_write_on(journal: Journal, folder: Path, reactor: Any) -> None:  # noqa: ARG001  # see Job
-    """Write without end, three states at a time, and print the acknowledged generations."""
     for generation in itertools.count(1, 3):
         await journal.commit([state(generation + number) for number in range(3)])
         for number in range(3):
@@ -58,7 +55,6 @@ async def run_write_on(journal: Journal, folder: Path, reactor: Any) -> None:  #
 
 
 async def run_full(journal: Journal, folder: Path, reactor: Any) -> None:
-    """Write until the system lets the file grow no more, and go on when it does again."""
     await journal.commit([state(1)])
     log = folder / f"{FILE_NAME}-wal"
     resource.setrlimit(resource.RLIMIT_FSIZE, (log.stat().st_size + 1000, resource.RLIM_INFINITY))
@@ -78,7 +74,6 @@ async def run_full(journal: Journal, folder: Path, reactor: Any) -> None:
 
 
 async def run_fork(journal: Journal, folder: Path, reactor: Any) -> None:  # noqa: ARG001  # see Job
-    """Write in the child, as a daemon does after twistd has forked."""
     await journal.commit([state(5)])
     say("written")
     sys.stdin.readline()
@@ -86,7 +81,6 @@ async def run_fork(journal: Journal, folder: Path, reactor: Any) -> None:  # noq
 
 
 def main() -> None:
-    """Open the journal, and run the job in the reactor; for `fork` in a child process."""
     from twisted.internet import reactor as installed  # noqa: PLC0415  # never at module level
 
     reactor: Any = installed
@@ -106,16 +100,12 @@ def main() -> None:
 
 
 class ProcessTests(SynchronousTestCase):
-    """Each test starts processes of its own."""
-
     def setUp(self) -> None:
-        """Make an empty folder."""
         self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
         self.addCleanup(shutil.rmtree, self.folder)
         self.path = self.folder / FILE_NAME
 
     def start(self, job: str) -> "subprocess.Popen[str]":
-        """Start a job in a process that ends with the test at the latest."""
         command = [sys.executable, str(PROGRAM), str(self.folder), job]
         process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.addCleanup(process.communicate)
@@ -126,13 +116,11 @@ class ProcessTests(SynchronousTestCase):
         return process
 
     def open_and_close(self) -> Contents:
-        """Return what a start finds."""
         journal = open_journal(self.folder, NoReactor())
         self.successResultOf(journal.close())
         return journal.contents
 
     def test_every_acknowledged_write_survives_a_kill(self) -> None:
-        """Find all acknowledged states after kill -9 in the middle of commits."""
         process = self.start("write_on")
         assert process.stdout is not None
         acknowledged = [int(process.stdout.readline()) for _ in range(ACKNOWLEDGED)]
@@ -147,7 +135,6 @@ class ProcessTests(SynchronousTestCase):
         assert kept == list(range(1, contents.state.generation + 1))[-HISTORY_MAX_DEFAULT:]
 
     def test_another_process_is_refused(self) -> None:
-        """Refuse a second process until the first has ended."""
         process = self.start("write_on")
         assert process.stdout is not None
         process.stdout.readline()
@@ -158,7 +145,6 @@ class ProcessTests(SynchronousTestCase):
         assert self.open_and_close().state is not None
 
     def test_a_file_that_cannot_grow_fails_the_commit_only(self) -> None:
-        """Fail the commit, read the history, and go on when the system gives way."""
         process = self.start("full")
         output, _ = process.communicate(timeout=PROCESS_TIMEOUT_S)
         error, problem, history, after = (json.loads(line) for line in output.splitlines())
@@ -169,7 +155,6 @@ class ProcessTests(SynchronousTestCase):
         assert open_file(self.path).state == state(11)
 
     def test_a_fork_before_the_reactor_runs_keeps_lock_and_journal(self) -> None:
-        """Let the child write, and nobody else, though the parent has ended."""
         process = self.start("fork")
         assert process.stdout is not None
         assert process.stdin is not None

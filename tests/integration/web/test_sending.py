@@ -29,27 +29,22 @@ class Turns(Clock):
         self.writers: list[Server] = []
 
     def addReader(self, reader: Server) -> None:
-        """See IReactorFDSet."""
         if reader not in self.readers:
             self.readers.append(reader)
 
     def addWriter(self, writer: Server) -> None:
-        """See IReactorFDSet."""
         if writer not in self.writers:
             self.writers.append(writer)
 
     def removeReader(self, reader: Server) -> None:
-        """See IReactorFDSet."""
         if reader in self.readers:
             self.readers.remove(reader)
 
     def removeWriter(self, writer: Server) -> None:
-        """See IReactorFDSet."""
         if writer in self.writers:
             self.writers.remove(writer)
 
     def turn(self) -> None:
-        """Write what waits, as far as the system takes it, and read what has come."""
         self.advance(0)
         for transport, work in [*((w, w.doWrite) for w in self.writers), *((r, r.doRead) for r in self.readers)]:
             why = work() if transport.connected else None
@@ -64,8 +59,6 @@ class Turns(Clock):
 
 
 class SendingTests(SynchronousTestCase):
-    """Clients that read as slowly as the test wants."""
-
     def setUp(self) -> None:
         """Make a connection, and read the value on it, so that the answer is cached."""
         self.turns = Turns()
@@ -93,12 +86,10 @@ class SendingTests(SynchronousTestCase):
             self.answers[request] = self.client.recv(4096)
 
     def close(self) -> None:
-        """Close the server's side."""
         if self.transport.connected:
             self.transport.connectionLost(Failure(ConnectionDone()))
 
     def receive(self, size: int) -> bytes:
-        """Read this number of bytes while the server's side turns."""
         received = b""
         while len(received) < size:
             self.turns.turn()
@@ -107,11 +98,9 @@ class SendingTests(SynchronousTestCase):
 
     @property
     def count(self) -> int:
-        """Return the number of answers from the cache since the start."""
         return self.node.site.traffic.requests_remembered
 
     def test_nothing_overtakes_what_waits(self) -> None:
-        """Send an ordinary answer that waits before a cached one."""
         self.channel.dataReceived(NONE)
         self.channel.dataReceived(GET)
         self.turns.turn()
@@ -119,7 +108,6 @@ class SendingTests(SynchronousTestCase):
         assert self.count == 1
 
     def test_a_slow_client_gets_all_in_order_and_cannot_fill_memory(self) -> None:
-        """Keep answers up to Twisted's bound, then read no more requests."""
         requests = [(GET, VALUE, NONE)[number % 3] for number in range(REQUESTS)]
         for request in requests:
             self.client.sendall(request)  # the system holds what the server does not read
@@ -131,8 +119,7 @@ class SendingTests(SynchronousTestCase):
         assert self.receive(len(expected)) == expected
         assert self.count > REQUESTS / 10
 
-    def test_a_client_that_only_sends_no_more_gets_its_answers(self) -> None:
-        """Answer all requests of a client that has closed its side, then close the connection."""
+    def test_a_half_closed_client_gets_its_responses(self) -> None:
         self.client.sendall(GET + NONE + VALUE)
         self.client.shutdown(socket.SHUT_WR)
         self.turns.turn()
@@ -144,7 +131,7 @@ class SendingTests(SynchronousTestCase):
         assert self.node.site.traffic.connections == 0
 
     def test_a_client_that_is_refused_gets_its_answer_while_it_still_sends(self) -> None:
-        """Read on for a while: a reset would destroy the answer on its way."""
+        """The server keeps reading, because a reset would discard the response in flight."""
         self.client.sendall(b"nonsense\r\n\r\n")
         for _ in range(3):
             self.turns.turn()

@@ -20,7 +20,6 @@ from tests.simulation.merging.model import (
 
 
 def id_in(value: Any) -> str:
-    """Return the id of the rollout in a value; "" if there is none."""
     return str((rollout_in(value) or {}).get("id", ""))
 
 

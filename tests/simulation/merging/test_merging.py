@@ -26,11 +26,9 @@ class Story:
         self.cluster = Cluster(Random(0), "ABC", kind, first=first or {"a": 0, "b": 0})
 
     def node(self, name: str) -> Node:
-        """Return a node by its name."""
         return next(node for node in self.cluster.nodes if node.name == name)
 
     def write(self, at: str, *, broadcast: bool = True, **members: Any) -> None:
-        """Change members of the value at a node; None removes one."""
         node = self.node(at)
         self.cluster.clock += 0.001
         value = {**node.current.state.whole, **members}
@@ -40,17 +38,14 @@ class Story:
             self.cluster.send(node)
 
     def meet(self, one: str, other: str, *, answered: bool = True) -> None:
-        """Exchange states between two nodes."""
         self.cluster.exchange(self.node(one), self.node(other), answered=answered)
 
     def end(self) -> Any:
-        """Heal everything, and return the value of all."""
         self.cluster.settle()
         return self.cluster.nodes[0].current.state.whole
 
     @property
     def lost(self) -> dict[str, bytes | None]:
-        """The lost changes that all name."""
         context = self.cluster.nodes[0].current.state.context
         assert context is not None
         return {".".join(lost.path): lost.text for lost in context.conflicts}
@@ -104,7 +99,7 @@ def test_the_checker_detects_an_ended_rollout_that_goes_on(monkeypatch):
 
 
 def test_the_same_value_from_two_people_ends_no_rollout():
-    """They have written it at the same moment, on two hosts, and a rollout follows on one of them."""
+    """Two hosts write the same value concurrently, and one of them then starts a rollout."""
     story = Story()
     story.write("A", a=5)
     story.write("B", a=5)
@@ -122,7 +117,7 @@ def test_a_flag_merges_by_field():
 
 
 def test_a_lost_event_freezes_no_node():
-    """Where the past cannot be fetched, the larger value is taken whole."""
+    """If the causal context cannot be fetched, the larger state wins as a whole."""
     story = Story("closed")
     story.cluster.rng.random = lambda: 1.0
     story.write("A", a=1)
@@ -134,7 +129,7 @@ def test_a_lost_event_freezes_no_node():
 
 
 def test_a_fast_clock_does_not_beat_a_causally_later_write():
-    """B knows A's change, and changes the part again. C writes beside them, before that."""
+    """B has seen A's change and overwrites it. C wrote earlier, concurrently with both."""
     story = Story()
     story.node("A").skew, story.node("C").skew = 0.5, 0.2
     story.write("A", a=1)
@@ -147,7 +142,7 @@ def test_a_fast_clock_does_not_beat_a_causally_later_write():
 
 
 def test_a_host_that_lost_its_disk_may_use_a_generation_again():
-    """Only C has seen the write of A before that."""
+    """Only C saw A's write before the disk was lost."""
     story = Story()
     story.write("A", a=1)
     story.meet("A", "C")
@@ -157,16 +152,14 @@ def test_a_host_that_lost_its_disk_may_use_a_generation_again():
     assert story.end() == {"a": 1, "b": 2}
 
 
-def test_a_member_is_added_while_another_one_is_removed():
-    """A removes the last member of an object, B adds one: it stays, with B's member."""
+def test_adding_a_field_keeps_an_object_that_is_concurrently_emptied():
     story = Story(c={"x": 0})
     story.write("A", c={})
     story.write("B", c={"x": 0, "y": 1})
     assert story.end() == {"c": {"y": 1}}
 
 
-def test_an_object_goes_whole():
-    """A removes it, B changes something in it at the same moment. The change is named."""
+def test_removing_an_object_wins_over_a_concurrent_change_inside_it():
     story = Story(a=0, c={"x": 0})
     story.write("B", c={"x": 1})
     story.write("A", c=None)
@@ -174,8 +167,7 @@ def test_an_object_goes_whole():
     assert story.lost == {"c.x": b"1"}
 
 
-def test_two_writes_between_two_events_keep_their_marks():
-    """A later change on another host wins against the first of them."""
+def test_two_writes_between_two_events_keep_their_stamps():
     story = Story(a=0, b=0)
     story.write("A", a=1, broadcast=False)
     story.write("C", a=2, broadcast=False)
@@ -186,7 +178,7 @@ def test_two_writes_between_two_events_keep_their_marks():
 
 
 def test_a_key_deleted_on_both_sides_is_not_resurrected():
-    """The later mark stays, so that an older value loses against it."""
+    """The later tombstone is kept, so that an older value loses against it."""
     story = Story(a=0, b=0)
     story.write("A", a=None)
     story.cluster.clock += 0.1
@@ -197,7 +189,7 @@ def test_a_key_deleted_on_both_sides_is_not_resurrected():
 
 
 def test_the_value_of_an_older_version_wins_whole_if_it_is_larger():
-    """A state without a past says nothing of what it contains."""
+    """A state without a causal context does not say which writes it includes."""
     story = Story("mixed")
     older = story.node("A")
     story.write("B", b=1)

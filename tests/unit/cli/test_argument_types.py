@@ -1,4 +1,4 @@
-"""Test the values of options as people type them: what is meant is taken, and all else refused in words."""
+"""Parsing of option values: common spellings are accepted, and anything else gets a clear error."""
 
 from argparse import ArgumentTypeError
 from collections.abc import Callable
@@ -83,8 +83,6 @@ PARTS = {
 
 
 class TypeTests(SynchronousTestCase):
-    """The types of options."""
-
     def test_unambiguous_spellings_are_accepted(self) -> None:
         for read, cases in TAKEN.items():
             assert {text: read(text) for text in cases} == cases
@@ -98,8 +96,6 @@ class TypeTests(SynchronousTestCase):
 
 
 class KeyTests(CommandTestCase):
-    """`onevalue get` of a part that is not there."""
-
     def test_a_similar_key_is_named(self) -> None:
         value = {"percent": 10, "ratio": {"a": 1}, "checkout.v2": True}
         self.node = WebNode(state=State(Generation(4), value))

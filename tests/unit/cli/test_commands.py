@@ -24,10 +24,7 @@ from tests.support.scripted_node import state_json
 
 
 class GetTests(CommandTestCase):
-    """`onevalue get`."""
-
     def test_get_prints_the_value_as_json(self) -> None:
-        """With --json, print the whole state and its tag on one line."""
         assert self.run_("get") == (0, "42\n", "")
         status, out, _ = self.run_("get", "--json")
         assert (status, out.count("\n")) == (0, 1)
@@ -36,7 +33,6 @@ class GetTests(CommandTestCase):
         assert printed["tag"] == self.node.store.current.tag
 
     def test_raw_is_a_string_without_quotes(self) -> None:
-        """Print other values as JSON."""
         shown: list[tuple[Value, str, str | None]] = [
             ("v1.2 é", '"v1.2 é"', "v1.2 é"),
             ({"a": [1, None]}, '{"a": [1, null]}', None),
@@ -47,14 +43,13 @@ class GetTests(CommandTestCase):
                 assert self.run_("get", *option) == (0, wanted + "\n", "")
 
     def test_control_characters_are_escaped_on_a_terminal(self) -> None:
-        """In a pipe, --raw prints it as it is."""
         self.script = {"GET /v1/value": [answer(200, state_json(4, "a\x1b[2J\nb\u202e\xa0é")) for _ in range(3)]}
         assert self.at_terminal("get", "--raw")[1] == "a\\u001b[2J\nb\\u202e\xa0é\n"
         assert self.run_("get", "--raw")[1] == "a\x1b[2J\nb\u202e\xa0é\n"
         assert self.run_("get")[1] == '"a\\u001b[2J\\nb\\u202e\xa0é"\n'
 
     def test_an_initial_value_gets_a_warning(self) -> None:
-        """Only if no other node was heard: it may have another value. Older nodes do not say whether they heard any."""
+        """Only if the node has had no contact with a peer. Older nodes do not report their last contact."""
         for generation, contact, warns in [
             (0, {"last_contact_s": None}, True),
             (0, {"last_contact_s": 0.5}, False),
@@ -66,7 +61,6 @@ class GetTests(CommandTestCase):
             assert (status, out, "--initial" in err) == (0, "42\n", warns), (generation, contact)
 
     def test_freshness_options_are_sent_to_the_node(self) -> None:
-        """Give the node the time of --wait on top of --timeout."""
         self.run_("get", "--consistent")
         assert self.asked.pop()[1].path == "/v1/value?consistent=yes"
         self.run_("get", "--max-stale", "2.5", "--min-generation", "3", "--wait", "4", "--timeout", "1")
@@ -75,16 +69,12 @@ class GetTests(CommandTestCase):
         assert timeout_s == 5.0
 
     def test_an_out_of_range_option_is_a_usage_error(self) -> None:
-        """Ask no node."""
         for wrong in ["--wait=100", "--wait=0", "--max-stale=1e10", "--min-generation=-1", "--min-generation=x"]:
             assert f"argument {wrong.partition('=')[0]}: " in self.usage("get", wrong)
 
 
 class ConnectionOptionTests(CommandTestCase):
-    """Which node is asked, with which token."""
-
     def test_urls_come_from_options_or_the_environment(self) -> None:
-        """Prefer the option. Accept hosts, lists and repetition. Use this host by default."""
         for environ, arguments, urls in [
             ({}, [], [URL]),
             ({"ONEVALUE_URL": "http://a,https://b:1"}, [], ["http://a", "https://b:1"]),
@@ -111,7 +101,6 @@ class ConnectionOptionTests(CommandTestCase):
         assert (url, request.headers["Authorization"], timeout_s) == ("http://a:81", "Bearer eee", 1.5)
 
     def test_a_url_without_a_port_gets_a_hint(self) -> None:
-        """Nodes do not have the port of the web."""
         self.script = {"GET /v1/value": [NotSent("refused")] * 2}
         check_wording(self.run_("get", "--url", "http://a")[2])
         assert "port 80" not in self.run_("get", "--url", "http://a:81")[2]
@@ -119,7 +108,6 @@ class ConnectionOptionTests(CommandTestCase):
         check_wording(self.run_("get", "--url", "https://a:8080")[2])
 
     def test_an_invalid_url_is_a_usage_error(self) -> None:
-        """Name the option."""
         for url in [
             "a/b",
             "a:b",
@@ -135,7 +123,6 @@ class ConnectionOptionTests(CommandTestCase):
             assert "--url" in self.usage("get", "--url", url)
 
     def test_the_token_is_sent(self) -> None:
-        """Prefer the file to the variable. For a verb that writes, take a token that may write."""
         with TemporaryDirectory() as folder:
             path = Path(folder) / "tokens"
             path.write_text("# ours\n\nread rrr\nwrite www\n")
@@ -161,25 +148,21 @@ class ConnectionOptionTests(CommandTestCase):
         assert token_in("sha256:00\nwrite sha256:00 ann\nwrite w", writes=True) == "w"
 
     def test_a_401_says_how_to_pass_a_token(self) -> None:
-        """Name the option and the variable, because the node's text names a header."""
         self.script["GET /v1/value"] = [answer(401, {"detail": "this needs a token"})]
         message = "onevalue: 401 this needs a token (here: ONEVALUE_TOKEN or --token-file)\n"
         assert self.run_("get") == (1, "", message)
 
     def test_an_unreachable_default_node_gets_a_hint(self) -> None:
-        """Name --url if no node answers at the default address."""
         advice = ". Start a node with `onevalue run`, or specify another with --url"
         for arguments, hint in ((), advice), (("--url", URL), ""):
             self.script["GET /v1/value"] = [NotSent("Connection refused")]
             assert self.run_("get", *arguments) == (1, "", f"onevalue: {URL}: Connection refused{hint}\n")
 
     def test_a_503_gets_no_hint_to_start_a_node(self) -> None:
-        """Add nothing to its reason."""
         self.script["GET /v1/value"] = [answer(503, {"detail": "the disk is full"})]
         assert self.run_("get") == (1, "", f"onevalue: {URL}: 503 the disk is full\n")
 
     def test_the_ca_file_is_validated_first(self) -> None:
-        """Refuse a file without certificates. Use the variable only with https."""
         self.script = {"GET /v1/value": [NotSent("refused")]}
         with TemporaryDirectory() as folder:
             path = Path(folder) / "ca.pem"
@@ -198,7 +181,6 @@ class ConnectionOptionTests(CommandTestCase):
             assert self.ca_files[-1] == str(path)
 
     def test_output_that_cannot_be_written_is_an_error(self) -> None:
-        """Write one line, but nothing if the reader of a pipe has gone."""
         for error, message in [
             (OSError(28, "No space left on device"), "onevalue: standard output: No space left on device\n"),
             (BrokenPipeError(32, "Broken pipe"), ""),
@@ -206,7 +188,6 @@ class ConnectionOptionTests(CommandTestCase):
             assert self.run_("get", out=FullOutput(error)) == (1, "42\n", message)
 
     def test_the_help_lists_the_exit_statuses(self) -> None:
-        """List all exit statuses in `onevalue help`. Each verb's help begins with what it does, and names that list."""
         status, out, _ = self.run_("--help")
         assert (status, EXITS in out, all(verb in out for verb in cli.SUBCOMMANDS)) == (0, True, True)
         for verb in cli.SUBCOMMANDS:
@@ -221,7 +202,6 @@ class ConnectionOptionTests(CommandTestCase):
         assert self.run_() == self.run_("help") == self.run_("--help")
 
     def test_a_usage_error_has_two_lines(self) -> None:
-        """Say what is wrong and what may be meant, then where help is."""
         for words in (["gte"], ["get", "--rwa"], ["run", "--jion", "a"], ["run", "--profile", "x"]):
             status, out, err = self.run_(*words)
             first, second = err.splitlines()
@@ -229,7 +209,6 @@ class ConnectionOptionTests(CommandTestCase):
             check_wording(first)
 
     def test_missing_dependencies_get_an_install_hint(self) -> None:
-        """The other packages were left out by `pip install --no-deps`."""
         for verb in (cli.RUN, "simulate"):
             with patch.dict(sys.modules, {"twisted.logger": None}):
                 sys.modules.pop(cli.SUBCOMMANDS[verb][0], None)  # another test may have loaded it
@@ -238,11 +217,9 @@ class ConnectionOptionTests(CommandTestCase):
             assert f"{sys.executable} -m pip install onevalue" in err
 
     def test_version(self) -> None:
-        """Print the version for the verb and for the option."""
         assert self.run_("version") == self.run_("--version") == (0, f"onevalue {__version__}\n", "")
 
     def test_an_invalid_response_is_an_error(self) -> None:
-        """Check this for every verb that reads an answer."""
         for verb, path in [("get", "value"), ("members", "members"), ("history", "history"), ("status", "status")]:
             for body in [b"", b"[]", b"<html>"]:
                 self.script = {f"GET /v1/{path}": [Response(200, None, body)]}
@@ -251,32 +228,24 @@ class ConnectionOptionTests(CommandTestCase):
 
 
 class FullOutput(io.StringIO):
-    """Standard output that cannot be flushed."""
-
     def __init__(self, error: OSError) -> None:
         super().__init__()
         self._error = error
 
     def flush(self) -> None:
-        """Fail."""
         raise self._error
 
 
 class TableTests(SynchronousTestCase):
-    """Tables and JSON for people."""
-
     def test_columns_are_aligned(self) -> None:
-        """Leave no space at the end of a line."""
         assert table(("A", "B"), [("long", "x"), ("y", "")]) == "A     B\nlong  x\ny\n"
 
     def test_cells_are_readable(self) -> None:
-        """Print no control characters."""
         cells = [None, True, 0.5, "a\nb", {"a": 1, "b": [2, "c"]}, 7]
         assert [cell(each) for each in cells] == ["-", "yes", "0.500", r"a\nb", "a 1, b 2, c", "7"]
         assert (utc(0.0), utc(1e300), utc(1.0)) == ("-", "-", "1970-01-01T00:00:01Z")
 
     def test_json_escapes_only_unsafe_characters(self) -> None:
-        """Escape a text with unprintable characters."""
         assert json_text("é") == '"é"'
         for text in ["\x9b2J", "\ud800", "\u202e"]:
             assert json_text(text).isascii()

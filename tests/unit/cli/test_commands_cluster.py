@@ -21,10 +21,7 @@ KEY = bytes(range(16))
 
 
 class ClusterTests(CommandTestCase):
-    """All verbs but `keys`."""
-
     def both(self, *arguments: str) -> tuple[str, Any]:
-        """Return the output for people, and the JSON for programs."""
         status, text, _ = self.run_(*arguments)
         assert status == 0
         status, line, _ = self.run_(*arguments, "--json")
@@ -32,7 +29,6 @@ class ClusterTests(CommandTestCase):
         return text, json.loads(line)
 
     def test_members_are_a_table(self) -> None:
-        """Use Serf's words, and print no control characters of other members."""
         self.others_answer()
         self.node.membership.set_members(
             make_member("n1", http="http:8080"),
@@ -75,7 +71,6 @@ class ClusterTests(CommandTestCase):
             assert (status, len(out.splitlines()), err) == (0, 2, "")
 
     def test_an_unknown_outcome_is_status_5(self) -> None:
-        """End with status 5, and ask no other node. A query changes nothing, so go on with it."""
         for path, arguments, what in [
             ("event", ["event", "deploy"], "unknown whether the event was sent"),
             ("force-leave", ["force-leave", "n3"], "unknown whether the member was removed"),
@@ -93,7 +88,6 @@ class ClusterTests(CommandTestCase):
         self.usage("query", "load", "--query-timeout", "26")
 
     def test_query_prints_the_responses(self) -> None:
-        """Send all options, and print an answer that is no UTF-8 in base64."""
         self.node.membership.query_result.callback(QueryResult(("n1", "n2"), (("n1", b"yes"), ("n2", b"\xff"))))
         asked = ["query", "load", "now", "--ack", "--node", "n1", "--node", "n2", "--tag", "role=web.*"]
         status, text, _ = self.run_(*asked, "--relay-factor", "1", "--query-timeout", "2")
@@ -110,14 +104,12 @@ class ClusterTests(CommandTestCase):
         assert "NAME=REGEX" in self.run_("query", "load", "--tag", "role")[2]
 
     def test_event_is_sent_to_all_members(self) -> None:
-        """Send bytes from standard input, if asked to."""
         assert self.run_("event", "deploy", "7") == (0, "sent deploy\n", "")
         assert self.run_("event", "deploy", "-", "--coalesce", stdin=b"\x00\xff")[0] == 0
         assert self.node.membership.sent_events == [("deploy", b"7", False), ("deploy", b"\x00\xff", True)]
         assert self.run_("event", "onevalue")[0] == 1
 
     def test_force_leave_names_the_member(self) -> None:
-        """With --prune, say that the member is forgotten. Refuse a name that nobody has."""
         self.node.membership.set_members(make_member("n1"), make_member("n3", status=Status.FAILED))
         assert self.run_("force-leave", "n3") == (0, "n3 counts as left\n", "")
         assert self.run_("force-leave", "n3", "--prune") == (0, "n3 is forgotten\n", "")
@@ -127,8 +119,6 @@ class ClusterTests(CommandTestCase):
 
 
 class KeysTests(CommandTestCase):
-    """`onevalue keys`, on the node's own host."""
-
     def setUp(self) -> None:
         super().setUp()
         self.environ["HOME"] = "/"
@@ -136,25 +126,22 @@ class KeysTests(CommandTestCase):
         self.patch(self.node, "dial", lambda data, _peer: dial(data, peer="127.0.0.1"))
 
     def respond_with(self, **fields: Any) -> None:
-        """Let all members answer this."""
         said = {"nodes": 2, "answers": 2, "errors": 0, "messages": {}, "keys": {}, "primary_keys": {}, **fields}
         self.node.membership.key_result.callback(KeyResult(**said))
 
     def test_a_key_comes_from_standard_input(self) -> None:
-        """Accept the line that `serf keygen` prints."""
         self.respond_with()
         status, out, _ = self.run_("keys", "install", stdin=encode_key(KEY).encode() + b"\n")
         assert (status, out) == (0, "done by all 2 members\n")
         assert self.node.membership.key_changes == [("install", KEY, 0)]
 
     def test_a_key_may_come_through_powershell(self) -> None:
-        """Which writes UTF-16 with a mark."""
+        """PowerShell writes UTF-16 with a byte order mark."""
         self.respond_with()
         assert self.run_("keys", "install", stdin=f"# new\r\n{encode_key(KEY)}\r\n".encode("utf-16"))[0] == 0
         assert self.node.membership.key_changes == [("install", KEY, 0)]
 
     def test_a_key_comes_from_a_private_file(self) -> None:
-        """Accept a file with one key. Name the file in errors, but never show a key."""
         self.respond_with()
         with TemporaryDirectory() as folder:
             path = Path(folder) / "key"
@@ -171,13 +158,11 @@ class KeysTests(CommandTestCase):
         assert self.node.membership.key_changes == [("use", KEY, 0)]
 
     def test_a_key_is_never_an_argument(self) -> None:
-        """Do not show what was typed in its place."""
         self.usage("keys", "install", encode_key(KEY))
         assert "almost-a-key" not in self.usage("keys", "install", stdin=b"almost-a-key")
         self.usage("keys", "list", "--key-file", "/etc/key")
 
     def test_keys_are_listed_by_fingerprint(self) -> None:
-        """Show how many members have each key."""
         self.respond_with(keys={"aa": 2, "bb": 1}, primary_keys={"aa": 2})
         status, out, _ = self.run_("keys", "list")
         assert status == 0
@@ -193,7 +178,6 @@ class KeysTests(CommandTestCase):
         ]
 
     def test_members_that_refused_are_an_error(self) -> None:
-        """Print the reason of each on a line, and with --json in the answer."""
         self.respond_with(errors=2, messages={"n2": "no", "n3": "not\nI"})
         status, out, err = self.run_("keys", "remove", "--force", "--json", stdin=encode_key(KEY).encode())
         assert (status, json.loads(out)["messages"]) == (1, {"n2": "no", "n3": "not\nI"})
@@ -210,13 +194,11 @@ class KeysTests(CommandTestCase):
         assert (status, "unknown whether all members applied" in err) == (5, True)
 
     def test_the_advice_names_the_force_option(self) -> None:
-        """Name the option --force where the node names a JSON field."""
         self.node.membership.set_members(make_member("n1"), make_member("n3", status=Status.FAILED))
         status, _, err = self.run_("keys", "remove", stdin=encode_key(KEY).encode())
         assert (status, "--force" in err, '"force"' in err) == (1, True, False)
 
     def test_several_keys_are_rejected(self) -> None:
-        """Refuse two keys, but ignore comments and blank lines."""
         one, other = encode_key(KEY), encode_key(KEY[::-1])
         check_wording(self.usage("keys", "install", stdin=f"{one}\n{other}\n".encode()))
         assert "more than" in self.usage("keys", "install", stdin=b"#" * 20_000)

@@ -14,8 +14,6 @@ BEFORE: dict[str, Value] = {"checkout": False, "percent": 10}
 
 
 class ConcurrentWriteTests(CommandTestCase):
-    """Bob writes at n2 just after the command has written at n1."""
-
     def setUp(self) -> None:
         super().setUp()
         self.node = WebNode(state=State(Generation(4), BEFORE, "n2", 1_700_000_000.0))
@@ -25,7 +23,6 @@ class ConcurrentWriteTests(CommandTestCase):
         self.bob: tuple[Value, bool, int] | None = None
 
     def n2_runs(self, **version: str) -> None:
-        """Set the version tag of n2. Releases that do not merge have none."""
         self.merges = bool(version)
         members = make_member("n1", http="http:8080", ov="0.3.0"), make_member("n2", http="http:8080", **version)
         self.node.membership.set_members(*members)

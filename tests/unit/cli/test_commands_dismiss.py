@@ -24,13 +24,11 @@ class DismissTests(CommandTestCase):
         self.conflict({"shop": {"checkout": False}, "pay": 1}, {"shop": {"checkout": "beta"}, "pay": 2})
 
     def conflict(self, ann, bob):
-        """Start a node that has merged these two concurrent values."""
         first = with_context(State(Generation(0), {"shop": {}}))
         sides = (State(Generation(1), ann, "n1", 1.0, "ann"), State(Generation(1), bob, "n2", 2.0, "bob"))
         self.node = WebNode(state=merge(*(apply_write(first, side, side.origin) for side in sides)))
 
     def check(self):
-        """Return the exit status of `status --check`."""
         return self.run_("status", "--check")[0]
 
     def test_a_conflict_lasts_until_its_own_key_changes(self):

@@ -1,4 +1,4 @@
-"""Test what the command says of a value that nodes take, but programs cannot use: mistakes in feature flags."""
+"""Warnings about values that nodes accept but programs cannot use: mistakes in feature flags."""
 
 import json
 import shlex
@@ -22,21 +22,16 @@ FAULT = "but programs cannot use flag sale: state must be ENABLED or DISABLED\n"
 
 
 class FlagWarningTests(CommandTestCase):
-    """Each verb that writes."""
-
     def hold(self, value: Value) -> None:
-        """Have the node hold this value."""
         self.node = WebNode(state=State(Generation(4), value, "n2", 1_700_000_000.0))
 
     def test_set_writes_and_warns(self) -> None:
-        """Standard output and status are those of any write."""
         status, out, err = self.run_("set", json.dumps(BROKEN))
         assert (status, out, err) == (0, f"{self.node.store.current.tag}\n", f"onevalue: written, {FAULT}")
         status, out, err = self.run_("set", '.flags.sale.state="ENABLED"')
         assert (status, out, err) == (0, f"{self.node.store.current.tag}\n", "")
 
     def test_an_unconfirmed_write_still_warns(self) -> None:
-        """It stands."""
         problem = {"detail": "too few", "acks": {"needed": 2, "held": 1}, "written": state_json(5, 1)}
         self.script = {"PUT /v1/value": [answer(504, problem)]}
         status, _, err = self.run_("set", json.dumps(BROKEN), "--ack", "2")
@@ -50,7 +45,6 @@ class FlagWarningTests(CommandTestCase):
         assert (err.startswith(r"onevalue: written, but a\u001b[2Jb"), len(err) < 600) == (True, True)
 
     def test_edit_warns_before_it_prompts(self) -> None:
-        """The user can then edit again."""
         self.hold({"flags": {"sale": ON}})
         self.environ["EDITOR"] = "sed -i s/ENABLED/enabled/"
         status, _, err = self.at_terminal("edit", "--force", types="y\n")
@@ -58,15 +52,13 @@ class FlagWarningTests(CommandTestCase):
         assert err.index(FAULT) < err.index("Write this?")
 
     def test_check_warns(self) -> None:
-        """A node would take the value, so the status is 0."""
         with TemporaryDirectory() as folder:
             path = Path(folder) / "flags.json"
             path.write_text(json.dumps(BROKEN))
             said = f"{path}: a node would take this value\n"
             assert self.run_("check", str(path)) == (0, said, f"onevalue: valid, {FAULT}")
 
-    def test_an_assignment_that_misses_the_flag(self) -> None:
-        """Show the right one. Programs read the flag in `flags`."""
+    def test_an_assignment_that_misses_the_flag_suggests_the_right_path(self) -> None:
         self.hold({"flags": {"sale": ON, "limit": 1}, "limit": {"cpu": 1}, "release": "v1"})
         status, out, err = self.run_("set", ".sale=false")
         assert (status, out) == (0, f"{self.node.store.current.tag}\n")
@@ -102,11 +94,9 @@ class FlagWarningTests(CommandTestCase):
         assert self.flag() == {**ON, "targeting": {"if": [True, "off", rules]}}
 
     def flag(self) -> Value:
-        """Return the flag sale that the node holds."""
         return self.node.store.current.value["flags"]["sale"]
 
-    def test_a_plain_value_in_place_of_a_flag(self) -> None:
-        """However it was written, the warning names the command that keeps the rules."""
+    def test_replacing_a_flag_with_a_plain_value_warns(self) -> None:
         before: Value = {"flags": {"sale": {**ON, "targeting": {"if": [True, "on"]}}, "limit": 1}}
         plain = {"flags": {"sale": False, "limit": 2}}
         for arguments in ([".flags.sale=false"], [json.dumps(plain)], ["--json", json.dumps(plain)]):
@@ -118,12 +108,10 @@ class FlagWarningTests(CommandTestCase):
         assert self.run_("set", ".flags.sale=false")[2] == "onevalue: written, and .flags.sale is new\n"
 
     def test_a_failed_read_for_warnings_does_not_block_the_write(self) -> None:
-        """The value before may be unreadable."""
         self.script = {"GET /v1/value": [answer(503, {"detail": "not now"})] * 9}
         assert self.run_("set", '{"flags": {"sale": false}}')[0] == 0
 
     def test_flag_modules_are_imported_lazily(self) -> None:
-        """`onevalue get`, and writes of other values, load no judge of flags."""
         program = (
             "import sys, onevalue.cli.set; from io import StringIO\n"
             "from onevalue.cli.flag_warnings import warn_about_flags; warn_about_flags(43, 'written', StringIO())\n"

@@ -1,4 +1,4 @@
-"""Test who wrote what, when and why: `onevalue history`, and the lines about what a write changed."""
+"""`onevalue history`, and the summary of what a write changed."""
 
 import io
 import json
@@ -16,7 +16,6 @@ from tests.support.scripted_node import state_json
 
 
 def written(generation: int, value: Value, message: str = "", author: str = "ann@web1") -> dict[str, Any]:
-    """Return an entry of a history."""
     credit = {name: text for name, text in (("author", author), ("message", message)) if text}
     return {**state_json(generation, value, 1.7e9), **credit, "source": "set"}
 
@@ -26,14 +25,10 @@ OFF: dict[str, Value] = {"flags": {"checkout": False}, "percent": 10}
 
 
 class HistoryTests(CommandTestCase):
-    """`onevalue history`."""
-
     def serve_history(self, *entries: dict[str, Any]) -> None:
-        """Let the node answer with these entries, the newest first."""
         self.script = {"GET /v1/history": [answer(200, {"history": entries, "history_max": 9})]}
 
     def test_a_terminal_shows_who_changed_what_and_why(self) -> None:
-        """Name the node if the author is not known."""
         self.serve_history(written(7, OFF, "INC-412"), written(6, ON, author=""), written(5, {**OFF, "percent": 5}))
         status, out, _ = self.at_terminal("history")
         assert (status, out.splitlines()) == (
@@ -50,7 +45,6 @@ class HistoryTests(CommandTestCase):
         )
 
     def test_a_rollout_step_is_described(self) -> None:
-        """Show what changes with the first stage, or if the rollout is taken back."""
         first, second = (staged(OFF, Stage(on, ON)) for on in (("n1",), ("n1", "n2")))
         self.serve_history(*(written(9 - at, value) for at, value in enumerate((OFF, second, first, OFF))))
         lines = [line.strip() for line in self.at_terminal("history")[1].splitlines() if line.startswith("  ")]
@@ -64,14 +58,12 @@ class HistoryTests(CommandTestCase):
         ]
 
     def test_a_copied_directory_has_its_own_generations(self) -> None:
-        """Compare each state with what stood before it on the same host."""
         copied = [{**written(generation, value), "source": "copy"} for generation, value in ((3, 30), (2, 20))]
         self.serve_history(written(3, 3), written(2, 2), *copied)
         lines = [line.strip() for line in self.at_terminal("history")[1].splitlines() if line.startswith("  ")]
         assert lines == ["2 -> 3", "30 -> 2", "20 -> 30", "20"]
 
     def test_a_pipe_gets_a_table(self) -> None:
-        """Keep the first columns as they were, and cut long values."""
         self.serve_history(written(4, "x" * 200, "why"), written(3, 7))
         _, out, _ = self.run_("history")
         head, first, second = out.splitlines()
@@ -81,7 +73,6 @@ class HistoryTests(CommandTestCase):
         assert second.split() == [tag, "2023-11-14T22:13:20Z", "n1", "set", "7", "ann@web1", "-", "7"]
 
     def test_the_last_entry_also_shows_its_changes(self) -> None:
-        """Ask for one state more than are shown. With --json, print the node's answer to what was asked."""
         self.serve_history(written(4, 2), written(3, 1))
         _, out, _ = self.at_terminal("history", "--limit", "1")
         assert out.splitlines()[1:] == ["    1 -> 2"]
@@ -91,20 +82,18 @@ class HistoryTests(CommandTestCase):
         assert [request.path for _, request, _ in self.asked] == ["/v1/history?limit=2", "/v1/history?limit=1"]
 
     def test_missing_writes_are_pointed_out(self) -> None:
-        """Say that others may have made the change. Of two writes of one generation, the larger one won."""
         self.serve_history(written(9, 1), written(6, 5), written(5, 4), written(5, 3))
         _, out, _ = self.at_terminal("history")
         lines = [line.strip() for line in out.splitlines() if line.startswith("  ")]
         assert lines == ["5 -> 1", "(or 2 earlier writes that this node has not seen)", "4 -> 5", "4", "3"]
 
     def test_a_new_epoch_is_not_a_gap(self) -> None:
-        """A strict cluster begins one when a voter has a new disk."""
+        """A strict cluster begins a new epoch when a voter has a new disk."""
         self.serve_history(written(3 * ERA_SIZE + 7, 5), written(3 * ERA_SIZE + 6, 4), written(ERA_SIZE + 6, 4))
         _, out, _ = self.at_terminal("history")
         assert [line.strip() for line in out.splitlines() if line.startswith("  ")] == ["4 -> 5", "no change", "4"]
 
     def test_history_can_be_filtered_by_key(self) -> None:
-        """Look through all that the node keeps. What the oldest entry changed is unknown."""
         entries = [
             written(9, {**OFF, "percent": 7}),
             written(8, OFF, "INC-4"),
@@ -125,10 +114,7 @@ class HistoryTests(CommandTestCase):
 
 
 class ChangesTests(SynchronousTestCase):
-    """What differs between two values."""
-
     def test_each_changed_key_has_a_line(self) -> None:
-        """Write paths as `onevalue set` takes them. Tell true from 1, which Python does not."""
         cases: list[tuple[Value, Value, list[str]]] = [
             (1, 1, []),
             (1, True, ["1 -> true"]),
@@ -141,12 +127,10 @@ class ChangesTests(SynchronousTestCase):
             assert changes(old, new) == lines
 
     def test_many_changes_are_counted(self) -> None:
-        """List the first five."""
         many: Value = {str(number): 0 for number in range(9)}
         assert changes({}, many)[4:] == [".4: 0 (new)", "and 4 more"]
 
     def test_a_diff_has_context_lines(self) -> None:
-        """Do not show where members only stand in another order."""
         old: Value = {"b": 1, "a": 2, **{f"c{number}": 0 for number in range(9)}, "d": 1}
         assert diff(old, dict(reversed(old.items())), io.StringIO()) == ""
         assert diff(41, 0, io.StringIO()) == "-41\n+0\n"

@@ -1,4 +1,4 @@
-"""Test reading and changing parts of the value, and what `onevalue set` says on a terminal."""
+"""Reading and changing single keys, and the summary that `onevalue set` prints on a terminal."""
 
 import json
 
@@ -15,23 +15,17 @@ FLAGS: dict[str, Value] = {"flags": {"checkout": True, "a.b": [10, 20]}, "percen
 
 
 class KeysTestCase(CommandTestCase):
-    """A node whose value is an object."""
-
     def setUp(self) -> None:
         super().setUp()
         self.node = WebNode(state=State(Generation(4), FLAGS, "n2", 1_700_000_000.0))
 
     @property
     def value(self) -> Value:
-        """The value of the node."""
         return self.node.store.current.value
 
 
 class GetTests(KeysTestCase):
-    """`onevalue get PATH`."""
-
     def test_a_key_is_printed_like_the_whole_value(self) -> None:
-        """With --json, print it in place of the value."""
         for arguments, out in [
             ((".flags.checkout",), "true\n"),
             (('.flags."a.b".1',), "20\n"),
@@ -43,23 +37,18 @@ class GetTests(KeysTestCase):
         assert (printed["value"], printed["tag"]) == (10, self.node.store.current.tag)
 
     def test_a_missing_key_is_an_error(self) -> None:
-        """Ask no node for what is no path."""
         assert self.run_("get", ".flags.pay.x") == (1, "", "onevalue: the value has no .flags.pay\n")
         self.asked.clear()
         check_wording(self.usage("get", "flags pay"))
 
     def test_the_leading_dot_is_optional(self) -> None:
-        """Understand what people type: no JSON text looks like an assignment."""
         assert self.run_("get", "flags.checkout")[1] == "true\n"
         assert self.run_("set", "flags.checkout=false", "percent=5")[0] == 0
         assert self.value == {"flags": {"checkout": False, "a.b": [10, 20]}, "percent": 5, "name": "v1"}
 
 
 class SetTests(KeysTestCase):
-    """`onevalue set .PATH=VALUE...`, author and message."""
-
     def test_keys_are_set_in_one_write(self) -> None:
-        """Make objects that are missing, remove a part that is set to null, and leave all others."""
         assert self.run_("set", ".percent=25", ".new.x=[1]", '.flags."a.b"=null', '.name="v2"')[0] == 0
         assert self.value == {"flags": {"checkout": True}, "percent": 25, "new": {"x": [1]}, "name": "v2"}
         assert self.node.store.current.generation == 5
@@ -85,7 +74,6 @@ class SetTests(KeysTestCase):
         assert self.value == {"shop": {"checkout": True}}
 
     def test_an_invalid_assignment_is_a_usage_error(self) -> None:
-        """Say how to write it, and ask no node."""
         for words in [
             [".percent", "25"],
             ["1", "2"],
@@ -98,7 +86,6 @@ class SetTests(KeysTestCase):
         assert "only one of" in self.usage("set", ".a=1", "--string", "b")
 
     def test_a_write_records_its_author_and_message(self) -> None:
-        """Name the user behind sudo. Cut a long name, and refuse a long reason."""
         self.environ["SUDO_USER"] = "ann"
         self.run_("set", ".percent=1", "-m", "INC-4 ✓")
         current = self.node.store.current
@@ -111,10 +98,7 @@ class SetTests(KeysTestCase):
 
 
 class SummaryTests(KeysTestCase):
-    """What a terminal shows after a write."""
-
     def test_a_terminal_shows_the_old_value_and_the_hosts_in_sync(self) -> None:
-        """Name who lacks it, and why. Count no plain Serf agents."""
         self.node = WebNode(state=State(Generation(4), 50))
         self.others_answer(n2={}, n3={"tag": State(Generation(4), 50).tag})
         members = [make_member("n4", http="http:8080", status=Status.FAILED), make_member("serf")]
@@ -123,7 +107,6 @@ class SummaryTests(KeysTestCase):
         assert self.at_terminal("set", "25") == (0, shown, "")
 
     def test_a_write_that_reaches_no_peer_warns(self) -> None:
-        """Also in a pipe. A node that hears others is not asked for it, and one that should be alone says nothing."""
         warning = "onevalue: written, but no other host is reachable; it will spread when one reconnects\n"
         self.node.membership.set_members(make_member("n1", http="1"), make_member("n2", http="1", status=Status.FAILED))
         for silence_s, asked, err in ((0.5, 2, ""), (60.0, 3, warning), (None, 3, warning)):
@@ -140,7 +123,6 @@ class SummaryTests(KeysTestCase):
         assert "25, on 30 of the 31 hosts queried (was " in self.at_terminal("set", "25")[1]
 
     def test_a_terminal_shows_the_name_of_the_cluster(self) -> None:
-        """A pipe still gets only the tag."""
         fleet = {"cluster": "prod\x1b", "expected": 3, "asked": 3, "have": 3, "health": {"troubles": []}}
         self.script = {"GET /v1/fleet": [answer(200, fleet)] * 2}
         assert self.run_("set", ".percent=5")[1:] == (f"{self.node.store.current.tag}\n", "")
@@ -160,7 +142,6 @@ class SummaryTests(KeysTestCase):
         assert self.run_("status", "--check")[0] == 1
 
     def test_an_object_shows_its_changed_keys(self) -> None:
-        """Do not count hosts if there is only one."""
         assert self.at_terminal("set", ".percent=25", ".name=null") == (
             0,
             'written\n    .name: "v1" (removed)\n    .percent: 10 -> 25\n',
@@ -169,7 +150,6 @@ class SummaryTests(KeysTestCase):
         assert self.at_terminal("set", ".percent=25")[1] == "written\n    no change\n"
 
     def test_programs_get_the_tag_or_the_whole_state(self) -> None:
-        """Read and write, but do not wait for the fleet if the node is in contact with it."""
         self.node.membership.contact_s = 0.5
         status, out, _ = self.run_("set", "25")
         assert (status, out, len(self.asked)) == (0, self.node.store.current.tag + "\n", 2)

@@ -1,4 +1,4 @@
-"""Test the command where there is a schema: `check`, which asks no node, and writes that a node refuses."""
+"""Schemas in the command: `check`, which is offline, and writes that a node refuses."""
 
 import subprocess
 import sys
@@ -17,8 +17,6 @@ REFUSAL = ".percent must be at most 100, not 250 (schema). To write it anyway, a
 
 
 class SchemaTestCase(PromptTestCase):
-    """A folder with a schema, and a node whose value is an object."""
-
     def setUp(self) -> None:
         super().setUp()
         folder = TemporaryDirectory()
@@ -27,14 +25,11 @@ class SchemaTestCase(PromptTestCase):
         self.schema = self.file("schema.json", SCHEMA)
 
     def file(self, name: str, text: str) -> str:
-        """Write a file, and return its path."""
         (self.folder / name).write_text(text)
         return str(self.folder / name)
 
 
 class CheckTests(SchemaTestCase):
-    """`onevalue check`."""
-
     def setUp(self) -> None:
         super().setUp()
         self.asked.clear()
@@ -85,8 +80,6 @@ class CheckTests(SchemaTestCase):
 
 
 class WriteTests(SchemaTestCase):
-    """Writes at a node with a schema."""
-
     def setUp(self) -> None:
         super().setUp()
         self.node.context.writer.schema = Schema(SCHEMA.encode())
@@ -107,7 +100,6 @@ class WriteTests(SchemaTestCase):
         assert self.node.store.current.message == "(schema ignored)"
 
     def test_edit_asks_again_after_a_refusal(self) -> None:
-        """So that the text can be changed, and is not lost."""
         self.environ |= {"TMPDIR": str(self.folder), "EDITOR": "sed -i 's/250/25/; s/10/250/'"}
         status, _, err = self.at_terminal("edit", types="y\ne\ny\n")
         assert (status, f"Nothing was written: 422 {REFUSAL}" in err) == (0, True)

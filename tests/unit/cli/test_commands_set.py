@@ -13,10 +13,7 @@ TAG = "4-0123456789abcdef"
 
 
 class SetTests(CommandTestCase):
-    """`onevalue set`."""
-
     def test_set_writes_json_and_prints_the_tag(self) -> None:
-        """Accept a negative number. With --json, print the whole state."""
         status, out, err = self.run_("set", "-43")
         assert (status, out, err) == (0, self.node.store.current.tag + "\n", "")
         assert (self.node.store.current.value, self.node.store.current.generation) == (-43, 5)
@@ -24,7 +21,6 @@ class SetTests(CommandTestCase):
         assert (status, json.loads(out)["value"], json.loads(out)["tag"]) == (0, 44, self.node.store.current.tag)
 
     def test_the_value_may_come_in_several_ways(self) -> None:
-        """Accept JSON as an argument or on standard input, and plain text."""
         ways: list[tuple[list[str], Value]] = [
             (['{"a": [1, "é"]}'], {"a": [1, "é"]}),
             (["--string", '"quoted"'], '"quoted"'),
@@ -44,7 +40,6 @@ class SetTests(CommandTestCase):
             assert json.loads(request.body or b"") == body
 
     def test_invalid_json_is_a_usage_error(self) -> None:
-        """No node is contacted."""
         check_wording(self.usage("set", "-", stdin=b'"\xff"'))
         self.usage("set")
         self.usage("set", "1", "--string", "x")
@@ -70,12 +65,10 @@ class SetTests(CommandTestCase):
         assert self.run_("set", "1e400")[0] == 2
 
     def test_invalid_utf_8_is_a_usage_error(self) -> None:
-        """Do not show the surrogates that Python makes of such bytes."""
         for arguments in [["--string", "a\udcff"], ['"\udcff"']]:
             check_wording(self.usage("set", *arguments))
 
     def test_out_of_range_input_is_a_usage_error(self) -> None:
-        """Name the option of a wrong tag, number or time, and ask no node."""
         for option, wrong in [
             *[(option, each) for option in ("--if-match", "--if-none-match") for each in ("é", "4-x", "", "a\nb")],
             *[("--ack", each) for each in ("x", "0", "-1", "10001", "Most", "٣")],
@@ -86,7 +79,6 @@ class SetTests(CommandTestCase):
         assert "argument --from-history: " in self.usage("set", "--from-history", "4-x")
 
     def test_a_condition_that_fails_is_status_3(self) -> None:
-        """Write nothing, and show the current state with --json. Accept a tag with quotes."""
         tag = self.node.store.current.tag
         assert self.run_("set", "43", "--if-match", f'"{tag}"')[0] == 0
         status, out, err = self.run_("set", "44", "--if-match", tag)
@@ -96,7 +88,6 @@ class SetTests(CommandTestCase):
         assert (status, json.loads(out)["current"]["value"]) == (3, 43)
 
     def test_conditions_are_sent_as_tags(self) -> None:
-        """Put quotes around a tag, but not around *."""
         for arguments, name, sent in [
             (["--if-match", "*"], "If-Match", "*"),
             (["--if-none-match", TAG], "If-None-Match", f'"{TAG}"'),
@@ -106,7 +97,6 @@ class SetTests(CommandTestCase):
             assert self.asked[1][1].headers[name] == sent
 
     def test_ack_is_sent(self) -> None:
-        """End with 4 if too few members confirm in time, and with 3 if another write wins."""
         written, winner = state_json(5, 1), state_json(5, 2)
         for outcome, status, shown in [
             (answer(200, {**written, "acks": {"needed": 2, "held": 2}}), 0, "acks"),
@@ -122,20 +112,17 @@ class SetTests(CommandTestCase):
             assert timeout_s == 10.0
 
     def test_hosts_that_did_not_acknowledge_are_named(self) -> None:
-        """The write stands."""
         self.others_answer(n2={"tag": state_json(3, 1)["tag"]})
         self.script = {"PUT /v1/value": [answer(504, {"detail": "1 of 2", "written": state_json(5, 1)})]}
         assert self.run_("set", "1", "--ack", "all") == (4, "", "onevalue: 504 1 of 2 (n2 has an older value)\n")
 
     def test_a_superseded_write_succeeds_with_a_notice(self) -> None:
-        """Say so on standard error."""
         self.script = {"PUT /v1/value": [answer(200, {**state_json(5, 1), "superseded_by": state_json(6, 2)})]}
         status, out, err = self.run_("set", "1", "--ack", "2")
         assert (status, out) == (0, state_json(5, 1)["tag"] + "\n")
         assert state_json(6, 2)["tag"] in err
 
     def test_an_unknown_outcome_is_status_5(self) -> None:
-        """Do not repeat the write."""
         self.script = {"PUT /v1/value": [Lost("reset")]}
         status, out, err = self.run_("set", "1", "--url", f"{URL},{URL}")
         assert (status, out, len(self.asked)) == (5, "", 2)
@@ -150,7 +137,6 @@ class SetTests(CommandTestCase):
         assert (self.node.store.current.generation, len(self.asked)) == (5, 3)
 
     def test_a_retried_write_still_needs_acknowledgements(self) -> None:
-        """End with 5 if it is not known whether enough nodes have the write."""
         found = answer(412, {"detail": "no", "current": state_json(5, 1)})
         tag = self.node.store.current.tag
         for ack, status in [(["--ack", "majority"], 5), (["--ack", "all"], 5), (["--ack", "01"], 0), ([], 0)]:
@@ -161,7 +147,6 @@ class SetTests(CommandTestCase):
             assert (printed["written"] if status else printed)["tag"] == state_json(5, 1)["tag"]
 
     def test_from_history_restores_a_value(self) -> None:
-        """Write the old value over the current state, and with --force over any state."""
         history = {"history": [{**state_json(4, 42), "source": "set"}, {**state_json(2, 7), "source": "event"}]}
         past = history["history"][1]["tag"]
         for arguments, condition in [
@@ -179,7 +164,6 @@ class SetTests(CommandTestCase):
             assert (put.body, put.headers.get("If-Match")) == (b"7", condition)
 
     def test_the_whole_history_is_searched(self) -> None:
-        """Ask for the whole history if the newest states do not have the tag."""
         newest: dict[str, Any] = {"history": [{**state_json(4, 42), "source": "set"}], "history_max": 1000}
         whole = {**newest, "history": [*newest["history"], {**state_json(2, 7), "source": "set"}]}
         self.script = {
@@ -191,7 +175,6 @@ class SetTests(CommandTestCase):
         assert asked == ["/v1/history", "/v1/history?limit=1000"]
 
     def test_a_tag_that_is_not_in_the_history_is_an_error(self) -> None:
-        """Write nothing."""
         self.script = {"GET /v1/history": [answer(200, {"history": []})]}
         status, _, err = self.run_("set", "--from-history", TAG)
         assert (status, TAG in err, self.node.store.current.generation) == (1, True, 4)

@@ -1,4 +1,4 @@
-"""Test `onevalue status`: six lines for people, and all that the node says for others."""
+"""`onevalue status`: a six-line summary, and the full report."""
 
 import json
 import time
@@ -40,18 +40,14 @@ N3_IS_LATE = {"text": "n3 has an older value", "mend": "", "here": False, "waits
 
 
 class StatusTests(CommandTestCase):
-    """The six lines, and `--all`."""
-
     def lines(
         self, *problems: dict[str, Any], fleet: dict[str, Any] | None = None, **changed: object
     ) -> dict[str, str]:
-        """Return the lines by name, for answers that differ in these fields."""
         report = FLEET | {"health": {"level": "", "troubles": problems}} | (fleet or {})
         self.script = {"GET /v1/status": [answer(200, STATUS | changed)], "GET /v1/fleet": [answer(200, report)]}
         return self.shown()
 
     def test_a_conflict_shows_how_to_restore_the_change(self) -> None:
-        """However old it is. A change by a removal is brought back by a removal."""
         change = {"author": "ann", "origin": "n1", "time": time.time() - 300}
         by = {"author": "bob@n3", "origin": "n3", "time": time.time() - 200}
         lost = [
@@ -73,7 +69,6 @@ class StatusTests(CommandTestCase):
         assert ".old" in out.partition("\nhosts")[0]
 
     def test_stale_switches_show_how_to_turn_them_on(self) -> None:
-        """Three of them, a line each, and how many more there are."""
         when = time.time() - 4 * 86400
         switches = [
             {"names": ["checkout"], "author": "ann@n1", "origin": "n1", "time": when, "message": "INC-412\x1b"},
@@ -97,7 +92,6 @@ class StatusTests(CommandTestCase):
         ]
 
     def shown(self) -> dict[str, str]:
-        """Return the first lines that the command prints, by their first words."""
         status, out, err = self.run_("status")
         assert (status, err) == (0, "")
         count = len(LINES) + ("\nmend " in out) + ("\nrollout " in out)
@@ -128,7 +122,6 @@ class StatusTests(CommandTestCase):
         }
 
     def test_problems_are_followed_by_their_remedies(self) -> None:
-        """This host comes first. What may pass is named as well, but is no alarm. Print no control characters."""
         for problems, health, remedy in (
             ([N2_IS_DOWN], "not healthy: n2 is down", "start n2 again"),
             ([N2_IS_DOWN, N3_IS_LATE], "not healthy: n2 is down; n3 has an older value", "start n2 again"),
@@ -150,7 +143,6 @@ class StatusTests(CommandTestCase):
         assert self.run_("status")[1].splitlines()[1] == "mend     start n2 again"
 
     def test_any_node_names_the_unhealthy_host(self) -> None:
-        """Ask with a token that may only read."""
         report = Report(self.node.store.here.value_tag, ok=False, reason="no\x1bdatabase")
         self.others_answer(n2={"trouble": "it is full"}, n3={"applied": report.to_json()})
         disk = "the disk of n2 is not writable: it is full"
@@ -159,7 +151,6 @@ class StatusTests(CommandTestCase):
         assert {request.method for _, request, _ in self.asked} == {"GET"}
 
     def test_the_check_status_says_which_host_is_unhealthy(self) -> None:
-        """Print one line, also in a pipe. Wait longer for hosts that are late."""
         for problems, ended, line in (
             ([], 0, "healthy"),
             ([N2_IS_DOWN], 6, "not healthy: n2 is down"),
@@ -177,7 +168,6 @@ class StatusTests(CommandTestCase):
         assert (status, out, "refused" in err) == (1, "", True)
 
     def test_the_hosts_line_shows_sync_and_downtime(self) -> None:
-        """Of a large fleet, print the sentences of the node."""
         since = int(time.time()) - 301
         members: list[dict[str, object]] = [
             {"name": "n1", "condition": "has it"},
@@ -207,7 +197,6 @@ class StatusTests(CommandTestCase):
             assert self.at_terminal("status")[1].splitlines()[len(LINES) :] == last
 
     def test_the_changed_line_has_author_and_message(self) -> None:
-        """Prefer the last write that changed the value. Leave out what is not known. Print no control characters."""
         when = time.time() - 301
         state = STATE | {"time": when}
         attribution = {"author": "ann", "message": "INC\x1b412"}
@@ -222,7 +211,6 @@ class StatusTests(CommandTestCase):
             assert self.lines(**changed)["changed"] == shown
 
     def test_a_rollout_adds_a_line(self) -> None:
-        """Show the old value, and say how the rollout is taken back."""
         when, value = time.time() - 301, staged({"a": 1}, Stage(("n1", "n2"), {"a": 2}))
         state = {
             "value": value,
@@ -240,12 +228,10 @@ class StatusTests(CommandTestCase):
         assert found["hosts"] == "11 of 12 know of the rollout"
 
     def test_a_long_value_is_truncated(self) -> None:
-        """Of one that the node leaves out, print the size."""
         assert self.lines(state={"value": "x" * 200})["value"].endswith("xxx...")
         assert self.lines(state={"value_size": 70000})["value"] == "70000 bytes"
 
     def test_exposure_is_summarized(self) -> None:
-        """Leave explanations to --all, but name `onevalue init` if the node does."""
         exposure = ["HTTP on [::]:8080 is open: whoever reaches it can write", "gossip is plain: anybody can join"]
         assert self.lines()["open"] == "nothing to other hosts without authentication"
         short = "HTTP on [::]:8080 is open; gossip is plain"
@@ -254,13 +240,11 @@ class StatusTests(CommandTestCase):
         assert self.lines(exposure=exposure)["open"] == f"{short}. To secure it: onevalue init"
 
     def test_both_requests_go_to_the_same_node(self) -> None:
-        """Go on with the next node if one fails."""
         self.script = {"GET /v1/status": [Lost("refused"), answer(200, STATUS)]}
         assert self.run_("status", "--url", "a,b,c")[0] == 0
         assert [url for url, _, _ in self.asked] == ["http://a:8080", *["http://b:8080"] * 2]
 
     def test_all_and_json_have_everything(self) -> None:
-        """Print a line for each thing."""
         status, text, _ = self.run_("status", "--all")
         assert status == 0
         lines = dict(line.split(maxsplit=1) for line in text.splitlines() if " " in line)
@@ -273,7 +257,6 @@ class StatusTests(CommandTestCase):
         assert (status, line.count("\n"), printed["name"], printed["health"]["level"]) == (0, 1, "n1", "bad")
 
     def test_all_shows_the_size_of_a_large_value(self) -> None:
-        """Print a size in place of a value that the node leaves out. Print null as a value."""
         large = {name: each for name, each in state_json(4, None).items() if name != "value"}
         for state, shown in [
             ({**large, "value_size": 70000}, "70000 bytes, tag 4-"),

@@ -25,25 +25,20 @@ class TtlTestCase(CommandTestCase):
         self.ok("set", '{"x": "original", "log": {"level": {"app": 1, "db": 1}}}')
 
     def ok(self, *words: str) -> str:
-        """Run a command that must succeed, and return its standard error."""
         status, _, err = self.run_(*words)
         assert status == 0, err
         return err
 
     def undo(self, *words: str) -> str:
-        """Undo without a question."""
         return self.ok("undo", "--yes", *words)
 
     def after(self, seconds: float, key: str = ".x") -> str:
-        """Let time pass, and return the JSON of a key."""
         self.node.clock.advance(0)
         self.node.clock.advance(seconds)
         return self.run_("get", key)[1].strip().strip('"')
 
 
 class RepairTests(TtlTestCase):
-    """The commands that `status` suggests for conflicts."""
-
     def overwritten(self, patch: dict, winner: str, for_s: float = 0.0) -> list[str]:
         """Let an earlier concurrent PATCH lose against an assignment, and return the suggested command."""
         base = self.node.store.current
@@ -68,8 +63,6 @@ class RepairTests(TtlTestCase):
 
 
 class SetTests(TtlTestCase):
-    """`onevalue set`."""
-
     def test_a_write_that_only_changes_a_ttl_names_its_key_in_the_history(self) -> None:
         for ttl, message in (
             (["--for=10m"], "(for 10 min)"),
@@ -80,7 +73,6 @@ class SetTests(TtlTestCase):
             assert self.node.store.current.message == message
 
     def test_each_change_of_a_ttl_is_reported(self) -> None:
-        """With the new deadline, if there is one."""
         for words, notice in (
             (('.x="a"', "--for", "10m"), "TTL set for .x: expires at 20"),
             (('.x="a"', "--for", "1h"), "TTL extended for .x: expires at 20"),
@@ -99,7 +91,6 @@ class SetTests(TtlTestCase):
         assert "no change" in self.at_terminal("set", ".log.level.db=1")[1]
 
     def test_status_rounds_the_time_left(self) -> None:
-        """Its label in a pipe is the released one."""
         self.ok("set", '.x="a"', "--for", "4h")
         self.patch(time, "time", lambda: WALL_TIME_S + 4)
         [line] = (each for each in self.at_terminal("status")[1].splitlines() if "reverts to" in each)
@@ -107,21 +98,18 @@ class SetTests(TtlTestCase):
         assert "\nfor now  .x " in self.run_("status")[1]
 
     def test_assigning_an_object_names_its_unchanged_keys(self) -> None:
-        """So it extends their TTL."""
         self.ok("set", ".log.level.app=2", "--for", "10m")
         err = self.ok("set", '.log={"level": {"app": 2, "db": 1}}', "--for", "1h")
         assert "TTL extended for .log.level.app:" in err
         assert (self.after(3599, ".log.level.app"), self.after(2, ".log.level.app")) == ("2", "1")
 
     def test_a_document_that_is_one_value(self) -> None:
-        """Writing it names it."""
         self.ok("set", "42")
         self.ok("set", "43", "--for", "10m")
         assert "TTL extended" in self.ok("set", "43", "--for", "1h")
         assert "made permanent" in self.ok("set", "43")
 
     def test_a_whole_object_names_only_what_changes(self) -> None:
-        """The command says that `--for` had no effect."""
         assert "nothing changed, so no TTL was set" in self.ok("set", self.run_("get")[1], "--for", "1h")
 
 
@@ -200,20 +188,17 @@ class UndoTests(TtlTestCase):
         assert self.after(0, ".release") == "2"
 
     def test_a_post_without_overrides_is_an_ordinary_write(self) -> None:
-        """Its response has no `timers`."""
         self.ok("set", ".log.level.db=2")
         assert "timers" not in self.node.request("POST", "/v1/undo", b"{}", JSON).json
         assert self.after(0, ".log.level.db") == "1"
 
     def test_a_later_override_of_the_key_is_not_replaced(self) -> None:
-        """The undo is refused."""
         ended = self.run_("set", '.x="other"')[1].strip()
         self.ok("set", '.x="newer"', "--for", "1h")
         status, _, err = self.run_("undo", "--yes", ended)
         assert (status, self.after(0), ".x was changed again" in err) == (1, "newer", True)
 
     def test_a_stale_condition_writes_nothing(self) -> None:
-        """The preview was of another state."""
         self.ok("set", '.x="other"')
         headers = {**JSON, "If-Match": f'"{self.override}"'}
         assert self.node.request("POST", "/v1/undo", b"{}", headers).status == 412
@@ -222,14 +207,12 @@ class UndoTests(TtlTestCase):
         assert self.after(0) == "other"
 
     def merge(self, base: State, level: dict[str, int], intent: Intent) -> None:
-        """Merge a later write that another host made on `base`."""
         value = {"x": "override", "log": {"level": level}}
         draft = State(Generation(base.generation + 1), value, "n2", base.time + 1000)
         self.node.store.merge(apply_write(base, draft, "n2~1", intent), Source.EVENT)
         assert self.node.store.current.is_merged
 
     def test_after_a_merge_of_deep_keys(self) -> None:
-        """Only the newest change is undone."""
         base = self.node.store.current
         self.ok("set", ".log.level.app=2")
         self.merge(base, {"app": 1, "db": 3}, Intent())
@@ -238,7 +221,6 @@ class UndoTests(TtlTestCase):
         self.expect_the_original_deadline()
 
     def test_after_a_merge_with_an_override(self) -> None:
-        """The newest change is an override of the other side."""
         base = self.node.store.current
         self.ok("set", ".log.level.app=2")
         self.merge(base, {"app": 1, "db": 3}, Intent(for_s=3600))

@@ -15,8 +15,6 @@ from tests.support.scripted_node import state_json
 
 
 class UndoTests(PromptTestCase):
-    """`onevalue undo`."""
-
     def test_it_refuses_after_someone_has_repeated_the_value(self) -> None:
         tag = self.node.store.current.tag
         self.write(".on=false")
@@ -30,7 +28,6 @@ class UndoTests(PromptTestCase):
         assert self.value == {"on": False, "percent": 10}
 
     def test_it_shows_the_diff_and_prompts(self) -> None:
-        """Show who had written it and why, and write only after a yes."""
         tag = self.node.store.current.tag
         status, _, err = self.at_terminal("undo", types="\n")
         assert (status, self.value) == (1, {"on": False, "percent": 10})
@@ -51,19 +48,16 @@ class UndoTests(PromptTestCase):
         assert (status, self.value, merge.tag in err) == (0, {**base.value, "a": 1}, False)
 
     def test_undoing_an_undo_restores_the_value(self) -> None:
-        """In a script, --yes stands for the answer."""
         for on in (True, False):
             assert self.run_("undo", "--yes", "-m", "drill")[:2] == (0, self.node.store.current.tag + "\n")
             assert self.value == {"on": on, "percent": 10}
         assert self.node.store.current.message == "drill"
 
     def test_an_undo_of_an_undo_says_so(self) -> None:
-        """Name the way further back: whoever wants that does not want the change again."""
         assert "onevalue history" not in self.run_("undo", "--yes")[2]
         assert "onevalue history" in self.run_("undo", "--yes")[2]
 
     def test_later_changes_to_other_keys_are_kept(self) -> None:
-        """Take back the write that the user names, by its tag or number."""
         tag = self.node.store.current.tag
         self.write(".percent=25")
         made = self.node.store.current
@@ -76,7 +70,6 @@ class UndoTests(PromptTestCase):
         assert "has no state 99" in self.run_("undo", "99", "--yes")[2]
 
     def test_an_ambiguous_generation_undoes_nothing(self) -> None:
-        """List them, so that the user can choose. Look for another one where the newest states end."""
         one, other = ({**state_json(2, each), "source": "set"} for each in (7, 8))
         pages = [[state_json(3, 9), one], [state_json(3, 9), one, other]]
         self.script["GET /v1/history"] = [answer(200, {"history": each, "history_max": 9}) for each in pages]
@@ -86,7 +79,7 @@ class UndoTests(PromptTestCase):
         assert [line.split()[0] for line in err.splitlines()[1:]] == [one["tag"], other["tag"]]
 
     def test_a_generation_also_used_on_another_host_undoes_nothing(self) -> None:
-        """During a cut, n3 has made the writes 2 and 3, or only later ones. A write that was missed is no such case."""
+        """During a partition, n3 made writes 2 and 3, or only later ones. A missed write is not ambiguous."""
         for numbers, is_clear in (([2], False), ([3, 1], False), ([3], True), ([None], True)):
             changes = [{"path": ".a", "author": "bob", "origin": "n3", "generation": each} for each in numbers]
             serialized = [{key: each for key, each in change.items() if each is not None} for change in changes]
@@ -96,14 +89,13 @@ class UndoTests(PromptTestCase):
             assert ("a write on n3: see `onevalue history` there" in err) != is_clear, err
 
     def test_without_a_terminal_it_needs_yes(self) -> None:
-        """Say how to do it. The tag in the command keeps it from taking back another write."""
         tag = self.node.store.current.tag
         status, out, err = self.run_("undo")
         assert (status, out, err.splitlines()[-1].endswith(f": onevalue undo {tag} --yes")) == (1, "", True)
         assert self.node.store.current.tag == tag
 
     def test_after_a_partition_it_does_what_was_shown(self) -> None:
-        """Take back the newest change alone. The tag would mean the change of the other side."""
+        """Only the newest change is reverted. The tag would select the other side's change."""
         store = self.node.store
         other = store.current
         self.write(".percent=20")
@@ -115,7 +107,6 @@ class UndoTests(PromptTestCase):
         assert self.value == {"on": False, "percent": 20, "new": 1}
 
     def test_a_failed_undo_suggests_alternatives(self) -> None:
-        """List earlier values, each with its command."""
         tag = self.node.store.current.tag
         self.write('.on="perhaps"')
         status, _, err = self.run_("undo", tag, "--yes")
@@ -126,7 +117,6 @@ class UndoTests(PromptTestCase):
         assert self.value == {"on": False, "percent": 10}
 
     def test_a_partly_overwritten_write_first_suggests_reverting_the_rest(self) -> None:
-        """With the command that takes it back."""
         tag = self.write(".on=true", ".percent=50")
         self.write(".percent=60")
         err = self.run_("undo", tag, "--yes")[2].splitlines()
@@ -135,7 +125,6 @@ class UndoTests(PromptTestCase):
         assert self.value == {"on": False, "percent": 60}
 
     def test_a_concurrent_write_of_the_same_key_is_not_overwritten(self) -> None:
-        """Exit with status 3, and say how to look again."""
         tag = self.node.store.current.tag
         self.rival = lambda: self.write(".on=7")
         status, _, err = self.run_("undo", "--yes")
@@ -143,15 +132,12 @@ class UndoTests(PromptTestCase):
         assert self.value["on"] == 7
 
     def test_a_concurrent_write_of_another_key_is_kept(self) -> None:
-        """The undo still reverts the write that it showed."""
         self.rival = lambda: self.write(".percent=30")
         assert self.run_("undo", "--yes")[0] == 0
         assert self.value == {"on": True, "percent": 30}
 
 
 class EditTests(PromptTestCase):
-    """`onevalue edit`, with real editors."""
-
     def setUp(self) -> None:
         super().setUp()
         folder = TemporaryDirectory()
@@ -161,26 +147,23 @@ class EditTests(PromptTestCase):
         self.folder = Path(folder.name)
 
     def edit(self, program: str, types: str, *arguments: str) -> tuple[int, str, str]:
-        """Edit with this program of sed, at a terminal."""
         self.environ["EDITOR"] = f"sed -i '{program}'"
         return self.at_terminal("edit", *arguments, types=types)
 
     def test_the_diff_is_shown_and_written_after_confirmation(self) -> None:
-        """Open the editor again if the user wants that. Leave no file."""
         status, out, err = self.edit("s/10/1&/", "e\ny\n", "-m", "INC-5")
         assert (status, out) == (0, "written\n    .percent: 10 -> 1110\n")
         assert '-  "percent": 10\n+  "percent": 110\n' in err
         assert (self.node.store.current.message, list(self.folder.iterdir())) == ("INC-5", [])
 
     def test_a_single_key_can_be_edited(self) -> None:
-        """Prefer VISUAL to EDITOR."""
         self.environ["VISUAL"] = "sed -i s/^10$/20/"
         assert self.edit("d", "y\n", ".percent")[0] == 0
         assert self.value == {"on": False, "percent": 20}
         assert self.edit("d", "", ".nothing") == (1, "", "onevalue: the value has no .nothing\n")
 
     def test_a_gui_editor_gets_its_wait_flag(self) -> None:
-        """Else it ends at once, and what is typed then is lost."""
+        """Otherwise the editor returns immediately, and the edit is lost."""
         code, said = self.folder / "code", self.folder / "said"
         code.write_text(f'#!/bin/sh\necho "$@" > {said}\n')
         code.chmod(0o755)
@@ -190,7 +173,6 @@ class EditTests(PromptTestCase):
             assert said.read_text().startswith(f"{flags}{self.folder}")
 
     def test_without_changes_nothing_is_written(self) -> None:
-        """Spaces are no change."""
         status, _, err = self.edit("s/^ */ /", "")
         assert (status, "Nothing was written" in err, self.node.store.current.generation) == (0, True, 2)
 
@@ -212,7 +194,6 @@ class EditTests(PromptTestCase):
         assert self.value == {"on": True, "percent": 11, "new": 1}
 
     def test_a_conflict_is_shown_and_the_user_decides(self) -> None:
-        """Keep the user's text, and merge all else. A part that one side removed is a conflict, too."""
         for program, rival, value in [
             ("s/10/11/", [".percent=12", ".new=1"], {"on": False, "percent": 11, "new": 1}),
             ("s/11/13/", [".percent=null", ".new=2"], {"on": False, "percent": 13, "new": 2}),
@@ -224,11 +205,9 @@ class EditTests(PromptTestCase):
             assert self.value == value
 
     def test_a_script_is_referred_to_set(self) -> None:
-        """Ask no node."""
         self.asked.clear()
         assert "onevalue set .percent=25" in self.usage("edit")
 
     def test_an_editor_that_is_missing_is_an_error(self) -> None:
-        """Name it."""
         self.environ["VISUAL"] = "/nonexistent/ed"
         assert "EDITOR=nano" in self.edit("", "")[2]

@@ -30,7 +30,6 @@ class ConflictReportTests(CommandTestCase):
         return self.run_("status")[1].partition("\nlost ")[2].partition("\nhosts ")[0]
 
     def restore(self):
-        """Run the first suggested command, and return the value."""
         status, _, err = self.run_(*shlex.split(self.report().partition(": onevalue ")[2].splitlines()[0]))
         assert (status, self.node.get("/v1/status").json["lost"]) == (0, []), err
         return self.node.store.current.value

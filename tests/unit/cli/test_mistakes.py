@@ -13,8 +13,6 @@ VALUE = {"shop": {"checkout": True, "rate": 0.5}, "search": {"cache": 1, "hosts"
 
 
 class ShopTestCase(CommandTestCase):
-    """A node to which VALUE has been written."""
-
     def setUp(self):
         super().setUp()
         self.node = WebNode(state=State(Generation(0), 42)).start_features()
@@ -32,8 +30,6 @@ class ShopTestCase(CommandTestCase):
 
 
 class ArgumentTests(ShopTestCase):
-    """Parsing."""
-
     def test_an_empty_path_is_not_the_whole_value(self):
         commands = ("token create ci --write", "token create ci --rollout", "apply f --overwrite", "apply f --at")
         for command in (*commands, "get", "dismiss", "edit", "history", "audit"):
@@ -64,8 +60,6 @@ class ArgumentTests(ShopTestCase):
 
 
 class SimilarKeyTests(ShopTestCase):
-    """A misspelt kill switch."""
-
     TYPED = (".shop.chekout", ".checkout", "/shop/checkout", ".shp.checkout", ".shop_checkout", ".a.shop.checkout")
 
     def test_a_terminal_asks(self):
@@ -89,8 +83,6 @@ class SimilarKeyTests(ShopTestCase):
 
 
 class TypeTests(ShopTestCase):
-    """Writes that change a type."""
-
     def test_a_float_that_becomes_an_integer(self):
         for word in (".shop.rate=0", '.shop={"rate": 0}', '{"shop": {"rate": 0}}'):
             assert "write 0.0" in self.set(word)
@@ -98,8 +90,6 @@ class TypeTests(ShopTestCase):
 
 
 class KeyHistoryTests(ShopTestCase):
-    """`history .KEY` and `undo .KEY`."""
-
     def undo(self, path):
         return self.run_("undo", path, "--yes")[0]
 

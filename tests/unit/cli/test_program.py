@@ -1,4 +1,4 @@
-"""Why a program does not run: what `watch --exec` and `rollout --check` say of files as people have them."""
+"""The errors of `watch --exec` and `rollout --check` for programs that cannot run."""
 
 import os
 import subprocess
@@ -12,8 +12,6 @@ from tests.support.golden import check_wording
 
 
 class ProgramTests(SynchronousTestCase):
-    """Programs in the present folder."""
-
     def setUp(self) -> None:
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
@@ -21,12 +19,10 @@ class ProgramTests(SynchronousTestCase):
         os.chdir(folder.name)
 
     def write(self, text: str, mode: int = 0o755) -> None:
-        """Write the program."""
         Path("apply.sh").write_text(text, newline="")
         Path("apply.sh").chmod(mode)
 
     def run_it(self) -> str | None:
-        """Return why the program fails, after it was run."""
         try:
             status = subprocess.run(["./apply.sh"], check=False, stderr=subprocess.DEVNULL).returncode
         except OSError as error:
@@ -34,7 +30,6 @@ class ProgramTests(SynchronousTestCase):
         return why_failed("./apply.sh", status)
 
     def test_a_command_that_is_missing_is_named(self) -> None:
-        """And what to do if the file is there."""
         check_wording(why_missing("./apply.sh"))
         self.write("#!/bin/sh\n", 0o644)
         check_wording(why_missing("./apply.sh"))
@@ -45,7 +40,7 @@ class ProgramTests(SynchronousTestCase):
         check_wording(why_missing(""))
 
     def test_a_broken_shebang_is_explained(self) -> None:
-        """The system, `env` and shells only say that a file is not there."""
+        """The kernel, `env` and shells only report a missing file."""
         for text in [
             "#!/bin/sh\r\nexit 0\r\n",
             "#!/usr/bin/env sh\r\nexit 0\r\n",
@@ -61,5 +56,4 @@ class ProgramTests(SynchronousTestCase):
         assert self.run_it() is None
 
     def test_a_deleted_program_is_reported_without_crashing(self) -> None:
-        """The word of the system stands."""
         check_wording(self.run_it())

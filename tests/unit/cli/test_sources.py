@@ -28,10 +28,7 @@ class Endless(io.RawIOBase):
 
 
 class SourceTests(SynchronousTestCase):
-    """`value_from`."""
-
     def test_an_endless_input_is_refused_at_once(self) -> None:
-        """Read no more than the longest text of a value, and name the limit of a value."""
         endless = Endless()
         self.patch(sys, "stdin", io.TextIOWrapper(io.BufferedReader(endless)))
         with pytest.raises(TooLargeError, match=r"standard input .* 1000 bytes"):

@@ -9,14 +9,11 @@ from tests.support.prompts import Terminal
 
 
 class TerminalTests(SynchronousTestCase):
-    """Colours and line breaks are for people."""
-
     def setUp(self) -> None:
         self.environ: dict[str, str] = {"TERM": "xterm"}
         self.patch(__import__("os"), "environ", self.environ)
 
     def test_only_a_colour_terminal_gets_colours(self) -> None:
-        """Leave text plain in pipes, for TERM=dumb, without TERM, and if NO_COLOR is set to anything."""
         assert styled("down", Style.BAD, Terminal()) == "\x1b[31mdown\x1b[0m"
         assert styled("down", Style.BAD, io.StringIO()) == "down"
         for environ in ({"TERM": "dumb"}, {}, {"TERM": "xterm", "NO_COLOR": "1"}):
@@ -25,7 +22,6 @@ class TerminalTests(SynchronousTestCase):
             assert styled("down", Style.BAD, Terminal()) == "down"
 
     def test_json_is_indented_on_a_terminal_only(self) -> None:
-        """Write one line in pipes. Escape what could steer the terminal, and nothing else."""
         for value, shown, line in [
             ({"a": [1]}, '{\n  "a": [\n    1\n  ]\n}\n', '{"a": [1]}\n'),
             (["ü"], '[\n  "ü"\n]\n', '["ü"]\n'),

@@ -106,8 +106,6 @@ Back at ten
 
 
 class InputTestCase(CommandTestCase):
-    """A home directory with files."""
-
     def setUp(self) -> None:
         super().setUp()
         self.home = Path(self.enterContext(TemporaryDirectory()))
@@ -116,7 +114,6 @@ class InputTestCase(CommandTestCase):
             (self.home / f"{name}.json").write_text('{"notice": "Café"}\r\n', encoding)
 
     def hold(self, value: Value) -> None:
-        """Start a node with this value."""
         self.node = WebNode(state=State(Generation(4), value))
         self.node.membership.contact_s = 0.1
 
@@ -125,14 +122,11 @@ class InputTestCase(CommandTestCase):
         return self.node.store.current.text == canonical(value)
 
     def set_(self, words: str, stored: Value = BEFORE) -> tuple[int, str]:
-        """Run `onevalue set` in a pipe at a new node. Return the status and standard error."""
         self.hold(stored)
         return self.run_("set", *shlex.split(words))[::2]
 
 
 class ValueTests(InputTestCase):
-    """What an argument means."""
-
     def test_the_stored_type_decides_what_is_a_string(self) -> None:
         for words, keys in SILENT.items():
             assert self.set_(words) == (0, ""), words
@@ -217,8 +211,6 @@ class ValueTests(InputTestCase):
 
 
 class DestructiveWriteTests(InputTestCase):
-    """Writes that replace most of the value."""
-
     def test_a_terminal_asks_before_most_keys_are_removed(self) -> None:
         for answer, status, value in (("\n", 1, SETTINGS), ("n\n", 1, SETTINGS), ("y\n", 0, 0)):
             self.hold(SETTINGS)
@@ -255,8 +247,6 @@ class DestructiveWriteTests(InputTestCase):
 
 
 class OptionTests(InputTestCase):
-    """Spellings of options."""
-
     def test_connection_options_may_precede_the_subcommand(self) -> None:
         assert self.run_("--url", "n2", "--timeout=3", "--json", "set", "7")[0] == 0
         assert ({url for url, _, _ in self.asked}, self.holds(7)) == ({"http://n2:8080"}, True)

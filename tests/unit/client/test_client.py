@@ -30,8 +30,6 @@ TAG = state_json(4, 1)["tag"]
 
 
 class ClientTestCase(SynchronousTestCase):
-    """A client of two nodes."""
-
     def setUp(self) -> None:
         self.net = Net()
         self.client = Client(self.net, URLS, token="secret", rng=random.Random(1))
@@ -41,16 +39,12 @@ class ClientTestCase(SynchronousTestCase):
         assert [call for call in self.net.getDelayedCalls() if call.active()] == []
 
     def failure(self, failing: "Deferred[Any]", kind: type[Exception]) -> Any:
-        """Return the error with which a request has ended."""
         failure: Failure = self.failureResultOf(failing, kind)
         return failure.value
 
 
 class GetTests(ClientTestCase):
-    """`Client.get`."""
-
     def test_get_returns_the_state(self) -> None:
-        """Return the whole state. Send the token, and ask for the connection to be closed."""
         getting = self.client.get()
         peer = self.net.accept()
         for words in [b"GET /v1/value HTTP/1.1", b"Authorization: Bearer secret", b"Connection: close"]:
@@ -70,7 +64,6 @@ class GetTests(ClientTestCase):
         assert self.successResultOf(getting).tag == tag
 
     def test_it_fails_over_to_the_next_node(self) -> None:
-        """Ask the node that answered first in the next request."""
         getting = self.client.get()
         self.net.refuse()
         self.net.accept().answer(200, state_json(5, 43))
@@ -81,7 +74,6 @@ class GetTests(ClientTestCase):
         assert self.net.attempts == [81, 82, 82]
 
     def test_every_step_has_a_deadline(self) -> None:
-        """Ask the next node if connecting, the head of the answer or its body takes too long."""
         getting = self.client.get()
         assert self.net.tcpClients[0][3] == CONNECT_SHARE * TIMEOUT_S
         self.net.refuse(ConnectTimeoutError())  # as a real reactor does then
@@ -94,7 +86,6 @@ class GetTests(ClientTestCase):
         assert str(error).endswith("; http://10.0.0.2:82: timed out")
 
     def test_an_unresponsive_node_times_out(self) -> None:
-        """Close its connection."""
         getting = self.client.get()
         peer = self.net.accept()
         self.net.advance(TIMEOUT_S)
@@ -103,7 +94,6 @@ class GetTests(ClientTestCase):
         self.failure(getting, UnreachableError)
 
     def test_invalid_responses_and_rejections_are_errors(self) -> None:
-        """Raise the error that fits."""
         answers: list[object] = [5, [], {}]
         for nonsense in answers:
             getting = self.client.get()
@@ -115,7 +105,6 @@ class GetTests(ClientTestCase):
         assert (error.status, str(error)) == (401, "401 a token  is wanted")
 
     def test_the_caller_may_cancel(self) -> None:
-        """Close the connection at every step, and ask no other node."""
         for step in range(3):
             net = Net()
             client = Client(net, URLS)
@@ -132,7 +121,6 @@ class GetTests(ClientTestCase):
             assert [call for call in net.getDelayedCalls() if call.active()] == []
 
     def test_a_stopped_client_sends_nothing(self) -> None:
-        """Cancel the requests that are under way."""
         getting = self.client.get()
         self.successResultOf(self.client.stop())
         self.failure(getting, CancelledError)
@@ -142,17 +130,13 @@ class GetTests(ClientTestCase):
         assert len(self.net.attempts) == 1
 
     def test_an_invalid_url_is_rejected(self) -> None:
-        """Raise at once."""
         for urls in [[], ["10.0.0.1:8080"], "http://10.0.0.1:8080"]:
             with pytest.raises(ValueError, match="urls"):
                 Client(self.net, urls)
 
 
 class SetTests(ClientTestCase):
-    """`Client.set`."""
-
     def test_set_returns_the_new_state(self) -> None:
-        """Send the value as the body, and conditions and acknowledgements in the node's form."""
         setting = self.client.set({"a": [1, "é"]}, if_match=TAG, ack="majority", timeout_s=2)
         peer = self.net.accept()
         head, _, body = peer.request.partition(b"\r\n\r\n")
@@ -164,7 +148,6 @@ class SetTests(ClientTestCase):
         assert self.successResultOf(setting).generation == 5
 
     def test_a_write_sends_its_author_and_message(self) -> None:
-        """Send both as parameters."""
         setting = self.client.set(1, author="nightly job", message="INC-412 é")
         peer = self.net.accept()
         assert peer.request.startswith(b"PUT /v1/value?author=nightly+job&message=INC-412+%C3%A9 HTTP/1.1\r\n")
@@ -172,7 +155,7 @@ class SetTests(ClientTestCase):
         assert self.successResultOf(setting).document["author"] == "nightly job"
 
     def test_a_patch_changes_some_keys(self) -> None:
-        """Send a merge patch. Do not repeat one that may have arrived: what it makes depends on the node."""
+        """A patch that may have arrived is not retried, since its result depends on the node."""
         patching = self.client.patch({"a": None}, if_match=TAG, ack=2, message="INC-4")
         peer = self.net.accept()
         assert peer.request.startswith(b"PATCH /v1/value?ack=2&timeout=5.0&message=INC-4 HTTP/1.1\r\n")
@@ -187,7 +170,6 @@ class SetTests(ClientTestCase):
         self.failure(patching, OutcomeOpenError)
 
     def test_invalid_json_is_not_sent(self) -> None:
-        """Refuse NaN, Python objects, and values that would come back changed."""
         round_: list[Any] = []
         round_.append(round_)
         deep: Any = 1
@@ -199,7 +181,6 @@ class SetTests(ClientTestCase):
         assert self.net.attempts == []
 
     def test_each_rejection_has_its_exception(self) -> None:
-        """Raise the error that fits, with the node's document."""
         said = {"detail": "no", "current": 1, "winner": 2, "acks": 3}
         for status, more, kind in [
             (412, {}, ConditionFailedError),
@@ -212,7 +193,6 @@ class SetTests(ClientTestCase):
             assert self.failure(setting, kind).document == {**said, **more}
 
     def test_an_unsent_write_fails_over(self) -> None:
-        """Ask the next node, also after status 503."""
         setting = self.client.set(1)
         self.net.refuse()
         self.net.accept().answer(200, state_json(5, 1))
@@ -223,7 +203,6 @@ class SetTests(ClientTestCase):
         self.successResultOf(setting)
 
     def test_a_write_that_may_have_arrived_is_not_repeated(self) -> None:
-        """Stop after a lost connection or a timeout."""
         for end in ["lost", "late"]:
             setting = self.client.set(1)
             peer = self.net.accept()
@@ -239,7 +218,6 @@ class SetTests(ClientTestCase):
         assert self.successResultOf(setting).generation == 5
 
     def test_a_retried_write_still_needs_acknowledgements(self) -> None:
-        """Raise OutcomeOpenError if other nodes must have the write. With ack=1, succeed."""
         cases: list[tuple[int | str, type[Exception] | None]] = [("majority", OutcomeOpenError), (2, OutcomeOpenError)]
         for ack, kind in [*cases, (1, None)]:
             setting = self.client.set(1, if_match=TAG, ack=ack)
@@ -251,7 +229,6 @@ class SetTests(ClientTestCase):
                 assert self.failure(setting, kind).document == {"written": state_json(5, 1)}
 
     def test_the_ack_timeout_extends_the_deadline(self) -> None:
-        """Add the time for acknowledgements to the time for the answer."""
         setting = self.client.set(1, ack=2, timeout_s=20)
         self.net.accept()
         self.net.advance(TIMEOUT_S + 19.9)

@@ -1,4 +1,4 @@
-"""Test `StateFollower`, which never goes back to an older state, and `JitteredBackoff`."""
+"""`StateFollower`, whose reads are monotonic, and `JitteredBackoff`."""
 
 import json
 import random
@@ -19,20 +19,15 @@ from tests.support.strategies import LAW, any_states
 
 
 def event(state: State) -> bytes:
-    """Return an event as a node sends it."""
     return f"id: {state.tag}\ndata: {json.dumps({**state.to_json(), 'tag': state.tag})}\n\n".encode()
 
 
 def state(generation: int, value: Value) -> State:
-    """Return a state."""
     return State(Generation(generation), value, "n1", 12.5)
 
 
 class StateFollowerTests(SynchronousTestCase):
-    """`StateFollower`."""
-
     def test_only_newer_states_are_returned(self) -> None:
-        """Compare states by generation, then as nodes compare values."""
         following = StateFollower()
         sent = [state(2, 1), state(1, 9), state(2, 1), state(2, 0), state(2, "text"), state(3, 0)]
         heard = following.receive(b"".join(map(event, sent)))
@@ -41,7 +36,6 @@ class StateFollowerTests(SynchronousTestCase):
         assert (heard[0].tag, heard[0].state.origin, heard[0].state.time) == (sent[0].tag, "n1", 12.5)
 
     def test_the_next_stream_resumes_from_the_last_tag(self) -> None:
-        """Send the tag as Last-Event-ID, and skip older states."""
         following = StateFollower()
         assert "Last-Event-ID" not in following.begin()
         following.receive(event(state(5, 1)) + b"data: {")
@@ -50,17 +44,14 @@ class StateFollowerTests(SynchronousTestCase):
         assert [each.generation for each in following.receive(event(state(6, 1)))] == [6]
 
     def test_other_events_and_heartbeats_are_ignored(self) -> None:
-        """Skip them."""
         assert StateFollower().receive(b": beat\n\nevent: other\ndata: nonsense\n\n") == []
 
     def test_the_retry_field_is_exposed(self) -> None:
-        """Return it in seconds."""
         following = StateFollower()
         following.receive(b"retry: 1500\n")
         assert following.retry_s == 1.5
 
     def test_an_invalid_state_is_an_error(self) -> None:
-        """Say what is wrong, and keep the last state."""
         good: dict[str, object] = {"value": 1, "generation": 3, "origin": "n1", "time": 1.0, "tag": "3-x"}
         wrong: list[dict[str, object]] = [
             {"generation": "3"},
@@ -83,7 +74,6 @@ class StateFollowerTests(SynchronousTestCase):
     @LAW
     @given(st.lists(any_states, max_size=10))
     def test_reads_are_monotonic(self, sent: list[State]) -> None:
-        """For any states, return growing ones only, and the largest last."""
         following = StateFollower()
         heard = [reading.state for each in sent for reading in following.receive(event(each))]
         assert all(one < other for one, other in pairwise(heard))
@@ -91,10 +81,7 @@ class StateFollowerTests(SynchronousTestCase):
 
 
 class JitteredBackoffTests(SynchronousTestCase):
-    """`JitteredBackoff`."""
-
     def test_delays_double_up_to_a_limit(self) -> None:
-        """Choose each pause from a half to all of the longest. Begin again after `reset`."""
         backoff = JitteredBackoff(random.Random(1))
         longest = [min(RETRY_MIN_S * 2**number, PAUSE_MAX_S) for number in range(10)]
         for each in longest:
@@ -103,6 +90,5 @@ class JitteredBackoffTests(SynchronousTestCase):
         assert backoff.next_s() <= RETRY_MIN_S
 
     def test_a_node_may_request_a_longer_delay(self) -> None:
-        """Never pause longer than RETRY_MAX_S."""
         backoff = JitteredBackoff(random.Random(1))
         assert (backoff.next_s(3.0), backoff.next_s(1e6)) == (3.0, RETRY_MAX_S)

@@ -21,7 +21,6 @@ TAG = State(Generation(4), 1).tag
 
 
 def run_plan(plan: Plan, outcomes: Sequence[Outcome]) -> tuple[list[str], Response]:
-    """Return the URLs that were asked, and the answer that counts, for these outcomes."""
     asked = [next(plan)]
     try:
         for outcome in outcomes:
@@ -32,44 +31,34 @@ def run_plan(plan: Plan, outcomes: Sequence[Outcome]) -> tuple[list[str], Respon
 
 
 def problem(status: int, **fields: object) -> Response:
-    """Return an answer with a problem document."""
     return Response(status, None, json.dumps({"status": status, "detail": f"is {status}", **fields}).encode())
 
 
 def conflict(generation: int, value: Value) -> Response:
-    """Return the 412 of a node that holds this state."""
     state = State(Generation(generation), value)
     return problem(412, current={**state.to_json(), "tag": state.tag})
 
 
 class ReadTests(SynchronousTestCase):
-    """`read`."""
-
     def test_a_read_fails_over_after_any_failure(self) -> None:
-        """Return the first answer with a status below 500, also one of 4xx."""
         failures: list[Outcome] = [REFUSED, GONE, problem(500), problem(503), problem(504)]
         for failure in failures:
             assert run_plan(read(URLS), [failure, GOOD]) == (URLS[:2], GOOD)
         assert run_plan(read(URLS), [problem(404)]) == (URLS[:1], problem(404))
 
     def test_the_error_names_each_node_and_its_reason(self) -> None:
-        """Raise UnreachableError if no node answers."""
         with pytest.raises(UnreachableError) as raised:
             run_plan(read(URLS), [REFUSED, GONE, problem(503)])
         assert str(raised.value) == "http://a: refused; http://b: reset; http://c: 503 is 503"
 
 
 class WriteTests(SynchronousTestCase):
-    """`write` without a tag."""
-
     def test_an_unapplied_write_fails_over(self) -> None:
-        """Go on without a connection, and after status 503."""
         assert run_plan(write(URLS), [REFUSED, problem(503), GOOD]) == (URLS, GOOD)
         with pytest.raises(UnreachableError):
             run_plan(write(URLS), [REFUSED, problem(503), REFUSED])
 
     def test_a_write_with_an_unknown_outcome_is_not_retried(self) -> None:
-        """Stop after a lost connection, or an error that does not mention the write."""
         outcomes: list[Outcome] = [GONE, problem(500), problem(502), problem(504)]
         for outcome in outcomes:
             with pytest.raises(OutcomeOpenError) as raised:
@@ -80,7 +69,6 @@ class WriteTests(SynchronousTestCase):
             run_plan(write(URLS, deed="the event was sent"), [GONE])
 
     def test_a_rejection_is_final(self) -> None:
-        """Return yes and no, and status 504 only if it says what was done."""
         for answer in [problem(412), problem(409), problem(400), problem(504, written={}), problem(504, answers=1)]:
             assert run_plan(write(URLS), [answer]) == (URLS[:1], answer)
 
@@ -89,22 +77,18 @@ class ConditionalWriteTests(SynchronousTestCase):
     """`write` with a tag: it makes the same state on every node, so it may be repeated."""
 
     def test_only_a_specific_tag_determines_the_new_state(self) -> None:
-        """Return None for *, for no tag, and for an invalid tag."""
         assert proposed_state(TAG, 7) == State(Generation(5), 7)
         assert [proposed_state(tag, 7) for tag in [None, "", "*", "4", "4-xyz", f'"{TAG}"']] == [None] * 6
 
     def test_it_is_repeated_elsewhere(self) -> None:
-        """Ask the next node after a lost connection."""
         assert run_plan(write(URLS, proposed_state(TAG, 7)), [GONE, GOOD]) == (URLS[:2], GOOD)
 
     def test_finding_its_own_state_is_success(self) -> None:
-        """Succeed if the next node already has the state of this write."""
         asked, answer = run_plan(write(URLS, proposed_state(TAG, 7)), [GONE, conflict(5, 7)])
         assert (asked, answer.status, json.loads(answer.body)["value"]) == (URLS[:2], 200, 7)
         assert answer.etag == f'"{State(Generation(5), 7).tag}"'
 
     def test_finding_its_own_state_does_not_confirm_replication(self) -> None:
-        """Raise OutcomeOpenError if other nodes must have it, unless a node says that they do."""
         plan = write(URLS, proposed_state(TAG, 7), confirmed=True)
         with pytest.raises(OutcomeOpenError, match=r"was written, but .*: reset; .*: 412") as raised:
             run_plan(plan, [GONE, conflict(5, 7)])
@@ -115,7 +99,7 @@ class ConditionalWriteTests(SynchronousTestCase):
             assert run_plan(plan, [GONE, answer]) == (URLS[:2], answer)
 
     def test_in_a_strict_cluster_the_same_value_may_be_that_of_another_writer(self) -> None:
-        """Raise OutcomeOpenError: of two writers of the same value, only one may hear that it has won."""
+        """Of two writers of the same value, only one may be reported as the winner."""
         tag = State(Generation(ERA_SIZE + 4), 1).tag
         for confirmed in (False, True):
             plan = write(URLS[:2], proposed_state(tag, 7), confirmed=confirmed)
@@ -129,6 +113,5 @@ class ConditionalWriteTests(SynchronousTestCase):
                 run_plan(write(URLS[:2], proposed_state(TAG, 7)), [GONE, other])
 
     def test_the_first_response_is_returned_as_is(self) -> None:
-        """Return 412 as it is while nothing was sent before."""
         answer = conflict(5, 7)
         assert run_plan(write(URLS, proposed_state(TAG, 7)), [REFUSED, answer]) == (URLS[:2], answer)

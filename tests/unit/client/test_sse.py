@@ -1,4 +1,4 @@
-"""Test the parser of server-sent events against the standard (WHATWG HTML, 9.2), however the bytes are cut."""
+"""The parser of server-sent events follows WHATWG HTML 9.2 under any chunking."""
 
 from itertools import pairwise
 
@@ -23,20 +23,15 @@ streams = st.lists(st.sampled_from(_FIELDS) | st.text(max_size=5), max_size=20).
 
 
 def events(*pieces: bytes) -> list[ServerSentEvent]:
-    """Return the events of these pieces."""
     parser = EventParser()
     return [event for piece in pieces for event in parser.receive(piece)]
 
 
 class ParsingTests(SynchronousTestCase):
-    """Single streams."""
-
     def test_lines_of_data_are_joined(self) -> None:
-        """Put LF between them, and remove one space after the colon."""
         assert events(b"data: YHOO\ndata:+2\ndata:  10\n\n") == [ServerSentEvent("message", "YHOO\n+2\n 10", "")]
 
     def test_an_event_ends_with_an_empty_line(self) -> None:
-        """Skip an event without one, and an event without data."""
         assert events(b"data: first\n\nevent: x\n\ndata: second\n") == [ServerSentEvent("message", "first", "")]
         assert events(b"data\n\ndata\ndata\n\ndata:") == [
             ServerSentEvent("message", "", ""),
@@ -44,28 +39,23 @@ class ParsingTests(SynchronousTestCase):
         ]
 
     def test_all_line_ends_are_equal(self) -> None:
-        """Accept CR, LF and CRLF, also mixed."""
         assert events(b"data: 1\r\rdata: 2\n\ndata: 3\r\n\r\n") == [
             ServerSentEvent("message", each, "") for each in "123"
         ]
 
     def test_a_crlf_may_span_two_chunks(self) -> None:
-        """Count both halves as one line end."""
         assert events(b"data: 1\r", b"\n", b"\r", b"\ndata: 2\r", b"\r") == [
             ServerSentEvent("message", "1", ""),
             ServerSentEvent("message", "2", ""),
         ]
 
     def test_a_bom_is_skipped_at_the_beginning_only(self) -> None:
-        """Count a later one as part of a field's name."""
         assert events(b"\xef\xbb", b"\xbfdata: 1\n\n\xef\xbb\xbfdata: 2\n\n") == [ServerSentEvent("message", "1", "")]
 
     def test_comments_and_unknown_fields_are_ignored(self) -> None:
-        """Do not end an event at them."""
         assert events(b": beat\n\ndata: 1\n: beat\nfoo: bar\n\n:\n\n") == [ServerSentEvent("message", "1", "")]
 
     def test_the_id_persists_but_the_event_type_does_not(self) -> None:
-        """Clear the id with an empty one, and ignore an id with NUL."""
         stream = b"id: 5\nevent: a\ndata: 1\n\ndata: 2\n\nid: 6\0\ndata: 3\n\nid\ndata: 4\n\n"
         assert events(stream) == [
             ServerSentEvent("a", "1", "5"),
@@ -75,7 +65,6 @@ class ParsingTests(SynchronousTestCase):
         ]
 
     def test_retry_is_digits_only(self) -> None:
-        """Ignore anything else."""
         parser = EventParser()
         for line, retry_ms in [(b"", None), (b"retry: 250\n", 250), (b"retry: 3s\n", 250), (b"retry\n", 250)]:
             parser.receive(line)
@@ -84,15 +73,11 @@ class ParsingTests(SynchronousTestCase):
         assert parser.retry_ms == 250
 
     def test_invalid_utf8_is_replaced(self) -> None:
-        """Use the replacement character, as the standard does."""
         assert events(b"data: \xff\n\n") == [ServerSentEvent("message", "\ufffd", "")]
 
 
 class BoundTests(SynchronousTestCase):
-    """Limits of size."""
-
     def test_a_line_has_a_bound(self) -> None:
-        """Count a line in one piece, in many pieces, and a comment."""
         for pieces in [[b"data: 12345"], [b"dat", b"a: 1", b"2345"], [b":" + b"x" * 10]]:
             parser = EventParser(10)
             for piece in pieces[:-1]:
@@ -102,7 +87,6 @@ class BoundTests(SynchronousTestCase):
         assert EventParser(10).receive(b"data: 1234\n\n") == [ServerSentEvent("message", "1234", "")]
 
     def test_an_event_has_a_bound(self) -> None:
-        """Count all lines of an event, also empty ones, and begin anew with the next event."""
         parser = EventParser(10)
         assert len(parser.receive(b"data:1\n\n" * 100)) == 100
         with pytest.raises(RemoteProtocolError):
@@ -110,12 +94,9 @@ class BoundTests(SynchronousTestCase):
 
 
 class PropertyTests(SynchronousTestCase):
-    """Properties of all streams."""
-
     @LAW
     @given(streams, st.lists(st.integers(0, 400), max_size=30))
     def test_any_chunking_gives_the_same_events(self, stream: bytes, cuts: list[int]) -> None:
-        """Cut anywhere, also into empty pieces."""
         whole = events(stream)
         places = [0, *sorted(min(cut, len(stream)) for cut in cuts), len(stream)]
         assert events(*(stream[a:b] for a, b in pairwise(places))) == whole
@@ -124,5 +105,4 @@ class PropertyTests(SynchronousTestCase):
     @LAW
     @given(st.binary(max_size=200))
     def test_arbitrary_bytes_do_not_crash_it(self, stream: bytes) -> None:
-        """Return a list of events for any bytes."""
         assert isinstance(events(stream), list)

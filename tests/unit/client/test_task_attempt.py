@@ -1,4 +1,4 @@
-"""Who runs the command of `onevalue once`, and what the others say."""
+"""Which caller of `onevalue once` runs the command, and what the others report."""
 
 from collections.abc import Generator, Mapping
 from random import Random
@@ -26,12 +26,11 @@ RUN, OTHER, THIRD = "0" * 12, "1" * 12, "2" * 12
 
 
 def task(run: str = OTHER, status: int | None = None, heard: int = 100) -> Mapping[str, Any]:
-    """Return the last run of the task, as a node tells it."""
     return {"name": "migrate", "host": "web-2", "run": run, "began": 100, "heard": heard, "status": status}
 
 
 class Played:
-    """One call, whose requests get these answers. The last answer is given again and again."""
+    """One call with scripted responses, of which the last repeats."""
 
     def __init__(self, *answers: object, again: bool = False, waits: bool = True, forget: bool = False) -> None:
         self.now = 0.0
@@ -65,10 +64,7 @@ class Played:
 
 
 class TaskAttemptTests(SynchronousTestCase):
-    """Each test plays one call."""
-
     def test_the_winner_runs_the_command_and_reports_its_status(self) -> None:
-        """The exit status is that of the command."""
         played = Played(task(RUN))
         assert (played.status, played.runs, played.said) == (7, 1, [])
         assert played.asked == [
@@ -77,26 +73,22 @@ class TaskAttemptTests(SynchronousTestCase):
         ]
 
     def test_an_uncertain_request_is_retried_with_the_same_run(self) -> None:
-        """So a lost answer costs no second run."""
         played = Played(Fault("no answer in time"), Fault("the voters do not answer"), task(RUN))
         assert (played.status, played.runs) == (7, 1)
         assert played.asked[0] == played.asked[1] == played.asked[2]
 
     def test_without_a_response_nothing_runs(self) -> None:
-        """After a while the call gives up, and says why."""
         played = Played(Fault("Connection refused"))
         assert (played.status, played.runs) == (FAILED, 0)
         assert played.now >= PATIENCE_S
         check_wording(played.said[-1])
 
     def test_the_others_wait_for_the_end(self) -> None:
-        """They end with the same status, and do not look too often."""
         played = Played(*[task(heard=each) for each in range(100, 130)], task(status=3))
         assert (played.status, played.runs) == (3, 0)
         check_wording("\n".join(played.said))
 
     def test_a_dead_host_is_reported_and_the_task_is_not_rerun(self) -> None:
-        """Somebody must look there first."""
         played = Played(task())
         assert (played.status, played.runs) == (FAILED, 0)
         assert SILENCE_MAX_S <= played.now < SILENCE_MAX_S + 10
@@ -104,46 +96,39 @@ class TaskAttemptTests(SynchronousTestCase):
         assert "run" not in played.asked[-1] or not played.asked[-1]["run"], "a majority has the last word"
 
     def test_time_without_a_quorum_does_not_count(self) -> None:
-        """Until voters answer, the host that runs the task cannot report."""
+        """The host that runs the task cannot report while the voters are unavailable."""
         away = [Fault("no majority")] * 20
         played = Played(task(), task(), *away, *[task()] * 3, *away, task(status=0))
         assert (played.status, played.runs) == (0, 0)
 
     def test_again_reruns_only_a_failed_task(self) -> None:
-        """It replaces the run that it has seen."""
         played = Played(task(status=3), task(RUN), again=True)
         assert (played.status, played.runs, played.asked[1]["over"]) == (7, 1, OTHER)
         assert Played(task(status=0), again=True).runs == 0
         assert Played(task(status=3)).runs == 0
 
     def test_of_several_calls_with_again_one_runs_the_command(self) -> None:
-        """The others take its end for theirs, though it has failed as well."""
         for later in ([task(THIRD, status=4)], [task(THIRD), task(THIRD, status=4)]):
             played = Played(task(status=3), *later, again=True)
             assert (played.status, played.runs) == (4, 0)
 
     def test_again_replaces_a_dead_host(self) -> None:
-        """After the same wait."""
         played = Played(task(), again=True)
         assert [each.get("over") for each in played.asked if each["do"] == "begin"] == [None, OTHER]
 
     def test_no_wait_ends_at_once(self) -> None:
-        """With a status of its own, unless the task has ended."""
         assert (Played(task(), waits=False).status, Played(task(status=0), waits=False).status) == (BUSY, 0)
 
     def test_a_waiting_host_takes_over_a_released_task(self) -> None:
-        """The host that had claimed it could not start the command."""
         played = Played(task(), None, task(RUN))
         assert (played.status, played.runs) == (7, 1)
 
     def test_a_finished_task_is_skipped_with_a_notice(self) -> None:
-        """It names the host and the time."""
         played = Played(task(status=0, heard=123))
         [notice] = played.said
         assert (played.status, played.runs, "web-2" in notice, "123" in notice) == (0, 0, True, True)
 
     def test_a_claim_is_withdrawn_only_if_it_may_exist(self) -> None:
-        """The call is interrupted after the first response."""
         for response, withdraws in (
             (task(RUN), True),
             (Fault("no answer in time"), True),
@@ -158,12 +143,10 @@ class TaskAttemptTests(SynchronousTestCase):
             assert next(turn.withdraw(), None) == (forget if withdraws else None)
 
     def test_a_refusal_is_final(self) -> None:
-        """It would be the same again."""
         played = Played(Fault("there is no room", final=True))
         assert (played.status, len(played.asked)) == (FAILED, 1)
 
     def test_a_task_that_runs_is_not_forgotten(self) -> None:
-        """One that has ended is, and one whose host is silent."""
         for answers, status in (
             ([task(status=0)], 0),
             ([task()], 0),

@@ -1,4 +1,4 @@
-"""Test `Watched`: the value in memory, its age, and the way back after any failure of the nodes."""
+"""`Watched`: the value in memory, its staleness, and recovery from node failures."""
 
 import math
 import random
@@ -18,8 +18,6 @@ from tests.support.web_node import logged_errors
 
 
 class WatchedTests(SynchronousTestCase):
-    """A client of two nodes that watches."""
-
     def setUp(self) -> None:
         self.net = Net()
         self.client = Client(self.net, ["http://10.0.0.1:81", "http://10.0.0.2:82"], rng=random.Random(1))
@@ -32,7 +30,6 @@ class WatchedTests(SynchronousTestCase):
         assert [call for call in self.net.getDelayedCalls() if call.active()] == []
 
     def test_before_the_first_state_there_is_none(self) -> None:
-        """Report infinite staleness."""
         watched = self.watched
         assert (watched.value, watched.generation, watched.tag, watched.reading) == (None, None, None, None)
         assert watched.staleness_s == math.inf
@@ -41,7 +38,6 @@ class WatchedTests(SynchronousTestCase):
         ready.addErrback(lambda failure: failure.trap(CancelledError))
 
     def test_the_value_is_an_attribute(self) -> None:
-        """Fire `ready` with the first state, and later at once."""
         ready = self.watched.ready()
         peer = self.net.accept()
         assert b"GET /v1/watch HTTP/1.1" in peer.request
@@ -73,7 +69,6 @@ class WatchedTests(SynchronousTestCase):
         assert len(self.net.tcpClients) == 1
 
     def test_staleness_is_the_time_since_the_last_data(self) -> None:
-        """Count a heartbeat."""
         peer = self.net.accept()
         peer.stream(event(5, 1))
         self.net.advance(7.0)
@@ -82,7 +77,6 @@ class WatchedTests(SynchronousTestCase):
         assert (self.watched.staleness_s, self.watched.value) == (0.0, 1)
 
     def test_observers_get_each_new_value(self) -> None:
-        """Log an observer's error, and call the others. Stop when the observer leaves."""
         seen: list[Any] = []
 
         def fail(_: Reading) -> None:
@@ -99,7 +93,6 @@ class WatchedTests(SynchronousTestCase):
         assert len(logged_errors(self, ZeroDivisionError)) == 3
 
     def test_observers_are_not_called_for_an_unchanged_value(self) -> None:
-        """A stage of a rollout on other hosts changes nothing here, but the newest state is known."""
         seen: list[Any] = []
         self.watched.observe(lambda reading: seen.append(reading.value))
         stage = staged({"a": 1}, Stage(("n2",), {"a": 2}))
@@ -107,7 +100,6 @@ class WatchedTests(SynchronousTestCase):
         assert (seen, self.watched.generation) == ([{"a": 1}, {"a": 2}], 8)
 
     def test_changed_fires_once_with_the_next(self) -> None:
-        """Let the caller cancel it, also from the callback of another."""
         peer = self.net.accept()
         peer.stream(event(5, 1))
         first, second, third = (self.watched.changed() for _ in range(3))
@@ -125,7 +117,6 @@ class WatchedTests(SynchronousTestCase):
             self.failureResultOf(each, CancelledError)
 
     def test_it_fails_over_with_monotonic_reads(self) -> None:
-        """Send the last tag, keep the value, and say what is wrong."""
         first = self.net.accept()
         first.stream(event(5, 1))
         first.lose()
@@ -141,7 +132,6 @@ class WatchedTests(SynchronousTestCase):
         assert self.net.attempts == [81, 82]
 
     def test_any_failure_moves_on_to_the_next_node(self) -> None:
-        """Go on after a refusal, an end, invalid data or silence, with growing pauses."""
         ends = ["refused", "late", "404", "ended", "nonsense", "silent"]
         for round_, end in enumerate([*ends, *ends]):
             assert len(self.net.attempts) == round_ + 1, end
@@ -168,7 +158,6 @@ class WatchedTests(SynchronousTestCase):
             self.net.advance(RETRY_MAX_S)
 
     def test_heartbeats_keep_the_stream_open_and_reset_the_backoff(self) -> None:
-        """Begin with short pauses after the next failure."""
         for _ in range(6):
             self.net.refuse()
             self.net.advance(RETRY_MAX_S)
@@ -183,7 +172,6 @@ class WatchedTests(SynchronousTestCase):
         assert len(self.net.attempts) == 8
 
     def test_a_connection_that_does_not_close_is_abandoned(self) -> None:
-        """Go on with the next node after CLOSE_TIME_MAX_S."""
         peer = self.net.accept()
         peer.stream(event(1, 1))
         self.net.advance(SILENCE_MAX_S)
@@ -195,7 +183,6 @@ class WatchedTests(SynchronousTestCase):
         assert self.watched.value == 2
 
     def test_stop_waits_until_the_connection_is_gone(self) -> None:
-        """Keep the value, and ask no node any more."""
         peer = self.net.accept()
         peer.stream(event(1, 1))
         changed = self.watched.changed()
@@ -213,7 +200,6 @@ class WatchedTests(SynchronousTestCase):
         self.successResultOf(self.watched.stop())
 
     def test_stop_ends_a_pause_and_an_attempt(self) -> None:
-        """End them at once."""
         self.net.refuse()
         self.successResultOf(self.watched.stop())
         other = self.client.watch()
@@ -222,7 +208,6 @@ class WatchedTests(SynchronousTestCase):
         assert len(self.net.attempts) == 2
 
     def test_an_observer_may_stop_it(self) -> None:
-        """Accept `stop` from an observer."""
         stopping: list[Any] = []
         self.watched.observe(lambda _: stopping.append(self.watched.stop()))
         peer = self.net.accept()

@@ -6,8 +6,6 @@ from onevalue.common.caching import cached_property
 
 
 class CachedPropertyTests(SynchronousTestCase):
-    """`cached_property`."""
-
     def test_it_is_computed_once_for_each_object(self):
         computed = []
 

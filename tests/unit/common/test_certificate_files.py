@@ -13,8 +13,6 @@ from tests.support.certificates import Authority
 
 
 class CertificateTests(SynchronousTestCase):
-    """A file with the certificates of two authorities."""
-
     def setUp(self) -> None:
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)

@@ -1,4 +1,4 @@
-"""Test how the data folder is made."""
+"""Creation of the data directory."""
 
 import os
 from pathlib import Path
@@ -11,8 +11,6 @@ from onevalue.common.data_directory import make_directory
 
 
 class MakeTests(SynchronousTestCase):
-    """`make_directory`."""
-
     def test_the_parent_of_each_new_directory_is_synced(self) -> None:
         """A power cut could take it away. Sync nothing if the folder is there."""
         place = TemporaryDirectory()

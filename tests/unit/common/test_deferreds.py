@@ -7,8 +7,6 @@ from onevalue.common.deferreds import InFlight, Waiters
 
 
 class DeferredsTests(SynchronousTestCase):
-    """Collections of pending Deferreds."""
-
     def test_only_pending_operations_are_kept_and_cancelled(self) -> None:
         in_flight = InFlight()
         done = in_flight.add(succeed(1))

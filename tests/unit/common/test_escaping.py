@@ -1,4 +1,4 @@
-"""Test showing foreign text."""
+"""Escaping of untrusted strings."""
 
 import json
 
@@ -8,10 +8,8 @@ from onevalue.common.escaping import blanked, escape_controls
 
 
 class LetterTests(SynchronousTestCase):
-    """`escape_controls`."""
-
     def test_all_scripts_are_kept(self) -> None:
-        """Also a space that does not break (French), a joiner (Hindi), and joined emoji."""
+        """Includes a non-breaking space (French), a joiner (Hindi) and joined emoji."""
         for text in ("Обслуживание в\xa010 часов", "नमस्\u200dते", "Wartung 👩\u200d🎨", "25\u202f%", 'a "b" \\ c'):
             assert escape_controls(text) == text
 

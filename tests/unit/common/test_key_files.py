@@ -1,4 +1,4 @@
-"""Test key files and the kept keyring: which are read or refused, and that no ring is ever half written."""
+"""Key files and the saved keyring: which are accepted, and that saving is atomic."""
 
 import json
 import os
@@ -24,41 +24,32 @@ OTHER_UID = 12345
 
 
 def text_of(*keys: bytes) -> str:
-    """Return a key file with one key a line."""
     return "".join(f"{encode_key(key)}\n" for key in keys)
 
 
 def many(count: int) -> tuple[bytes, ...]:
-    """Return `count` different keys of the largest size."""
     return tuple(number.to_bytes(32) for number in range(count))
 
 
 def open_files() -> int:
-    """Return the number of files that this process has open."""
     return sum(1 for _ in Path("/proc/self/fd").iterdir())
 
 
 class Folder(SynchronousTestCase):
-    """A folder for each test."""
-
     def setUp(self) -> None:
-        """Make an empty folder."""
         self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
         self.addCleanup(shutil.rmtree, self.folder)
         self.path = self.folder / "keys"
         self.ring = KeyringFile(self.path)
 
     def put(self, content: str | bytes, mode: int = 0o600) -> None:
-        """Write the file, with this mode."""
         self.path.write_bytes(content if isinstance(content, bytes) else content.encode())
         self.path.chmod(mode)
 
     def replace(self, name: str, stand_in: object) -> None:
-        """Replace a name in `os` for the rest of the test."""
         self.patch(os, name, stand_in)
 
     def assert_refused(self, *words: str, wording: bool = False) -> None:
-        """Check that the file is refused as key file and as kept keyring, and that the message shows no key."""
         for load, name in (
             (lambda: key_file(self.path).read(), f"--key-file: {self.path} "),
             (self.ring.load, f"{self.path}: "),
@@ -79,10 +70,7 @@ class Folder(SynchronousTestCase):
 
 
 class FormTests(Folder):
-    """The text of a key file."""
-
     def test_one_key_per_line(self) -> None:
-        """Read what `serf keygen` prints, with blank lines, comments and spaces around a key."""
         for text in (text_of(NEW, OLD), f"# new\n\n  {encode_key(NEW)}\t\r\n   # \u00e4\n{encode_key(OLD)}"):
             self.put(text)
             assert key_file(self.path).read() == (NEW, OLD)
@@ -90,25 +78,21 @@ class FormTests(Folder):
         assert key_file(self.path).read() == (OTHER,)
 
     def test_the_keyring_file_of_serf(self) -> None:
-        """Read a JSON array of base64, however it is formatted."""
         for indent in (None, 2):
             self.put(" \n" + json.dumps([encode_key(NEW), encode_key(OLD)], indent=indent) + "\n")
             assert key_file(self.path).read() == (NEW, OLD)
 
     def test_each_key_counts_once(self) -> None:
-        """Keep the first of equal keys."""
         self.put(text_of(NEW, OLD, NEW, OTHER, OLD))
         assert key_file(self.path).read() == (NEW, OLD, OTHER)
 
     def test_a_bounded_number_of_keys_is_read(self) -> None:
-        """Read KEYS_MAX different keys, and refuse one more."""
         self.put(text_of(*many(KEYS_MAX), *many(KEYS_MAX)))
         assert key_file(self.path).read() == many(KEYS_MAX)
         self.put(text_of(*many(KEYS_MAX + 1)))
         self.assert_refused(f"more than {KEYS_MAX} keys")
 
     def test_a_bounded_number_of_bytes_is_read(self) -> None:
-        """Read KEY_FILE_SIZE_MAX bytes, and refuse one more."""
         text = text_of(OLD)
         self.put(text + "#" * (KEY_FILE_SIZE_MAX - len(text)))
         assert key_file(self.path).read() == (OLD,)
@@ -116,7 +100,6 @@ class FormTests(Folder):
         self.assert_refused(f"{KEY_FILE_SIZE_MAX} bytes")
 
     def test_a_file_without_a_key_is_refused(self) -> None:
-        """Say in the message how to make a key."""
         for text in ("", "\n \n", f"# {encode_key(OLD)}\n", "[]", " [ ]\n"):
             self.put(text)
             self.assert_refused(wording=True)
@@ -138,7 +121,6 @@ class FormTests(Folder):
         self.assert_refused("line 1:", "not base64")
 
     def test_an_invalid_array_item_is_named(self) -> None:
-        """Name the item by its number in the array."""
         text = encode_key(OTHER)
         items: list[object] = [text[:-1], f"{text}\n", encode_key(OTHER[:-1]), "", 5, None, True, [text], {text: text}]
         for wrong in items:
@@ -146,7 +128,6 @@ class FormTests(Folder):
             self.assert_refused("key 2 of the array")
 
     def test_invalid_json_is_rejected(self) -> None:
-        """Name the place of the fault if there is one, whatever the text is."""
         for text, where in [
             (f'["{encode_key(OTHER)}"', "(line 1, column 48)"),
             (f'[\n"{encode_key(OTHER)}", x]', "(line 2, column 49)"),
@@ -161,15 +142,11 @@ class FormTests(Folder):
 
 
 class AccessTests(Folder):
-    """The permissions and owners of a key file."""
-
     def setUp(self) -> None:
-        """Write a good key file."""
         super().setUp()
         self.put(text_of(OLD))
 
     def seen_as_owned_by(self, user: int) -> None:
-        """Make all open files seem to belong to this user."""
         real = os.fstat
 
         def fstat(descriptor: int) -> os.stat_result:
@@ -180,7 +157,6 @@ class AccessTests(Folder):
         self.replace("fstat", fstat)
 
     def test_each_loose_permission_is_refused(self) -> None:
-        """Refuse each right of the group and of others, and say how to take it away."""
         for bit in range(6):
             self.path.chmod(0o600 | 1 << bit)
             self.assert_refused("chmod 600", f"chmod 600 {self.path}")
@@ -189,7 +165,7 @@ class AccessTests(Folder):
             assert key_file(self.path).read() == (OLD,)
 
     def test_a_systemd_credential_may_be_group_readable(self) -> None:
-        """Permit the group to read in systemd's folder only: there it stands for an access list."""
+        """In systemd's credentials directory, the group bits reflect an ACL."""
         self.path.chmod(0o440)
         self.replace("environ", {"CREDENTIALS_DIRECTORY": str(self.path.parent)})
         assert key_file(self.path).read() == (OLD,)
@@ -200,7 +176,7 @@ class AccessTests(Folder):
                 key_file(self.path).read()
 
     def test_a_file_owned_by_root_may_be_group_readable(self) -> None:
-        """Accept a secret of Kubernetes, which the reader cannot close."""
+        """Kubernetes mounts secrets like this, and the reader cannot change the mode."""
         self.replace("geteuid", lambda: OTHER_UID)
         self.seen_as_owned_by(0)
         for mode in (0o440, 0o640):
@@ -221,14 +197,12 @@ class AccessTests(Folder):
         self.assert_refused(f"belongs to user {OTHER_UID + 1}", f"chown {OTHER_UID} {self.path}")
 
     def test_root_does_not_take_the_keys_of_others(self) -> None:
-        """Refuse the file of another user also if root reads it."""
         if os.geteuid() != 0:
             raise SkipTest("only root can give a file away")
         os.chown(self.path, OTHER_UID, -1)
         self.assert_refused(f"belongs to user {OTHER_UID}", f"chown 0 {self.path}")
 
     def test_a_link_to_a_good_file_is_good(self) -> None:
-        """Check the target of a symbolic link, not the link."""
         target, link = self.path, self.folder / "link"
         link.symlink_to(target)
         assert key_file(link).read() == (OLD,)
@@ -251,7 +225,6 @@ class AccessTests(Folder):
         self.assert_refused("chmod 600")
 
     def test_special_files_are_rejected(self) -> None:
-        """Refuse a folder and a pipe, and do not wait for a writer at the pipe."""
         for name, make in (("folder", os.mkdir), ("pipe", os.mkfifo)):
             self.path = self.folder / name
             self.ring = KeyringFile(self.path)
@@ -259,7 +232,6 @@ class AccessTests(Folder):
             self.assert_refused("not a regular file")
 
     def test_a_file_that_cannot_be_opened_is_refused(self) -> None:
-        """Report the reason of the system: a circle of links, a file in the path, no right to read."""
         self.path.unlink()
         self.path.symlink_to(self.path)
         self.assert_refused("cannot be read: Too many levels of symbolic links.")
@@ -272,7 +244,6 @@ class AccessTests(Folder):
             key_file(self.path / "keys").read()
 
     def test_an_unusable_data_directory_is_named_instead_of_the_keyring(self) -> None:
-        """Name the folder, because nobody can tell whether there is a keyring in it."""
         self.put("")
         with pytest.raises(ConfigError, match=f"^{self.path}: .*: Not"):
             KeyringFile(self.path / "keyring.json").load()
@@ -284,7 +255,6 @@ class AccessTests(Folder):
             self.ring.load()
 
     def test_nothing_stays_open(self) -> None:
-        """Close all files after saving, after reading and after refusing."""
         before = open_files()
         self.ring.save([OLD])
         key_file(self.path).read()
@@ -297,7 +267,6 @@ class AccessTests(Folder):
         assert open_files() == before
 
     def test_a_missing_key_file_is_refused_and_a_missing_ring_is_none(self) -> None:
-        """Refuse a key file that is missing, but start without a kept keyring."""
         self.path.unlink()
         with pytest.raises(ConfigError) as caught:
             key_file(self.path).read()
@@ -307,10 +276,7 @@ class AccessTests(Folder):
 
 
 class KeepingTests(Folder):
-    """The kept keyring."""
-
     def test_a_saved_keyring_is_loaded(self) -> None:
-        """Replace one ring by another, longer or shorter, and keep the order of the keys."""
         for keys in ([OLD], [NEW, OLD, OTHER], many(KEYS_MAX), [OTHER]):
             self.ring.save(keys)
             assert KeyringFile(self.path).load() == tuple(keys)
@@ -318,12 +284,10 @@ class KeepingTests(Folder):
             assert list(self.folder.iterdir()) == [self.path]
 
     def test_serf_can_read_it(self) -> None:
-        """Write a JSON array of standard base64, the primary first."""
         self.ring.save([NEW, OLD])
         assert json.loads(self.path.read_text()) == [b64encode(NEW).decode(), b64encode(OLD).decode()]
 
     def test_it_is_for_its_owner_only(self) -> None:
-        """Make the folder with mode 0700 and the file with 0600, whatever the umask and older files are."""
         self.addCleanup(os.umask, os.umask(0))
         self.path = self.folder / "deep" / "er" / "keys"
         KeyringFile(self.path).save([OLD])
@@ -337,7 +301,6 @@ class KeepingTests(Folder):
         assert KeyringFile(self.path).load() == (NEW,)
 
     def test_a_save_that_fails_leaves_the_old_ring(self) -> None:
-        """Raise the error of the disk, and leave nothing else in the folder."""
         self.ring.save([OLD])
         before = self.path.read_bytes()
         for name in ("replace", "fsync"):
@@ -352,7 +315,6 @@ class KeepingTests(Folder):
         assert self.ring.load() == (NEW, OLD)
 
     def test_a_crash_before_the_rename_leaves_the_old_ring(self) -> None:
-        """Replace what a crashed save has left, whole or half, at the next save."""
         self.ring.save([OLD])
         for text in (text_of(NEW), "[", ""):
             self.path.with_name("keys.new").write_text(text)
@@ -382,7 +344,6 @@ class KeepingTests(Folder):
         assert done == ["file", "rename", "folder"]
 
     def test_a_keyring_that_could_not_be_loaded_is_not_saved(self) -> None:
-        """Refuse no keys, too many, and a wrong size; keep the old ring, and show no key."""
         self.ring.save([OLD])
         for keys in ((), many(KEYS_MAX + 1), (NEW, OTHER[:-1])):
             with pytest.raises(LocalProtocolError) as caught:
@@ -391,7 +352,7 @@ class KeepingTests(Folder):
             assert self.ring.load() == (OLD,)
 
     def test_nothing_is_written_through_a_link(self) -> None:
-        """Fail if somebody makes a link in the last moment."""
+        """A link may appear between the check and the write."""
         opened, victim = os.open, self.folder / "victim"
         victim.write_text("mine")
 
@@ -407,20 +368,16 @@ class KeepingTests(Folder):
 
 
 class ChoiceTests(SynchronousTestCase):
-    """The keys with which a node starts."""
-
     def test_the_key_file_is_used_without_a_saved_keyring(self) -> None:
-        """Take the given keys, also if there are none."""
         assert choose_keys((NEW, OLD), None) == ((NEW, OLD), None)
         assert choose_keys((), None) == ((), None)
 
     def test_the_saved_keyring_wins(self) -> None:
-        """Give no warning if the primary given key is in the kept ring: the cluster has changed its keys."""
+        """The cluster has rotated its keys, so there is no warning if the given primary key is in the saved keyring."""
         for given in ((OLD,), (NEW,), (OLD, OTHER)):
             assert choose_keys(given, (NEW, OLD)) == ((NEW, OLD), None)
 
     def test_the_saved_keyring_is_used_without_a_key_file(self) -> None:
-        """Warn that the node stays encrypted without a key file, and say how to go back."""
         keys, warning = choose_keys((), (NEW, OLD))
         assert keys == (NEW, OLD)
         assert warning is not None
@@ -428,7 +385,6 @@ class ChoiceTests(SynchronousTestCase):
         check_wording(warning)
 
     def test_a_saved_keyring_without_the_given_primary_key_wins_with_a_warning(self) -> None:
-        """Warn with fingerprints of both keys, and say what to do."""
         keys, warning = choose_keys((OTHER, OLD), (NEW, OLD))
         assert keys == (NEW, OLD)
         assert warning is not None
@@ -441,5 +397,4 @@ class ChoiceTests(SynchronousTestCase):
 
 
 def refuse(*_: object) -> None:
-    """Fail as on a full disk."""
     raise OSError(28, "the disk is full")

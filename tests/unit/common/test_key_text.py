@@ -12,17 +12,13 @@ KEY = bytes(range(200, 232))
 
 
 class KeyTextTests(SynchronousTestCase):
-    """Base64 and fingerprints."""
-
     def test_keys_round_trip(self) -> None:
-        """Return keys of each size and of all bytes, in standard base64."""
         for size in KEY_SIZES:
             for byte in range(256):
                 assert decode_key(encode_key(bytes([byte] * size))) == bytes([byte] * size)
         assert encode_key(b"\xfb\xff" * 8) == "+//7//v/+//7//v/+//7/w=="
 
     def test_invalid_base64_is_rejected(self) -> None:
-        """Refuse a letter too few, too many or of another alphabet, and space around the text."""
         text = encode_key(KEY)
         for wrong in (
             *(text[:-1], text[1:], text + "=", text + text, "=" + text, f"{text[:9]}={text[9:]}"),
@@ -33,13 +29,11 @@ class KeyTextTests(SynchronousTestCase):
                 decode_key(wrong)
 
     def test_other_sizes_are_refused(self) -> None:
-        """Refuse other sizes than 16, 24 and 32 bytes, and name the size."""
         for size in (0, 1, 15, 17, 23, 25, 31, 33, 64):
             with pytest.raises(ValueError, match=f"not {size}$"):
                 decode_key(encode_key(bytes(size)))
 
     def test_errors_never_show_the_input(self) -> None:
-        """Show neither the text nor its cause in an error."""
         text = encode_key(KEY)
         for wrong in (text[:-1], text + "\n", text + "\u00e4", encode_key(KEY[:-1])):
             with pytest.raises(ValueError, match="base64") as caught:
@@ -47,7 +41,6 @@ class KeyTextTests(SynchronousTestCase):
             assert text[:8] not in "".join(traceback.format_exception(caught.value)) + repr(caught.value)
 
     def test_a_fingerprint_only_distinguishes_keys(self) -> None:
-        """Return 16 hex digits that differ for each key, never change, and are not the SHA-256 of the key alone."""
         prints = [fingerprint(bytes([byte] * size)) for byte in range(256) for size in KEY_SIZES]
         assert len(set(prints)) == len(prints)
         assert all(len(each) == 16 and set(each) <= set(string.hexdigits.lower()) for each in prints)

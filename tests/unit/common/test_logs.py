@@ -1,4 +1,4 @@
-"""Test that lines about what others did are printable, and that their number is bounded."""
+"""Log lines caused by peers are escaped and rate-limited."""
 
 from twisted.internet.task import Clock
 from twisted.logger import Logger, LogLevel
@@ -9,8 +9,6 @@ from onevalue.common.logs import LINES_MAX, PERIOD_S, SHOWN_MAX, LimitedLog, sho
 
 
 class LogLinesTests(SynchronousTestCase):
-    """A LimitedLog, and all that it writes."""
-
     def setUp(self) -> None:
         self.events: list[dict[str, object]] = []
         self.clock = Clock()
@@ -18,14 +16,12 @@ class LogLinesTests(SynchronousTestCase):
         self.log = LimitedLog(log, self.clock.seconds)
 
     def test_untrusted_strings_are_escaped_and_truncated(self) -> None:
-        """Show a question mark for what a terminal would obey or a file could not hold."""
         assert shown("a\x1b[31m\nb\udcffc") == r"a\u001b[31m\nb\udcffc"
         assert len(shown("x" * 1000)) == SHOWN_MAX
         self.log.info("{name} {number}", name="n\n1", number=5)
         assert (self.events[0]["name"], self.events[0]["number"]) == (r"n\n1", 5)
 
     def test_a_flood_is_suppressed_and_counted(self) -> None:
-        """Write LINES_MAX lines in a period, and begin the next one with the number of those left out."""
         for _ in range(LINES_MAX + 7):
             self.log.info("a line")
         assert len(self.events) == LINES_MAX
@@ -35,7 +31,6 @@ class LogLinesTests(SynchronousTestCase):
         assert self.events[LINES_MAX + 1]["log_level"] is LogLevel.error
 
     def test_a_clock_that_steps_back_does_not_silence_it(self) -> None:
-        """Begin a new period."""
         self.clock.advance(1000)
         for _ in range(LINES_MAX + 1):
             self.log.info("a line")
@@ -44,7 +39,6 @@ class LogLinesTests(SynchronousTestCase):
         assert self.events[-1]["log_format"] == "heard"
 
     def test_failures_count_too(self) -> None:
-        """Do not fill the disk with a fault that repeats."""
         for _ in range(LINES_MAX + 1):
             self.log.failure("{what} failed", Failure(ValueError()), what="it")
         assert len(self.events) == LINES_MAX

@@ -12,8 +12,6 @@ MANY = 10_000
 
 
 class MemberNotifierTests(SynchronousTestCase):
-    """How often member observers are called."""
-
     def setUp(self) -> None:
         self.clock = TurnClock()
         self.count = MANY
@@ -24,7 +22,6 @@ class MemberNotifierTests(SynchronousTestCase):
         self.notifier = MemberNotifier(self.clock, lambda: self.count, changed)
 
     def test_with_few_members_all_observers_are_notified_in_one_turn(self) -> None:
-        """Call all observers in one turn, for all changes before it."""
         self.count = SINGLE_TURN_MEMBERS_MAX
         for _ in range(2):
             self.notifier.notify_soon()
@@ -33,7 +30,6 @@ class MemberNotifierTests(SynchronousTestCase):
         assert self.calls == [*"abcabc"]
 
     def test_with_many_each_observer_has_its_turn_and_there_is_a_pause(self) -> None:
-        """Call one observer a turn, then pause; report changes of that time once, after the pause."""
         pause_s = PAUSE_PER_MEMBER_S * MANY
         self.notifier.notify_soon()
         for expected in ("a", "ab", "abc"):
@@ -53,7 +49,6 @@ class MemberNotifierTests(SynchronousTestCase):
         assert not self.clock.getDelayedCalls()
 
     def test_notifying_immediately(self) -> None:
-        """Call all observers now, and not again for the same changes."""
         self.notifier.notify_soon()
         self.notifier.notify_now()
         self.clock.turn()
@@ -61,7 +56,6 @@ class MemberNotifierTests(SynchronousTestCase):
         assert not self.clock.getDelayedCalls()
 
     def test_nothing_is_sent_after_a_stop(self) -> None:
-        """Call no further observer, and leave no delayed call."""
         self.notifier.notify_soon()
         self.clock.turn()
         self.notifier.stop()

@@ -10,10 +10,7 @@ from onevalue.store.store import Source, Store
 
 
 class HistogramTests(SynchronousTestCase):
-    """Counts by upper bounds."""
-
     def test_a_value_counts_at_its_bound_and_above(self) -> None:
-        """Count a value that equals a bound below that bound, and a value above all bounds only in the total."""
         histogram = Histogram((1.0, 2.0))
         for value in (0.5, 1.0, 1.5, 2.5):
             histogram.observe(value)
@@ -21,31 +18,25 @@ class HistogramTests(SynchronousTestCase):
         assert histogram.sum == 5.5
 
     def test_an_empty_one_has_zeros(self) -> None:
-        """Return 0 for each bound and for the total."""
         assert Histogram((1.0,)).cumulative == [0, 0]
 
 
 class MeasuredTests(SynchronousTestCase):
-    """The sources of states, and how long states travelled."""
-
     def setUp(self) -> None:
         """Make a store at generation 0. It is 100 s after 1970."""
         self.store = Store(State(Generation(0), 42))
         self.measured = Arrivals(self.store, lambda: 100.0)
 
     def take(self, generation: int, time: float, source: Source) -> None:
-        """Merge a state from another node."""
         self.store.merge(State(Generation(generation), 1, "n2", time), source)
 
     def test_states_count_by_their_source_and_their_age(self) -> None:
-        """Count a state by its source, and measure its age; a state from the future has age 0."""
         self.take(1, 99.5, Source.EVENT)
         self.take(2, 101.0, Source.ANTI_ENTROPY)
         assert self.measured.merges[Source.EVENT] == self.measured.merges[Source.ANTI_ENTROPY] == 1
         assert (self.measured.delays.cumulative[-1], self.measured.delays.sum) == (2, 0.5)
 
     def test_local_and_undated_states_have_no_age(self) -> None:
-        """Measure no age of own writes, of states learnt at a join, and of those without a time."""
         self.take(1, 99.0, Source.SET)
         self.take(2, 1.0, Source.JOIN)
         self.take(3, 0.0, Source.NOTIFY)
@@ -53,6 +44,5 @@ class MeasuredTests(SynchronousTestCase):
         assert sum(self.measured.merges.values()) == 3
 
     def test_a_known_state_is_not_counted(self) -> None:
-        """Ignore a state that the node has already."""
         self.take(0, 99.0, Source.EVENT)
         assert sum(self.measured.merges.values()) == 0

@@ -1,4 +1,4 @@
-"""Test that the observers of an engine are called, whatever the others do, and not too often."""
+"""An engine's observers are isolated from each other, and rate-limited."""
 
 from collections.abc import Sequence
 
@@ -11,8 +11,6 @@ EVENT = UserEvent("deploy", b"7", b"", relay_wanted=False)
 
 
 class ObserversTests(SynchronousTestCase):
-    """Observers, some of which fail."""
-
     def setUp(self) -> None:
         """Register an observer that fails before one that notes its arguments."""
         self.faults: list[Exception] = []
@@ -24,7 +22,6 @@ class ObserversTests(SynchronousTestCase):
         raise ValueError
 
     def test_a_failing_observer_does_not_affect_others(self) -> None:
-        """Call the other observers of members, events and happenings, and log the fault."""
         self.engine.observe_members(self._fail)
         self.engine.observe_members(lambda: self.heard.append("members"))
         self.engine.observe_events(self._fail)
@@ -39,7 +36,6 @@ class ObserversTests(SynchronousTestCase):
         assert len(self.faults) == 3
 
     def test_addresses_tried_is_reported_once_and_to_late_observers(self) -> None:
-        """Call each observer once, also one that comes later."""
         self.engine.observe_addresses_tried(self._fail)
         self.engine.observe_addresses_tried(self.heard.append)
         assert (self.heard, self.observers.nobody_else) == ([], None)
@@ -49,8 +45,6 @@ class ObserversTests(SynchronousTestCase):
         assert len(self.faults) == 1
 
     def test_an_observer_added_during_an_event_gets_the_next_ones(self) -> None:
-        """Do not call an observer with events that were under way when it came."""
-
         def first(_: Sequence[UserEvent]) -> None:
             self.engine.observe_events(self.heard.append)
 
@@ -59,7 +53,6 @@ class ObserversTests(SynchronousTestCase):
         assert self.heard == []
 
     def test_events_per_turn_are_bounded(self) -> None:
-        """Make MEMBER_EVENTS_PER_TURN happenings a turn, and none without observers."""
         asked: list[None] = []
 
         def found() -> list[MemberEvent]:

@@ -9,8 +9,6 @@ from tests.support.fakes import TURN_S, TurnClock
 
 
 class TurnsTests(SynchronousTestCase):
-    """Works on a clock that counts turns."""
-
     def setUp(self) -> None:
         self.clock = TurnClock()
         self.turns = Scheduler(self.clock)
@@ -28,7 +26,6 @@ class TurnsTests(SynchronousTestCase):
         return step
 
     def test_tasks_run_round_robin(self) -> None:
-        """Do nothing at once, and give each work a step before another has its next."""
         self.turns.begin(self.work("a", 3))
         self.turns.begin(self.work("b", 1))
         assert self.done == []
@@ -37,8 +34,6 @@ class TurnsTests(SynchronousTestCase):
         assert not self.clock.getDelayedCalls()
 
     def test_a_step_may_start_another_task(self) -> None:
-        """Do the new work after those that wait."""
-
         def begin() -> bool:
             self.turns.begin(self.work("b", 2))
             return False
@@ -49,7 +44,6 @@ class TurnsTests(SynchronousTestCase):
         assert self.done == ["a", "b", "a", "b"]
 
     def test_work_is_followed_by_an_equal_pause(self) -> None:
-        """End a turn after about TURN_TIME_S, and leave as much time to everything else."""
         for name in "abcd":
             self.turns.begin(self.work(name, 1, TURN_TIME_S / 2))
         self.clock.turn()
@@ -60,7 +54,6 @@ class TurnsTests(SynchronousTestCase):
         assert self.done == ["a", "b", "c", "d"]
 
     def test_a_new_task_waits_for_the_pause(self) -> None:
-        """Rest after a work even if no other waits at its end."""
         self.turns.begin(self.work("a", 1, 2 * TURN_TIME_S))
         self.clock.turn()
         self.turns.begin(self.work("b", 1))
@@ -70,8 +63,6 @@ class TurnsTests(SynchronousTestCase):
         assert self.done == ["a", "b"]
 
     def test_a_step_that_raises_ends_only_its_task(self) -> None:
-        """Log the error."""
-
         def fail() -> bool:
             raise ZeroDivisionError
 
@@ -82,7 +73,6 @@ class TurnsTests(SynchronousTestCase):
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
 
     def test_after_the_stop_nothing_is_done(self) -> None:
-        """Leave no delayed call behind, and allow a second stop."""
         self.turns.begin(self.work("a", 2))
         self.turns.stop()
         self.turns.stop()

@@ -1,4 +1,4 @@
-"""Test reading text as people and their programs save it."""
+"""Decoding of text files in the encodings that editors use."""
 
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
@@ -9,10 +9,8 @@ TEXT = '{"notice": "Café"}\n'
 
 
 class TextTests(SynchronousTestCase):
-    """`text_of` and `utf8_of`."""
-
     def test_all_encodings_give_the_same_result(self) -> None:
-        """Notepad and Excel write a mark, and PowerShell 5 writes UTF-16."""
+        """Notepad and Excel write a byte order mark, and PowerShell 5 writes UTF-16."""
         names = ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32")
         for data in (*map(TEXT.encode, names), ("\ufeff\ufeff" + TEXT).encode()):
             assert (text_of(data), utf8_of(data)) == (TEXT, TEXT.encode())

@@ -32,10 +32,7 @@ WRITE, READ, OTHER = "w" * TOKEN_LENGTH_MIN, "ABCxyz019-._~+/==", "o" * TOKEN_LE
 
 
 class ParseTests(SynchronousTestCase):
-    """The text of a token file."""
-
     def test_one_right_and_token_per_line(self) -> None:
-        """Ignore comments after a token, blank lines, lines that begin with #, and spaces around."""
         tokens = parse_tokens(f"# ours\n\nwrite {WRITE}\n \tread\t {READ}  of Grafana, for May\r\n  # \u00e4 {OTHER}\n")
         assert tokens.right_of(WRITE.encode()) is Right.WRITE
         assert tokens.right_of(READ.encode()) is Right.READ
@@ -43,19 +40,16 @@ class ParseTests(SynchronousTestCase):
         assert (tokens.count(Right.WRITE), tokens.count(Right.READ)) == (1, 1)
 
     def test_a_comment_names_the_owner(self) -> None:
-        """Return the rest of the line; "" for other tokens."""
         tokens = parse_tokens(f"write {WRITE} \t ann from  the shop team \nread {READ}")
         assert tokens.comment_of(WRITE.encode()) == "ann from the shop team"
         assert [tokens.comment_of(other.encode()) for other in (READ, OTHER)] == ["", ""]
 
     def test_only_the_exact_token_matches(self) -> None:
-        """Refuse a part of a token, a longer one, another case, and an empty one."""
         tokens = parse_tokens(f"write {WRITE}\nread {READ}")
         for wrong in (b"", WRITE[:-1], WRITE + "w", READ.lower(), f"write {WRITE}", READ + " ", "\u00e4" * 20):
             assert tokens.right_of(wrong if isinstance(wrong, bytes) else wrong.encode()) is None
 
     def test_each_wrong_line_is_named(self) -> None:
-        """Name the line by its number and say what is wrong, but never show its text."""
         for line in [
             OTHER,
             f"Write {OTHER}",
@@ -117,8 +111,8 @@ class ParseTests(SynchronousTestCase):
         ):
             assert parse_tokens(f"#read {OTHER}\nwrite {WRITE} {comment}").comment_of(WRITE.encode()) == comment
 
-    def test_there_is_at_least_one_and_at_most_a_bounded_number(self) -> None:
-        """Refuse more than TOKENS_MAX, and an empty file, which would look as if all were open."""
+    def test_a_file_has_between_one_and_the_maximum_number_of_tokens(self) -> None:
+        """An empty file would look as if access were open."""
         lines = [f"write {number:064}" for number in range(TOKENS_MAX + 1)]
         assert parse_tokens("\n".join(lines[:-1])).count(Right.WRITE) == TOKENS_MAX
         with pytest.raises(ValueError, match=f"more than {TOKENS_MAX} tokens"):
@@ -187,10 +181,7 @@ class DigestTests(SynchronousTestCase):
 
 
 class SecrecyTests(SynchronousTestCase):
-    """Nobody learns a token from this process."""
-
     def test_no_representation_shows_a_token_or_its_digest(self) -> None:
-        """Keep tokens and digests out of repr and str, of tokens and file."""
         tokens = parse_tokens(f"write {WRITE}\nread {READ}\nread {OTHER}")
         assert str(tokens) == "1 write and 2 read"
         for text in (repr(tokens), str(tokens), repr(token_file(Path("/t")))):
@@ -221,10 +212,7 @@ class SecrecyTests(SynchronousTestCase):
 
 
 class FileTests(SynchronousTestCase):
-    """Reading the file."""
-
     def setUp(self) -> None:
-        """Write a good token file."""
         self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
         self.addCleanup(shutil.rmtree, self.folder)
         self.path = self.folder / "tokens"
@@ -232,7 +220,6 @@ class FileTests(SynchronousTestCase):
         self.path.chmod(0o600)
 
     def assert_refused(self, *words: str) -> None:
-        """Check that the file is refused, and that the message names option and file and shows no token."""
         with pytest.raises(ConfigError) as caught:
             token_file(self.path).read()
         message = str(caught.value)
@@ -241,7 +228,6 @@ class FileTests(SynchronousTestCase):
         assert WRITE not in "".join(traceback.format_exception(caught.value))
 
     def test_it_is_read_anew_each_time(self) -> None:
-        """Use the tokens that the file holds now."""
         file = token_file(self.path)
         assert file.read().right_of(WRITE.encode()) is Right.WRITE
         self.path.write_text(f"read {WRITE}\n")
@@ -250,7 +236,6 @@ class FileTests(SynchronousTestCase):
         )
 
     def test_a_world_readable_file_is_refused(self) -> None:
-        """Check permissions as for a key file."""
         for mode in (0o640, 0o604, 0o620):
             self.path.chmod(mode)
             self.assert_refused("chmod 600", f"chmod 600 {self.path}")
@@ -259,7 +244,6 @@ class FileTests(SynchronousTestCase):
         assert token_file(self.path).read().count(Right.WRITE) == 1
 
     def test_an_unreadable_file_is_refused(self) -> None:
-        """Refuse a file that is too large, wrong, a folder, or missing."""
         self.path.write_text("#" * (TOKEN_FILE_SIZE_MAX + 1))
         self.assert_refused(f"{TOKEN_FILE_SIZE_MAX} bytes", "only the tokens")
         self.path.write_text(f"write {WRITE}\nnonsense {WRITE}")

@@ -1,4 +1,4 @@
-"""Each commit has a version of its own, and what is built of it keeps the version."""
+"""Each commit has its own version, which its archives and sdists keep."""
 
 import os
 import runpy
@@ -17,7 +17,6 @@ VERSION_FILE = "onevalue/common/version.py"
 
 
 def commit(folder: Path, when: str) -> None:
-    """Make a commit in a folder, by a clock that shows this time."""
     people = {f"GIT_{role}_{what}": "x" for role in ("AUTHOR", "COMMITTER") for what in ("NAME", "EMAIL")}
     environ = {"PATH": "/usr/bin:/bin:/usr/local/bin", "HOME": str(folder), "GIT_COMMITTER_DATE": when, **people}
     command = ["git", "commit", "--allow-empty", "-m", "one"]
@@ -28,14 +27,12 @@ class VersionTests(SynchronousTestCase):
     """Of a clone, a copy and an sdist."""
 
     def setUp(self) -> None:
-        """Make a clone without a commit."""
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.clone = Path(folder.name)
         subprocess.run(["git", "init", str(self.clone)], check=True, capture_output=True)
 
-    def test_a_commit_has_the_time_at_which_it_was_made(self) -> None:
-        """In UTC, so that numbers grow whoever commits where."""
+    def test_the_version_is_the_commit_time_in_utc(self) -> None:
         assert version_of(self.clone) == RELEASE
         commit(self.clone, "2026-12-24T01:30:05+02:00")
         assert version_of(self.clone) == f"{RELEASE}.post20261223233005"
@@ -50,7 +47,7 @@ class VersionTests(SynchronousTestCase):
         assert str(versions[-1]) == f"{RELEASE}.post20261224000001"
 
     def test_a_copy_within_another_clone_is_not_that_clone(self) -> None:
-        """Git would look for it in the folders above."""
+        """Git would search the parent directories."""
         commit(self.clone, "2026-12-24T00:00:00Z")
         (self.clone / "copy").mkdir()
         assert version_of(self.clone / "copy") == RELEASE
@@ -62,7 +59,6 @@ class VersionTests(SynchronousTestCase):
         assert version_of(self.clone) == f"{RELEASE}.post20261224000000"
 
     def test_an_archive_has_the_version_of_its_commit(self) -> None:
-        """As `git archive` makes it for the image, and code hosts for whoever downloads a commit."""
         (self.clone / VERSION_FILE).parent.mkdir(parents=True)
         for name in (".gitattributes", VERSION_FILE):
             shutil.copy(ROOT / name, self.clone / name)
@@ -75,6 +71,5 @@ class VersionTests(SynchronousTestCase):
         assert copied["own_version"]() == f"{RELEASE}.post20261224000000"
 
     def test_an_sdist_has_the_version_of_its_commit(self) -> None:
-        """`PKG-INFO` tells it, whatever folder the sdist was unpacked in."""
         (self.clone / "PKG-INFO").write_text("Metadata-Version: 2.1\nVersion: 0.2.0.post7\n", encoding="utf-8")
         assert version_of(self.clone) == "0.2.0.post7"

@@ -1,4 +1,4 @@
-"""Mistakes in feature flags, in words for whoever writes them."""
+"""Warnings about mistakes in feature flags."""
 
 from typing import Any
 
@@ -14,7 +14,7 @@ PRO: Any = {"==": [{"var": "plan"}, "pro"]}
 
 
 def faults(**changes: Any) -> str:
-    """Return what is said of the flag `sale`, which is ON with these changes; "" if nothing is."""
+    """Return the warnings about the flag `sale`, which is ON with these changes."""
     start = "programs cannot use flag sale: "
     found = flag_warnings({"flags": {"sale": {**ON, **changes}}})
     assert all(each.startswith(start) for each in found)
@@ -22,19 +22,15 @@ def faults(**changes: Any) -> str:
 
 
 def of_rule(rule: Any) -> str:
-    """Return what is said of a rule."""
     return faults(targeting=rule).removeprefix("targeting").removeprefix(": ").strip()
 
 
 class FlagTests(SynchronousTestCase):
-    """What a flag consists of."""
-
     def test_a_state_in_lower_case(self) -> None:
         document: Value = {"flags": {"sale": {**ON, "state": "enabled"}}}
         assert flag_warnings(document) == ["programs cannot use flag sale: state must be ENABLED or DISABLED"]
 
-    def test_variants(self) -> None:
-        """There must be some, of one type. Integers and other numbers are one type, and so are objects and lists."""
+    def test_variants_must_exist_and_have_one_type(self) -> None:
         wrongs: list[Value] = [{}, None, ["on", "off"], True]
         for wrong in wrongs:
             assert faults(variants=wrong) == 'variants must be an object such as {"on": true, "off": false}'
@@ -46,14 +42,12 @@ class FlagTests(SynchronousTestCase):
             assert faults(variants=right) == ""
 
     def test_an_unknown_default_variant(self) -> None:
-        """Name the variants. The flag may do without a default, and true is the variant "true"."""
         assert faults(defaultVariant="onn") == "defaultVariant is onn, but the variants are on, off"
         assert faults(defaultVariant=True) == "defaultVariant is true, but the variants are on, off"
         assert faults(defaultVariant=True, variants={"true": 1}) == ""
         assert faults(defaultVariant=None) == faults(defaultVariant="") == ""
 
     def test_a_misspelt_field(self) -> None:
-        """Name it if it can only be meant as one that the flag lacks. All other members do no harm."""
         for name, wrong in [
             ("defaultVariant", "defaultVarient"),
             ("defaultVariant", "default_variant"),
@@ -69,7 +63,6 @@ class FlagTests(SynchronousTestCase):
             assert faults(**right) == ""
 
     def test_metadata(self) -> None:
-        """It has texts, numbers and booleans, in a flag and for all flags."""
         assert faults(metadata={"team": "shop", "since": 7, "beta": True}) == ""
         check_wording(faults(metadata={"team": []}))
         assert faults(metadata=[1]) == "metadata must be an object"
@@ -78,10 +71,7 @@ class FlagTests(SynchronousTestCase):
 
 
 class RuleTests(SynchronousTestCase):
-    """Targeting."""
-
     def test_weights(self) -> None:
-        """They are whole numbers, or rules that compute them."""
         for weight in ["10", 2.5, -1, True, None]:
             said = of_rule({"fractional": [["on", weight], ["off", 90]]})
             check_wording(said)
@@ -91,25 +81,22 @@ class RuleTests(SynchronousTestCase):
         assert of_rule({"fractional": [["on"], ["off"]]}) == ""
 
     def test_a_single_percentage_bucket(self) -> None:
-        """All users would get it. As flagd has it, 1, 100 or no weight means just that."""
+        """All users would get that variant, whatever the weight."""
         check_wording(of_rule({"fractional": [{"var": "email"}, ["on", 10]]}))
         for right in ([["on", 1]], [["on", 100]], [["on"]]):
             assert of_rule({"fractional": right}) == ""
 
     def test_invalid_buckets(self) -> None:
-        """They are lists. A fixed text in front of them would give all users the same."""
         check_wording(of_rule({"fractional": [{"var": "email"}, {"on": 10}]}))
         check_wording(of_rule({"fractional": ["email", ["on", 10], ["off", 90]]}))
         assert of_rule({"fractional": [{"var": "email"}, ["on", 10], ["off", 90]]}) == ""
 
     def test_an_operator_that_does_not_exist(self) -> None:
-        """Name the one that is meant, wherever it stands."""
         check_wording(of_rule({"fif": [PRO, "on", "off"]}))
         check_wording(of_rule({"if": [{"and": [PRO, {"equals": [1, 2]}]}, "on"]}))
         check_wording(of_rule({"if": [PRO, "on"], "else": "off"}))
 
     def test_arguments_that_an_operator_cannot_use(self) -> None:
-        """It would give null for all users."""
         version = {"var": "version"}
         for rule in [
             {"==": [{"var": "plan"}]},
@@ -122,7 +109,6 @@ class RuleTests(SynchronousTestCase):
         assert of_rule({"if": [{"sem_ver": [version, "^", "v1.2"]}, "on", "off"]}) == ""
 
     def test_a_result_that_is_not_a_variant(self) -> None:
-        """Look at each place where a rule names a variant. null is the default variant."""
         for rule, result in [
             ({"if": [PRO, "onn", "off"]}, "onn"),
             ({"if": [PRO, "on", PRO, "offf"]}, "offf"),
@@ -141,7 +127,6 @@ class RuleTests(SynchronousTestCase):
         assert faults(variants={"true": 1, "false": 2}, defaultVariant="true", targeting=PRO) == ""
 
     def test_shared_rules(self) -> None:
-        """Find a mistake in them for each flag that uses them."""
         flag = {**ON, "targeting": {"if": [{"$ref": "pro"}, "on", "off"]}}
         document: dict[str, Value] = {"flags": {"a": flag, "b": flag}, "$evaluators": {"pro": PRO, "unused": {"x": 1}}}
         assert flag_warnings(document) == []
@@ -151,8 +136,6 @@ class RuleTests(SynchronousTestCase):
 
 
 class DocumentTests(SynchronousTestCase):
-    """Where flags stand."""
-
     def test_a_flag_may_be_anywhere_but_needs_a_name(self) -> None:
         assert flag_warnings({"sale": ON, "flags": {"flags": {"sale": ON}}}) == []
         assert "it has no name" in flag_warnings(ON)[0]
@@ -163,7 +146,6 @@ class DocumentTests(SynchronousTestCase):
             check_wording(warning)
 
     def test_a_list_of_flags(self) -> None:
-        """Each flag has a key there, as flagd demands."""
         assert flag_warnings({"flags": [{"key": "a", **ON}, {"key": "b", **ON, "state": "on"}]}) == [
             "programs cannot use flag b: state must be ENABLED or DISABLED"
         ]
@@ -188,7 +170,6 @@ class DocumentTests(SynchronousTestCase):
             assert flag_warnings(value) == []
 
     def test_warnings_are_bounded(self) -> None:
-        """Name the first mistakes, and say that there are more. Cut long names, and show no control characters."""
         flags: dict[str, Value] = {f"\x1b{number:03}{'x' * 1000}": {**ON, "state": "on"} for number in range(200)}
         found = flag_warnings({"flags": flags})
         assert (len(found), found[-1]) == (WARNINGS_MAX + 1, "the flags have further errors")

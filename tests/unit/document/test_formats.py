@@ -24,12 +24,10 @@ FILES = {
 
 
 def read(text: str, path: str) -> Value:
-    """Parse the content of a file with this name."""
     return parse_json(json_of(text.encode(), path))
 
 
 def refusal(text: str, path: str) -> NoJsonError:
-    """Return the error that the content of a file causes."""
     with pytest.raises(NoJsonError) as caught:
         read(text, path)
     return caught.value
@@ -43,8 +41,6 @@ def check_refusals(path: str, first_line: str, cases: dict[str, str]) -> None:
 
 
 class ConversionTests(SynchronousTestCase):
-    """What all formats share."""
-
     def test_encodings_and_line_endings_do_not_matter(self) -> None:
         for path, text in FILES.items():
             for encoding in ("utf-8", "utf-8-sig", "utf-16", "utf-16-be"):
@@ -72,8 +68,6 @@ class ConversionTests(SynchronousTestCase):
 
 
 class ExtensionTests(SynchronousTestCase):
-    """Files whose name and content suggest different formats."""
-
     def test_another_format_under_an_unknown_name_gets_the_rule(self):
         for path, text in (
             ("/dev/fd/63", "shop:\n  a: 1"),
@@ -93,7 +87,6 @@ class AmbiguityTests(SynchronousTestCase):
     """Literals whose meaning depends on what is stored."""
 
     def read(self, text, stored, path="a.yaml"):
-        """Return the value, and the line of each warning."""
         doubts = []
         value = parse_json(json_of(text.encode(), path, Typing(lambda: stored, doubts.append)))
         return value, [each.line for each in doubts]
@@ -125,8 +118,6 @@ class AmbiguityTests(SynchronousTestCase):
 
 
 class JsoncTests(SynchronousTestCase):
-    """JSON with comments and trailing commas."""
-
     def test_strings_are_kept(self) -> None:
         strings = ["http://a/*b*/", ",]", '\\",}', "\\"]
         assert read(json.dumps(strings) + " // c", "a.json") == strings
@@ -144,8 +135,6 @@ class JsoncTests(SynchronousTestCase):
 
 
 class YamlTests(SynchronousTestCase):
-    """YAML."""
-
     def test_unquoted_scalars_follow_the_core_schema(self) -> None:
         cases = {"True": True, "~": None, "": None, "-3": -3, "0": 0, "0x1F": 31, "0o17": 15, "1.0": 1.0, ".5": 0.5}
         cases |= {"1e-3": 0.001, "0.00001": 1e-5, "0.0": 0.0, '"1.10"': "1.10", '"\\ud83d\\ude00"': "😀"}
@@ -226,8 +215,6 @@ class YamlTests(SynchronousTestCase):
 
 
 class TomlTests(SynchronousTestCase):
-    """TOML."""
-
     def test_keys_strings_and_comments_may_look_like_inexact_values(self) -> None:
         text = """1.10 = "1.10 \\" 1.10" # = 1.10
             a = [{2026-12-24 = '1.10', 007 = [+1_000, 0xff]}, '''1.10'''', \"""= 1.10\\\"""\"\", 1_0.5]

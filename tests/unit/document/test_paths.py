@@ -1,4 +1,4 @@
-"""Test reading, changing, comparing and merging parts of a JSON value."""
+"""Reading, changing, comparing and merging the keys of a JSON value."""
 
 import pytest
 from hypothesis import given
@@ -25,10 +25,7 @@ FLAGS: Value = {"flags": {"checkout": True, "a.b": [10, {"x": None}]}, "percent"
 
 
 class PathTests(SynchronousTestCase):
-    """Paths and pointers."""
-
     def test_dotted_paths(self) -> None:
-        """Read names with dots, spaces and quotes in quotes, and write them back."""
         for text, path in {
             ".": (),
             ".flags.checkout": ("flags", "checkout"),
@@ -41,18 +38,15 @@ class PathTests(SynchronousTestCase):
             assert path_text(path) == text, text
 
     def test_an_invalid_path_is_rejected(self) -> None:
-        """Say how to write a path."""
         for text in ("", "flags", "..", ".a.", ".a..b", ".a b", '."a', ".a=1", ".a[x]", '."\\x"'):
             with pytest.raises(PathError, match="invalid path"):
                 path_of(text)
 
     def test_an_assignment_is_a_path_and_a_rest(self) -> None:
-        """Leave the rest to the caller."""
         assert take_path('.a."b=c"=1.5') == (("a", "b=c"), "=1.5")
         assert take_path("1.5") == ((), "1.5")
 
     def test_json_pointers(self) -> None:
-        """Read the escapes of RFC 6901."""
         for text, path in {"": (), "/": ("",), "/a/0": ("a", "0"), "/a~1b/m~0n/~01": ("a/b", "m~n", "~1")}.items():
             assert path_of_pointer(text) == path
         for text in ("a", "/~", "/~2"):
@@ -60,7 +54,6 @@ class PathTests(SynchronousTestCase):
                 path_of_pointer(text)
 
     def test_a_path_reaches_fields_and_list_elements(self) -> None:
-        """Name the first step that leads nowhere."""
         assert value_at_path(FLAGS, ()) == FLAGS
         assert value_at_path(FLAGS, ("flags", "a.b", "1", "x")) is None
         for path, missing in {
@@ -76,10 +69,7 @@ class PathTests(SynchronousTestCase):
 
 
 class PatchTests(SynchronousTestCase):
-    """JSON merge patches."""
-
     def test_the_examples_of_the_rfc(self) -> None:
-        """Do as RFC 7396, appendix A says."""
         examples: list[tuple[Value, Value, Value]] = [
             ({"a": "b"}, {"a": "c"}, {"a": "c"}),
             ({"a": "b"}, {"b": "c"}, {"a": "b", "b": "c"}),
@@ -101,7 +91,6 @@ class PatchTests(SynchronousTestCase):
             assert patched(value, patch) == result, (value, patch)
 
     def test_one_key_is_set_or_removed(self) -> None:
-        """Leave the value that was patched as it was."""
         before = canonical(FLAGS)
         assert value_at_path(patched(FLAGS, patch_at(("flags", "checkout"), False)), ("flags", "checkout")) is False
         assert patched(FLAGS, patch_at(("flags",), None)) == {"percent": 25}
@@ -109,10 +98,7 @@ class PatchTests(SynchronousTestCase):
 
 
 class ChangedPathsTests(SynchronousTestCase):
-    """What differs between two values."""
-
     def test_objects_are_compared_field_by_field(self) -> None:
-        """Return the smallest parts; a value that is no object differs as a whole."""
         old: Value = {"a": {"b": 1, "c": [1, 2]}, "gone": {}, "same": {"x": 1}}
         new: Value = {"a": {"b": 2, "c": [1, 3]}, "new": {"x": 1}, "same": {"x": 1}}
         assert [*map(path_text, changed_paths(old, new))] == [".a.b", ".a.c", ".gone", ".new"]
@@ -121,17 +107,13 @@ class ChangedPathsTests(SynchronousTestCase):
 
 
 class MergeTests(SynchronousTestCase):
-    """Changes of two sides."""
-
     def test_changes_to_different_keys_are_both_kept(self) -> None:
-        """Merge objects member by member: changed, new and removed ones."""
         base: Value = {"a": 1, "b": 2, "c": {"d": 3, "e": 4}, "f": 5}
         ours: Value = {"a": 10, "b": 2, "c": {"d": 3, "e": 40}, "f": 5, "new": 1}
         theirs: Value = {"a": 1, "c": {"d": 30, "e": 4}, "f": 5, "other": 2}
         assert merged(base, ours, theirs) == {"a": 10, "c": {"d": 30, "e": 40}, "f": 5, "new": 1, "other": 2}
 
     def test_changes_to_the_same_key_conflict(self) -> None:
-        """Name the part; the same change on both sides is none."""
         conflicts: list[tuple[Value, Value, Value, str]] = [
             (1, 2, 3, "."),
             ({"a": {"b": 1}}, {"a": {"b": 2}}, {"a": {"b": 3}}, ".a.b"),
@@ -149,16 +131,12 @@ class MergeTests(SynchronousTestCase):
     @LAW
     @given(values, values)
     def test_merging_is_idempotent_with_the_base_as_identity(self, base: Value, changed: Value) -> None:
-        """Return the changed side whatever the values are."""
         for ours, theirs in ((base, changed), (changed, base), (changed, changed)):
             assert canonical(merged(base, ours, theirs)) == canonical(changed)
 
 
 class DifferenceTests(SynchronousTestCase):
-    """The parts that two values have differently."""
-
     def test_the_deepest_paths_are_reported(self) -> None:
-        """Name members that changed, came or went. Do not take true for 1."""
         old: Value = {"flags": {"a": True, "b": 1, "c": {}}, "hosts": ["x", "y", "z"], "same": [1, {"q": None}]}
         new: Value = {"flags": {"a": 1, "b": 1, "d": None}, "hosts": ["w", "x", "z"], "same": [1, {"q": None}]}
         assert [(path_text(path), sides) for path, sides in differences(old, new)] == [
@@ -171,7 +149,6 @@ class DifferenceTests(SynchronousTestCase):
         assert list(differences(7, 8)) == [((), {"old": 7, "new": 8})]
 
     def test_a_list_insertion_does_not_shift_the_rest(self) -> None:
-        """Name only the new element, wherever it stands."""
         for index in range(4):
             longer: list[Value] = [1, 2, 2]
             longer.insert(index, "new")
@@ -180,5 +157,4 @@ class DifferenceTests(SynchronousTestCase):
     @LAW
     @given(values, values)
     def test_only_equal_values_have_no_differences(self, one: Value, other: Value) -> None:
-        """Yield something if and only if the canonical JSON differs."""
         assert bool(list(differences(one, other))) == (canonical(one) != canonical(other))

@@ -1,4 +1,4 @@
-"""Test what is said of a text that is no JSON."""
+"""Error messages for invalid JSON."""
 
 from time import process_time
 
@@ -50,15 +50,12 @@ AT = {
 
 
 def refusal(text: str) -> NoJsonError:
-    """Return the error for a text."""
     with pytest.raises(NoJsonError) as raised:
         parse_json(text.encode())
     return raised.value
 
 
 class MistakeTests(SynchronousTestCase):
-    """Texts that people take for JSON."""
-
     def test_the_mistake_is_named(self) -> None:
         check_wording("\n".join(f"{text!r}: {refusal(text).what}" for text in INVALID))
 
@@ -84,7 +81,7 @@ class MistakeTests(SynchronousTestCase):
         assert parse_json('\xa0{\u2003"a b":\u200b "x\xa0y"}\u2028'.encode()) == {"a b": "x\xa0y"}
 
     def test_the_mistake_is_found_quickly_in_any_text(self) -> None:
-        """A node says it to whoever sends such a text."""
+        """Any client can make a node compute this message."""
         size = VALUE_SIZE_MAX
         for text in (
             '"' + '\\"' * (size // 2),

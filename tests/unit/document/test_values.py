@@ -24,17 +24,13 @@ from tests.support.strategies import LAW, values
 
 
 def nested(depth: int) -> bytes:
-    """Return arrays in each other, `depth` deep."""
     return b"[" * depth + b"]" * depth
 
 
 class ReadingTests(SynchronousTestCase):
-    """`parse_json`."""
-
     @LAW
     @given(values, st.booleans())
     def test_values_round_trip(self, value: Value, escaped: bool) -> None:
-        """Read canonical JSON, and JSON with white space, escapes and keys in another order."""
         assert canonical(parse_json(canonical(value))) == canonical(value)
         text = json.dumps(value, indent=1, ensure_ascii=escaped)
         assert canonical(parse_json(text.encode())) == canonical(value)
@@ -42,7 +38,6 @@ class ReadingTests(SynchronousTestCase):
     @LAW
     @given(st.binary(max_size=60) | st.text('[]{}":,\\u0dD8cefal1-.+ ', max_size=40).map(str.encode))
     def test_any_bytes_are_a_value_or_refused(self, text: bytes) -> None:
-        """Raise nothing but RemoteProtocolError; what is read has one canonical text, which reads as the same."""
         try:
             value = parse_json(text)
         except RemoteProtocolError:
@@ -50,7 +45,6 @@ class ReadingTests(SynchronousTestCase):
         assert canonical(parse_json(canonical(value))) == canonical(value)
 
     def test_ambiguous_json_is_rejected(self) -> None:
-        """Say why the text is refused."""
         for text in [
             *(b"", b"1\n2", b"\xff", b'"\xed\xa0\x80"', b'"\\ud800"', b'{"\\udc00": 1}', b'"\t"'),
             *(b'{"a": 1, "b": 2, "a": 1}', b'{"a": 1, "\\u0061": 1}', b"NaN", b"[-Infinity]", b"1e999", b"-1e999"),
@@ -63,7 +57,6 @@ class ReadingTests(SynchronousTestCase):
             parse_json(fine.encode())
 
     def test_depth_has_a_bound(self) -> None:
-        """Read up to the bound; brackets in texts, and arrays side by side, do not count."""
         assert json.dumps(parse_json(nested(VALUE_DEPTH_MAX))).count("[") == VALUE_DEPTH_MAX
         for depth in (VALUE_DEPTH_MAX + 1, 900, 5000, 100_000):
             with pytest.raises(RemoteProtocolError, match="64 levels"):
@@ -74,21 +67,17 @@ class ReadingTests(SynchronousTestCase):
         parse_json(b"[" + b",".join([b"[{}]"] * 1000) + b"]")
 
     def test_integers_and_other_numbers_stay_apart(self) -> None:
-        """Keep 1, 1.0 and true apart."""
         assert [type(parse_json(text)) for text in (b"1", b"1.0", b"1e0", b"true")] == [int, float, float, bool]
 
     @LAW
     @given(values)
     def test_object_text_combines_canonical_fields(self, value: Value) -> None:
-        """Write canonical JSON, whatever the names are."""
         members = {"b": value, "a": [value], 'é"': None}
         assert object_text({name: canonical(each) for name, each in members.items()}) == canonical(members)
 
     @LAW
     @given(values)
     def test_depth_is_that_of_arrays_and_objects(self, value: Value) -> None:
-        """Find the same depth in the text as in the value."""
-
         def depth(each: Value) -> int:
             inner = each.values() if isinstance(each, dict) else each if isinstance(each, list) else None
             return 0 if inner is None else 1 + max(map(depth, inner), default=0)
@@ -99,17 +88,13 @@ class ReadingTests(SynchronousTestCase):
         assert not is_deeper(b'"["', 0)
 
     def test_unbalanced_brackets_are_too_deep_or_invalid(self) -> None:
-        """Refuse them wherever they are, without another error."""
         for text in (b"[" * 9, b"]" * 9, b"[]" * 9 + b"[", b"]" * 99 + b"[" * 99, b"[" * 100_000, b"[[]" * 1000):
             with pytest.raises(RemoteProtocolError, match=r"not JSON|more than 5 levels"):
                 parse_json(text, 5)
 
 
 class SizeTests(SynchronousTestCase):
-    """`parse_value`."""
-
     def test_the_canonical_text_has_a_bound(self) -> None:
-        """Refuse a value if that is too long, and not for the way in which a client spells it."""
         assert parse_value(b'"abc"', 5) == "abc"
         assert parse_value(b'"%b"' % (b"\\u00e9" * 100), 202) == "é" * 100
         assert parse_value(b"[\n%b1\r\n]" % (b"\t " * 1000), 3) == [1]

@@ -1,4 +1,4 @@
-"""Test the value folder: a ConfigMap's layout, replaced in one step, with the care of the value file."""
+"""The value directory: a ConfigMap's layout, replaced atomically."""
 
 import contextlib
 import os
@@ -26,15 +26,11 @@ from tests.support.value_files import Folder, Followed, state
 
 
 def contents(folder: Path) -> dict[str, str]:
-    """Return what a program reads by the names that do not begin with two dots."""
     return {each.name: each.read_text() for each in folder.iterdir() if not each.name.startswith("..")}
 
 
 class ContentTests(Folder):
-    """`files_of`."""
-
     def test_strings_are_unquoted_and_other_values_are_json(self) -> None:
-        """As in a ConfigMap, nothing is added at the end of a text."""
         value: Value = {"mode": "off", "percent": 25, "on": True, "limits": {"b": [1], "a": "\u00e4"}, "none": None}
         assert files_of(state(1, value)) == {
             "mode": b"off",
@@ -45,13 +41,12 @@ class ContentTests(Folder):
         }
 
     def test_names_are_those_that_a_configmap_may_have(self) -> None:
-        """Others have no file, so that no member can leave the folder or replace a link of the layout."""
+        """Other keys get no file, so that none can escape the directory or replace one of its links."""
         bad = ["", ".", "..", "..data", "..x", "a/b", "../a", "a b", "a\0", "a\n", "\u00e4", "x" * 254]
         good = ["a", ".a", "a.b", "app.conf", "A-b_c.9", "x" * 253]
         assert list(files_of(state(1, dict.fromkeys([*bad, *good])))) == good
 
     def test_a_written_value_must_be_an_object(self) -> None:
-        """The first value of a cluster makes an empty folder."""
         assert files_of(state(0, 42)) == {}
         with pytest.raises(UnfitStateError) as raised:
             files_of(state(1, 42))
@@ -62,7 +57,6 @@ class ReplaceTests(Folder):
     """`replace_files`."""
 
     def test_the_layout_is_that_of_a_configmap(self) -> None:
-        """Links to `..data`, a link to a dated folder; readable for all, whatever the umask is."""
         self.addCleanup(os.umask, os.umask(0o077))
         replace_files(self.path, {"mode": b"on"})
         dated = (self.path / "..data").readlink()
@@ -72,7 +66,6 @@ class ReplaceTests(Folder):
         assert modes == ["755", "755", "644"]
 
     def test_keys_are_added_and_removed(self) -> None:
-        """One folder is left, and no link to nothing."""
         replace_files(self.path, {"a": b"1", "b": b"2"})
         replace_files(self.path, {"b": b"3", "c": b"4"})
         assert contents(self.path) == {"b": "3", "c": "4"}
@@ -81,7 +74,7 @@ class ReplaceTests(Folder):
         assert contents(self.path) == {}
 
     def test_the_link_of_a_new_key_never_dangles(self) -> None:
-        """Or a program that hears of the name, and opens it, finds nothing."""
+        """Otherwise a program that is notified of the name could fail to open it."""
         found: list[bytes] = []
         link = Path.symlink_to
 
@@ -96,21 +89,19 @@ class ReplaceTests(Folder):
         assert found == [b"1", b"3"]
 
     def test_a_link_missing_after_a_crash_is_created(self) -> None:
-        """Though the files are the same, and nothing moves."""
         replace_files(self.path, {"a": b"1"})
         (self.path / "a").unlink()
         replace_files(self.path, {"a": b"1"})
         assert contents(self.path) == {"a": "1"}
 
     def test_restricted_permissions_are_preserved(self) -> None:
-        """Other members stay open."""
         replace_files(self.path, {"a": b"1", "b": b"1"})
         (self.path / "a").chmod(0o600)
         replace_files(self.path, {"a": b"2", "b": b"2"})
         assert [oct((self.path / name).stat().st_mode)[-3:] for name in "ab"] == ["600", "644"]
 
     def test_identical_files_cause_no_update(self) -> None:
-        """Or each start of the node would reload all programs."""
+        """Otherwise every start of the node would reload all programs."""
         replace_files(self.path, {"a": b"1"})
         before = (self.path / "..data").readlink()
         replace_files(self.path, {"a": b"1"})
@@ -124,7 +115,6 @@ class ReplaceTests(Folder):
         assert ((self.path / "b").stat().st_ino, contents(self.path)) == (before, {"a": "2", "b": "1"})
 
     def test_unrelated_files_are_kept(self) -> None:
-        """One whose name a member has is an error, and then nothing changes."""
         replace_files(self.path, {"a": b"1"})
         (self.path / "mine").write_text("precious")
         with pytest.raises(OSError, match="mine") as raised:
@@ -135,7 +125,6 @@ class ReplaceTests(Folder):
         assert contents(self.path) == {"b": "2", "mine": "precious"}
 
     def test_whichever_step_fails_the_old_files_stay(self) -> None:
-        """The next try succeeds, and removes what is left of this one."""
         replace_files(self.path, {"a": b"1"})
         for name in ("os.fsync", "os.fchmod", "pathlib.Path.mkdir", "pathlib.Path.replace"):
             with mock.patch(name, side_effect=OSError(28, "No space left")), pytest.raises(OSError, match="28"):
@@ -145,7 +134,6 @@ class ReplaceTests(Folder):
         assert (contents(self.path), len(list(self.path.iterdir()))) == ({"a": "2"}, 3)
 
     def test_a_reader_finds_all_old_files_or_all_new_ones(self) -> None:
-        """A reader that opens `..data` once sees files of one state."""
         replace_files(self.path, {"a": b"0", "b": b"0"})
         over = threading.Event()
 
@@ -168,15 +156,12 @@ class ReplaceTests(Folder):
 
 
 class FollowTests(Followed):
-    """The folder follows the store, as the value file does."""
-
     def setUp(self) -> None:
         super().setUp()
         self.service = ValueDir(reactor=self.clock, store=self.store, path=self.path)
 
     @inlineCallbacks
     def test_it_is_written_at_start_and_at_each_change(self) -> Steps:
-        """The status names members that have no file."""
         self.service.startService()
         yield self.quiet()
         assert (contents(self.path), self.healthy()) == ({}, True)
@@ -186,7 +171,6 @@ class FollowTests(Followed):
 
     @inlineCallbacks
     def test_a_non_object_value_changes_no_file(self) -> Steps:
-        """It is trouble until the next object."""
         self.service.startService()
         self.store.merge(state(1, {"a": 1}), Source.EVENT)
         yield self.quiet()
@@ -203,7 +187,6 @@ class FollowTests(Followed):
 
     @inlineCallbacks
     def test_the_problem_clears_when_an_unfit_value_is_reverted(self) -> Steps:
-        """Also if the files show the old value already."""
         self.service.startService()
         yield self.quiet()
         values: list[Value] = [{"a": 1}, 7, {"a": 1}]
@@ -214,7 +197,7 @@ class FollowTests(Followed):
 
     @inlineCallbacks
     def test_files_that_a_failure_left_are_replaced_by_the_value_before(self) -> Steps:
-        """The disk may fail after the files have changed, and no next try comes for a value that is no object."""
+        """The disk may fail after the files have changed, and a value that is not an object is never retried."""
         self.service.startService()
         yield self.quiet()
         self.store.merge(state(1, {"a": 1}), Source.EVENT)
@@ -232,7 +215,6 @@ class FollowTests(Followed):
 
     @inlineCallbacks
     def test_modified_or_removed_files_are_restored(self) -> Steps:
-        """The link to all files, that of a member, a file, and the whole folder."""
         self.store.merge(state(1, {"a": 1, "b": 2}), Source.EVENT)
         self.service.startService()
         yield self.quiet()
@@ -253,7 +235,7 @@ class FollowTests(Followed):
 
     @inlineCallbacks
     def test_removing_a_colliding_key_recovers_immediately(self) -> Steps:
-        """It may throw a kill switch, too."""
+        """The same write may also change a kill switch."""
         self.path.mkdir()
         (self.path / "mine").write_text("precious")
         self.service.startService()
@@ -268,7 +250,7 @@ class FollowTests(Followed):
 
     @inlineCallbacks
     def test_the_first_value_of_a_cluster_replaces_no_older_files(self) -> Steps:
-        """A node that has lost its disk starts with the value that nobody has written."""
+        """A node that has lost its disk starts with the initial value."""
         replace_files(self.path, {"a": b"1"})
         self.service.startService()
         yield self.quiet()
@@ -276,7 +258,6 @@ class FollowTests(Followed):
 
     @inlineCallbacks
     def test_a_failed_write_is_retried(self) -> Steps:
-        """The trouble is in the status until then."""
         self.store = Store(State(Generation(1), {"a": 1}))
         self.service = ValueDir(reactor=self.clock, store=self.store, path=self.path)
         self.addCleanup(self.service.stopService)
@@ -290,10 +271,7 @@ class FollowTests(Followed):
 
 
 class OptionTests(Folder):
-    """--value-dir."""
-
     def test_the_value_file_must_not_collide_with_the_directory(self) -> None:
-        """By any name. Beside the members it may be."""
         replace_files(self.path, {"mode": b"on"})
         (self.folder / "link").symlink_to("value")
         folder, missing = f"--value-dir={self.path}", f"{self.folder}/missing"
@@ -315,7 +293,6 @@ class OptionTests(Folder):
             parse(f"--schema={file}", f"--flags-file={file}")
 
     def test_the_directory_must_exist_or_be_creatable(self) -> None:
-        """A file, a missing parent and the data folder are usage errors."""
         assert parse(f"--value-dir={self.path}").value_dir == check_directory(str(self.path)) == self.path
         assert parse(f"--value-dir={self.folder}").value_dir == self.folder
         self.path.write_text("a file")

@@ -47,10 +47,7 @@ from tests.support.value_files import Folder, Followed, state
 
 
 class ReplaceTests(Folder):
-    """`replace_text`."""
-
     def test_the_file_is_json_on_a_line(self) -> None:
-        """Write canonical JSON, readable for all whatever the umask is, and no other file."""
         before = os.umask(0o077)
         self.addCleanup(os.umask, before)
         table: list[tuple[Value, str]] = [
@@ -64,7 +61,7 @@ class ReplaceTests(Folder):
             assert (self.names(), oct(self.path.stat().st_mode)[-3:]) == (["value"], "644")
 
     def test_the_file_is_synced_before_the_rename(self) -> None:
-        """Sync the whole file before the rename, or a power cut could leave an empty one."""
+        """Otherwise a power failure could leave an empty file."""
         replace_text(self.path, canonical(1))
         synced: list[bytes] = []
 
@@ -77,7 +74,6 @@ class ReplaceTests(Folder):
         assert (synced, self.path.read_text()) == ([b"22\n"], "22\n")
 
     def test_what_fails_leaves_the_old_file_and_nothing_else(self) -> None:
-        """Keep the old file, whichever step fails."""
         replace_text(self.path, canonical(1))
         for name in ("os.fsync", "os.fchmod", "pathlib.Path.replace"):
             with (
@@ -102,7 +98,7 @@ class ReplaceTests(Folder):
         assert self.path.read_text() == "2\n"
 
     def test_the_owner_matters_only_if_the_file_is_not_world_readable(self) -> None:
-        """Refuse to replace a closed file: its readers would lose it."""
+        """Replacing a private file would lock out its readers."""
         self.folder.chmod(0o777)
         of_root = {mode: os.stat_result((mode, 1, 1, 1, 0, 0, 0, 0, 0, 0)) for mode in (0o100604, 0o100640)}
         with as_nobody():
@@ -112,7 +108,6 @@ class ReplaceTests(Folder):
         assert oct(self.path.stat().st_mode)[-3:] == "604"
 
     def test_a_symlink_is_kept_and_its_target_replaced(self) -> None:
-        """Also if there is no file yet; readers may open either."""
         (self.folder / "there").mkdir()
         (self.folder / "link").symlink_to("there/value")
         self.path.symlink_to("link")
@@ -122,8 +117,8 @@ class ReplaceTests(Folder):
         assert (self.names(), self.path.is_symlink()) == (["link", "there", "value"], True)
         assert check_path(str(self.path)) == self.path
 
-    def test_a_file_that_is_mounted_is_named(self) -> None:
-        """Only the system knows that, and it says no more than that the file is busy."""
+    def test_a_bind_mounted_file_gets_a_hint(self) -> None:
+        """The kernel only reports that the file is busy."""
         with (
             mock.patch("pathlib.Path.replace", side_effect=OSError(errno.EBUSY, "Device or resource busy")),
             pytest.raises(InTheWayError) as raised,
@@ -133,7 +128,6 @@ class ReplaceTests(Folder):
         assert self.names() == []
 
     def test_a_leftover_temporary_file_is_replaced(self) -> None:
-        """Replace the file of a crashed writing, also if it is a link."""
         other = self.folder / "other"
         other.write_text("precious")
         (self.folder / ".value.new").symlink_to(other)
@@ -142,10 +136,7 @@ class ReplaceTests(Folder):
 
 
 class PathTests(Folder):
-    """`check_path`."""
-
     def test_an_invalid_path_is_a_usage_error(self) -> None:
-        """Name option, path and remedy in one line, and touch nothing."""
         os.mkfifo(self.folder / "fifo")
         (self.folder / "nowhere").symlink_to("no/value")
         (self.folder / "round").symlink_to("round")
@@ -166,7 +157,7 @@ class PathTests(Folder):
                 assert (words in line, repr(str(path)) in line, "\n" in line) == (True, True, False), line
 
     def test_a_path_in_the_data_directory_is_rejected(self) -> None:
-        """Refuse the data folder: it is closed to others, and the file could replace the journal."""
+        """The directory is private, and the file could replace the journal."""
         data = self.folder / "data"
         data.mkdir()
         self.path.symlink_to("data/journal.sqlite")
@@ -208,7 +199,6 @@ class PathTests(Folder):
         assert parse().value_file is None
 
     def test_an_inaccessible_directory_is_reported(self) -> None:
-        """Report the reason of the system."""
         closed = self.folder / "closed"
         (closed / "in").mkdir(parents=True)
         closed.chmod(0)
@@ -222,7 +212,6 @@ class FollowTests(Followed):
     """The file follows the store."""
 
     def test_it_is_a_service(self) -> None:
-        """Provide the service interface of Twisted, and stop also without a start."""
         assert verifyObject(IService, self.service)
         self.successResultOf(self.service.stopService())
 
@@ -238,8 +227,7 @@ class FollowTests(Followed):
         assert (self.path.read_text(), self.service.status()["tag"]) == ("7\n", state(3, 7).tag)
 
     @inlineCallbacks
-    def test_the_first_value_of_a_cluster_replaces_no_file(self) -> Steps:
-        """Keep an existing file until the first write: somebody may have put flags there."""
+    def test_the_initial_value_replaces_no_file(self) -> Steps:
         self.path.write_text("precious")
         self.service.startService()
         yield self.quiet()
@@ -250,7 +238,6 @@ class FollowTests(Followed):
 
     @inlineCallbacks
     def test_the_newest_wins(self) -> Steps:
-        """Write the newest state after the writing under way, and none of those in between."""
         go_on = self.hang()
         written: list[str] = []
         with mock.patch("pathlib.Path.replace", lambda new, _: written.append(new.read_text())):
@@ -264,7 +251,6 @@ class FollowTests(Followed):
 
     @inlineCallbacks
     def test_the_last_state_is_written_at_shutdown(self) -> Steps:
-        """Write the last change before the stop ends, and leave no thread."""
         threads = threading.active_count()
         go_on = self.hang()
         self.service.startService()
@@ -280,8 +266,6 @@ class FollowTests(Followed):
 
 
 class Logged(Followed):
-    """The same, and what the value file logs."""
-
     def setUp(self) -> None:
         super().setUp()
         self.lines: list[str] = []
@@ -289,21 +273,16 @@ class Logged(Followed):
         self.addCleanup(globalLogPublisher.removeObserver, self.look)
 
     def look(self, event: LogEvent) -> None:
-        """Keep the lines that the value file logs."""
         if event["log_namespace"] == "onevalue.node.value_file.ValueFile" and "log_failure" not in event:
             self.lines.append(formatEvent(event))
 
 
 class WrittenTests(Logged):
-    """`written`: what a program waits for that will read the file."""
-
     def read(self) -> "Deferred[str]":
-        """Wait as a program does, then read."""
         return self.service.written().addCallback(lambda _: self.path.read_text())
 
     @inlineCallbacks
     def test_a_program_finds_the_state_or_a_later_one(self) -> Steps:
-        """However slow the disk is, and whatever is written meanwhile."""
         go_on = self.hang()
         self.service.startService()
         first = self.read()
@@ -318,7 +297,6 @@ class WrittenTests(Logged):
 
     @inlineCallbacks
     def test_continuous_changes_do_not_starve_waiters(self) -> Steps:
-        """The file is always behind, but shows later states than those that were waited for."""
         write = self.service.write
 
         def write_and_change(newest: State) -> None:
@@ -336,7 +314,6 @@ class WrittenTests(Logged):
 
     @inlineCallbacks
     def test_waiting_for_a_hung_disk_is_bounded(self) -> Steps:
-        """One line of the log says so, and the next changes are not kept back while it hangs."""
         go_on = self.hang()
         self.service.startService()
         waiting = [self.service.written() for _ in range(3)]
@@ -356,7 +333,6 @@ class WrittenTests(Logged):
 
     @inlineCallbacks
     def test_a_failing_disk_does_not_delay_waiters(self) -> Steps:
-        """The next try comes after a pause, and may fail too."""
         with mock.patch("os.fsync", side_effect=OSError(28, "No space left on device")):
             self.service.startService()
             waiting = self.service.written()
@@ -366,11 +342,8 @@ class WrittenTests(Logged):
 
 
 class FailureTests(Logged):
-    """The disk fails or hangs."""
-
     @inlineCallbacks
     def test_it_is_tried_again_until_it_succeeds(self) -> Steps:
-        """Try again after growing pauses, and log each reason once."""
         self.folder.rename(away := self.folder.with_name(f"{self.folder.name}-away"))
         self.service.startService()
         yield self.quiet()
@@ -387,7 +360,7 @@ class FailureTests(Logged):
 
     @inlineCallbacks
     def test_a_new_value_is_tried_at_once(self) -> Steps:
-        """It may be a kill switch, and what was in its way may be gone. The pauses then begin anew."""
+        """The new value may be a kill switch, and the obstacle may be gone."""
         self.path.mkdir()
         self.service.startService()
         yield self.quiet()
@@ -402,7 +375,6 @@ class FailureTests(Logged):
 
     @inlineCallbacks
     def test_another_reason_is_logged_too(self) -> Steps:
-        """Log a new reason, and show it in the status."""
         self.path.mkdir()
         self.service.startService()
         yield self.quiet()
@@ -415,7 +387,6 @@ class FailureTests(Logged):
 
     @inlineCallbacks
     def test_a_last_try_is_made_at_the_stop(self) -> Steps:
-        """Try once more, and stop even if that fails."""
         self.path.mkdir()
         self.service.startService()
         yield self.quiet()
@@ -429,7 +400,6 @@ class FailureTests(Logged):
 
     @inlineCallbacks
     def test_a_hung_disk_is_unhealthy_until_it_responds(self) -> Steps:
-        """Stop without waiting for the disk; the file is whole if the disk answers later."""
         go_on = self.hang()
         self.service.startService()
         self.clock.advance(SLOW_S)
@@ -446,7 +416,6 @@ class FailureTests(Logged):
 
     @inlineCallbacks
     def test_an_unexpected_error_is_logged_and_retried(self) -> Steps:
-        """Log a traceback."""
         with mock.patch("os.fchmod", side_effect=ZeroDivisionError("x")):
             self.service.startService()
             yield self.quiet()
@@ -457,20 +426,16 @@ class FailureTests(Logged):
 
 
 class ExternalChangeTests(Logged):
-    """Somebody else removes or changes the file."""
-
     def setUp(self) -> None:
         super().setUp()
         self.store.merge(state(1, 1), Source.EVENT)
 
     def written(self) -> "Deferred[Any]":
-        """Start the service, and fire when the file is written."""
         self.service.startService()
         return self.quiet()
 
     @inlineCallbacks
     def test_the_next_check_restores_the_file(self) -> Steps:
-        """It is healthy again when a look has found it as it was written."""
         yield self.written()
         changes: list[Callable[[], object]] = [self.path.unlink, lambda: self.path.write_text("2\n")]
         for change in changes:
@@ -493,7 +458,6 @@ class ExternalChangeTests(Logged):
 
     @inlineCallbacks
     def test_checking_an_unchanged_file_does_not_read_it(self) -> Steps:
-        """After the first one, which compares the content."""
         yield self.written()
         yield self.after(CHECK_INTERVAL_S)
         with (
@@ -506,7 +470,6 @@ class ExternalChangeTests(Logged):
 
     @inlineCallbacks
     def test_repeated_modifications_cause_a_backoff(self) -> Steps:
-        """One line of the log says so, and the file is in trouble until they stop."""
         yield self.written()
         pause_s = CHECK_INTERVAL_S
         for number in range(6):
@@ -520,7 +483,6 @@ class ExternalChangeTests(Logged):
 
     @inlineCallbacks
     def test_a_restored_file_keeps_its_permissions(self) -> Steps:
-        """Mode and owner are for people to change, and no reason to write the file."""
         yield self.written()
         yield self.after(CHECK_INTERVAL_S)
         before = self.path.stat().st_ino
@@ -530,10 +492,7 @@ class ExternalChangeTests(Logged):
 
 
 class ReaderTests(SynchronousTestCase):
-    """Other programs read the file."""
-
     def test_a_reader_never_sees_half_a_file(self) -> None:
-        """Write long and short values in turn; every reading finds one of them, whole."""
         folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
         self.addCleanup(shutil.rmtree, folder)
         values: list[Value] = [1, "x" * 100_000]

@@ -1,4 +1,4 @@
-"""Test that `onevalue rollout` says what is true when disks are slow, answers get lost, and nodes are behind."""
+"""`onevalue rollout` reports accurately despite slow disks, lost responses and lagging nodes."""
 
 import io
 import json
@@ -51,7 +51,6 @@ class WritesTests(CommandTestCase):
         self.disturb: dict[str, Callable[[], Outcome | None]] = {}
 
     def exchange(self, url: str, request: Request, timeout_s: float, ca_file: str | None) -> Outcome:
-        """Send a request to the node. Time passes there while the client waits for a change."""
         self.asked.append((url, request, timeout_s))
         self.ca_files.append(ca_file)
         if (refused := self.refuse(url, request)) is not None:
@@ -82,26 +81,23 @@ class WritesTests(CommandTestCase):
         return Response(responses[0].status, None, responses[0].body) if responses else Lost("no answer in time")
 
     def end_commits(self) -> None:
-        """Let the disk end all commits."""
         while self.journal.commits:
             self.journal.commits.pop(0).callback(None)
 
     def roll_out(self, every: str = "0.01s") -> tuple[int, str]:
-        """Run the command. Return its exit status and what it says."""
         status, _, err = self.run_("rollout", '.release="v2"', "--stages", "100%", "--every", every, "--check", "true")
         return status, err
 
     def interrupt(self) -> None:
-        """Press Ctrl-C while the disk goes on with a commit for a while."""
+        """Press Ctrl-C during a slow commit."""
         self.held = 3
         signal.raise_signal(signal.SIGINT)
 
     def overtake(self) -> None:
-        """Let somebody else write on another host."""
+        """Deliver a write from another host."""
         self.node.store.merge(State(Generation(9), {"release": "v0"}, "n2", 12.5, "ann@n2"), Source.EVENT)
 
     def write(self, document: dict[str, Value], author: str = "bob") -> None:
-        """Patch the value, as another team does."""
         body, headers = json.dumps(document).encode(), {"Content-Type": "application/json"}
         self.node.start_request("PATCH", f"/v1/value?author={author}", body, headers)
         self.end_commits()
@@ -267,12 +263,11 @@ class WritesTests(CommandTestCase):
         assert "has ended the rollout: ann@n2" in err
 
     def begin_epoch(self) -> None:
-        """Begin a new era, as voters do when one of them has a new disk. This one is open, and needs no voters."""
+        """Begin a new epoch, as voters do after a disk is replaced. This one is open, and needs no voters."""
         self.end_commits()
         assert self.node.store.merge(self.node.store.current.in_next_open_era(), Source.EVENT)
 
     def test_a_new_epoch_does_not_end_a_rollout(self) -> None:
-        """Nobody has written, whether it begins before a stage is written, while the command waits, or at the end."""
         for when in (STAGE, WAIT, PROMOTE):
             self.node = WebNode(self.journal, State(Generation(5), dict(OLD), "n2", 12.5))
 

@@ -26,8 +26,6 @@ HELLO = encode_request("handshake", 0, rpc.Handshake())
 
 
 class Collecting(Protocol):
-    """A client that keeps what it receives."""
-
     def __init__(self) -> None:
         self.data = b""
 
@@ -36,17 +34,13 @@ class Collecting(Protocol):
 
     @property
     def objects(self) -> list[Any]:
-        """Return the msgpack objects that have come."""
         unpacker = msgpack.Unpacker()
         unpacker.feed(self.data)
         return list(unpacker)
 
 
 class RpcNodeTests(WholeNodeTestCase):
-    """A node and its clients."""
-
     def serve(self, *arguments: str) -> tuple[Any, RpcService, int]:
-        """Return a node with an RPC, the service of the RPC, and its port."""
         port = reserve_port()
         node = self.start("n", f"--rpc={HOST}:{port}", *arguments, host="127.0.0.1")
         return node, self.part(node, RpcService), port
@@ -81,7 +75,6 @@ class RpcNodeTests(WholeNodeTestCase):
 
     @inlineCallbacks
     def test_a_port_that_is_taken_keeps_the_node_from_starting(self) -> Steps:
-        """Name the port in one line; the node can be stopped all the same."""
         with socket.create_server((HOST, 0)) as taken:
             port = taken.getsockname()[1]
             node: Any = build_node(configured("--name=n", "--no-journal", f"--rpc={HOST}:{port}", host="127.0.0.1"))
@@ -91,7 +84,6 @@ class RpcNodeTests(WholeNodeTestCase):
 
     @inlineCallbacks
     def test_an_exposed_port_is_logged(self) -> Steps:
-        """Warn at the start, as for the other ports."""
         said: list[str] = []
         hear: Any = lambda event: said.append(formatEvent(event))  # noqa: E731  # an ILogObserver, if not by type
         globalLogPublisher.addObserver(hear)
@@ -101,8 +93,7 @@ class RpcNodeTests(WholeNodeTestCase):
         yield node.stopService()
 
     @inlineCallbacks
-    def test_a_client_that_does_not_read_is_cut_off(self) -> Steps:
-        """Stop reading from the client, so that little waits for it."""
+    def test_a_client_that_does_not_read_is_disconnected(self) -> Steps:
         self.patch(flow, "BEHIND_TIME_MAX_S", 0.5)
         node, service, port = self.serve()
         with socket.socket() as slow:

@@ -27,8 +27,6 @@ FASTER = {"limits": {"rps": 25}}
 
 
 class ApplyTestCase(CommandTestCase):
-    """A cluster to which BASE has been applied."""
-
     def setUp(self):
         super().setUp()
         self.environ["SUDO_USER"] = "ann"
@@ -71,8 +69,6 @@ class ApplyTestCase(CommandTestCase):
 
 
 class ApplyTests(ApplyTestCase):
-    """With a base."""
-
     def test_the_first_apply_replaces_the_initial_value(self):
         assert self.value == BASE
 
@@ -147,8 +143,6 @@ class ApplyTests(ApplyTestCase):
 
 
 class SchemaTests(ApplyTestCase):
-    """A dry run at a node with a schema."""
-
     def setUp(self):
         super().setUp()
         limits = {"properties": {"rps": {"maximum": 20}}}
@@ -210,10 +204,7 @@ class RebuiltClusterTests(ApplyTestCase):
 
 
 class WarningTests(ApplyTestCase):
-    """Plans that are valid, but probably not meant."""
-
     def check_warning(self, words, file, *options):
-        """Check that a warning fails the plan with --warnings-as-errors, and only then."""
         command = ("apply", file, "--base", self.file(BASE, "base.json"), *options)
         for more in (["--warnings-as-errors"], ["--warnings-as-errors", "--dry-run"]):
             status, _, err = self.run_(*command, *more)
@@ -274,8 +265,6 @@ class WarningTests(ApplyTestCase):
 
 
 class OverrideTests(ApplyTestCase):
-    """Keys with a TTL."""
-
     def after_two_hours(self):
         self.node.clock.pump([0, 7200, 0])
         return self.value
@@ -297,8 +286,6 @@ class OverrideTests(ApplyTestCase):
 
 
 class WithoutBaseTests(ApplyTestCase):
-    """Without a base."""
-
     def test_a_script_gets_a_conflict(self):
         status, out, err = self.run_("apply", self.file(patched(BASE, FASTER)))
         assert (status, self.value) == (3, BASE)
@@ -318,8 +305,6 @@ class WithoutBaseTests(ApplyTestCase):
 
 
 class ConcurrencyTests(ApplyTestCase):
-    """Other writers and rollouts."""
-
     def test_writes_of_other_keys_are_kept(self):
         self.before_each_write({"checkout": False}, {"release": "v9"})
         assert self.apply(FASTER)[0] == 0
@@ -429,8 +414,6 @@ class HostCountTests(ApplyTestCase):
 
 
 class DiffTests(ApplyTestCase):
-    """The diff subcommand."""
-
     def test_equal(self):
         assert self.run_("diff", self.file(BASE)) == (0, "", "")
 

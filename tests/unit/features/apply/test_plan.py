@@ -18,13 +18,10 @@ documents = st.dictionaries(_names, _values)
 
 
 def actions(live, file, base=ABSENT, **policy):
-    """Return the planned action for each path."""
     return {path_text(step.path): step.action.value for step in plan(live, file, base, Policy(**policy))}
 
 
 class PlanTests(SynchronousTestCase):
-    """Examples."""
-
     def test_each_combination_of_changes(self):
         base = {"same": 1, "file": 1, "hand": 1, "both": 1, "alike": 1, "deleted": 1}
         file = {"same": 1, "file": 2, "hand": 1, "both": 2, "alike": 2, "deleted": 1, "new": 1}
@@ -88,8 +85,6 @@ class PlanTests(SynchronousTestCase):
 
 
 class LawTests(SynchronousTestCase):
-    """Properties of all plans."""
-
     @LAW
     @given(documents, documents)
     def test_without_changes_by_hand_the_cluster_becomes_the_file(self, base, file):

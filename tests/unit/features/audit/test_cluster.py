@@ -40,13 +40,10 @@ class SqliteDisk(Disk):
             original.storage._connection.backup(self.storage._connection)
 
     def open(self, clock: NodeClock) -> Journal:
-        """See Disk."""
         return Journal(self.storage, clock, path=Path("/disk"), contents=sqlite_file._read(self.storage._connection))
 
 
 class ClusterTestCase(SynchronousTestCase):
-    """Three hosts."""
-
     settings = Settings()
 
     def setUp(self) -> None:
@@ -59,22 +56,18 @@ class ClusterTestCase(SynchronousTestCase):
         self.wait(self.node(A).parts.writer.write({}))
 
     def run_for(self, seconds: float) -> None:
-        """Let time pass."""
         self.cluster.clock.run_until(self.cluster.clock.now + seconds)
 
     def wait(self, deferred: Deferred[Any], seconds: float = 1) -> Any:
-        """Return a result that must come within this time."""
         self.run_for(seconds)
         return self.successResultOf(deferred)
 
     def node(self, name: str) -> SimNode:
-        """Return a host's running node."""
         node = self.hosts[name].node
         assert node is not None
         return node
 
     def restart(self, name: str, disk: Disk | None = None) -> None:
-        """Kill a node and start it again, optionally with another disk."""
         host = self.hosts[name]
         self.cluster.crash(host)
         host.disk = disk or host.disk
@@ -82,31 +75,24 @@ class ClusterTestCase(SynchronousTestCase):
         self.run_for(8)
 
     def write(self, name: str, patch: Value) -> None:
-        """Write a merge patch on a host."""
         self.wait(Deferred.fromCoroutine(self.node(name).parts.writer.change(lambda old: patched(old, patch))))
 
     def audit(self, name: str = A, seconds: float = 0.1, **query: Any) -> Audit:
-        """Return a page of the audit trail."""
         trail: Trail = cast("Any", calls_of(self.node(name).parts.features)[PATH]).__self__
         return cast("Audit", self.wait(Deferred.fromCoroutine(trail.audit(Query(**query))), seconds))
 
     def entries(self, name: str = A, **query: Any) -> list[Entry]:
-        """Return the entries of all pages."""
         pages = [self.audit(name, **query)]
         while pages[-1].more:
             pages.append(self.audit(name, before=pages[-1].entries[-1].order, **query))
         return [entry for page in pages for entry in page.entries]
 
     def gaps(self, name: str = A, **query: Any) -> list[tuple[str, str]]:
-        """Return the host and reason of each gap."""
         return [(gap.host, gap.to_json()["reason"]) for gap in self.audit(name, **query).gaps]  # type: ignore[misc]  # a string
 
 
 class MergeTests(ClusterTestCase):
-    """The entries of several hosts."""
-
     def test_every_host_lists_every_write_once(self) -> None:
-        """Also across restarts, and when the hosts' pages end at different entries."""
         self.patch(log, "PAGE_SIZE_MAX", 300)
         for number in range(12):
             self.write((A, A, A, B, A, C)[number % 6], {"n": number})
@@ -118,7 +104,6 @@ class MergeTests(ClusterTestCase):
             assert self.gaps(name) == []
 
     def test_a_copied_directory_adds_no_duplicates(self) -> None:
-        """It even stands in for a lost original."""
         self.write(B, {"b": 1})
         self.restart(C, SqliteDisk(self, cast("SqliteDisk", self.hosts[B].disk)))
         self.write(C, {"c": 1})
@@ -149,18 +134,14 @@ class MergeTests(ClusterTestCase):
 
 
 class GapTests(ClusterTestCase):
-    """What an audit cannot cover."""
-
     def setUp(self) -> None:
         super().setUp()
         self.write(B, {"b": 1})
 
     def now(self) -> float:
-        """Return the time by the hosts' clocks."""
         return self.node(A).clock.wall_clock()
 
     def test_a_host_that_is_down(self) -> None:
-        """Before and after gossip notices."""
         self.cluster.crash(self.hosts[B], power=True)
         assert self.gaps(seconds=2.5) == [(B, "unreachable")]
         self.run_for(30)
@@ -207,24 +188,19 @@ class GapTests(ClusterTestCase):
         assert self.gaps() == [(B, "unreachable"), (C, "no_key")]
 
     def test_an_unreadable_local_log(self) -> None:
-        """The other hosts' entries are still listed."""
         self.node(A).parts.journal.close()
         assert (self.gaps(), [each.key for each in self.entries()]) == ([(A, "unreachable")], [".b"])
 
     def test_a_malformed_response_is_refused(self) -> None:
-        """So is the response of another node than the one called."""
         for body in (encode_page(B, None), b'{"host": "n00000", "page": {"entries": [[1]]}}'):
             with pytest.raises(RemoteProtocolError):
                 decode_page(A, body)
 
 
 class MemoryTests(ClusterTestCase):
-    """Nodes with --no-journal."""
-
     settings = Settings(with_journal=False)
 
     def test_a_restart_is_a_gap(self) -> None:
-        """Until then the log in memory is complete."""
         self.write(B, {"b": 1})
         assert (self.gaps(), self.entries()[0].key) == ([], ".b")
         self.restart(B)
@@ -232,8 +208,6 @@ class MemoryTests(ClusterTestCase):
 
 
 class StrictTests(ClusterTestCase):
-    """Voters decide, and the origin logs."""
-
     settings = Settings(voters=NAMES)
 
     def test_concurrent_writes_have_their_true_old_values(self) -> None:

@@ -15,8 +15,6 @@ from tests.support.web_node import WebNode
 
 
 class AuditCommandTests(CommandTestCase):
-    """The command against one node."""
-
     def setUp(self) -> None:
         super().setUp()
         self.node = WebNode(state=State(Generation(1), {"n": 0}))
@@ -26,18 +24,15 @@ class AuditCommandTests(CommandTestCase):
         self.cursor = Path(directory.name) / "cursor"
 
     def write(self, patch: object, query: str = "") -> None:
-        """Write a merge patch, a minute after the last."""
         self.node.clock.advance(60)
         assert self.node.request("PATCH", f"/v1/value?{query}", json.dumps(patch).encode()).status == 200
 
     def new_values(self, *arguments: str) -> list[Any]:
-        """Return the new value in each JSON line."""
         status, out, err = self.run_("audit", "--json", *arguments)
         assert (status, err) == (0, "")
         return [json.loads(line)["new"] for line in out.splitlines()]
 
     def test_the_table(self) -> None:
-        """Control characters are escaped, and long values are shown where they differ."""
         self.write({"s": "x" * 60 + "1"}, "author=ann&message=INC-4")
         self.write({"s": "x" * 60 + "2", "n": "\x9b"}, "for=90")
         self.node.request("PUT", "/v1/rollout", b'{"on": ["n1", "a", "b", "c"], "next": {"n": "\\u009b", "s": 1}}')
@@ -53,7 +48,6 @@ class AuditCommandTests(CommandTestCase):
         ]
 
     def test_filters_and_pages(self) -> None:
-        """Without --limit, all pages are read."""
         for number in range(1, 6):
             self.write({"n": number}, f"author={'ann' if number % 2 else 'bob'}")
         assert self.new_values(".n") == [5, 4, 3, 2, 1]
@@ -63,20 +57,17 @@ class AuditCommandTests(CommandTestCase):
         assert self.run_("audit", "--since", "7d") == (0, "", "onevalue: no matching changes\n")
 
     def test_a_mistyped_key_gets_a_hint(self) -> None:
-        """A key that exists, or resembles no other, gets none."""
         self.write({"payments": 1})
         assert self.run_("audit", ".paymnets")[2].endswith("no .paymnets; a similar key is .payments\n")
         for key in (".n", ".other"):
             assert self.run_("audit", key) == (0, "", "onevalue: no matching changes\n")
 
     def test_invalid_times(self) -> None:
-        """A bare number is ambiguous."""
         for text in ("7", "tuesday", "2026-13-01"):
             assert "invalid time" in self.usage("audit", "--since", text)
         assert "earlier" in self.usage("audit", "--since", "1h", "--until", "2h")
 
     def test_gaps_go_to_standard_error_once(self) -> None:
-        """Every page reports them."""
         self.write({"a": 1, "b": 2, "c": 3})
         self.node.membership.set_members(make_member("n2", status=Status.FAILED, http="http:8080"))
         status, out, err = self.run_("audit", "--json")
@@ -107,14 +98,12 @@ class AuditCommandTests(CommandTestCase):
         assert [self.new_values("--cursor-file", str(self.cursor)) for _ in range(2)] == [[1], []]
 
     def test_an_older_or_foreign_node(self) -> None:
-        """Both are errors."""
         self.script["GET /v1/audit"] = [answer(404, {}), answer(200, {})]
         for words in ("Upgrade it", "invalid response"):
             status, _, err = self.run_("audit")
             assert (status, words in err) == (1, True)
 
     def test_an_export_continues_where_it_stopped(self) -> None:
-        """Also after --limit, and after a run that failed."""
         export = ("--cursor-file", str(self.cursor))
         for number in range(1, 6):
             self.write({"n": number})
@@ -131,7 +120,6 @@ class AuditCommandTests(CommandTestCase):
         assert [each.name for each in self.cursor.parent.iterdir()] == ["cursor"]
 
     def test_an_unusable_cursor_file_stops_the_export_before_it_prints(self) -> None:
-        """Another program's file is left alone."""
         self.write({"n": 1})
         self.cursor.write_text("notes")
         assert "not created by" in self.usage("audit", "--cursor-file", str(self.cursor))

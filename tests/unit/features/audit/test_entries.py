@@ -29,34 +29,26 @@ NONE = "(none)"
 
 
 class AuditTestCase(SynchronousTestCase):
-    """A single node with a document."""
-
     def setUp(self) -> None:
         self.node = WebNode(state=State(Generation(1), DOCUMENT))
 
     def send(self, method: str, path: str, body: Value = None) -> Any:
-        """Make a request that must succeed."""
         response = self.node.request(method, path, b"" if body is None else json.dumps(body).encode())
         assert response.status == 200, response
         return response.json
 
     def write(self, patch: Value, query: str = "") -> Any:
-        """Write a merge patch."""
         return self.send("PATCH", f"/v1/value?{query}", patch)
 
     def audit(self, **parameters: object) -> Any:
-        """Return a page of the audit trail."""
         return self.send("GET", f"/v1/audit?{urlencode(parameters)}")
 
     def listed(self, **parameters: object) -> list[tuple[Any, ...]]:
-        """Return the event, key, old and new value of each entry, oldest first."""
         entries = reversed(self.audit(**parameters)["entries"])
         return [(each["event"], each["key"], each.get("old", NONE), each.get("new", NONE)) for each in entries]
 
 
 class WriteTests(AuditTestCase):
-    """Permanent writes."""
-
     def test_an_entry_has_all_facts_and_fits_its_schema(self) -> None:
         """Values also come as text, which a browser cannot round."""
         written = self.write({"release": 2**62 + 1}, "author=ann&message=INC-4")
@@ -71,7 +63,6 @@ class WriteTests(AuditTestCase):
         jsonschema_rs.validate({**schema, "components": api["components"]}, page)
 
     def test_objects_are_listed_by_key(self) -> None:
-        """A key that changes its type has an entry too."""
         self.send("PUT", "/v1/value", {"hosts": ["a", "b"], "release": {"web": None}, "new": {"a": {}}})
         assert self.listed() == [
             ("set", ".new.a", NONE, {}),
@@ -94,7 +85,6 @@ class WriteTests(AuditTestCase):
         ]
 
     def test_undo_is_a_write_and_a_refusal_is_not(self) -> None:
-        """States from other nodes are not logged either."""
         self.node.journal.learn(self.node.store.current, Source.JOIN)
         tag = self.write({"release": "v2"})["tag"]
         assert self.node.put(b"1", If_Match='"1-0"').status == 412
@@ -103,7 +93,6 @@ class WriteTests(AuditTestCase):
         assert self.listed() == [("set", ".release", "v1", "v2"), ("set", ".release", "v2", "v1")]
 
     def test_a_long_value_is_cut_around_its_change(self) -> None:
-        """The entry has its size instead of the value."""
         hosts: list[Value] = [f"host-{number}" for number in range(2000)]
         self.write({"hosts": hosts})
         self.write({"hosts": [*hosts[:1000], "intruder", *hosts[1000:]]})
@@ -127,10 +116,7 @@ class WriteTests(AuditTestCase):
 
 
 class OverrideTests(AuditTestCase):
-    """Writes with a TTL."""
-
     def test_start_extension_and_expiry(self) -> None:
-        """The expiry is credited to the author of the override."""
         self.node = WebNode(state=State(Generation(1), DOCUMENT), clock=TurnClock()).start_features()
         self.write({"shop": {"open": False}}, "for=60&author=ann")
         self.write({"shop": {"open": False}}, "for=90&author=bob")
@@ -144,7 +130,6 @@ class OverrideTests(AuditTestCase):
         assert details == [("bob", None), ("bob", 90), ("ann", 60)]
 
     def test_an_override_is_made_permanent(self) -> None:
-        """And the temporary removal of an object applies to each of its keys."""
         self.write({"release": "v2"}, "for=60")
         self.write({"release": "v2"})
         self.write({"shop": None}, "for=60")
@@ -156,15 +141,12 @@ class OverrideTests(AuditTestCase):
 
 
 class RolloutTests(AuditTestCase):
-    """Staged writes."""
-
     def setUp(self) -> None:
         super().setUp()
         assert isinstance(DOCUMENT, dict)
         self.send("PUT", "/v1/rollout", {"id": "r1", "on": ["n1"], "next": {**DOCUMENT, "release": "v2"}})
 
     def test_stages_and_promotion(self) -> None:
-        """A write of another key in between is no rollout step."""
         self.write({"hosts": []})
         self.send("PATCH", "/v1/rollout", {"id": "r1", "on": ["n2"]})
         self.send("POST", "/v1/rollout/promote", {"id": "r1"})
@@ -190,8 +172,6 @@ class RolloutTests(AuditTestCase):
 
 
 class CommitTests(AuditTestCase):
-    """Writes while the disk is busy or failing."""
-
     def setUp(self) -> None:
         self.storage, clock = HeldStorage(), TurnClock()
         self.addCleanup(self.storage.close)
@@ -199,11 +179,9 @@ class CommitTests(AuditTestCase):
         self.node = WebNode(self.journal, State(Generation(1), {"n": 0}), clock=clock)
 
     def begin(self, patch: bytes) -> None:
-        """Send a write without waiting for the response."""
         self.node.start_request("PATCH", "/v1/value", patch)
 
     def finish(self) -> None:
-        """Complete all transactions."""
         while self.storage.is_busy:
             self.storage.end()
 
@@ -224,7 +202,6 @@ class CommitTests(AuditTestCase):
         assert self.listed() == [("set", ".n", 7, 1)]
 
     def test_a_failed_commit_leaves_no_entry(self) -> None:
-        """The client got an error."""
         self.begin(b'{"n": 1}')
         self.storage.end(sqlite3.OperationalError("disk full"))
         self.begin(b'{"n": 2}')
@@ -244,7 +221,6 @@ class CommitTests(AuditTestCase):
         assert self.listed() == [("set", ".", 1, 2)]
 
     def test_decided_writes_that_overflow_the_backlog_are_reported(self) -> None:
-        """No filter hides the report."""
         for number in range(DECIDED_MAX + 4):
             self.journal.learn_decided([OwnWrite(None, State(Generation(number + 2), number, "n1", 5.0))])
         self.finish()
@@ -254,10 +230,7 @@ class CommitTests(AuditTestCase):
 
 
 class QueryTests(AuditTestCase):
-    """Filters, pages and retention."""
-
     def test_filters(self) -> None:
-        """A path matches whole names, and an author matches on any host."""
         for patch, author in (
             ({"shop": {"open": 1}}, "ann@web1"),
             ({"shopping": 1}, "anna"),
@@ -298,17 +271,14 @@ class QueryTests(AuditTestCase):
         assert [each["new"] for each in page["entries"] + rest["entries"]] == [*reversed(range(9))]
 
     def test_invalid_parameters_are_refused(self) -> None:
-        """With status 400."""
         for query in ("path=x", "since=7d", "limit=0", "cursor=x", "after=n1"):
             assert self.node.get(f"/v1/audit?{quote(query, '=&')}").status == 400, query
 
     def test_concurrent_audits_are_bounded(self) -> None:
-        """Further ones are told to retry."""
         self.patch(routes, "AUDITS_MAX", 0)
         assert self.node.get("/v1/audit").status == 503
 
     def test_the_oldest_entries_are_pruned_and_reported(self) -> None:
-        """Unless the query starts later."""
         self.patch(log, "MEMORY_LOG_SIZE_MAX", 1000)
         self.node = WebNode(state=State(Generation(1), {}))
         for number in range(50):
@@ -321,8 +291,6 @@ class QueryTests(AuditTestCase):
 
 
 class RetentionTests(AuditTestCase):
-    """A full log."""
-
     def setUp(self) -> None:
         self.patch(log, "MEMORY_LOG_SIZE_MAX", 8000)
         super().setUp()
@@ -350,8 +318,6 @@ class RetentionTests(AuditTestCase):
 
 
 class AccessTests(AuditTestCase):
-    """Who sees what."""
-
     WRITE, READ = "w" * 32, "r" * 32
 
     def setUp(self) -> None:
@@ -360,11 +326,9 @@ class AccessTests(AuditTestCase):
         self.node.journal.save_rows([], [Action(WALL_TIME_S, "root", "", "token ci", None, {"write": [".shop"]})])
 
     def call(self) -> Any:
-        """Return the page that an unsigned call from another node gets."""
         return decode_page("n1", self.node.request("POST", "/peer/audit", encode_query(Query(actions=True), "")).body)
 
     def test_only_administrators_see_actions(self) -> None:
-        """A reader sees the writes."""
         self.node.context.access.tokens = parse_tokens(f"write {self.WRITE}\nread {self.READ}\n")
         for token, keys in ((self.WRITE, ["token ci", ".release"]), (self.READ, [".release"])):
             entries = self.node.get("/v1/audit", Authorization=f"Bearer {token}").json["entries"]
@@ -379,7 +343,6 @@ class AccessTests(AuditTestCase):
         assert self.call() is None
 
     def test_a_malformed_call_is_refused(self) -> None:
-        """With status 400."""
         good = json.loads(encode_query(Query(), ""))
         for bad in ({"limit": 0}, {"path": [1]}, {"since": "x"}, {"before": [1]}, {"after": ["a", 2**63]}):
             assert self.node.request("POST", "/peer/audit", json.dumps(good | bad).encode()).status == 400, bad

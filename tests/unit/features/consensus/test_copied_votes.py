@@ -27,7 +27,6 @@ class CopiedVoteTests(StrictCluster):
         self.production = [host.disk.contents for host in self.cluster.hosts]
 
     def staging_disks(self) -> tuple[Contents, ...]:
-        """Run the staging cluster, and return the contents of its disks."""
         super().setUp()
         self.cluster.seed += 1  # a restart with empty disks gives staging other disk ids than production
         self.restart(dict.fromkeys(range(self.nodes), EMPTY))
@@ -36,13 +35,11 @@ class CopiedVoteTests(StrictCluster):
         return tuple(host.disk.contents for host in self.cluster.hosts)
 
     def written(self, index: int, value: Value) -> None:
-        """Write at a node, and require success."""
         result = self.write(index, value)
         self.run_for(3)
         self.successResultOf(result)
 
     def restart(self, directories: dict[int, Contents], *, copied: bool = True) -> None:
-        """Restart nodes with these data directories."""
         for index, contents in directories.items():
             self.cluster.crash(self.cluster.hosts[index])
             self.cluster.hosts[index].disk.contents = replace(contents, home=ELSEWHERE) if copied else contents
@@ -57,7 +54,6 @@ class CopiedVoteTests(StrictCluster):
         assert {node.current.value for node in self.cluster.nodes} == {"production"}
 
     def test_a_foreign_directory_counts_as_a_lost_disk(self) -> None:
-        """The voter is admitted again, and is then part of a majority."""
         self.restart({0: self.staging[0]})
         self.assert_production_survives(0)
         self.cluster.crash(self.cluster.hosts[1])
@@ -65,7 +61,6 @@ class CopiedVoteTests(StrictCluster):
         self.written(0, "next")
 
     def test_a_non_voter_does_not_spread_a_foreign_value(self) -> None:
-        """It still forwards writes."""
         self.restart({3: self.staging[0]})
         self.assert_production_survives(3)
         self.written(3, "next")

@@ -29,8 +29,6 @@ from tests.support.strict_cluster import VOTERS, StrictCluster
 
 
 class DeciderTests(StrictCluster):
-    """Who decides, and when nobody can."""
-
     def test_each_node_writes_and_all_agree(self) -> None:
         writes = [self.write(index, index) for index in range(4)]
         self.run_for(1)
@@ -39,7 +37,7 @@ class DeciderTests(StrictCluster):
         assert len({self.current(index).order for index in range(4)}) == 1
 
     def test_back_to_back_writes_are_batched(self) -> None:
-        """Also if they began at different times. Else they would stay two groups, with twice as many rounds."""
+        """Otherwise writers that began at different times would stay in two batches, with twice as many rounds."""
         node = self.cluster.hosts[0].node
 
         async def client(begin_s: float) -> None:
@@ -66,7 +64,6 @@ class DeciderTests(StrictCluster):
                 self.failureResultOf(each, ConflictError)
 
     def test_concurrent_changes_of_different_keys_all_survive(self) -> None:
-        """Each node computes its change anew until it follows the newest state."""
         self.write(0, {})
         self.run_for(1)
         changes = []
@@ -86,7 +83,6 @@ class DeciderTests(StrictCluster):
         assert self.current(3).value == {"0": 0, "1": 1, "2": 2, "3": 3}
 
     def test_a_minority_rejects_writes_but_serves_reads(self) -> None:
-        """Say in time that nothing was written."""
         for host in self.cluster.hosts[:2]:
             self.cluster.crash(host, power=True)
         self.run_for(25)  # until gossip calls them failed
@@ -98,7 +94,6 @@ class DeciderTests(StrictCluster):
         assert self.current(2) is before
 
     def test_a_write_ends_in_time_though_no_voter_can_be_reached(self) -> None:
-        """However often this node tries to hand it over. No voter has got it, so it is surely not written."""
         for host in self.cluster.hosts[:3]:
             self.cluster.crash(host)
         written = self.write(3, 7)
@@ -119,7 +114,6 @@ class DeciderTests(StrictCluster):
             assert self.current(0).value == 42
 
     def test_a_voter_with_a_new_disk_is_readmitted_automatically(self) -> None:
-        """After that, another voter may fail."""
         self.cluster.crash(self.cluster.hosts[0])
         self.cluster.hosts[0].disk.wipe()
         self.start(self.cluster.hosts[0])
@@ -131,7 +125,7 @@ class DeciderTests(StrictCluster):
         assert self.successResultOf(written).value == 7
 
     def test_all_voters_learn_of_a_new_epoch_immediately(self) -> None:
-        """If only the one that began it knew, and failed, the others could not go on."""
+        """Otherwise the others would be stuck if the voter that began it failed."""
 
         def eras() -> list[int]:
             deciders = [host.node.parts.writer.voters for host in self.cluster.hosts[:3] if host.node is not None]
@@ -146,7 +140,6 @@ class DeciderTests(StrictCluster):
         assert eras() == [3, 3, 3]
 
     def test_losing_most_disks_is_reported_on_all_voters(self) -> None:
-        """Waiting does not help, so the reason says what does."""
         for host in self.cluster.hosts[:2]:
             self.cluster.crash(host)
             host.disk.wipe()
@@ -158,7 +151,6 @@ class DeciderTests(StrictCluster):
             check_wording(node.parts.writer.not_ready)
 
     def test_the_missing_voters_are_named(self) -> None:
-        """One of two is enough."""
         for host in self.cluster.hosts[:2]:
             self.cluster.crash(host, power=True)
         self.run_for(25)
@@ -166,7 +158,6 @@ class DeciderTests(StrictCluster):
             assert "1 of n00000, n00001 must come back" in str(node.parts.writer.not_ready)
 
     def test_a_mismatched_voter_list_is_reported(self) -> None:
-        """In a cluster that works, only this node takes no writes."""
         node = self.cluster.nodes[1]
         assert node.parts.writer.voters is not None
         node.parts.writer.voters.voting.names = ("n00000", "n00001", "other")
@@ -187,7 +178,6 @@ class DeciderTests(StrictCluster):
         assert [answer.yes for answer in self.successResultOf(answered).values()] == [False, False]
 
     def test_a_replayed_call_writes_nothing(self) -> None:
-        """A recorded call hands over a write that was made long ago."""
         node = self.cluster.hosts[0].node
         assert node is not None
         assert node.parts.writer.voters is not None
@@ -198,7 +188,6 @@ class DeciderTests(StrictCluster):
         assert self.current(0).value == 42
 
     def test_the_last_voter_can_make_the_cluster_open_again(self) -> None:
-        """With the newest value that it knows."""
         self.write(0, 7)
         self.run_for(1)
         host = self.cluster.hosts[0]
@@ -211,7 +200,7 @@ class DeciderTests(StrictCluster):
         assert not decode_vote(journal.contents.vote)[1].era.voters
 
     def test_an_unknown_outcome_is_reported_as_in_doubt(self) -> None:
-        """The voters had the write, and then were gone."""
+        """The voters received the write, and then became unreachable."""
         written = self.write(3, 7)
         self.run_for(0.002)
         for host in self.cluster.hosts[:3]:
@@ -221,8 +210,6 @@ class DeciderTests(StrictCluster):
 
 
 class MessageTests(SynchronousTestCase):
-    """What travels, and what is kept."""
-
     def test_calls_round_trip(self) -> None:
         state = State(Generation(ERA_SIZE + 1), {"a": [1]}, "n1", 12.5, "ann", "INC-412")
         voters = (Voter("n1", "ab"), Voter("n2", "cd"))

@@ -16,8 +16,6 @@ def copied(lineage: Lineage) -> Lineage:
 
 
 class VerdictTests(SynchronousTestCase):
-    """Three voters."""
-
     def test_a_related_majority_is_enough(self) -> None:
         """A restart needs no more voters than a round does, even after a disk was replaced."""
         assert verdict(PROD, [Lineage(("p0", "p1", "new"))], 3) is Verdict.KEEP

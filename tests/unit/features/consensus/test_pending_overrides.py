@@ -7,8 +7,6 @@ from tests.support.page_node import PageNode
 
 
 class OverrideWarningTests(SynchronousTestCase):
-    """A node that starts with `--voters`."""
-
     def test_it_names_the_old_value_until_the_key_changes(self):
         node = PageNode({"shop": {"checkout": True}})
         assert override_warnings(node.store.current, node.store.current) == []

@@ -1,4 +1,4 @@
-"""Voters of a strict cluster: random schedules of their calls, planted bugs, and schedules that are seldom random."""
+"""Voters of a strict cluster: random schedules, injected bugs, and rare schedules written by hand."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -17,10 +17,7 @@ GAMES = 40
 
 
 class GameTests(SynchronousTestCase):
-    """Random schedules, with crashes and lost disks."""
-
     def test_the_voters_keep_all_promises(self) -> None:
-        """And all operations end once the faults have stopped."""
         ended = 0
         for seed in range(GAMES):
             game = Game(seed, 3 if seed % 2 else 5)
@@ -35,7 +32,7 @@ class GameTests(SynchronousTestCase):
 
 
 class Table:
-    """Voters A, B and so on, in the first strict era. A test says who hears a call."""
+    """Voters A, B and so on, in the first strict epoch. The test chooses who receives each call."""
 
     def __init__(self, names: str = "ABC") -> None:
         self.names = tuple(names)
@@ -45,12 +42,10 @@ class Table:
         self.votes = dict.fromkeys(names, Vote(self.era))
 
     def proposer(self, name: str) -> Proposer:
-        """Return a proposer that knows nothing of other rounds."""
         ids = iter(f"{name}{number}" for number in range(100))
         return Proposer(Voter(name, "old"), self.names, self.era, lambda: next(ids))
 
     def ask(self, heard: str, call: Call) -> Mapping[str, VoterReply]:
-        """Let these voters answer a call."""
         answers = {}
         for name in heard:
             me, held = Voter(name, self.disks[name]), State(Generation(0), 42)
@@ -59,7 +54,7 @@ class Table:
         return answers
 
     def play(self, running: Round, promise: str, accept: str) -> Chosen | None:
-        """Carry out a round. Some voters hear the first question, and some the second one."""
+        """Run a round in which some voters receive the prepare, and some the accept."""
         question = next(running)
         try:
             accepting = running.send(self.ask(promise, question.call))
@@ -70,19 +65,15 @@ class Table:
 
 
 def write(*values: int) -> list[Operation]:
-    """Return operations that write these values."""
     return [Operation(value) for value in values]
 
 
 def state_in(chosen: Chosen | None) -> tuple[int, Any]:
-    """Return count and value of what was chosen."""
     assert chosen is not None
     return chosen.state.generation % ERA_SIZE, chosen.state.value
 
 
 class ScheduleTests(SynchronousTestCase):
-    """Schedules that random ones seldom make."""
-
     def test_a_late_accept_does_not_hide_an_acknowledged_write(self) -> None:
         """A voter that accepts raises its promise, also if it had promised less."""
         table = Table()
@@ -96,7 +87,6 @@ class ScheduleTests(SynchronousTestCase):
         assert state_in(table.play(table.proposer("C").decide([]), "AB", "AB") or self.again(table)) == (6, 2)
 
     def again(self, table: Table) -> Chosen | None:
-        """Read with a ballot that is high enough."""
         proposer = table.proposer("C")
         for _ in range(5):
             chosen = table.play(proposer.decide([Operation(reads=True)]), "AB", "AB")
@@ -114,7 +104,7 @@ class ScheduleTests(SynchronousTestCase):
         assert state_in(self.again(table)) == (6, 3)
 
     def test_starting_a_strict_epoch_needs_all_voters(self) -> None:
-        """One that has lost its disk, and one that heard of nothing, would begin a second cluster."""
+        """Otherwise a voter with a lost disk and one that missed everything could start a second cluster."""
         table = Table()
         table.votes["B"] = table.votes["C"] = Vote()
         table.disks["C"] = "new"
@@ -127,7 +117,7 @@ class ScheduleTests(SynchronousTestCase):
         assert end.value.value is None
 
     def test_a_closing_epoch_accepts_no_writes(self) -> None:
-        """Else there would be two lists of voters for the next one."""
+        """Otherwise the next epoch could have two voter lists."""
         table = Table("ABCDE")
         table.disks["E"] = "new"
         voters = tuple(Voter(name, table.disks[name]) for name in table.names)
@@ -147,7 +137,7 @@ class ScheduleTests(SynchronousTestCase):
         assert table.ask("A", question.call)["A"].why == NEW_DISK
 
     def test_the_voter_list_rejection_matches_earlier_releases(self) -> None:
-        """Their nodes show the reason by the words that it begins with."""
+        """Their nodes recognize the reason by its prefix."""
         call = Prepare(1, ("A", "B", "X"))
         _, reply = handle_call(Vote(Epoch()), Voter("A", "old"), ("A", "B", "C"), State(Generation(0), 42), 0, call)
         assert (reply.yes, reply.why) == (False, "it was started with --voters A,B,C")

@@ -1,4 +1,4 @@
-"""Test that clients write to a strict cluster as to an open one, whatever their node knows yet."""
+"""A strict cluster accepts writes like an open one, even at a node that is behind."""
 
 from collections.abc import Callable
 from typing import Any
@@ -16,8 +16,6 @@ from tests.support.strict_cluster import StrictCluster
 
 
 def with_member(name: str) -> Callable[[Value], Value]:
-    """Return a change that adds a member to an object."""
-
     def change(value: Value) -> Value:
         assert isinstance(value, dict)
         return {**value, name: 1}
@@ -47,16 +45,12 @@ class ContentionTests(StrictCluster):
 
 
 class StrictWriteTests(StrictCluster):
-    """Writes at a node that is no voter."""
-
     def change(self, name: str, condition: Condition | None = None) -> Deferred[State]:
-        """Add a member to the value, at the last node."""
         node = self.cluster.hosts[3].node
         assert node is not None
         return Deferred.fromCoroutine(node.parts.writer.change(with_member(name), WriteOptions(condition)))
 
     def test_changes_on_one_node_do_not_conflict(self) -> None:
-        """However many there are."""
         self.write(3, {})
         self.run_for(1)
         changes = [self.change(str(number)) for number in range(30)]
@@ -67,7 +61,6 @@ class StrictWriteTests(StrictCluster):
         assert len(value) == 30
 
     def test_changes_that_fail_together_leave_room_for_the_next(self) -> None:
-        """However many wait when the voters are gone."""
         self.write(3, {})
         self.run_for(1)
         changes = [self.change(str(number)).addErrback(lambda _: None) for number in range(1000)]
@@ -88,7 +81,6 @@ class StrictWriteTests(StrictCluster):
         assert self.successResultOf(later).is_strict
 
     def test_a_client_disconnect_is_not_an_error(self) -> None:
-        """Its write is withdrawn, unless the voters have it."""
         node = self.cluster.nodes[3]
         written = node.parts.writer.write(7)
         written.cancel()
@@ -96,7 +88,7 @@ class StrictWriteTests(StrictCluster):
         self.run_for(2)
 
     def test_a_node_that_is_behind_refuses_nothing(self) -> None:
-        """It asks the voters before it judges a condition, or computes a change."""
+        """It asks the voters before it evaluates a condition or computes a change."""
         hosts = self.cluster.hosts
         self.cluster.network.cuts |= {(one.address, hosts[3].address): None for one in hosts[:3]}
         first = self.write(0, {})
@@ -109,7 +101,6 @@ class StrictWriteTests(StrictCluster):
         assert self.successResultOf(changed).value == {"a": 1}
 
     def test_conditions_with_long_tags_disturb_no_other_write(self) -> None:
-        """They travel in the same call."""
         node = self.cluster.nodes[3]
         long = Condition(tuple("x" * 250 for _ in range(16)))
         refused = [

@@ -1,4 +1,4 @@
-"""Test voters that are alive and of no use: what they lack must not stop the others, and must not mislead them."""
+"""Voters that are alive but unusable neither block nor mislead the others."""
 
 from dataclasses import replace
 
@@ -22,19 +22,17 @@ from tests.support.strict_cluster import VOTERS, StrictCluster
 
 
 class UnavailableVoterTests(StrictCluster):
-    """The first voter has trouble, and gossip calls it alive."""
+    """The first voter is faulty, although gossip lists it as alive."""
 
     nodes = 6
 
     def cut(self, one: int, *others: int) -> None:
-        """Let a node and some others not reach each other."""
         hosts = self.cluster.hosts
         for other in others:
             self.cluster.network.cuts[hosts[one].address, hosts[other].address] = None
             self.cluster.network.cuts[hosts[other].address, hosts[one].address] = None
 
     def check_writes(self) -> None:
-        """Check that each write at other nodes is made, and soon."""
         for number, index in enumerate((3, 1, 4, 2, 3)):
             written = self.write(index, f"{number} at {index}")
             self.run_for(1)
@@ -42,7 +40,6 @@ class UnavailableVoterTests(StrictCluster):
             self.run_for(SKIPPED_S + 1)  # a node tries the first voter again
 
     def test_a_voter_started_without_the_option_is_skipped(self) -> None:
-        """Somebody has restarted it without the option."""
         for names in ((), ("n00000", "n00002", "n00003")):
             self.cluster.crash(self.cluster.hosts[0])
             settings, self.cluster.settings = self.cluster.settings, replace(self.cluster.settings, voters=names)
@@ -52,13 +49,11 @@ class UnavailableVoterTests(StrictCluster):
             self.check_writes()
 
     def test_a_partitioned_voter_is_skipped(self) -> None:
-        """The other nodes reach all."""
         self.cut(0, 1, 2)
         self.run_for(30)
         self.check_writes()
 
     def test_a_node_that_reaches_one_voter_alone_writes(self) -> None:
-        """It tries the others first, for a second each."""
         self.cut(3, 0, 1)
         for number in range(5):
             written = self.write(3, number)
@@ -66,7 +61,6 @@ class UnavailableVoterTests(StrictCluster):
             assert self.successResultOf(written).value == number
 
     def test_voters_recover_quickly_after_a_partition(self) -> None:
-        """They find each other again without a client."""
         for index in range(6):
             self.cut(index, *(other for other in range(6) if other != index))
         refused = self.write(3, "to nobody")
@@ -78,7 +72,7 @@ class UnavailableVoterTests(StrictCluster):
         assert self.successResultOf(written).value == 7
 
     def test_an_abandoned_write_does_not_overwrite_a_newer_one(self) -> None:
-        """The first voter stands still, and finds the old call when it goes on."""
+        """The first voter stalls, and processes the old call when it resumes."""
         self.write(3, "first")
         self.run_for(3)
         self.cluster.nodes[0].clock.stalled_until = self.cluster.clock.now + 20
@@ -92,7 +86,6 @@ class UnavailableVoterTests(StrictCluster):
         assert {self.current(index).value for index in range(6)} == {"newer"}
 
     def test_a_hung_disk_does_not_block_other_nodes(self) -> None:
-        """Not even when another voter was away for a while."""
         self.cluster.hosts[0].disk.hangs = True
         self.run_for(5)
         self.cluster.crash(self.cluster.hosts[1])
@@ -104,7 +97,6 @@ class UnavailableVoterTests(StrictCluster):
         self.check_writes()
 
     def test_hundreds_of_calls_may_wait_for_a_disk(self) -> None:
-        """Each of them gets its answer when the disk goes on."""
         self.cluster.hosts[1].disk.hangs = True
         voting = self.decider(1).voting
         answers = [voting.handle(1, Prepare(1000, VOTERS)), *(voting.handle(1, Read()) for _ in range(1000))]
@@ -115,7 +107,6 @@ class UnavailableVoterTests(StrictCluster):
             self.successResultOf(each)
 
     def test_a_hung_disk_during_an_epoch_change_does_not_block_other_nodes(self) -> None:
-        """The voter that begins the era cannot enter it."""
         self.cluster.crash(self.cluster.hosts[2])
         self.cluster.hosts[2].disk.wipe()
         self.start(self.cluster.hosts[2])
@@ -127,19 +118,16 @@ class UnavailableVoterTests(StrictCluster):
         assert self.current(3).era == 3
 
     def test_a_full_disk_does_not_delay_responses(self) -> None:
-        """A majority of the voters has the write."""
         self.cluster.hosts[3].disk.broken = "database or disk is full"
         self.check_writes()
 
     def test_a_hung_disk_delays_a_response_by_a_second(self) -> None:
-        """That of a node that is no voter."""
         self.cluster.hosts[3].disk.hangs = True
         written = self.write(3, 7)
         self.run_for(CALL_TIME_MAX_S + 0.5)
         assert self.successResultOf(written).value == 7
 
     def test_a_cancelled_call_does_not_affect_the_next(self) -> None:
-        """The disk goes on with the vote."""
         decider, node = self.decider(1), self.cluster.nodes[1]
         self.cluster.hosts[1].disk.hangs = True
         node.parts.journal.learn(State(Generation(ERA_SIZE + 7), 7), Source.EVENT)  # the vote waits for the next one
@@ -154,10 +142,7 @@ class UnavailableVoterTests(StrictCluster):
 
 
 class DiskTests(StrictCluster):
-    """Disks that were lost, or are back."""
-
     def test_a_disk_that_is_back_keeps_its_vote(self) -> None:
-        """Its host had started without it for a while."""
         hosts = self.cluster.hosts
         self.cluster.crash(hosts[1], power=True)
         self.cluster.crash(hosts[2])
@@ -175,10 +160,7 @@ class DiskTests(StrictCluster):
 
 
 class BeginTests(SynchronousTestCase):
-    """How a strict cluster begins."""
-
     def test_a_starting_cluster_never_suggests_forgetting_the_voters(self) -> None:
-        """That is advice for clusters whose voters are gone."""
         cluster = Cluster(1, 4, Link(LATENCIES["lan"]), Settings(voters=VOTERS))
         for host in cluster.hosts:
             cluster.start(host, [each.address for each in cluster.hosts])
@@ -188,7 +170,6 @@ class BeginTests(SynchronousTestCase):
                 assert "--forget-voters" not in (node.parts.writer.not_ready or "")
 
     def test_a_value_outlives_all_voters(self) -> None:
-        """They begin with nothing, and hear of the value later."""
         cluster = Cluster(1, 4, Link(LATENCIES["lan"]), Settings(voters=VOTERS))
         cluster.hosts[3].disk.contents = replace(EMPTY, state=State(Generation(ERA_SIZE + 20), "kept"))
         for host in cluster.hosts:
@@ -204,12 +185,12 @@ class BeginTests(SynchronousTestCase):
 
 
 class OtherVotersTests(StrictCluster):
-    """Somebody has restarted other nodes as voters of a cluster that is strict already."""
+    """Other nodes are restarted as voters of a cluster that is already strict."""
 
     nodes = 6
 
     def test_new_voters_decide_nothing_beside_the_old_ones(self) -> None:
-        """Or writes of one side would hide those of the other."""
+        """Otherwise the writes of one group would hide those of the other."""
         self.cluster.settings = replace(self.cluster.settings, voters=("n00003", "n00004", "n00005"))
         for host in self.cluster.hosts[3:]:
             self.cluster.crash(host)
@@ -224,10 +205,8 @@ class OtherVotersTests(StrictCluster):
 
 
 class ForgettingTests(StrictCluster):
-    """--forget-voters, and crashes in the middle."""
-
     def test_a_write_that_was_chosen_stays(self) -> None:
-        """The voter had accepted another one of the same generation, which the majority has never seen."""
+        """The voter had accepted another write of the same generation, which the majority never saw."""
         chosen, other = (State(Generation(ERA_SIZE + 7), value) for value in ("a chosen one", "z"))
         assert chosen < other
         self.write(0, 1)
@@ -241,7 +220,6 @@ class ForgettingTests(StrictCluster):
         assert journal.contents.state.value == "a chosen one"
 
     def test_any_node_can_do_it(self) -> None:
-        """All voters may have lost their disks."""
         journal = self.cluster.hosts[3].disk.open(NodeClock(self.cluster.clock))
         assert not journal.contents.vote
         forget_voters(journal)
@@ -249,7 +227,7 @@ class ForgettingTests(StrictCluster):
         assert (journal.contents.state.value, journal.contents.state.era) == (42, 2)
 
     def test_the_base_state_is_recovered_from_the_vote_alone(self) -> None:
-        """A power cut came between the two."""
+        """The power failed between storing the vote and the state."""
         before, after = State(Generation(ERA_SIZE + 7), 7), State(Generation(2 * ERA_SIZE + 7), 7)
         assert state_at_start(EMPTY) is None
         assert state_at_start(replace(EMPTY, state=before)) is before

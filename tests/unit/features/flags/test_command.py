@@ -22,7 +22,6 @@ class FlagTestCase(CommandTestCase):
         self.node = PageNode({"shop": {"nav": nav, **others}}).start_features()
 
     def flag(self, line, status=0):
-        """Return the standard output and error of `onevalue flag`."""
         found = self.run_("flag", *shlex.split(line))
         assert found[0] == status, found
         return found[1:]
@@ -42,7 +41,6 @@ class FlagTestCase(CommandTestCase):
         return self.node.store.current.view.permanent["shop"]["nav"]
 
     def before_the_write(self, *patches):
-        """Have someone else write between the command's read and each of its first writes."""
         exchange, pending = self.exchange, [*patches]
 
         def interfering(url, request, *more):

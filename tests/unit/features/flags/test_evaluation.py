@@ -1,4 +1,4 @@
-"""What programs get for flags in the format of flagd, what their writers hear, and the bound on the time of rules."""
+"""Evaluation of flagd flags, warnings for their writers, and the time limit on rules."""
 
 import json
 import random
@@ -45,18 +45,15 @@ NAMES += ["on", "off", "if", "==", "fractional", "$ref", "description", "key", "
 
 
 def evaluated(flag: Any, user: EvaluationContext = USERS[0]) -> Any:
-    """Return the answer for a user to a flag, as an object."""
     return json.loads(flags_of({"flags": {"sale": flag}})["sale"].evaluate(user)[1])
 
 
 def places(value: Any) -> list[tuple[Any, Any]]:
-    """Return each object and list in a value, with each name or index in it."""
     names = list(value) if isinstance(value, dict) else range(len(value)) if isinstance(value, list) else []
     return [place for name in names for place in ((value, name), *places(value[name]))]
 
 
 def changed(document: Any, chance: random.Random) -> Any:
-    """Return the document with some random mistakes."""
     document = deepcopy(document)
     for _ in range(chance.choice((1, 1, 2, 4))):
         holder, name = chance.choice(places(document) or [({"": 1}, "")])
@@ -73,10 +70,7 @@ def changed(document: Any, chance: random.Random) -> Any:
 
 
 class FlagTests(SynchronousTestCase):
-    """One flag."""
-
     def test_unknown_fields_are_ignored(self) -> None:
-        """Ignore what flagd does not know, and metadata that it does not take."""
         more = {"description": "summer", "owner": ["ann"], "metadata": {"team": "shop", "since": {}}}
         answer = evaluated({**ON, **more})
         assert (answer["value"], answer["metadata"]) == (True, {"team": "shop"})
@@ -90,15 +84,12 @@ class FlagTests(SynchronousTestCase):
             assert evaluated({**ON, "targeting": {"fractional": [["on", on], ["off", off]]}})["value"] is value
 
     def test_flags_may_be_a_list(self) -> None:
-        """Take each flag by its key, as flagd does."""
         found = flags_of({"flags": [{"key": "a", **ON}, {"key": "b", **ON, "defaultVariant": "off"}]})
         assert [json.loads(flag.evaluate(USERS[0])[1])["value"] for flag in found.values()] == [True, False]
         assert [*flags_of({"flags": [ON, 1, {"key": "a", **ON}]})] == ["a"]
 
 
 class MemoTests(SynchronousTestCase):
-    """Responses are memoized by the result of the rule."""
-
     def test_each_user_gets_what_the_library_alone_returns(self) -> None:
         users = [EvaluationContext(f"user-{number}") for number in range(50)]
         users += [EvaluationContext(None, {"pick": each}) for each in (1, True, "1", "True", 1.0, None, "off", [], 1)]
@@ -125,15 +116,12 @@ class MemoTests(SynchronousTestCase):
 
 
 class WarningTests(SynchronousTestCase):
-    """What writers are told, compared with what programs get."""
-
     def test_all_operators_of_the_library_are_known(self) -> None:
         """The library's table leaves those out that evaluate their arguments themselves."""
         special = {"if", "?:", "and", "or", "filter", "reduce", "map", "all", "some", "none"}
         assert OPERATORS.keys() == OPERATORS_OF_LIBRARY.keys() | special
 
     def test_a_flag_without_warnings_evaluates_for_every_user(self) -> None:
-        """Make mistakes in a document. If the writer hears of none, no program gets an error. Never raise."""
         assert flag_warnings(DOCUMENT) == []
         silent = 0
         for seed in range(1500):
@@ -149,8 +137,6 @@ class WarningTests(SynchronousTestCase):
 
 
 class TimeTests(SynchronousTestCase):
-    """The bound on the time of rules."""
-
     def test_only_rules_are_interrupted(self) -> None:
         """Other code may run meanwhile, such as a finalizer, which would swallow the error."""
 
@@ -183,7 +169,6 @@ class TimeTests(SynchronousTestCase):
         assert json.loads(evaluate_all([flag], user)[0][1])["value"] is True
 
     def test_rules_are_interrupted_repeatedly(self) -> None:
-        """Each time, whatever the library was doing."""
         loops: Value = 1
         for _ in range(12):
             loops = {"map": [list(range(10)), loops]}

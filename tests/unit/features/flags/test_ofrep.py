@@ -1,4 +1,4 @@
-"""Feature flags by OFREP: what programs and pages get for a value, a user and a token."""
+"""Feature flags over OFREP."""
 
 import json
 import subprocess
@@ -30,12 +30,10 @@ READ, WRITE = "read-token-of-tests", "write-token-of-tests"
 
 
 def user(key: str | None = None, **facts: object) -> str:
-    """Return the body of a request for this user."""
     return json.dumps({"context": {**({} if key is None else {"targetingKey": key}), **facts}})
 
 
 def value_of(node: WebNode, key: str, body: str = "") -> object:
-    """Return the value of a flag; "default" if the program is to take its own."""
     answer = ask(node, key, body)
     assert answer.status == 200, answer
     assert {"key", "reason", "variant"} <= answer.json.keys()
@@ -43,8 +41,6 @@ def value_of(node: WebNode, key: str, body: str = "") -> object:
 
 
 class PathTests(SynchronousTestCase):
-    """Flags that are grouped by team."""
-
     def test_nested_keys_are_served_by_path_singly_and_in_bulk(self) -> None:
         shop = {"checkout": True, "limits": {"rps": 5}, "sale": ON}
         expected = {"shop": shop, "shop.checkout": True, "shop.limits": {"rps": 5}, "shop.limits.rps": 5}
@@ -108,10 +104,8 @@ class PathTests(SynchronousTestCase):
 
 
 class ObjectTests(SynchronousTestCase):
-    """A value that is an object, and no document in flagd's format."""
-
     def test_each_key_is_a_flag(self) -> None:
-        """Answer with the member of that name, of any type. A number keeps its form, which typed clients look at."""
+        """A number keeps its type, which typed clients check."""
         members = {"sale": True, "limit": 1, "ratio": 1.0, "text": "x", "a/b": {"c": [1]}, "é": []}
         node = holding(members)
         for key, value in members.items():
@@ -121,26 +115,20 @@ class ObjectTests(SynchronousTestCase):
         assert ask(node, "sale").json == sale
 
     def test_null_leaves_the_choice_to_the_program(self) -> None:
-        """Answer without a value."""
         assert value_of(holding({"sale": None}), "sale") == "default"
 
     def test_a_flag_that_is_not_there(self) -> None:
-        """Answer with the error of the protocol."""
         answer = ask(holding({}), "sale")
         assert (answer.status, answer.json["key"], answer.json["errorCode"]) == (404, "sale", "FLAG_NOT_FOUND")
 
 
 class DocumentTests(SynchronousTestCase):
-    """A document in flagd's format."""
-
     def test_flags_may_be_plain_here_too(self) -> None:
-        """Take what is no object as it is. So flags can stand beside other things in the value."""
         node = holding({"flags": {"sale": True, "limit": 10, "chat": ON, "none": None}, "release": "v1"})
         assert [value_of(node, key) for key in ("sale", "limit", "chat", "none")] == [True, 10, True, "default"]
         assert ask(node, "release").status == 404
 
     def test_rules_choose_by_the_user(self) -> None:
-        """Evaluate the rule for the facts in the request. Without a match the default variant counts."""
         rule = {"if": [{"in": [{"var": "plan"}, ["pro", "team"]]}, "on", None]}
         node = holding({"flags": {"chat": {**ON, "defaultVariant": "off", "targeting": rule}}})
         assert value_of(node, "chat", user(plan="pro")) is True
@@ -148,7 +136,6 @@ class DocumentTests(SynchronousTestCase):
         assert value_of(node, "chat") is False
 
     def test_a_share_of_the_users_gets_a_flag(self) -> None:
-        """Give a user the same answer each time, and about as many users the flag as `fractional` says."""
         rule = {"fractional": [["on", 30], ["off", 70]]}
         node = holding({"flags": {"new": {**ON, "targeting": rule}}})
         found = [value_of(node, "new", user(f"user-{number}")) for number in range(200)]
@@ -156,14 +143,12 @@ class DocumentTests(SynchronousTestCase):
         assert 40 < found.count(True) < 80
 
     def test_rules_that_flags_share(self) -> None:
-        """Put the rule of `$evaluators` in place of its name, whatever its text has in it."""
         chat = {**ON, "targeting": {"if": [{"$ref": "is ann"}, "on", "off"]}}
         node = holding({"flags": {"chat": chat}, "$evaluators": {"is ann": {"==": [{"var": "name"}, 'Änn "\\1"']}}})
         assert value_of(node, "chat", user(name='Änn "\\1"')) is True
         assert value_of(node, "chat", user(name="bob")) is False
 
     def test_a_flag_that_is_off_leaves_the_choice_to_the_program(self) -> None:
-        """Answer without a value if the flag is disabled, or has no default variant."""
         node = holding({"flags": {"a": {**ON, "state": "DISABLED"}, "b": {**ON, "defaultVariant": None}}})
         assert [value_of(node, "a"), value_of(node, "b")] == ["default", "default"]
 
@@ -174,15 +159,13 @@ class DocumentTests(SynchronousTestCase):
 
 
 class BrokenTests(SynchronousTestCase):
-    """Values and requests that are wrong. The answer is an error of the protocol, so programs take their defaults."""
+    """Invalid values and requests give protocol errors, so that programs use their defaults."""
 
     def refused(self, answer: Response, code: str) -> str:
-        """Check an error, and return its details."""
         assert (answer.status, answer.json["errorCode"]) == (400, code), answer
         return str(answer.json["errorDetails"])
 
     def test_a_broken_flag_does_not_break_the_others(self) -> None:
-        """Answer with an error for that flag only, alone and among all."""
         broken = {
             "a": {**ON, "variants": {"on": 1, "off": "x"}},
             "b": {**ON, "state": "on"},
@@ -197,7 +180,6 @@ class BrokenTests(SynchronousTestCase):
         assert errors == ["PARSE_ERROR"] * len(broken) + [None]
 
     def test_a_value_without_flags(self) -> None:
-        """Refuse one flag and all flags."""
         values: list[Value] = [42, [], {"flags": [1]}, {"flags": True}]
         for value in values:
             node = holding(value)
@@ -205,7 +187,6 @@ class BrokenTests(SynchronousTestCase):
             self.refused(ask(node), "PARSE_ERROR")
 
     def test_a_rule_that_fails(self) -> None:
-        """Refuse what the rule makes of the user, and answer the next one."""
         rules = {"a": {"nothing": 1}, "b": {"%": [1, {"var": "n"}]}, "c": {"var": "name"}}
         node = holding({"flags": {key: {**ON, "targeting": rule} for key, rule in rules.items()}})
         self.refused(ask(node, "a"), "PARSE_ERROR")
@@ -214,7 +195,6 @@ class BrokenTests(SynchronousTestCase):
         assert value_of(node, "c", user(name="on")) is True
 
     def test_rules_that_compute_for_too_long(self) -> None:
-        """End them, whether they take time or memory, and answer the next request."""
         loops: Value = 1
         for _ in range(12):
             loops = {"map": [list(range(10)), loops]}
@@ -231,7 +211,6 @@ class BrokenTests(SynchronousTestCase):
         assert value_of(node, "sale") is True
 
     def test_a_malformed_request(self) -> None:
-        """Say what is wrong. A request without a user is fine."""
         node = holding({"sale": True})
         for body in ("", "{}", '{"context": {}}', '{"context": null}'):
             assert value_of(node, "sale", body) is True
@@ -272,10 +251,7 @@ class BrokenTests(SynchronousTestCase):
 
 
 class WriterTests(SynchronousTestCase):
-    """Whoever writes flags hears of a mistake, and the write stands."""
-
     def test_the_response_to_a_write_has_warnings(self) -> None:
-        """Add `warnings` to the answer. Without a mistake, or without --ofrep, there is none."""
         node, other = WebNode(options=["--ofrep"]), WebNode()
         broken = json.dumps({"flags": {"sale": {**ON, "state": "enabled"}, "chat": {"enabled": True}}}).encode()
         answer = node.put(broken)
@@ -288,7 +264,6 @@ class WriterTests(SynchronousTestCase):
             assert "warnings" not in node.put(json.dumps(right).encode()).json
 
     def test_in_a_rollout_the_new_value_counts(self) -> None:
-        """Judge what the hosts of the first stage read."""
         node = holding({"flags": {}})
         stage = {"on": ["n1"], "next": {"flags": {"sale": {**ON, "state": "on"}}}}
         headers = {"If-Match": f'"{node.store.current.tag}"'}
@@ -298,10 +273,8 @@ class WriterTests(SynchronousTestCase):
 
 
 class PageTests(SynchronousTestCase):
-    """All flags at once, as web pages ask for them."""
-
     def test_a_page_may_be_opened_before_the_first_flags(self) -> None:
-        """Answer that there are none yet. After an error, the page would not listen for them."""
+        """After an error, the page would not listen for changes."""
         node = WebNode(options=["--ofrep"])
         answer = ask(node)
         assert (answer.status, answer.json["flags"], len(answer.json["eventStreams"])) == (200, [], 1)
@@ -310,20 +283,18 @@ class PageTests(SynchronousTestCase):
         assert [each["value"] for each in ask(node).json["flags"]] == [True]
 
     def test_all_nodes_have_the_same_tag(self) -> None:
-        """The order in which somebody has written the members does not matter."""
         one = holding({"b": 1, "a": {"d": 1, "c": 2}})
         other = holding({"a": {"c": 2, "d": 1}, "b": 1})
         tag = ask(one).headers["etag"]
         assert ask(other, If_None_Match=tag).status == 304
 
     def test_a_tag_without_quotes_matches_nothing(self) -> None:
-        """The protocol's own example has one."""
+        """The example in the protocol's specification has such a tag."""
         node = holding({"sale": True})
         answer = ask(node, If_None_Match="abc123xyz")
         assert (answer.status, len(answer.json["flags"])) == (200, 1)
 
     def test_a_page_that_has_the_flags_need_not_get_them_again(self) -> None:
-        """Answer 304 until a flag has changed, for this user. A slash at the end of the path does not matter."""
         rule = {"if": [{"==": [{"var": "targetingKey"}, "ann"]}, "on", "off"]}
         document = {"flags": {"chat": {**ON, "targeting": rule}, "sale": ON}}
         node = holding(document)
@@ -338,7 +309,6 @@ class PageTests(SynchronousTestCase):
         assert ask(node, "", user("ann"), If_None_Match=tag).status == 200
 
     def test_a_page_is_notified_of_a_change(self) -> None:
-        """Send an event when the value changes, at the place that the answer names."""
         clock = TurnClock()
         node = WebNode(options=["--ofrep"], clock=clock)
         node.store.merge(State(Generation(1), {"sale": True}), Source.EVENT)
@@ -355,7 +325,7 @@ class PageTests(SynchronousTestCase):
         assert "event:" not in event
 
     def test_a_reconnecting_page_is_notified_of_a_reverted_change(self) -> None:
-        """It may have asked between. Send nothing for a write that left the value as it was."""
+        """It may have read the flags in between."""
         node = holding({"sale": True})
         first = node.start_request("GET", EVENTS).take_bytes()
         known = first.partition(b"id: ")[2].partition(b"\n")[0].decode()
@@ -367,13 +337,11 @@ class PageTests(SynchronousTestCase):
         assert b"refetchEvaluation" in node.start_request("GET", EVENTS, headers=again).take_bytes()
 
     def test_the_stream_of_the_value_is_still_there(self) -> None:
-        """Programs that follow the value get states at /v1/watch, not events of this protocol."""
         node = holding({"sale": True})
         assert b'"value": {"sale":true}' in node.start_request("GET", "/v1/watch").take_bytes()
         assert b"refetchEvaluation" in node.start_request("GET", EVENTS).take_bytes()
 
     def test_streams_have_the_bound_of_all_watchers(self) -> None:
-        """Refuse a stream if too many clients watch or wait, and end them all when the node stops."""
         node = WebNode(options=["--ofrep"], connections_max=10, clock=TurnClock())
         wires = [node.start_request("GET", path, peer="127.0.0.1") for path in [EVENTS, "/v1/watch"] * 4]
         assert node.site.traffic.watchers == 8
@@ -386,8 +354,6 @@ class PageTests(SynchronousTestCase):
 
 
 class AccessTests(SynchronousTestCase):
-    """Who may ask."""
-
     def test_a_token_to_read_is_enough(self) -> None:
         """Refuse a client without a token. Name no stream then: a browser could not send its token there."""
         node = holding({"sale": True})
@@ -400,7 +366,6 @@ class AccessTests(SynchronousTestCase):
         assert len(ask(node).json["eventStreams"]) == 1
 
     def test_a_token_may_come_as_an_api_key(self) -> None:
-        """Take the header X-API-Key, which the protocol names, too: here, and nowhere else."""
         node = holding({"sale": True})
         node.context.access.tokens = parse_tokens(f"write {WRITE}\nread {READ}")
         assert ask(node, "sale", X_API_Key=READ).status == 200
@@ -419,11 +384,9 @@ class AccessTests(SynchronousTestCase):
         assert node.site.traffic.watchers == 1
 
     def test_without_the_option_there_is_nothing(self) -> None:
-        """Answer 404."""
         assert ask(WebNode(), "sale").status == 404
 
     def test_pages_of_named_sites_may_read(self) -> None:
-        """Let browsers show them answers and refusals. Let no other site read, and let none write."""
         node = holding({"sale": True}, cors_origins=[SHOP])
         there = {"Origin": SHOP, "Sec_Fetch_Site": "cross-site"}
         for answer in (ask(node, "sale", **there), ask(node, "no", **there), node.get("/v1/value.json", **there)):
@@ -436,7 +399,7 @@ class AccessTests(SynchronousTestCase):
         assert (refused.status, refused.headers["access-control-allow-origin"]) == (401, SHOP)
 
     def test_cors_preflight(self) -> None:
-        """Answer the preflight of a named site, also if reading needs a token, which browsers do not send there."""
+        """Browsers send no token with a preflight."""
         node = holding({"sale": True}, cors_origins=[SHOP])
         node.context.access.tokens = parse_tokens(f"write {WRITE}\nread {READ}")
         asked = {"Access-Control-Request-Method": "POST", "Access-Control-Request-Headers": "authorization,x-a"}
@@ -447,15 +410,12 @@ class AccessTests(SynchronousTestCase):
 
 
 class OptionTests(SynchronousTestCase):
-    """--ofrep and --cors-origin."""
-
     def test_a_node_without_the_option_does_not_load_the_library(self) -> None:
         """Look in a fresh process: it takes time and memory."""
         program = "import sys, onevalue.tap; sys.exit('openfeature' in sys.modules)"
         assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
 
     def test_sites_are_named_as_browsers_do(self) -> None:
-        """Refuse what no browser sends, which would never match."""
         sites = ("https://shop.example", "http://localhost:3000", "http://[::1]:81")
         assert parse("--cors-origin", ",".join(sites)).cors_origins == sites
         for wrong in ("*", "shop.example", "https://shop.example/page", "null"):

@@ -94,7 +94,6 @@ class Client:
         return self.statuses.get(stream_id)
 
     def documents(self, stream_id=1):
-        """Return the values of the flags in each document so far."""
         self.receive()
         rest, found = self.bodies[stream_id], []
         while rest:

@@ -38,7 +38,6 @@ Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
 
 
 def scrape(node: WebNode, **headers: str) -> Samples:
-    """Return all samples by name and labels."""
     response = node.get("/metrics", **headers)
     assert response.status == 200
     families = text_string_to_metric_families(response.body.decode())
@@ -46,15 +45,11 @@ def scrape(node: WebNode, **headers: str) -> Samples:
 
 
 def of(samples: Samples, sample: str, /, **labels: str) -> float | None:
-    """Return one sample; None if it is missing."""
     return samples.get((sample, tuple(sorted(labels.items()))))
 
 
 class MetricsTests(SynchronousTestCase):
-    """The samples of a scrape."""
-
     def test_the_generation_and_numeric_value_are_exported(self) -> None:
-        """Show true as 1, and leave out a value that is not a number."""
         node = WebNode()
         node.store.merge(State(Generation(3), True, "n2", WALL_TIME_S), Source.EVENT)
         samples = scrape(node)
@@ -70,7 +65,6 @@ class MetricsTests(SynchronousTestCase):
         assert of(scrape(WebNode()), "onevalue_value_written_timestamp_seconds") is None
 
     def test_the_age_of_the_value_counts_from_the_last_change(self) -> None:
-        """Ignore writes of the same value, also those before the start."""
         journal = SqliteLike()
         old = State(Generation(3), False, "n2", WALL_TIME_S - 500)
         journal.contents = replace(journal.contents, state=old, changed=State(Generation(2), False, "n2", 7.0, "ann"))
@@ -84,7 +78,6 @@ class MetricsTests(SynchronousTestCase):
         assert of(scrape(WebNode()), name) is None
 
     def test_rollouts_and_failed_programs_are_exported(self) -> None:
-        """Count the hosts of the stage. Forget a failure with a value that holds no more."""
         node = WebNode(state=State(Generation(1), {"a": 1}))
         names = ("onevalue_rollout_hosts", "onevalue_applied_failed")
         node.applied.take(Report(node.store.here.value_tag, ok=False))
@@ -93,7 +86,6 @@ class MetricsTests(SynchronousTestCase):
         assert [of(scrape(node), name) for name in names] == [2, 0]
 
     def test_writes_are_counted_by_result(self) -> None:
-        """Count acknowledged writes apart from refused ones."""
         node = WebNode()
         assert node.put(b"1").status == 200
         assert node.put(b"2", If_Match='"7-0000000000000000"').status == 412
@@ -103,7 +95,6 @@ class MetricsTests(SynchronousTestCase):
         assert of(samples, "onevalue_writes_total", result="not_durable") == 0
 
     def test_merges_are_counted_by_source_and_timed(self) -> None:
-        """Count states by source, with the time from write to arrival."""
         node = WebNode()
         node.store.merge(State(Generation(1), 1, "n2", WALL_TIME_S - 0.5), Source.EVENT)
         samples = scrape(node)
@@ -113,7 +104,6 @@ class MetricsTests(SynchronousTestCase):
         assert of(samples, "onevalue_spread_seconds_count") == 1
 
     def test_members_count_by_status(self) -> None:
-        """Count suspects as alive. Leave out the last contact if there is none."""
         node = WebNode()
         assert of(scrape(node), "onevalue_last_contact_seconds") is None
         node.membership.set_members(
@@ -127,12 +117,10 @@ class MetricsTests(SynchronousTestCase):
         assert of(samples, "onevalue_last_contact_seconds") == 0.25
 
     def test_isolation_is_exported(self) -> None:
-        """Show 1 if a node that was started to join others has heard nobody."""
         assert of(scrape(WebNode()), "onevalue_isolated") == 0
         assert of(scrape(WebNode(expects_others=True)), "onevalue_isolated") == 1
 
     def test_the_engine_shows_what_it_has_measured(self) -> None:
-        """Show packets, queues, health and round trips, and each counter once."""
         rtts = Histogram()
         rtts.observe(0.002)
         node = WebNode()
@@ -156,13 +144,11 @@ class MetricsTests(SynchronousTestCase):
         assert events == {"push_pulls"}
 
     def test_missing_engine_statistics_are_omitted(self) -> None:
-        """Leave out what the engine does not measure."""
         samples = scrape(WebNode())
         assert of(samples, "onevalue_health_score") is None
         assert of(samples, "onevalue_probe_rtt_seconds_count") is None
 
     def test_the_agent_connection_is_exported(self) -> None:
-        """Show whether the agent is connected. Leave this out for the embedded engine."""
         node = WebNode()
         assert of(scrape(node), "onevalue_agent_connected") is None
         for connected in (True, False):
@@ -170,7 +156,6 @@ class MetricsTests(SynchronousTestCase):
             assert of(scrape(node), "onevalue_agent_connected") == connected
 
     def test_journal_metrics_need_a_journal(self) -> None:
-        """Show trouble of the journal, and the duration of its transactions."""
         assert of(scrape(WebNode()), "onevalue_journal_healthy") is None
         journal = SqliteLike()
         journal.problem = "the disk is full"
@@ -180,7 +165,6 @@ class MetricsTests(SynchronousTestCase):
         assert of(samples, "onevalue_journal_commit_seconds_count") is not None
 
     def test_rpc_metrics_need_the_rpc_server(self) -> None:
-        """Show clients, requests by command, and other events."""
         assert of(scrape(WebNode()), "onevalue_rpc_clients") is None
         node = WebNode(options=["--rpc=127.0.0.1"])
         [server] = [each for feature in node.features for each in feature.services if each.name == "rpc"]
@@ -192,7 +176,6 @@ class MetricsTests(SynchronousTestCase):
         assert of(samples, "onevalue_rpc_events_total", event="clients_refused") == 1
 
     def test_value_file_metrics_need_a_value_file(self) -> None:
-        """Show whether the file could be written: if not, its readers see an old value."""
         assert of(scrape(WebNode()), "onevalue_value_file_healthy") is None
         node = WebNode(options=["--value-file=/tmp/value"])
         [file] = [each for feature in node.features for each in feature.copies]
@@ -216,7 +199,6 @@ class MetricsTests(SynchronousTestCase):
         assert of(samples, "onevalue_http_requests_total", method="other", route="none", code="404") == 1
 
     def test_both_text_formats_are_supported(self) -> None:
-        """Answer in the format that the client prefers."""
         node = WebNode()
         assert node.get("/metrics").headers["content-type"].startswith("text/plain")
         asked = node.get("/metrics", Accept="application/openmetrics-text; version=1.0.0")
@@ -224,14 +206,12 @@ class MetricsTests(SynchronousTestCase):
         assert asked.body.endswith(b"# EOF\n")
 
     def test_an_invalid_accept_header_gets_plain_text(self) -> None:
-        """Answer a malformed Accept header with plain text, not with an error."""
         node = WebNode()
         for accept in ("application/openmetrics-text; version=new", "text/plain; version=1.x", "\xff", ";=,"):
             answer = node.get("/metrics", Accept=accept)
             assert (answer.status, answer.headers["content-type"].partition(";")[0]) == (200, "text/plain"), accept
 
     def test_a_thread_renders_a_snapshot(self) -> None:
-        """Readers do not wait for it, and what changes meanwhile does not show."""
         reactor = GossipReactor()
         alsoProvides(reactor, IReactorThreads)
         node = WebNode(clock=reactor)
@@ -244,27 +224,21 @@ class MetricsTests(SynchronousTestCase):
 
 
 class DistTests(SynchronousTestCase):
-    """The documentation, the dashboard and the alerts."""
-
     def setUp(self) -> None:
-        """Collect the names of all metrics."""
         self.names = {"up", *(name for name, _ in scrape(full_node()))}
 
     def test_every_metric_is_documented(self) -> None:
-        """Find each metric in the documentation, and no other."""
         chapter = HTTP.read_text().partition("\n## Metrics\n")[2].partition("\n## ")[0]
         shown = {re.sub("_(bucket|sum|count)$", "", name) for name in self.names if name.startswith("onevalue_")}
         assert set(re.findall(r"`(onevalue_\w+)`", chapter)) == shown
 
     def test_the_documentation_says_what_each_counter_counts(self) -> None:
-        """Find each event in the documentation, and no other."""
         chapter = HTTP.read_text().partition("\n## Metrics\n")[2].partition("\n## ")[0]
         listed = re.findall(r"`(\w+)`", "".join(re.findall(r"^\| (`[^|]*) \|[^|]*\|$", chapter, re.MULTILINE)))
         counted = {*SWIM_COUNTERS, *SERF_COUNTERS, *SPREAD_COUNTERS, "agent_connections"}
         assert sorted(listed) == sorted(counted)
 
     def test_the_dashboard_queries_only_existing_metrics(self) -> None:
-        """Find each metric in the queries of the dashboard on the node."""
         text = (DEPLOY / "grafana-dashboard.json").read_text()
         queries = list(_expressions(json.loads(text)))
         assert len(queries) > 15
@@ -277,7 +251,6 @@ class DistTests(SynchronousTestCase):
         _check_names(list(_expressions(dashboard)), {"up", *(name for name, _ in scrape(node))})
 
     def test_alerts_query_existing_metrics_and_give_a_remedy(self) -> None:
-        """Find a sentence for people, and a chapter of the documentation, for each alert."""
         groups = yaml.safe_load((DEPLOY / "prometheus-alerts.yml").read_text())["groups"]
         rules = [rule for group in groups for rule in group["rules"]]
         assert len(rules) >= 8
@@ -300,7 +273,6 @@ def _check_names(queries: list[str], names: set[str]) -> None:
 
 
 def _expressions(part: object) -> Iterator[str]:
-    """Yield all queries of a dashboard."""
     if isinstance(part, dict):
         for name, each in part.items():
             if name == "expr":

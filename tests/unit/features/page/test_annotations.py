@@ -6,7 +6,6 @@ from onevalue.features.page.annotations import Annotations
 
 
 def description(schema, *names, files=None):
-    """Return the description of the key with these names."""
     annotations = Annotations({"": schema, **(files or {})})
     for name in names:
         annotations = annotations.of(name)
@@ -14,13 +13,10 @@ def description(schema, *names, files=None):
 
 
 def about(text):
-    """Return a schema that has only a description."""
     return {"description": text}
 
 
 class AnnotationTests(SynchronousTestCase):
-    """Which subschemas apply to a key."""
-
     def test_properties_precede_patterns_and_additional_properties(self):
         schema = {
             "properties": {"rps_eu": about("named")},

@@ -1,4 +1,4 @@
-"""What the live page keeps: how long changes took to spread, and the last events."""
+"""The live page's records of propagation times and recent events."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -22,47 +22,37 @@ ALL = ("n1", "n2", "n3")
 
 
 def state(generation: int, value: object = 0, origin: str = "n1") -> State:
-    """Return a state of this generation."""
     return State(Generation(generation), value, origin, 12.5)
 
 
 def tag(generation: int, digit: str = "0") -> str:
-    """Return a tag of this generation."""
     return f"{generation}-{digit * 16}"
 
 
 def listed(recent: RecentStates) -> list[dict[str, object]]:
-    """Return the history as the page lists it."""
     while recent.compare_one():
         pass
     return recent.serialize()
 
 
 class SpreadingTests(SynchronousTestCase):
-    """How long a change took to reach all members, as node n1 sees it."""
-
     def setUp(self) -> None:
         self.fleet = WebNode(serves=False).fleet
         self.changes = RecentStates(self.fleet)
 
     def hear(self, name: str, tag: str, at: float, held_s: float | None = None) -> None:
-        """Let a host say at `at` for how long it has held a state."""
         self.fleet.record(name, HostStatus(tag, held_s=held_s), at)
 
     def add(self, new: State, now: float, *, measured: bool = True) -> None:
-        """Add a change that comes now."""
         self.changes.add(new, now, measured=measured)
 
     def settle(self, present: tuple[str, ...], now: float = 13.0) -> bool:
-        """Return whether the newest change is not pending any more, with these hosts present."""
         return self.changes.settle([name for name in present if name != "n1"], now)
 
     def replicator(self) -> list[object]:
-        """Return the time that each change took, the newest first."""
         return [each["spread_s"] for each in self.changes.serialize()]
 
-    def test_it_ends_when_the_last_of_those_present_had_it(self) -> None:
-        """Compute the time from how long members have held the change, not from when they were asked."""
+    def test_propagation_ends_when_the_last_present_member_has_the_change(self) -> None:
         first = state(1)
         self.add(first, 10.0)
         self.hear("n2", first.tag, 10.5, 0.45)
@@ -75,7 +65,6 @@ class SpreadingTests(SynchronousTestCase):
         assert not self.settle(ALL)
 
     def test_a_member_that_does_not_say_how_long_is_asked_again(self) -> None:
-        """Wait for an answer that says since when the member has the change."""
         self.add(state(1), 10.0)
         self.hear("n2", state(1).tag, 10.5)
         assert not self.settle(("n1", "n2"))
@@ -83,8 +72,8 @@ class SpreadingTests(SynchronousTestCase):
         assert self.settle(("n1", "n2"))
         assert self.replicator() == [0.25]
 
-    def test_a_change_that_is_followed_by_another_before_that_is_not_measured(self) -> None:
-        """Give up a pending change when the next one comes: members answer only for their newest state."""
+    def test_a_superseded_change_is_not_measured(self) -> None:
+        """Members report only their newest state."""
         for new in (state(1, 7), state(1, 8), state(2)):
             self.add(new, 10.0 + new.generation)
         assert not self.settle(("n1", "n2"))
@@ -92,8 +81,8 @@ class SpreadingTests(SynchronousTestCase):
         assert self.settle(("n1", "n2"))
         assert self.replicator() == [0.25, None, None]
 
-    def test_the_origin_holds_what_it_wrote_and_is_asked_since_when(self) -> None:
-        """Ask the origin too: the arrival here does not tell when the change began."""
+    def test_the_origin_is_polled_too(self) -> None:
+        """The local arrival time does not show when the change began."""
         written = state(1, origin="n2")
         self.add(written, 10.0)
         assert not self.settle(("n1", "n2"))
@@ -102,8 +91,7 @@ class SpreadingTests(SynchronousTestCase):
         assert self.settle(("n1", "n2"))
         assert self.replicator() == [0.25]
 
-    def test_a_member_that_does_not_answer_is_not_awaited_for_ever(self) -> None:
-        """Give up measuring after a time if a member does not answer. Keep waiting if one lacks the change."""
+    def test_an_unresponsive_member_is_not_awaited_indefinitely(self) -> None:
         self.add(state(1, origin="n2"), 10.0)
         self.hear("n3", state(1, origin="n2").tag, 10.5, 0.4)
         self.hear("n4", state(0).tag, 10.5, 50.0)
@@ -114,8 +102,7 @@ class SpreadingTests(SynchronousTestCase):
         assert not self.changes.pending
         assert self.replicator() == [None]
 
-    def test_it_begins_where_the_change_was_first(self) -> None:
-        """Measure from the first member that had the change, even if that is not this node."""
+    def test_propagation_is_measured_from_the_first_member(self) -> None:
         self.add(state(1, origin="n2"), 10.0)
         self.hear("n2", state(1).tag, 10.5, 0.75)
         self.hear("n3", state(1).tag, 10.5, 0.6)
@@ -123,14 +110,12 @@ class SpreadingTests(SynchronousTestCase):
         assert self.replicator() == [0.25]
 
     def test_a_failed_member_is_not_waited_for(self) -> None:
-        """Wait only for members that are present."""
         self.add(state(1), 10.0)
         self.hear("n2", state(1).tag, 10.1, 0.1)
         assert not self.settle(ALL)
         assert self.settle(("n1", "n2"))
 
     def test_a_change_without_an_open_page_is_not_measured(self) -> None:
-        """Do not measure states that came while no page was open. Remember what was measured before."""
         self.add(state(1), 10.0)
         self.hear("n2", state(1).tag, 10.5, 0.25)
         assert self.settle(("n1", "n2"))
@@ -141,12 +126,10 @@ class SpreadingTests(SynchronousTestCase):
         assert self.replicator() == [None, None, 0.25]
 
     def test_a_node_that_is_alone_measures_nothing(self) -> None:
-        """Measure nothing on a node without other members."""
         self.add(state(1), 10.0)
         assert not self.settle(("n1",))
 
     def test_everything_is_bounded(self) -> None:
-        """Bound the states and their differences."""
         last = HISTORY_SENT_MAX + 9
         for generation in range(1, last + 1):
             self.add(state(generation, {f"m{n}": f"{generation}" + "é" * 500 for n in range(99)}), float(generation))
@@ -159,10 +142,7 @@ class SpreadingTests(SynchronousTestCase):
 
 
 class HistoryTests(SynchronousTestCase):
-    """The history that the page lists."""
-
     def test_each_state_is_listed_with_its_diff(self) -> None:
-        """Join the states of the journal and those that came since. Take over a reason that is known later."""
         recent = RecentStates(WebNode(serves=False).fleet)
         recent.add(state(3, {"a": 1, "b": {"c": [1, 2]}}), 5.0, measured=False)
         recent.remember([state(3, {"a": 1, "b": {"c": [1, 2]}}), state(2, {"a": 1, "b": {"c": [2]}}), state(1, 7)])
@@ -174,7 +154,6 @@ class HistoryTests(SynchronousTestCase):
         assert first["differences"] == [{"path": ".", "new": "7"}]
 
     def test_long_strings_are_cut_to_where_they_differ(self) -> None:
-        """Show what stands around the first byte that differs."""
         recent = RecentStates(WebNode(serves=False).fleet)
         for generation, letter in enumerate("ab", 1):
             recent.add(state(generation, "x" * 500 + letter + "y" * 500), 5.0, measured=False)
@@ -187,17 +166,13 @@ class HistoryTests(SynchronousTestCase):
 
 
 class SurveyTests(SynchronousTestCase):
-    """When to ask all members."""
-
     def setUp(self) -> None:
         self.survey = PollSchedule()
 
     def test_there_is_no_poll_until_one_is_requested(self) -> None:
-        """Plan no question before a page is open."""
         assert self.survey.next_poll(3) is None
 
     def test_a_change_is_followed_by_a_question(self) -> None:
-        """Ask soon after a change. Ask once for many changes, and pause before the next question."""
         for now in (100.0, 100.01):
             self.survey.want(now)
         assert self.survey.next_poll(3) == 100.0 + ASK_SOON_S
@@ -207,8 +182,7 @@ class SurveyTests(SynchronousTestCase):
         self.survey.ended(100.5, all_in_sync=True)
         assert self.survey.next_poll(3) == 100.02 + ASK_PAUSE_S
 
-    def test_it_is_asked_now_and_then_when_nothing_changes(self) -> None:
-        """Ask from time to time, and sooner while some members lack the state."""
+    def test_an_idle_cluster_is_polled_periodically(self) -> None:
         self.survey.want(100.0)
         self.survey.asked(100.0)
         self.survey.ended(100.1, all_in_sync=True)
@@ -223,10 +197,7 @@ class SurveyTests(SynchronousTestCase):
 
 
 class HappeningTests(SynchronousTestCase):
-    """The last events."""
-
     def test_a_repeated_event_is_one_entry(self) -> None:
-        """Count an event that repeats, and keep the time of the last one."""
         ring = RecentEvents()
         for wall_time in (1.0, 2.0, 3.0):
             ring.add("refuted", "n2 refuted a suspicion", wall_time)
@@ -235,7 +206,6 @@ class HappeningTests(SynchronousTestCase):
         assert entries == [("failed", 1, 4.0), ("refuted", 3, 3.0)]
 
     def test_it_is_bounded(self) -> None:
-        """Bound the events and their texts."""
         ring = RecentEvents()
         for number in range(EVENTS_MAX + 5):
             ring.add("event", f"{number} " + "x" * 1000, 1.0)
@@ -244,8 +214,6 @@ class HappeningTests(SynchronousTestCase):
 
 
 class UnchangedValueTests(SynchronousTestCase):
-    """Writes that leave the newest value as it is still name their keys."""
-
     def setUp(self):
         self.node = PageNode({"on": True})
 

@@ -13,13 +13,10 @@ LINES_MAX = 400
 
 
 class ServedTests(SynchronousTestCase):
-    """GET / and /page/NAME."""
-
     def setUp(self) -> None:
         self.node = WebNode()
 
     def test_the_page_is_at_the_root(self) -> None:
-        """Answer with HTML and a strict Content-Security-Policy."""
         response = self.node.get("/")
         assert (response.status, response.headers["content-type"]) == (200, "text/html; charset=utf-8")
         assert response.body == (FOLDER / "index.html").read_bytes()
@@ -27,7 +24,6 @@ class ServedTests(SynchronousTestCase):
             assert response.headers[name.decode().lower()] == value.decode()
 
     def test_each_file_is_served_with_its_type(self) -> None:
-        """Serve each file in the folder, which has no files of other types."""
         for name, file in load().items():
             response = self.node.get(f"/page/{name}")
             assert (response.status, response.body) == (200, (FOLDER / name).read_bytes()), name
@@ -37,7 +33,6 @@ class ServedTests(SynchronousTestCase):
         assert sorted(load()) == sorted(path.name for path in FOLDER.iterdir())
 
     def test_a_client_with_the_current_etag_gets_304(self) -> None:
-        """Answer 304 with the policy. Send no body to HEAD."""
         tag = self.node.get("/").headers["etag"]
         response = self.node.get("/", If_None_Match=tag)
         assert (response.status, response.body) == (304, b"")
@@ -45,7 +40,6 @@ class ServedTests(SynchronousTestCase):
         assert self.node.request("HEAD", "/page/main.js").status == 200
 
     def test_an_unknown_file_is_404(self) -> None:
-        """Answer 404 to any other path, however it is spelled."""
         for name in (
             "x.js",
             "../page.py",
@@ -66,25 +60,19 @@ class ServedTests(SynchronousTestCase):
         assert self.node.get("/page").status == 404
 
     def test_it_needs_no_token(self) -> None:
-        """Serve the files without a token. The page needs one to read the value."""
         self.node.context.access.tokens = parse_tokens("write some-token-of-tests-1\nread some-token-of-tests-2")
         assert [self.node.get(path).status for path in ("/", "/page/main.js", "/v1/live")] == [200, 200, 401]
 
     def test_files_are_loaded_on_the_first_request(self) -> None:
-        """Read the files at the first request."""
         routes = PageRoutes()
         assert routes._files is None
 
 
 class FileTests(SynchronousTestCase):
-    """Rules for the files of the page."""
-
     def own(self) -> dict[str, str]:
-        """Return the text of each file."""
         return {path.name: path.read_text(encoding="utf-8") for path in FOLDER.iterdir()}
 
     def test_scripts_and_styles_say_what_they_are(self) -> None:
-        """Check that each file begins with a comment, and is short."""
         for name, text in self.own().items():
             if name.endswith((".js", ".css")):
                 assert text.startswith(("// ", "/* ")), name
@@ -94,12 +82,11 @@ class FileTests(SynchronousTestCase):
             )
 
     def test_nothing_comes_from_elsewhere(self) -> None:
-        """Find no address of another host, except for names of XML."""
         for name, text in self.own().items():
             assert re.findall(r"https?://(?!www\.w3\.org/)[^\s\"']+", text) == [], name
 
     def test_text_never_becomes_markup(self) -> None:
-        """Find no code that turns text into markup, scripts or styles: strangers choose names and values."""
+        """Names and values are untrusted."""
         for name, text in self.own().items():
             found = re.findall(r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\(|new Function", text)
             found += (
@@ -108,7 +95,6 @@ class FileTests(SynchronousTestCase):
             assert found == [], name
 
     def test_each_file_is_used(self) -> None:
-        """Find each file in the page or in another file, and each file that they name."""
         sources = self.own()
         named = re.findall(r'"page/([^"]+)"', sources["index.html"])
         for text in sources.values():

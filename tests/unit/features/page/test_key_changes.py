@@ -9,8 +9,6 @@ from tests.support.page_node import ON_OFF, RULES, PageNode
 
 
 class PreviewTests(SynchronousTestCase):
-    """Setting, adding and removing keys."""
-
     def setUp(self):
         self.node = PageNode({"shop": {"rps": 1, "hosts": ["a"]}, "on": True}, {"properties": {"max": {"maximum": 9}}})
 
@@ -81,8 +79,6 @@ class PreviewTests(SynchronousTestCase):
 
 
 class EditorTests(SynchronousTestCase):
-    """A key changes while its editor is open."""
-
     EDITED = RULES | {"targeting": {"fractional": [["on", 50], ["off", 50]]}}
 
     def save(self, meanwhile, edited):
@@ -117,8 +113,6 @@ class EditorTests(SynchronousTestCase):
 
 
 class SwitchTests(SynchronousTestCase):
-    """Turning booleans and flags on and off."""
-
     def test_a_switch_changes_only_the_fields_that_it_needs(self):
         off, disabled = {"defaultVariant": "off"}, {"state": "DISABLED"}
         for before, action, after in (
@@ -142,8 +136,6 @@ class SwitchTests(SynchronousTestCase):
 
 
 class OverrideTests(SynchronousTestCase):
-    """Ending and extending overrides, and making them permanent."""
-
     VALUE = {"other": 1, "shop": {"rps": 1, "log": {"level": 1, "rate": 1}, "f": ON_OFF}}  # noqa: RUF012  # read-only
     CASES = (
         (".shop.rps", {"rps": 2}),

@@ -27,15 +27,11 @@ from tests.support.web_node import LAST_CHUNK, WALL_TIME_S, StalledWire, WebNode
 
 
 def conditions(payload: dict[str, Any]) -> list[str]:
-    """Return how each member is."""
     return [member["condition"] for member in payload["members"]]
 
 
 class StreamTests(LiveTestCase):
-    """The events of a page."""
-
     def test_the_newest_of_each_kind_comes_first(self) -> None:
-        """Send a comment, then an event of each kind."""
         wire = self.node.dial(LIVE)
         self.settle()
         head, _, body = wire.take_bytes().partition(b"\r\n\r\n")
@@ -63,13 +59,11 @@ class StreamTests(LiveTestCase):
         assert found["history"]["events"][0]["kind"] == "started"
 
     def test_a_second_page_gets_all_at_once(self) -> None:
-        """Send the events that were made for the first page."""
         self.look()
         wire = self.node.dial(LIVE)
         assert sorted(dict(events(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2])))) == sorted(KINDS)
 
     def test_a_change_is_sent(self) -> None:
-        """Send the new state, and the history with what changed."""
         wire = self.look()
         self.settle(PAUSE_S)
         wire.take_bytes()
@@ -82,7 +76,6 @@ class StreamTests(LiveTestCase):
         ]
 
     def test_rapid_changes_are_coalesced(self) -> None:
-        """Send some events a second, the last change among them."""
         wire = self.look()
         for value in range(100):
             self.change(value)
@@ -93,7 +86,6 @@ class StreamTests(LiveTestCase):
         assert states[-1]["text"] == "99"
 
     def test_an_unchanged_topic_is_not_resent(self) -> None:
-        """Send nothing but comments, which show that the node is up."""
         self.node.membership.query_result = Deferred()
         wire = self.look()
         self.settle(PAUSE_S)
@@ -104,7 +96,6 @@ class StreamTests(LiveTestCase):
         assert (content.count(HEARTBEAT) >= 3, content.replace(HEARTBEAT, b"")) == (True, b"")
 
     def test_members_and_events_are_sent(self) -> None:
-        """Send members and events as the engine reports them."""
         wire = self.look()
         self.settle(PAUSE_S)
         wire.take_bytes()
@@ -139,14 +130,12 @@ class StreamTests(LiveTestCase):
             assert [each["since"] for each in payload["members"]] == [None, round(since), None, None, None]
 
     def test_an_unavailable_agent_is_reported(self) -> None:
-        """Say so instead of how the members are, which is not known then."""
         wire = self.look()
         self.node.membership.reported_problem = "The Serf agent is away."
         self.settle(BEAT_INTERVAL_S)
         assert dict(self.heard(wire))["hosts"]["headline"]["text"] == "The Serf agent is away."
 
     def test_a_page_learns_what_its_token_allows(self) -> None:
-        """Say whether the token may write, and whose it is."""
         self.node.context.access.tokens = parse_tokens("write some-token-of-tests-1 ann\nread some-token-of-tests-2")
         for token, access in {
             b"some-token-of-tests-1": {"write": True, "author": "ann", "signed_in": True},
@@ -156,7 +145,6 @@ class StreamTests(LiveTestCase):
             assert self.of_kind_after_head(wire, "access") == [access]
 
     def test_a_reason_that_arrives_later_is_sent(self) -> None:
-        """Send the same state again, with its author."""
         wire = self.look()
         state = self.change(7)
         self.settle(PAUSE_S)
@@ -167,7 +155,6 @@ class StreamTests(LiveTestCase):
         assert (found["state"]["author"], found["history"]["states"][0]["author"]) == ("ann", "ann")
 
     def test_a_restart_is_reported_if_there_was_a_value_before(self) -> None:
-        """Say for some minutes that this node was started."""
         started = State(Generation(3), 7, "n1", WALL_TIME_S - 3600)
         for state, more in ((started, "This host restarted 10 s ago."), (None, "")):
             node = WebNode(clock=TurnClock(), state=state)
@@ -179,7 +166,6 @@ class StreamTests(LiveTestCase):
             assert self.of_kind_after_head(wire, "hosts")[0]["headline"]["more"] == more
 
     def test_becoming_ready_and_disk_problems_are_events(self) -> None:
-        """Keep the time of these events, whether a page is open or not."""
         journal = FailingJournal()
         self.node = WebNode(journal, clock=self.clock)
         self.node.replicator.start(self.clock.seconds(), has_peers=True)
@@ -200,13 +186,11 @@ class StreamTests(LiveTestCase):
         assert found["hosts"]["not_ready"] is None
 
     def test_a_head_request_does_not_stream(self) -> None:
-        """Answer HEAD without a stream, which would take a place."""
         [response] = self.node.dial(LIVE.replace(b"GET", b"HEAD")).take_responses(head=True)
         assert (response.status, response.headers["content-type"]) == (200, "text/event-stream")
         assert self.node.site.traffic.watchers == 0
 
     def test_a_fault_in_one_kind_keeps_none_of_the_others(self) -> None:
-        """Log the error, send the other kinds, and try again."""
         wire = self.look()
         self.settle(PAUSE_S)
         wire.take_bytes()
@@ -218,10 +202,7 @@ class StreamTests(LiveTestCase):
 
 
 class DescriptionTests(LiveTestCase):
-    """What the OpenAPI description says of the events."""
-
     def test_each_event_is_described(self) -> None:
-        """Check one event of each kind, of a cluster with trouble and a rollout, by its schema."""
         self.node.put(b'{"a": 1}')
         self.change(staged({"a": 1}, Stage(("n2",), {"a": 2})))
         self.node.applied.take(Report(self.node.store.here.value_tag, ok=False))
@@ -239,10 +220,7 @@ class DescriptionTests(LiveTestCase):
 
 
 class BoundTests(LiveTestCase):
-    """What a page may cost."""
-
     def test_a_slow_page_gets_the_latest_of_each_kind(self) -> None:
-        """Keep about one event for a slow page, however much happens."""
         wire = self.node.connect(kind=StalledWire)
         assert isinstance(wire, StalledWire)
         self.node.send(wire, LIVE)
@@ -260,14 +238,12 @@ class BoundTests(LiveTestCase):
 
     @staticmethod
     def rest(wire: StalledWire) -> bytes:
-        """Return all that the page gets when it reads again."""
         data = b""
         while more := wire.drain():
             data += more
         return data.partition(b"\r\n\r\n")[2] if data.startswith(b"HTTP/") else data
 
     def test_pages_and_watchers_share_their_places(self) -> None:
-        """Refuse pages beyond the bound that they share with watchers. Accept one when another closes."""
         node = WebNode(connections_max=5, clock=TurnClock())
         wires = [node.dial(LIVE.replace(b"live", kind), "127.0.0.1") for kind in (b"live", b"live", b"watch", b"live")]
         refused = node.get("/v1/live")
@@ -278,7 +254,6 @@ class BoundTests(LiveTestCase):
         assert logged_errors(self) == []
 
     def test_nothing_is_done_while_no_page_is_open(self) -> None:
-        """Ask nothing and make no delayed call before the first page, or after the last."""
         calls = len(self.clock.getDelayedCalls())
         self.change()
         self.node.membership.happen(MemberEvent("failed", "member failed: n2", "n2"))
@@ -297,14 +272,12 @@ class BoundTests(LiveTestCase):
         assert len(self.clock.getDelayedCalls()) == calls
 
     def test_streams_end_when_tokens_change_or_the_node_stops(self) -> None:
-        """Complete the streams."""
         wire = self.look()
         wire.take_bytes()
         self.node.site.end_waiting()
         assert wire.take_bytes().endswith(LAST_CHUNK)
 
     def test_a_large_value_is_left_out(self) -> None:
-        """Send only the size of a large value."""
         wire = self.look()
         self.settle(1.0)
         wire.take_bytes()
@@ -315,7 +288,6 @@ class BoundTests(LiveTestCase):
         assert "text" not in state
 
     def test_unhealthy_members_are_listed_first(self) -> None:
-        """Count all members, and encode a bounded number of them in each turn."""
         members = [make_member(f"m{number:04}") for number in range(1000)]
         members[700] = make_member("m0700", status=Status.FAILED)
         members[900] = make_member("m0900", suspect=True)
@@ -341,15 +313,12 @@ class BoundTests(LiveTestCase):
 
 
 class HoldingTests(LiveTestCase):
-    """Questions to the members about the state that they hold."""
-
     def setUp(self) -> None:
         super().setUp()
         self.asked: list[str] = []
         self.answers()
 
     def answers(self, **tags: tuple[str, float]) -> None:
-        """Answer questions from now on with these names, tags and times."""
         payloads = [(name, json.dumps({"tag": tag, "held_s": held}).encode()) for name, (tag, held) in tags.items()]
 
         def query(request: QueryRequest) -> Deferred[QueryResult]:
@@ -359,7 +328,6 @@ class HoldingTests(LiveTestCase):
         self.patch(self.node.membership, "query", query)
 
     def events_after_all_respond(self) -> dict[str, Any]:
-        """Return the last event of each kind after a change that n2 and n3 say they hold."""
         wire = self.look()
         self.settle(ASK_PAUSE_S + 1)
         state = self.change(7, "n1")
@@ -369,14 +337,12 @@ class HoldingTests(LiveTestCase):
         return dict(self.heard(wire))
 
     def test_all_are_asked_after_a_change(self) -> None:
-        """Ask all members, then show which hold the change and how long it took."""
         found = self.events_after_all_respond()
         assert conditions(found["hosts"]) == ["has it"] * 3
         assert found["history"]["states"][0]["spread_s"] is not None
         assert list(dict.fromkeys(self.asked)) == ["onevalue"]
 
     def test_between_two_nodes_it_took_from_the_origin_to_here(self) -> None:
-        """Measure from the time that the origin gives. Until then the time is not known."""
         self.node.membership.set_members(*(make_member(name, http="http:8080") for name in ("n1", "n2")))
         wire = self.look()
         self.settle(ASK_PAUSE_S + 1)
@@ -393,7 +359,6 @@ class HoldingTests(LiveTestCase):
         assert self.of_kind(wire, "history")[-1]["states"][0]["spread_s"] == pytest.approx(0.25, abs=0.01)
 
     def test_a_host_that_is_behind_is_shown_and_polled_again(self) -> None:
-        """Ask again after a pause. Show null for a member that does not answer."""
         wire = self.look()
         self.change(7, "n1")
         self.answers(n2=("0-0000000000000000", 5.0))
@@ -414,15 +379,12 @@ class HoldingTests(LiveTestCase):
         assert self.of_kind(wire, "history")[-1]["states"][0]["spread_s"] is None
 
     def test_serf_agents_are_not_waited_for(self) -> None:
-        """Do not ask again because of Serf agents, which never answer."""
         self.node.membership.set_members(*self.node.membership.members(), make_member("agent"))
         found = self.events_after_all_respond()
         assert conditions(found["hosts"]) == ["has it", "other", "has it", "has it"]
         assert found["history"]["states"][0]["spread_s"] is not None
 
     def test_a_question_that_cannot_be_asked_does_no_harm(self) -> None:
-        """Ask again at the usual time."""
-
         def busy(_: object) -> None:
             raise BusyError("64 queries are under way already")
 

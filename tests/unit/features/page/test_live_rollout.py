@@ -1,4 +1,4 @@
-"""What GET /v1/live tells of a rollout, and of programs that failed with the value."""
+"""Rollouts and failed programs in GET /v1/live."""
 
 import json
 from typing import Any
@@ -21,10 +21,7 @@ CHANGED = [{"path": ".release", "old": '"v1.2"', "new": '"v1.3"'}]
 
 
 class RolloutTests(LiveTestCase):
-    """A rollout that is under way on n1 and n2."""
-
     def events_after(self, *values: Value) -> dict[str, Any]:
-        """Return the last event of each kind after writes of these values."""
         wire = self.look()
         for value in values:
             self.settle(PAUSE_S)
@@ -50,7 +47,6 @@ class RolloutTests(LiveTestCase):
         assert [member["in_stage"] for member in hosts["members"]] == [True, True, False]
 
     def test_the_history_has_each_stage_in_words(self) -> None:
-        """Show what changes once, with the first stage."""
         stages = (staged(OLD, Stage(on, NEXT)) for on in (("n1",), ("n1", "n2")))
         states = self.events_after(OLD, *stages, NEXT)["history"]["states"]
         assert [each.get("rollout") for each in states[:4]] == ["on all hosts", "on 2 hosts", "on 1 host", None]
@@ -58,10 +54,7 @@ class RolloutTests(LiveTestCase):
 
 
 class FailedRunTests(LiveTestCase):
-    """Programs that do not work with the value."""
-
     def answer(self, state: State, **reports: Report) -> None:
-        """Let members answer that they hold a state, with what programs there have reported."""
         answers = [
             (name, json.dumps({"tag": state.tag, "held_s": 0.0, "applied": report.to_json()}).encode())
             for name, report in reports.items()
@@ -70,7 +63,6 @@ class FailedRunTests(LiveTestCase):
         self.patch(self.node.membership, "query", lambda _: succeed(result))
 
     def test_a_host_has_the_reason_of_a_failure_with_the_present_value(self) -> None:
-        """Say nothing of success, and of a failure with another value."""
         state = self.node.store.current
         good, old = Report(state.value_tag, ok=True), Report("0" * 16, ok=False, reason="old")
         self.answer(state, n2=Report(state.value_tag, ok=False, reason="no database"), n3=good)

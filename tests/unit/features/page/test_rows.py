@@ -18,18 +18,14 @@ from tests.support.web_node import WALL_TIME_S, WebNode
 
 
 def column(node, field):
-    """Return one field of each row, by path."""
     return {path: row.get(field) for path, row in node.rows().items()}
 
 
 def last_writes(node):
-    """Return the author and message of each row, by path."""
     return {path: by and (by["author"], by["message"]) for path, by in column(node, "by").items()}
 
 
 class RowTests(SynchronousTestCase):
-    """The groups, controls and descriptions."""
-
     def test_rows_are_grouped_by_parent(self):
         node = PageNode({"z": 1, "shop": {"limits": {"rps": 1}, "b": 1, "a": {}}, "x": {"y": {"a.b c": 2**60}}})
         assert [(group["path"], [row["names"][-1] for row in group["rows"]]) for group in node.groups()] == [
@@ -104,8 +100,6 @@ class RowTests(SynchronousTestCase):
 
 
 class LastWriteTests(SynchronousTestCase):
-    """Who last changed each key."""
-
     def setUp(self):
         self.node = PageNode({"a": 1, "b": 1})
 
@@ -169,8 +163,6 @@ class LastWriteTests(SynchronousTestCase):
 
 
 class StrictTests(StrictCluster):
-    """States that were decided by consensus."""
-
     def test_a_strict_cluster_has_authors_and_no_durations(self):
         node = WebNode()
         for host, value in enumerate(({"a": 1, "b": 1}, {"a": 2, "b": 1})):

@@ -18,8 +18,6 @@ NIL = b"$-1\r\n"
 
 
 class ValueTests(RedisTestCase):
-    """Read and write the value."""
-
     def test_the_value_has_two_names(self) -> None:
         client = self.client()
         assert client.ask("GET", "value") == client.ask("get", "onevalue") == b"$2\r\n42\r\n"
@@ -93,7 +91,7 @@ class ValueTests(RedisTestCase):
         assert client.ask("SET", "value", "v1.2") == OK
 
     def test_a_transaction_is_refused_as_a_whole(self) -> None:
-        """Or its client would hear of an error, and its value be written all the same."""
+        """Otherwise the client would get an error although its value was written."""
         client = self.client()
         assert client.ask("MULTI") == OK
         assert client.ask("SET", "value", "7").startswith(b"-ERR transactions ")
@@ -102,7 +100,6 @@ class ValueTests(RedisTestCase):
         assert client.ask("SET", "value", "7") == OK
 
     def test_a_client_can_leave_a_transaction(self) -> None:
-        """However it tries."""
         client = self.client()
         for words, answer in [(("DISCARD",), OK), (("EXEC",), b"*0\r\n"), (("RESET",), b"+RESET\r\n")]:
             assert client.ask(*words) == (
@@ -117,7 +114,6 @@ class ValueTests(RedisTestCase):
         assert client.disconnecting
 
     def test_a_write_is_acknowledged_once_durable(self) -> None:
-        """What the client has sent behind it waits, and sees the new value."""
         journal = SlowJournal()
         self.make(journal)
         client = self.client()
@@ -179,7 +175,6 @@ class ValueTests(RedisTestCase):
             assert client.ask("SCAN", "0", *options.split()).startswith(b"-ERR syntax error")
 
     def test_xx_and_keepttl_are_accepted(self) -> None:
-        """XX and KEEPTTL ask for what is always so."""
         client = self.client()
         assert client.ask("SET", "value", "1", "KEEPTTL", "xx") == OK
         assert client.ask("SET", "value", "2", "IFEQ", "1", "KEEPTTL") == OK
@@ -188,8 +183,6 @@ class ValueTests(RedisTestCase):
 
 
 class CompareTests(RedisTestCase):
-    """SET with IFEQ."""
-
     def test_a_value_is_replaced_only_if_the_client_has_read_it(self) -> None:
         client = self.client()
         assert client.ask("SET", "value", "new", "IFEQ", "41") == NIL
@@ -220,8 +213,6 @@ class CompareTests(RedisTestCase):
 
 
 class GreetingTests(RedisTestCase):
-    """What clients send when they connect."""
-
     def test_after_a_reset_the_connection_is_as_new(self) -> None:
         client = self.client(resp3=True)
         client.ask("CLIENT", "SETNAME", "ann")
@@ -274,8 +265,6 @@ WRITE, READ = "w" * 16, "r" * 16
 
 
 class TokenTests(RedisTestCase):
-    """A node with tokens."""
-
     tokens: Tokens | None = parse_tokens(f"write {WRITE} ann from the shop\nread {READ}")
 
     def test_commands_require_a_token(self) -> None:
@@ -286,14 +275,12 @@ class TokenTests(RedisTestCase):
         assert client.ask("QUIT") == OK
 
     def test_a_token_is_a_password(self) -> None:
-        """Its comment is the author, whatever the client calls itself."""
         client = self.client()
         assert client.ask("HELLO", "3", "AUTH", "default", WRITE, "SETNAME", "bob").startswith(b"%7")
         assert client.ask("SET", "value", "7") == OK
         assert self.node.store.current.author == "ann from the shop"
 
     def test_reset_drops_authentication(self) -> None:
-        """The client has to show one soon, as after it has connected."""
         client = self.client()
         client.ask("AUTH", WRITE)
         assert client.ask("RESET") == b"+RESET\r\n"

@@ -8,10 +8,7 @@ from onevalue.web.access import Access
 
 
 class ExposureTests(SynchronousTestCase):
-    """The sentences of the log and of /v1/status."""
-
     def test_it_is_open_off_loopback(self) -> None:
-        """Tokens close it, but whoever listens on the way learns them."""
         for host in ("127.0.0.1", "localhost", "::1"):
             assert exposure((host, 6379), Access()) == []
         [sentence] = exposure(("10.0.0.1", 6379), Access())

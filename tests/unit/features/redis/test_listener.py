@@ -1,4 +1,4 @@
-"""Test what clients of Redis hear of changes."""
+"""Change notifications for Redis clients."""
 
 from onevalue.features.redis.listener import NAMES_MAX
 from tests.support.golden import check_wording
@@ -9,8 +9,6 @@ OLD = b">2\r\n$10\r\ninvalidate\r\n*2\r\n$5\r\nvalue\r\n$8\r\nonevalue\r\n"
 
 
 class ChannelTests(RedisTestCase):
-    """Hear of changes."""
-
     def test_each_change_is_a_message(self) -> None:
         for resp3, mark in ((False, b"*"), (True, b">")):
             client = self.client(resp3=resp3)
@@ -22,7 +20,6 @@ class ChannelTests(RedisTestCase):
             self.learn("old")
 
     def test_a_pattern_subscribes_to_the_channel(self) -> None:
-        """By either of its names."""
         client = self.client()
         assert client.ask("PSUBSCRIBE", "one*") == b"*3\r\n$10\r\npsubscribe\r\n$4\r\none*\r\n:1\r\n"
         assert client.ask("PSUBSCRIBE", "val*") == b"*3\r\n$10\r\npsubscribe\r\n$4\r\nval*\r\n:2\r\n"
@@ -33,7 +30,6 @@ class ChannelTests(RedisTestCase):
         )
 
     def test_other_channels_are_refused(self) -> None:
-        """Answer, or a client would wait without end."""
         client = self.client()
         for words in [("SUBSCRIBE", "news"), ("PSUBSCRIBE", "news*"), ("PSUBSCRIBE", *["*"] * (NAMES_MAX + 1))]:
             reply = client.ask(*words)
@@ -64,8 +60,6 @@ class ChannelTests(RedisTestCase):
 
 
 class TrackingTests(RedisTestCase):
-    """Keep the value in the client's memory."""
-
     def test_a_caching_client_gets_invalidations(self) -> None:
         assert self.client().ask("CLIENT", "TRACKING", "ON").startswith(b"-ERR ")
         client = self.client(resp3=True)
@@ -77,13 +71,13 @@ class TrackingTests(RedisTestCase):
         assert client.drain() == b""
 
     def test_a_caching_client_reads_its_own_write(self) -> None:
-        """Tell it that its value is old before the write is acknowledged."""
+        """The invalidation must arrive before the acknowledgement."""
         client = self.client(resp3=True)
         client.ask("CLIENT", "TRACKING", "ON")
         assert client.ask("SET", "value", "7") == OLD + OK
 
     def test_a_reverted_change_still_invalidates(self) -> None:
-        """The node tells of several quick changes at once, and then the value is the one that it has told before."""
+        """Rapid changes are coalesced, so the value may equal the last one sent."""
         reader, listener, writer = self.client(resp3=True), self.client(), self.client()
         reader.ask("CLIENT", "TRACKING", "ON")
         listener.ask("SUBSCRIBE", "value")
@@ -95,13 +89,11 @@ class TrackingTests(RedisTestCase):
         assert listener.drain().endswith(b"$2\r\n42\r\n")
 
     def tracking(self, *options: str) -> Client:
-        """Return a client that tracks with these options."""
         client = self.client(resp3=True)
         assert client.ask("CLIENT", "TRACKING", "ON", *options) == OK
         return client
 
     def test_noloop_suppresses_own_writes(self) -> None:
-        """It hears of later writes of others all the same, even if it reads their value late."""
         client = self.tracking("NOLOOP")
         assert client.ask("SET", "value", "7") == OK
         self.learn("new")
@@ -149,7 +141,7 @@ class TrackingTests(RedisTestCase):
         assert client.drain() == OLD
 
     def test_resp2_gets_no_invalidations(self) -> None:
-        """A client that has gone back to it would take the message for an answer."""
+        """A RESP2 client would mistake the message for a reply."""
         client = self.tracking("OPTOUT")
         assert client.ask("CLIENT", "CACHING", "NO") == OK
         client.ask("HELLO", "2")

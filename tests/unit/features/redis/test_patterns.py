@@ -6,8 +6,6 @@ from onevalue.features.redis.patterns import PATTERN_SIZE_MAX, key_of, matches
 
 
 class PatternTests(SynchronousTestCase):
-    """Patterns as Redis knows them."""
-
     def test_glob_syntax(self) -> None:
         for pattern, answer in [
             (b"*", True),
@@ -42,6 +40,5 @@ class PatternTests(SynchronousTestCase):
     def test_the_matching_key_is_returned(self) -> None:
         assert [key_of(each) for each in (b"*", b"v*", b"o*", b"x*")] == [b"value", b"value", b"onevalue", None]
 
-    def test_a_pattern_of_many_stars_takes_no_time(self) -> None:
-        """Each star may stand for any part of the name, which are too many to try one by one."""
+    def test_a_pattern_with_many_stars_is_matched_quickly(self) -> None:
         assert not matches(b"v" * 1000, b"*v" * (PATTERN_SIZE_MAX // 2 - 1) + b"*x")

@@ -1,4 +1,4 @@
-"""Tests of the format in which clients of Redis talk."""
+"""Parsing and serialization of RESP."""
 
 import pytest
 from hypothesis import given
@@ -22,7 +22,6 @@ from tests.support.redis_node import request
 
 
 def read(*pieces: bytes) -> list[list[bytes]]:
-    """Return the requests in bytes that come in pieces."""
     requests, found = Requests(), []
     for piece in pieces:
         requests.feed(piece)
@@ -32,8 +31,6 @@ def read(*pieces: bytes) -> list[list[bytes]]:
 
 
 class RequestTests(SynchronousTestCase):
-    """Bytes of a client."""
-
     @given(st.lists(st.lists(st.binary(max_size=20), min_size=1, max_size=4), max_size=4), st.data())
     def test_requests_are_parsed_however_they_are_split(self, sent: list[list[bytes]], data: st.DataObject) -> None:
         stream = b"".join(request(*words) for words in sent)
@@ -45,7 +42,6 @@ class RequestTests(SynchronousTestCase):
         assert read(b"GET  value\r\nPING\n") == [[b"GET", b"value"], [b"PING"]]
 
     def test_quoted_inline_arguments(self) -> None:
-        """As at a server of Redis. But quotes inside a word are a part of it, as in JSON."""
         for line, words in [
             (b'"a b" ', [b"a b"]),
             (b'"a\\x41\\n\\"q" \'\'', [b'aA\n"q', b""]),
@@ -101,8 +97,6 @@ class RequestTests(SynchronousTestCase):
 
 
 class ReplyTests(SynchronousTestCase):
-    """Bytes for a client."""
-
     def test_each_kind_has_its_form(self) -> None:
         forms: list[tuple[Reply, bytes, bytes]] = [
             (b"a\r\nb", b"$4\r\na\r\nb\r\n", b"$4\r\na\r\nb\r\n"),

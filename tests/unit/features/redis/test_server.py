@@ -1,4 +1,4 @@
-"""Tests of the connections of clients of Redis: their bounds, and their end."""
+"""Limits and shutdown of Redis connections."""
 
 from unittest.mock import patch
 
@@ -17,8 +17,6 @@ ANSWER = b"$2\r\n42\r\n"
 
 
 class LimitTests(RedisTestCase):
-    """What a client cannot do."""
-
     def test_connections_above_the_limit_are_refused(self) -> None:
         """HTTP has the other four fifths of the node's connections."""
         clients = [self.client() for _ in range(4)]
@@ -74,7 +72,6 @@ class LimitTests(RedisTestCase):
         assert client.send(GET) == ANSWER
 
     def test_a_client_that_does_not_read_is_not_read_from(self) -> None:
-        """Answer the rest when it reads again."""
         client = self.client()
         client.bufferSize = 3 * len(ANSWER)
         client.connection.dataReceived(GET * 10)
@@ -104,7 +101,6 @@ class LimitTests(RedisTestCase):
         assert client.drain() == b""
 
     def test_connections_take_turns(self) -> None:
-        """A client that sends thousands of requests at once does not hold up another one."""
         flood, other = self.client(), self.client()
         self.service.turn.spent_s = TURN_TIME_S
         flood.connection.dataReceived(GET * 1000)
@@ -133,15 +129,12 @@ class LimitTests(RedisTestCase):
 
 
 class EndTests(RedisTestCase):
-    """The end of connections."""
-
     def test_quit(self) -> None:
         client = self.client()
         assert client.send(b"QUIT\r\nGET value\r\n") == b"+OK\r\n"
         assert client.disconnecting
 
     def test_a_half_closed_client_gets_its_replies(self) -> None:
-        """As of `printf 'SET value 7' | nc`."""
         journal = SlowJournal()
         self.make(journal)
         client = self.client()
@@ -153,11 +146,9 @@ class EndTests(RedisTestCase):
         assert client.disconnecting
 
     def test_changed_tokens_disconnect_their_clients(self) -> None:
-        """Also the connections without a token, if they need one from now on."""
         ann, bob, eve = ("write " + "a" * 16, "read " + "b" * 16, "write " + "e" * 16 + " eve")
 
         def end_by(*lines: str) -> list[bool]:
-            """Return which clients a new file cuts off: those of ann, bob, eve, and one without a token."""
             clients = [self.client() for _ in range(4)]
             for client, letter in zip(clients, "abe", strict=False):
                 assert client.ask("AUTH", letter * 16) == b"+OK\r\n"

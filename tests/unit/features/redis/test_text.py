@@ -1,4 +1,4 @@
-"""Test what the text of a SET means."""
+"""How the argument of SET is interpreted."""
 
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
@@ -12,15 +12,12 @@ from tests.support.replication_node import state
 
 
 def value_of(text: bytes, size_max: int = 1000, stored: Value = 42) -> Value:
-    """Return what a text means where values have at most so many bytes."""
     return parse_text(text, Drafts(size_max, lambda: state(0, 0)), stored).whole
 
 
 class TextTests(SynchronousTestCase):
-    """JSON, and texts without quotes."""
-
     def test_what_looks_like_json_must_be_json(self) -> None:
-        """Or a comma too many would replace all flags by one text."""
+        """Otherwise a stray comma would replace all flags with one string."""
         for text, why in [
             ('{"sale": false, "percent": 25,}', "not JSON: "),
             (" \n[1, 2", "not JSON: "),

@@ -1,4 +1,4 @@
-"""Test what the command and clients do with a rollout: begin none blindly, take one back, and read what holds here."""
+"""Rollouts in the command and the clients: safety checks, rollback, and the value for each host."""
 
 import shlex
 from collections.abc import Mapping
@@ -24,8 +24,6 @@ NEXT = {"release": "v1.3"}
 
 
 class HostIdentityTests(CommandTestCase):
-    """`HostIdentity`, which all clients share."""
-
     def test_a_program_reads_for_the_host_of_the_first_node(self) -> None:
         """A node on another host must not change what the program reads."""
         place, state = HostIdentity(), state_json(6, staged(dict(OLD), Stage(("n1",), NEXT)))
@@ -38,27 +36,23 @@ class HostIdentityTests(CommandTestCase):
         assert (place.host, found.value, found.document["value"]) == ("", OLD, OLD)
 
     def test_after_an_older_node_has_ended_a_rollout_programs_can_write(self) -> None:
-        """It keeps `$rollout` when it changes a member beside it. The tag must be that of the state."""
+        """The older node keeps `$rollout` when it changes another key."""
         left = state_json(7, {**cast("dict[str, Value]", staged(dict(OLD), Stage(("n1",), NEXT))), "checkout": False})
         found = reading_of({**left, "node": "n1"}).on("n1")
         assert (found.value, found.tag) == ({**OLD, "checkout": False}, left["tag"])
 
 
 class RolloutTests(CommandTestCase):
-    """A node n1 whose value is an object."""
-
     def setUp(self) -> None:
         super().setUp()
         self.node = WebNode(state=State(Generation(5), dict(OLD), "n2", 12.5))
 
     def begin(self, *hosts: str) -> None:
-        """Let the node learn of a stage that somebody else has begun."""
         stage = staged(dict(OLD), Stage(hosts, NEXT))
         state = State(Generation(6), stage, "n2", 12.5, "ann@n2", "rollout: 1 of 2 hosts")
         assert self.node.store.merge(state, Source.EVENT)
 
     def members_respond(self, *answers: Mapping[str, str]) -> None:
-        """Let these members answer the next questions with this JSON."""
         said = [[{"from": name, "payload": payload} for name, payload in each.items()] for each in answers]
         self.script["POST /v1/rollout/hosts"] = [answer(200, {"acks": [], "answers": each}) for each in said]
 
@@ -77,7 +71,6 @@ class RolloutTests(CommandTestCase):
         assert self.node.store.current.value == {**OLD, "checkout": False}
 
     def test_a_script_is_not_asked(self) -> None:
-        """A kill switch must not wait."""
         self.begin("n1")
         assert self.run_("set", ".checkout=false")[0] == 0
         assert self.node.store.current.value == {**OLD, "checkout": False}
@@ -124,7 +117,6 @@ class RolloutTests(CommandTestCase):
             check_wording(err)
 
     def plan_only(self, *words: str) -> tuple[list[tuple[str, ...]], str]:
-        """Prepare a rollout on three hosts without carrying it out. Return its stages and standard error."""
         stages: list[tuple[str, ...]] = []
         self.members_respond(dict.fromkeys(("web-1", "web-2", "web-3"), '{"tag": "5-0", "applied": null}'))
         self.patch(RunningRollout, "run", lambda rolling: stages.extend(rolling.stages) or Exit.DONE)
@@ -199,7 +191,7 @@ class RolloutTests(CommandTestCase):
         assert (status, "n1 runs a release before 0.3" in err, self.node.store.current.generation) == (1, True, 5)
 
     def test_a_possible_minority_partition_starts_no_rollout(self) -> None:
-        """It could overwrite a kill switch of the other part. Hosts that were never seen count, too."""
+        """The rollout could overwrite a kill switch on the other side. Hosts that were never seen count too."""
 
         def begins(expected: int, *statuses: str) -> str:
             tags = {"http": "1", "ov-keys": "1"}
@@ -216,7 +208,6 @@ class RolloutTests(CommandTestCase):
         assert self.node.store.current.value == OLD
 
     def rolled_out(self, *words: str, stdin: bytes = b"") -> tuple[Value, str]:
-        """Return the value that these arguments would roll out, and standard error."""
         started = []
         self.members_respond({"n1": '{"tag": "5-0", "applied": null}'})
         self.patch(RunningRollout, "run", lambda running: started.append(running.new) or Exit.DONE)

@@ -22,7 +22,6 @@ OLD: dict[str, Any] = {"app": {"web": {"release": 1, "threads": 4}}, "checkout":
 
 
 def release(number: int, threads: int = 4) -> dict[str, Any]:
-    """Return the key `app`."""
     return {"app": {"web": {"release": number, "threads": threads}}}
 
 
@@ -34,7 +33,6 @@ class IdTestCase(RolloutTestCase):
         self.node.membership.set_members(make_member("n1", http="http:8080", ov="0.3.0", **{KEYS_TAG: "1"}))
 
     def start(self, changes: dict[str, Any] | None = None, **fields: Any) -> Response:
-        """Start the rollout r1 of these top-level keys; by default, of release 2."""
         new = {**self.others, **(release(2) if changes is None else changes)}
         return self.send("PUT", "/v1/rollout?author=ann", {"id": "r1", "on": ["n1"], "next": new, **fields})
 
@@ -49,12 +47,10 @@ class IdTestCase(RolloutTestCase):
 
     @property
     def canary(self) -> Any:
-        """What programs on the canary read."""
         return self.node.get("/v1/value.json").json
 
     @property
     def others(self) -> Any:
-        """What programs on other hosts read."""
         return self.node.store.current.value
 
     @property
@@ -63,8 +59,6 @@ class IdTestCase(RolloutTestCase):
 
 
 class RouteTests(IdTestCase):
-    """PUT, PATCH and DELETE /v1/rollout, and the promotion."""
-
     def test_later_stages_and_the_promotion_keep_changes_to_other_keys(self) -> None:
         self.start()
         self.patch_value({"checkout": False})
@@ -121,8 +115,6 @@ class RouteTests(IdTestCase):
 
 
 class OtherWriteTests(IdTestCase):
-    """Permanent writes during a rollout."""
-
     def test_writes_to_other_keys_reach_the_canary_and_all_other_hosts(self) -> None:
         self.start()
         self.patch_value({"app": {"web": {"threads": 8}}, "flags": None})
@@ -186,8 +178,6 @@ class OtherWriteTests(IdTestCase):
 
 
 class OverrideTests(IdTestCase):
-    """Writes with a TTL, and their expiries."""
-
     def test_an_override_of_another_key_starts_and_expires_during_the_rollout(self) -> None:
         self.start()
         self.patch_value({"checkout": False}, "?for=5")
@@ -237,8 +227,6 @@ class OverrideTests(IdTestCase):
 
 
 class UndoTests(IdTestCase):
-    """GET /v1/undo."""
-
     def undo(self, query: str = "") -> None:
         proposal = self.node.get(f"/v1/undo{query}").json
         assert self.node.put(json.dumps(proposal["value"]).encode()).status == 200
@@ -265,8 +253,6 @@ class UndoTests(IdTestCase):
 
 
 class ReportTests(IdTestCase):
-    """POST /v1/applied."""
-
     def test_a_report_counts_although_other_keys_have_changed_since(self) -> None:
         self.start()
         read = self.canary

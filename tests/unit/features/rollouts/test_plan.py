@@ -1,4 +1,4 @@
-"""Test which hosts each stage of a rollout has, and when the change is taken back."""
+"""The hosts of each stage of a rollout, and when it is rolled back."""
 
 from collections.abc import Generator, Mapping
 from dataclasses import replace
@@ -32,8 +32,6 @@ HASH = "0" * 16
 
 
 class StagesTests(SynchronousTestCase):
-    """`stages_of`."""
-
     def test_each_stage_keeps_the_hosts_of_the_one_before(self) -> None:
         first, second, third = stages_of(["canary=yes", "25%", "100%"], HOSTS, b"{}")
         assert first == ("web-3", "web-7")
@@ -69,12 +67,10 @@ class PlanTests(SynchronousTestCase):
         assert next(self.steps) == Begin(("a",))
 
     def observe(self, problem: str | None = None) -> None:
-        """Begin a stage, and observe it."""
         assert self.steps.send(None) == Observe()
         assert self.steps.send(problem) == QueryMembers()
 
     def answer(self, answers: Mapping[str, HostStatus], left: tuple[str, ...] = ()) -> Step:
-        """Give the answers of the members, and return the next step."""
         return self.steps.send(MemberResponses(self.now, answers, left))
 
     def test_a_rollout_that_works_ends_on_all_hosts(self) -> None:
@@ -83,7 +79,6 @@ class PlanTests(SynchronousTestCase):
             assert self.answer({"a": status(works=True), "b": status(), "c": status()}) == expected
 
     def test_a_missing_response_is_not_success(self) -> None:
-        """Take the change back if a new host of the stage does not say in time that it works with the value."""
         held, old = status(), status("r0", works=True)
         for first, why in (
             (None, "a does not respond"),
@@ -100,7 +95,7 @@ class PlanTests(SynchronousTestCase):
             assert self.answer(others) == RollBack(why)
 
     def test_while_other_hosts_are_silent_nothing_is_written(self) -> None:
-        """A network is down. On its other side somebody may use a kill switch. Go on when the hosts are back."""
+        """A kill switch may be used on the other side of a partition."""
         held = status(works=True)
         self.observe(problem="./healthy.sh failed with status 1")
         for _ in range(5):
@@ -117,7 +112,7 @@ class PlanTests(SynchronousTestCase):
         assert self.answer({"b": held}) == Begin(("a", "b", "c"))
 
     def test_an_old_response_does_not_count(self) -> None:
-        """Since then the host may have been cut off, with a kill switch."""
+        """The host may have been partitioned since, and have a kill switch."""
         held = status(works=True)
         self.observe()
         assert self.answer({"a": held, "c": held}) == QueryMembers(("b",))
