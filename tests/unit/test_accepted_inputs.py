@@ -66,8 +66,6 @@ COMMANDS = {
 
 
 class AcceptedInputTests(CommandTestCase):
-    """The inputs of releases 0.2 and 0.3."""
-
     def test_command_lines(self):
         directory = TemporaryDirectory()
         self.addCleanup(directory.cleanup)

@@ -92,7 +92,6 @@ LIBRARIES = {
 
 @cache
 def modules() -> dict[str, ast.Module]:
-    """Return the syntax tree of each module, by its name within the package."""
     found = {}
     for path in sorted(ROOT.rglob("*.py")):
         parts = path.relative_to(ROOT).with_suffix("").parts
@@ -108,17 +107,14 @@ def imports(tree: ast.AST) -> list[str]:
 
 
 def own(names: Iterator[str] | list[str]) -> list[str]:
-    """Return the names within the package, without `onevalue.`."""
     return [name.removeprefix("onevalue.") for name in names if name.startswith("onevalue.")]
 
 
 def feature_of(name: str) -> str:
-    """Return the feature that a module belongs to, or an empty string."""
     return name.split(".")[1] if name.startswith("features.") else ""
 
 
 def is_within(name: str, packages: tuple[str, ...]) -> bool:
-    """Return whether a module is one of these, or in one of these."""
     return any(name == package or name.startswith(f"{package}.") for package in packages)
 
 
@@ -132,8 +128,6 @@ def when_imported(node: ast.AST) -> Iterator[ast.AST]:
 
 
 class ImportTests(SynchronousTestCase):
-    """Imports point one way."""
-
     def test_every_package_has_a_layer(self) -> None:
         """And every directory in `features/` is loaded by an option, by a subcommand, or by every node."""
         packages = {name.partition(".")[0] for name in modules()} - {"", *REEXPORTS}
@@ -171,8 +165,7 @@ class ImportTests(SynchronousTestCase):
         }
         assert sorted(TopologicalSorter(needs).static_order()) == sorted(trees)  # a CycleError names the modules
 
-    def test_pure_code_knows_nothing_of_the_world(self) -> None:
-        """Pure modules import pure modules, and a few of the standard library; time and chance are passed in."""
+    def test_pure_modules_import_no_io_time_or_randomness(self) -> None:
         trees = modules()
         pure = {name: tree for name, tree in trees.items() if is_within(name, PURE)}
         assert [each for each in PURE if each not in trees] == []
@@ -183,7 +176,6 @@ class ImportTests(SynchronousTestCase):
             assert [each for each in own(imports(tree)) if not is_within(each, PURE)] == [], name
 
     def test_the_command_starts_without_twisted(self) -> None:
-        """And so do plain Python programs: `onevalue get` takes less than 0.1 s."""
         trees = modules()
         admitted = ("__version__", *COMMANDS, *PURE)
         for name, tree in trees.items():
@@ -211,10 +203,8 @@ WITH_TWISTED = ("client.api", "client.tls", "client.watched_value")
 
 
 class PackageTests(SynchronousTestCase):
-    """Packages of others."""
-
     def test_each_package_that_is_imported_is_declared(self) -> None:
-        """In setup.py. What comes only with another package is gone when that does without it."""
+        """A transitive dependency disappears when the package that brought it drops it."""
         needed = {each.partition(".")[0] for tree in modules().values() for each in imports(tree)}
         needed -= {*sys.stdlib_module_names, "onevalue", "tests"}
         requirements = re.findall(
@@ -226,15 +216,12 @@ class PackageTests(SynchronousTestCase):
 
 
 def _normal(name: str) -> str:
-    """Return the name of a package as package indexes compare it."""
     return re.sub(r"[-_.]+", "-", name).lower()
 
 
 class ReactorTests(SynchronousTestCase):
-    """The reactor is passed in."""
-
     def test_no_module_imports_the_reactor_at_its_top(self) -> None:
-        """The entry points import it inside a function: the import chooses the reactor for good."""
+        """Importing the reactor installs it permanently, so the entry points do that inside a function."""
         for name, tree in modules().items():
             everywhere = [each for each in imports(tree) if each.startswith("twisted.internet.reactor")]
             assert everywhere == [] or name in {"node.host", "daemon", "run"}, name
@@ -249,10 +236,7 @@ class ReactorTests(SynchronousTestCase):
 
 
 class FormTests(SynchronousTestCase):
-    """What every module keeps to."""
-
-    def test_every_module_says_what_it_is(self) -> None:
-        """By its docstring."""
+    def test_every_module_has_a_docstring(self) -> None:
         assert [name for name, tree in modules().items() if not ast.get_docstring(tree)] == []
 
     def test_log_calls_pass_the_fields_of_their_format(self) -> None:

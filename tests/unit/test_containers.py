@@ -24,21 +24,16 @@ PORTS = {
 
 
 def ports(listed: list[dict[str, Any]], number: str) -> set[tuple[str, int, str]]:
-    """Return name, number and protocol of each port."""
     return {(each["name"], each[number], each.get("protocol", "TCP")) for each in listed}
 
 
 class ContainerTests(SynchronousTestCase):
-    """A node in a container."""
-
     def setUp(self) -> None:
-        """Read the manifest."""
         self.programs, self.members, self.priority_class, self.daemon_set = yaml.safe_load_all(MANIFEST)
         self.pod = self.daemon_set["spec"]["template"]["spec"]
         [self.container] = self.pod["containers"]
 
     def test_each_variable_is_an_option(self) -> None:
-        """Or one that the command reads."""
         known = {*OF_THE_COMMAND, *(option.variable for option in OPTIONS.values())}
         text = DOCKERFILE + MANIFEST + STATEFUL_SET.read_text("utf-8") + PAGE
         found = set(re.findall(r"\bONEVALUE_\w+", text)) - {"ONEVALUE_PORT"}  # Kubernetes' own
@@ -46,21 +41,18 @@ class ContainerTests(SynchronousTestCase):
         assert found <= known
 
     def test_ports_are_those_of_a_node(self) -> None:
-        """In the image, the pods and the services."""
         exposed = {(int(port), protocol.upper()) for port, protocol in re.findall(r"(\d+)/(tcp|udp)\b", DOCKERFILE)}
         assert exposed == {each[1:] for each in PORTS}
         assert ports(self.container["ports"], "containerPort") == PORTS
         assert ports(self.programs["spec"]["ports"] + self.members["spec"]["ports"], "port") == PORTS
 
     def test_probes_use_existing_routes(self) -> None:
-        """Of the image and the pods."""
         routes = {route.path for route in WebNode().router.routes.values()}
         asked = [self.container[f"{kind}Probe"]["httpGet"] for kind in ("liveness", "readiness")]
         assert {each["port"] for each in asked} == {"http"}
         assert {*(each["path"] for each in asked), *re.findall(r":8080(/\w+)", DOCKERFILE)} <= routes
 
     def test_the_image_user_owns_the_volume_and_the_secret(self) -> None:
-        """Whom it names by number, as Kubernetes would not start it otherwise."""
         [user] = re.findall(r"^USER (\d+):\1$", DOCKERFILE, re.MULTILINE)
         assert self.pod["securityContext"]["fsGroup"] == int(user)
         assert self.pod["initContainers"][0]["command"][:2] == ["chown", f"{user}:{user}"]
@@ -72,7 +64,6 @@ class ContainerTests(SynchronousTestCase):
         assert self.priority_class["value"] > 0
 
     def test_names_within_the_manifest_fit(self) -> None:
-        """Services choose the pods, and the pods look for each other by the name of the headless one."""
         labels = self.daemon_set["spec"]["template"]["metadata"]["labels"]
         selectors = [each["spec"]["selector"] for each in (self.members, self.programs)]
         assert [*selectors, self.daemon_set["spec"]["selector"]["matchLabels"]] == [labels] * 3
@@ -82,8 +73,6 @@ class ContainerTests(SynchronousTestCase):
 
 
 class StatefulSetTests(SynchronousTestCase):
-    """What only Kubernetes itself would act on. tests/e2e/test_kubernetes.py runs the pods."""
-
     def setUp(self):
         workload = object_in(STATEFUL_SET, "StatefulSet")
         self.spec, self.container = workload["spec"], container_of(workload)

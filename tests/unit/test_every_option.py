@@ -1,4 +1,4 @@
-"""The end-to-end tests start their nodes with every option that can stand together."""
+"""The end-to-end tests start their nodes with all compatible options."""
 
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -9,10 +9,8 @@ from tests.support.every_option import APART, every_option, variables
 
 
 class EveryOptionTests(SynchronousTestCase):
-    """See `every_option`."""
-
     def test_each_option_is_on_or_has_a_reason(self) -> None:
-        """Whoever adds an option decides whether it stands in all tests."""
+        """A new option must be enabled in all end-to-end tests, or be listed with a reason."""
         with TemporaryDirectory() as folder:
             on = every_option(Path(folder), "n1", "127.0.0.1").keys()
         apart = {variables()[name] for name in APART}

@@ -1,4 +1,4 @@
-"""The fuzz targets without a fuzzer: they run, over all their seeds and some mutations of them, and can fail."""
+"""The fuzz targets pass on their seeds and on mutations of them, and can detect bugs."""
 
 import random
 from types import ModuleType
@@ -22,7 +22,6 @@ _ODD = [0x00, 0x7F, 0x80, 0x90, 0xC0, 0xC6, 0xCF, 0xDB, 0xDD, 0xDF, 0xFF]
 
 
 def mutated(data: bytes, other: bytes, chance: random.Random) -> bytes:
-    """Up to three changes: a byte made odd, a piece cut out, repeated, or taken from `other`."""
     for _ in range(chance.randrange(1, 4)):
         start = chance.randrange(len(data) + 1)
         end = min(len(data), start + chance.randrange(9))
@@ -34,25 +33,20 @@ def mutated(data: bytes, other: bytes, chance: random.Random) -> bytes:
 
 
 def run_seeds(target: Target) -> None:
-    """All that the target begins with was run; none is longer than an input may be."""
     for seed in target.seeds():
         assert len(seed) <= target.size_max
         target.run(seed)
 
 
 class TargetTests(SynchronousTestCase):
-    """Every target holds for what it begins with, and for what is like it."""
-
     @takes_long
     def test_seeds(self) -> None:
-        """All of them are short enough, and nothing is found."""
         for name in NAMES:
             assert len(set(load(name).seeds())) > 100, name
             run_seeds(load(name))
 
     @takes_long
     def test_mutations(self) -> None:
-        """Nothing is found; the same ones each time."""
         for name in NAMES:
             chance = random.Random(name)
             target = load(name)
@@ -61,13 +55,12 @@ class TargetTests(SynchronousTestCase):
                 target.run(mutated(chance.choice(seeds), chance.choice(seeds), chance)[: target.size_max])
 
     def test_empty_input(self) -> None:
-        """Fuzzers begin with it."""
         for name in NAMES:
             load(name).run(b"")
 
 
 class FailureTests(SynchronousTestCase):
-    """A target would tell: each is run upon something that does not hold."""
+    """Each target detects an injected bug."""
 
     def _break(self, module: ModuleType | type, name: str, by: object) -> None:
         self.patch(module, name, by)
@@ -76,28 +69,23 @@ class FailureTests(SynchronousTestCase):
         with pytest.raises(AssertionError):
             run_seeds(load(name))
 
-    def test_packets(self) -> None:
-        """Decoding loses the last message of a packet."""
+    def test_a_lost_message_is_detected(self) -> None:
         self._break(fuzz_packets, "decode_packet", lambda data: Packet(decode_packet(data).messages[:-1]))
         self._check_tells("packets")
 
-    def test_streams(self) -> None:
-        """What is decoded is encoded as something else."""
+    def test_a_wrong_encoding_is_detected(self) -> None:
         self._break(fuzz_streams, "encode_stream", lambda _, compress: encode_stream(Err("no"), compress=compress))
         self._check_tells("streams")
 
-    def test_node(self) -> None:
-        """A node sends more than a datagram may hold."""
+    def test_an_oversized_datagram_is_detected(self) -> None:
         self._break(fuzz_node, "DATAGRAM_SIZE_MAX", 64)
         self._check_tells("node")
 
-    def test_reads(self) -> None:
-        """An answer is remembered for too long."""
+    def test_a_stale_cached_response_is_detected(self) -> None:
         self._break(ResponseCache, "clear", lambda _: None)
         self._check_tells("reads")
 
     def test_slow_inputs(self) -> None:
-        """What takes longer than it may is a finding; else the time is told."""
         target = Target(run=lambda _: sorted(range(1000)).clear(), seeds=list, size_max=1)
         assert 0.0 < run_timed(target, b"") < SLOW_S
         with pytest.raises(SlowError):

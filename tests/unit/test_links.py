@@ -1,4 +1,4 @@
-"""Links between the pages of the documentation lead somewhere."""
+"""Links between documentation pages resolve."""
 
 import re
 from collections import Counter
@@ -11,7 +11,6 @@ PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").g
 
 
 def anchors(page: str) -> set[str]:
-    """Return the anchors that GitHub gives to the headings of a page."""
     found: Counter[str] = Counter()
     anchors = set()
     for heading in re.findall(r"^#+ (.*)$", page, re.MULTILINE):
@@ -22,10 +21,7 @@ def anchors(page: str) -> set[str]:
 
 
 class LinkTests(SynchronousTestCase):
-    """README.md, CONTRIBUTING.md and docs."""
-
     def test_links_lead_to_files_and_headings(self) -> None:
-        """Each relative link names a file of the repository, and a heading of it if it names one."""
         broken = []
         for page in PAGES:
             for link in re.findall(r"\]\((?!https?:)([^)\s]+)\)", page.read_text(encoding="utf-8")):
@@ -36,6 +32,5 @@ class LinkTests(SynchronousTestCase):
         assert broken == []
 
     def test_the_list_of_pages_has_all_pages(self) -> None:
-        """docs/README.md links every other page of docs."""
         listed = re.findall(r"\]\(([\w-]+\.md)\)", (ROOT / "docs" / "README.md").read_text(encoding="utf-8"))
         assert sorted(["README.md", *listed]) == [page.name for page in PAGES if page.parent.name == "docs"]

@@ -1,4 +1,4 @@
-"""Names that programs and people know from earlier releases."""
+"""Import paths and commands of earlier releases still work."""
 
 import subprocess
 import sys
@@ -14,23 +14,18 @@ ROOT = Path(__file__).parents[2]
 
 
 class NameTests(SynchronousTestCase):
-    """What has moved is still found under its old name."""
-
     def test_programs_import_errors_from_their_module(self) -> None:
-        """Each error is the same class there."""
         names = [name for name, found in vars(errors).items() if isinstance(found, type) and name.endswith("Error")]
         handed_on = import_module("onevalue.errors")
         assert len(names) >= 25
         assert [name for name in names if getattr(handed_on, name, None) is not getattr(errors, name)] == []
 
     def test_programs_import_the_client_for_asyncio_as_a_module(self) -> None:
-        """Each function is the same there."""
         handed_on = import_module("onevalue.aio")
         for name in ("get", "set", "patch", "watch"):
             assert getattr(handed_on, name) is getattr(aio, name)
 
     def test_campaigns_and_figures_begin_by_their_old_commands(self) -> None:
-        """In a clone."""
         for words in (["-m", "onevalue.simulation"], ["tools/figures.py"]):
             result = subprocess.run([sys.executable, *words, "--help"], cwd=ROOT, capture_output=True, check=True)
             assert b"--seeds" in result.stdout

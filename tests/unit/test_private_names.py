@@ -71,10 +71,7 @@ def overridden_names(path: Path) -> Iterator[str]:
 
 
 class PrivateNamesTests(SynchronousTestCase):
-    """Names that have no public counterpart."""
-
     def test_they_are_still_there(self) -> None:
-        """Find each in the modules of its class and of the classes above it."""
         for module, (owner, names) in USED.items():
             files = [getattr(sys.modules[each.__module__], "__file__", None) or "" for each in owner.__mro__]
             source = "".join(Path(file).read_text("utf-8") for file in files if file.endswith(".py"))

@@ -1,4 +1,4 @@
-"""The list of what programs rely on notices whatever goes, and the message about it says what to do."""
+"""The list of promised interfaces detects every removal, and its message says what to do."""
 
 from copy import deepcopy
 from enum import IntEnum
@@ -16,18 +16,13 @@ from tests.support.web_node import WebNode
 
 
 class GoneTests(SynchronousTestCase):
-    """Something is taken away from the product."""
-
     def setUp(self) -> None:
-        """Read what is recorded."""
         self.promised = promises.promised()
 
     def gone(self, before: set[str], after: set[str]) -> set[str]:
-        """Return the recorded lines that were there before."""
         return (self.promised & before) - after
 
     def test_a_command_and_a_flag(self) -> None:
-        """Miss the command, and the flag of another."""
         before = {*promises.commands()}
         bare = Subcommand(lambda _: None, cluster.members)
         with patch.dict(main.SUBCOMMANDS), patch.object(cluster, "MEMBERS", bare):
@@ -37,7 +32,6 @@ class GoneTests(SynchronousTestCase):
         assert "onevalue members" not in gone
 
     def test_an_exit_status(self) -> None:
-        """Miss a status that has another number now."""
         before = {*promises.commands()}
         with patch.object(promises, "Exit", IntEnum("Exit", {"DONE": 0, "CONDITION": 4})):
             gone = self.gone(before, {*promises.commands()})
@@ -45,7 +39,6 @@ class GoneTests(SynchronousTestCase):
         assert "exit status 0: done" not in gone
 
     def test_an_option_with_its_default_and_its_variables(self) -> None:
-        """Miss all of them."""
         before = {*promises.options(), *promises.variables()}
         with patch.dict(OPTIONS):
             del OPTIONS["join"], OPTIONS["history_max"]
@@ -53,7 +46,6 @@ class GoneTests(SynchronousTestCase):
         assert gone >= {"variable ONEVALUE_JOIN", "variable CLUSTER_ADDR", "option --history-max default 1000"}
 
     def test_a_route_a_parameter_and_a_field(self) -> None:
-        """Miss them, and the field in each answer that has it."""
         described = WebNode().get("/v1/openapi.json").json
         before = {*promises.routes(deepcopy(described))}
         del described["paths"]["/v1/undo"]
@@ -64,7 +56,6 @@ class GoneTests(SynchronousTestCase):
         assert {"GET /v1/value answers .tag string", "GET /v1/history answers .history[].tag string"} <= gone
 
     def test_an_event_and_a_field_of_it(self) -> None:
-        """Miss what streams send."""
         described = WebNode().get("/v1/openapi.json").json
         before = {*promises.routes(deepcopy(described))}
         schema = described["paths"]["/v1/live"]["get"]["responses"]["200"]["content"]["text/event-stream"]["schema"]
@@ -74,7 +65,6 @@ class GoneTests(SynchronousTestCase):
         assert {"GET /v1/live answers event hosts", "GET /v1/live answers event state .text? string"} <= gone
 
     def test_a_field_of_the_status_that_its_description_leaves_open(self) -> None:
-        """Miss it, and say nothing of the fields of `engine`."""
         journal = {"healthy": True, "trouble": None}
         before = {
             *promises.status({"journal": journal, "engine": {"swim": 1}}, {"GET /v1/status answers .journal object"})
@@ -83,14 +73,12 @@ class GoneTests(SynchronousTestCase):
         assert self.gone(before, after) == {"GET /v1/status answers .journal.trouble"}
 
     def test_a_metric_and_a_label(self) -> None:
-        """Miss them."""
         scraped = full_node().get("/metrics").body.decode()
         before = {*promises.metrics(scraped)}
         after = {*promises.metrics(scraped.replace("onevalue_ready ", "ready ").replace('status="', 'state="'))}
         assert {"metric onevalue_ready", "metric onevalue_members label status"} <= self.gone(before, after)
 
     def test_a_python_function_and_an_argument(self) -> None:
-        """Miss the argument wherever the function is."""
         page = "`onevalue.Nodes(urls).set(43)`"
         before = {*promises.python(page)}
         with patch.object(Nodes, "set", Nodes.get):
@@ -99,22 +87,17 @@ class GoneTests(SynchronousTestCase):
         assert "python onevalue.Nodes.set" in self.gone(before, {*promises.python("")})
 
     def test_a_column_of_a_table(self) -> None:
-        """Miss the columns that stand elsewhere now."""
         before = {*promises.prints("members", "NAME  ADDRESS  STATUS\nn1  10.0.0.1  alive\n")}
         gone = self.gone(before, {*promises.prints("members", "NAME  STATUS  ADDRESS\n")})
         assert gone == {"onevalue members prints 2: ADDRESS", "onevalue members prints 3: STATUS"}
 
 
 class DifferenceTests(SynchronousTestCase):
-    """What people read when the lists differ."""
-
     def test_each_line_is_named_with_what_to_do(self) -> None:
-        """Tell what has gone from what is new."""
         assert promises.difference({"same", "old"}, {"same", "new"}) == (
             "Programs rely on this, and it has gone. Bring it back:\n  old\n"
             "This is new. If it is to be permanent, record it with `make promises`:\n  new"
         )
 
     def test_identical_lines_give_an_empty_diff(self) -> None:
-        """Say nothing."""
         assert not promises.difference({"same"}, {"same"})

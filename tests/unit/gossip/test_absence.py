@@ -1,4 +1,4 @@
-"""Who should be there and is not: join addresses that lead to nobody, and members that left or have another key."""
+"""Absent hosts: join addresses without a member, and members that left or have another key."""
 
 from random import Random
 
@@ -18,13 +18,10 @@ B: Address = ("10.0.0.3", 7946)
 
 
 class AbsentTests(SynchronousTestCase):
-    """Join addresses after an attempt, and the members at that time."""
-
     def setUp(self) -> None:
         self.unreadable: dict[Address, str] = {}
 
     def absent(self, text: str, found: list[Address], *members: Member, answered: bool = False) -> dict[str, str]:
-        """Return who is absent after one attempt at a join address, whose name has these addresses."""
         dialler = Dialler([text], SerfSettings(), [OWN], {"old/10.0.0.9:7946": ("10.0.0.9", 7946)}, rng=Random(1))
         for target in dialler.due(0.0):
             dialler.resolved(target, found if target == text else [("10.0.0.9", 7946)])
@@ -33,11 +30,9 @@ class AbsentTests(SynchronousTestCase):
         return self.of(dialler, *members)
 
     def of(self, dialler: Dialler, *members: Member) -> dict[str, str]:
-        """Return who is absent now."""
         return absent(dialler.tried(), [make_member("n1", OWN[0]), *members], self.unreadable)
 
     def test_nothing_is_said_before_the_first_attempt_is_over(self) -> None:
-        """Be silent while the name is looked up, and while the host is dialled."""
         dialler = Dialler(["web-3"], SerfSettings(), [OWN], rng=Random(1))
         assert self.of(dialler) == {}
         assert dialler.due(0.0) == ["web-3"]
@@ -48,7 +43,6 @@ class AbsentTests(SynchronousTestCase):
         assert self.of(dialler) == {"web-3": NOT_JOINED}
 
     def test_a_removed_member_is_tracked_again_after_it_returns(self) -> None:
-        """Its address still stands in the options."""
         dialler = Dialler(["web-3"], SerfSettings(), [OWN], rng=Random(1))
         dialler.due(0.0)
         dialler.resolved("web-3", [A])
@@ -61,8 +55,7 @@ class AbsentTests(SynchronousTestCase):
         dialler.observe([], 2.0)
         assert self.of(dialler) == {"web-3": NOT_JOINED}
 
-    def test_a_host_that_never_joined_is_named_as_people_typed_it(self) -> None:
-        """Leave out the default port."""
+    def test_a_host_that_never_joined_is_named_by_its_join_address(self) -> None:
         for text, name in {
             "web-3": "web-3",
             "web-3:7946": "web-3",
@@ -73,8 +66,7 @@ class AbsentTests(SynchronousTestCase):
         }.items():
             assert self.absent(text, [A]) == {name: NOT_JOINED}
 
-    def test_a_member_is_there_also_after_it_has_failed(self) -> None:
-        """Leave failed members to `members`."""
+    def test_a_failed_member_is_not_absent(self) -> None:
         for status in (Status.ALIVE, Status.LEAVING, Status.FAILED):
             assert self.absent("web-3", [A], make_member("n2", A[0], status=status)) == {}
             assert self.absent("web-3", [], make_member("web-3", A[0], status=status)) == {}, "by its name"
@@ -82,23 +74,19 @@ class AbsentTests(SynchronousTestCase):
         assert self.absent("web-3", [A], make_member("n2", A[0], port=7000)) == {"web-3": NOT_JOINED}
 
     def test_a_member_that_has_left_is_named_by_its_name(self) -> None:
-        """Say so whether it was dialled by address or by name."""
         left = make_member("n2", A[0], status=Status.LEFT)
         assert self.absent("10.0.0.2", [A], left) == {"n2": HAS_LEFT}
         assert self.absent("n2", [], left) == {"n2": HAS_LEFT}
 
-    def test_one_name_for_all_hosts_is_met_by_any_of_them(self) -> None:
-        """Count members that left only if no other is there."""
+    def test_a_shared_name_is_satisfied_by_any_member(self) -> None:
         left = make_member("n2", A[0], status=Status.LEFT)
         assert self.absent("all", [OWN, A, B], left, make_member("n3", B[0])) == {}
         assert self.absent("all", [OWN, A, B], left) == {"n2": HAS_LEFT}
 
     def test_a_name_that_does_not_resolve_is_reported(self) -> None:
-        """People look for the mistake in the name then."""
         assert self.absent("wbe-3", []) == {"wbe-3": NOT_FOUND}
 
     def test_a_name_keeps_its_addresses_while_dns_is_down(self) -> None:
-        """Compare with the last ones that were found, and dial none meanwhile."""
         dialler = Dialler(["web-1", "web-2"], SerfSettings(), [OWN], rng=Random(1))
         for now, addresses in ((0.0, {"web-1": [OWN], "web-2": [A]}), (1.0, {"web-1": [], "web-2": []})):
             for text in dialler.due(now):
@@ -108,22 +96,18 @@ class AbsentTests(SynchronousTestCase):
         assert self.of(dialler, make_member("n2", A[0], status=Status.FAILED)) == {}
         assert self.of(dialler) == {"web-2": NOT_JOINED}
 
-    def test_a_host_that_answers_and_advertises_another_address_is_there(self) -> None:
-        """As behind NAT. It is dialled again and again, so the last attempt tells."""
+    def test_a_host_behind_nat_is_not_absent(self) -> None:
         assert self.absent("web-3", [A], make_member("n3", B[0]), answered=True) == {}
 
     def test_own_addresses_are_not_missed(self) -> None:
-        """All hosts run the same line, which names them all."""
         assert self.absent("web-1", [OWN]) == {}
         assert self.absent("web-1.example.org", [("127.0.1.1", 7946)]) == {}, "as in Debian's /etc/hosts"
 
     def test_nodes_of_one_machine_may_miss_each_other(self) -> None:
-        """Where members are at loopback addresses, such an address leads to others."""
         here = make_member("n2", "127.0.0.1")
         assert self.absent("127.0.0.1:7947", [("127.0.0.1", 7947)], here) == {"127.0.0.1:7947": NOT_JOINED}
 
     def test_an_unreadable_peer_is_reported_with_the_reason(self) -> None:
-        """Name a host that never joined, and a member that failed or left; say nothing of a stranger."""
         self.unreadable = {A: OTHER_KEY, ("10.0.0.7", 7946): OTHER_KEY}
         assert self.absent("web-3", [A]) == {"web-3": OTHER_KEY}
         for status in (Status.FAILED, Status.LEFT):
@@ -135,13 +119,12 @@ class AbsentTests(SynchronousTestCase):
         assert self.absent("web-3", [A], make_member("n2", A[0])) == {}, "another member forges its address"
 
     def test_a_stream_identifies_only_the_host_of_its_sender(self) -> None:
-        """Do not blame a failed member for another node of its host."""
         self.unreadable = {(A[0], ANY_PORT): OTHER_KEY}
         failed = make_member("n2", A[0], status=Status.FAILED)
         assert self.absent("web-3", [A], failed) == {"n2": OTHER_KEY}
         assert self.absent("web-3", [A], failed, make_member("n3", A[0], port=7000)) == {}
 
     def test_a_wrong_label_is_reported_rather_than_a_wrong_key(self) -> None:
-        """A node of another label with keys looks from here as if it had another key, until it opens a stream."""
+        """A node with another label looks like one with another key, until it opens a stream."""
         self.unreadable = {A: OTHER_KEY, (A[0], ANY_PORT): OTHER_LABEL}
         assert self.absent("web-3", [A]) == {"web-3": OTHER_LABEL}

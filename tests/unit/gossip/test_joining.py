@@ -1,4 +1,4 @@
-"""The joiner dials join addresses, and logs when one begins or ceases to answer."""
+"""The joiner dials join addresses, and logs when one starts or stops responding."""
 
 from random import Random
 
@@ -17,8 +17,6 @@ RETRY_MAX_S = SerfSettings().join_retry_max_s
 
 
 class JoinerLinesTests(SynchronousTestCase):
-    """A joiner whose push/pulls end as the test says."""
-
     def setUp(self) -> None:
         self.clock = Clock()
         self.lines: list[str] = []
@@ -28,13 +26,11 @@ class JoinerLinesTests(SynchronousTestCase):
         self.log = LimitedLog(log, self.clock.seconds)
 
     def begin(self, address: Address, name: str) -> int:
-        """Begin a push/pull."""
         self.begun.append(address)
         self.names.append(name)
         return len(self.begun)
 
     def make(self, *targets: str) -> Joiner:
-        """Return a joiner with these join addresses."""
         return Joiner(
             reactor=self.clock,  # numeric hosts need no more of it
             dialler=Dialler(targets, SerfSettings(), [OWN], rng=Random(1)),
@@ -44,13 +40,11 @@ class JoinerLinesTests(SynchronousTestCase):
         )
 
     def attempt(self, joiner: Joiner, error: str | None) -> None:
-        """Dial the join address once more, with this result."""
         self.clock.advance(RETRY_MAX_S)
         joiner.dial()
         joiner.ended(len(self.begun), error)
 
     def test_a_silent_address_is_logged_once_with_the_reason(self) -> None:
-        """Write one line, however often the address is dialled."""
         joiner = self.make("10.0.0.2")
         for _ in range(3):
             self.attempt(joiner, "connection refused")
@@ -58,14 +52,12 @@ class JoinerLinesTests(SynchronousTestCase):
         assert self.lines == ["nobody to join at 10.0.0.2 yet, will keep trying: connection refused"]
 
     def test_a_response_is_logged_once_and_so_is_later_silence(self) -> None:
-        """Write a line only when the result differs from the last one."""
         joiner = self.make("10.0.0.2")
         for error in ["refused", None, None, "refused", "refused", None]:
             self.attempt(joiner, error)
         assert [line.split()[0] for line in self.lines] == ["nobody", "joined", "nobody", "joined"]
 
     def test_a_peer_is_dialled_by_its_name(self) -> None:
-        """Split name and address at the last slash, since a name may contain others."""
         for text, name, address in [
             ("n2/10.0.0.2:7000", "n2", ("10.0.0.2", 7000)),
             ("a/b:c/[::1]:7946", "a/b:c", ("::1", 7946)),
@@ -75,7 +67,6 @@ class JoinerLinesTests(SynchronousTestCase):
             assert (self.names[-1], self.begun[-1]) == (name, address)
 
     def test_an_address_that_responds_is_logged(self) -> None:
-        """And nobody else."""
         joiner, joined = self.make("10.0.0.2"), list[Address]()
         joiner.has_joined = joined.append
         self.attempt(joiner, "refused")
@@ -84,12 +75,10 @@ class JoinerLinesTests(SynchronousTestCase):
         assert joined == [("10.0.0.2", 7946)]
 
     def test_own_addresses_are_not_logged(self) -> None:
-        """Write no line about an address of this node, which is never dialled."""
         self.make(OWN[0]).dial()
         assert (self.begun, self.lines) == ([], [])
 
     def test_a_join_that_is_asked_for_counts_who_answered(self) -> None:
-        """Return the number of answers, and write no line."""
         joiner = self.make()
         counted = joiner.join(["10.0.0.2", "10.0.0.3", "no address:at:all"])
         joiner.ended(1, "refused")

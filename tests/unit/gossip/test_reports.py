@@ -1,4 +1,4 @@
-"""Events of the core become lines that people can read, for the log and for the live page."""
+"""Events of the core become readable lines for the log and the live page."""
 
 from dataclasses import replace
 
@@ -20,33 +20,26 @@ RECORD = MemberRecord("n2", bytes([10, 0, 0, 2]), 7946, b"", b"", Incarnation(1)
 
 
 def event(name: str, payload: bytes) -> events.UserEvents:
-    """Return one user event."""
     return events.UserEvents((UserEvent(name, payload, b"", relay_wanted=True, ltime=5),))
 
 
 def serf_member(status: Status, address: str = "10.0.0.2") -> SerfMember:
-    """Return n2 as the core knows it."""
     return SerfMember("n2", address, 7946, status, suspect=False, tags={}, status_ltime=LamportTime(1), changed=0.0)
 
 
 class EventLinesTests(SynchronousTestCase):
-    """Lines of the log."""
-
     def lines(self, each: events.SerfEvent) -> list[str]:
-        """Return the lines of one event on node n1."""
         lines: list[str] = []
         log = Logger("test", observer=lambda event: lines.append(formatEvent(event)))
         write_lines(LimitedLog(log, Clock().seconds), each, lines_of(each, "n1"))
         return lines
 
     def test_members_have_their_address(self) -> None:
-        """Show IPv4 and IPv6 addresses."""
         for address, at in [("10.0.0.2", "10.0.0.2:7946"), ("::1", "[::1]:7946")]:
             member = serf_member(Status.FAILED, address)
             assert self.lines(events.MemberFailed(member)) == [f"member failed: n2 at {at}"]
 
     def test_a_name_conflict_includes_both_addresses(self) -> None:
-        """Show both addresses, so that the reader finds the nodes."""
         [line] = self.lines(NameConflict(RECORD, bytes([10, 0, 0, 9]), 7946))
         assert line == (
             "the node at 10.0.0.9:7946 uses the name n2, like the one at 10.0.0.2:7946."
@@ -54,43 +47,34 @@ class EventLinesTests(SynchronousTestCase):
         )
 
     def test_a_member_that_is_back_says_how_long_it_was_gone(self) -> None:
-        """Show the seconds since its failure; a new member has none."""
         member = serf_member(Status.ALIVE)
         for failed_s, more in [(None, ""), (12.34, ", 12.3 s after it failed")]:
             assert self.lines(events.MemberJoin(member, failed_s)) == [f"member joined: n2 at 10.0.0.2:7946{more}"]
 
     def test_rejected_packets_are_logged_with_their_source(self) -> None:
-        """Show the reason too: a reader finds a wrong key by this line."""
         [line] = self.lines(PacketRefused(("10.0.0.9", 7946), "no key of the ring decrypts it"))
         assert line == "rejected a packet from 10.0.0.9:7946: no key of the ring decrypts it"
 
     def test_payloads_are_text(self) -> None:
-        """Replace what is not UTF-8, show control characters as codes, and cut what is long."""
         assert self.lines(event("deploy", "v2 höchstens".encode())) == ["user event deploy at 5: v2 höchstens"]
         [line] = self.lines(event("deploy", b"\xff\x1b[31m\n" + b"x" * 1000))
         assert line.isprintable()
         assert len(line) <= len("user event deploy at 5: ") + PAYLOAD_SHOWN_MAX + len(r"\u001b\n")
 
     def test_value_events_are_left_to_the_store(self) -> None:
-        """Write no lines for value events: they come by the dozen."""
         assert self.lines(event(EVENT_NAME, b"{}")) == []
 
     def test_no_node_accuses_itself(self) -> None:
-        """Name nobody if the accuser is unknown. A claim that this node reads in a push/pull counts as its own."""
         for by, shown in [("n2", "n2"), ("n1", "a member"), ("", "a member")]:
             assert self.lines(Refuted(by)) == [f"refuted a claim by {shown} that this node had failed or changed"]
 
 
 def happened(each: events.SerfEvent) -> list[MemberEvent]:
-    """Return what the live page of node n1 shows of an event."""
     return list(member_events(each, lines_of(each, "n1"), "n1"))
 
 
 class HappeningTests(SynchronousTestCase):
-    """Lines of the live page."""
-
-    def test_it_has_the_words_of_the_log_with_a_kind_and_a_name(self) -> None:
-        """Yield the line of the log, with a kind and the name of the member concerned."""
+    def test_an_event_has_the_log_line_a_kind_and_a_member_name(self) -> None:
         member = serf_member(Status.FAILED)
         expected: list[tuple[events.SerfEvent, str, str, str]] = [
             (events.MemberFailed(member), "failed", "n2", "member failed: n2 at 10.0.0.2:7946"),
@@ -108,19 +92,17 @@ class HappeningTests(SynchronousTestCase):
             [member_event] = happened(each)
             assert (member_event.kind, member_event.name, member_event.text) == (kind, name, text)
 
-    def test_conflicts_of_names_are_among_it(self) -> None:
-        """Name the node that has to be renamed."""
+    def test_name_conflicts_are_listed(self) -> None:
         [conflict] = happened(NameConflict(RECORD, bytes([10, 0, 0, 9]), 7946))
         assert (conflict.kind, conflict.name) == ("conflict", "n2")
         assert "10.0.0.9:7946" in conflict.text
 
-    def test_reports_that_any_sender_can_trigger_are_not(self) -> None:
-        """Leave out refused packets, which would push out all else, and value events, which have lines of their own."""
+    def test_events_that_any_sender_can_trigger_are_not_listed(self) -> None:
+        """Refused packets would push out everything else, and value events have their own lines."""
         assert happened(PacketRefused(("10.0.0.9", 7946), "no key")) == []
         assert happened(event(EVENT_NAME, b"{}")) == []
 
     def test_names_are_printable(self) -> None:
-        """Clean names, which strangers choose; braces in them are no formats."""
         [member_event] = happened(MemberSuspected(replace(RECORD, name="a\x1b[31m\n{name}"), "b"))
         assert member_event.text.isprintable()
         assert "{name}" in member_event.text

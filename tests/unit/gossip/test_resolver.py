@@ -12,8 +12,6 @@ from tests.support.memory_reactor import GossipReactor, Names
 
 
 class ResolverTests(SynchronousTestCase):
-    """The resolver, on top of a name server that answers when the test says."""
-
     def setUp(self) -> None:
         self.reactor = GossipReactor()
         self.names = Names()
@@ -21,21 +19,17 @@ class ResolverTests(SynchronousTestCase):
         self.resolver = Resolver(self.reactor)
 
     def found(self, looking: "Deferred[list[str]]") -> list[str]:
-        """Return the addresses that a lookup has fired with."""
         return self.successResultOf(looking)
 
     def pending(self, looking: "Deferred[Any]") -> None:
-        """Check that a lookup has not fired yet."""
         self.assertNoResult(looking)
 
     def test_numeric_hosts_are_not_asked_for(self) -> None:
-        """Return them in their shortest form."""
         assert self.found(self.resolver.resolve("10.0.0.1")) == ["10.0.0.1"]
         assert self.found(self.resolver.resolve("0:0:0:0:0:0:0:1")) == ["::1"]
         assert not self.names.asked
 
     def test_a_name_becomes_its_hosts_once_each(self) -> None:
-        """Return the addresses in the resolver's order, and leave no deadline."""
         looking = self.resolver.resolve("n1.example")
         assert verifyObject(IResolutionReceiver, self.names.asked[0][1])
         self.names.answer(0, "10.0.0.2", "10.0.0.1", "10.0.0.2")
@@ -43,13 +37,11 @@ class ResolverTests(SynchronousTestCase):
         assert not self.reactor.getDelayedCalls()
 
     def test_an_unknown_name_has_no_hosts(self) -> None:
-        """Return none, and raise nothing."""
         looking = self.resolver.resolve("n1.example")
         self.names.answer(0)
         assert self.found(looking) == []
 
     def test_a_name_has_a_deadline(self) -> None:
-        """Return none at the deadline; a later answer only lets the name be looked up again."""
         looking = self.resolver.resolve("n1.example")
         self.reactor.advance(RESOLVE_TIME_MAX_S)
         assert self.found(looking) == []
@@ -59,7 +51,6 @@ class ResolverTests(SynchronousTestCase):
         assert len(self.names.asked) == 2
 
     def test_lookups_are_bounded(self) -> None:
-        """Refuse more lookups while a dead name server holds the threads, but not longer than LOOKUP_FORGOTTEN_S."""
         for index in range(LOOKUPS_MAX):
             self.pending(self.resolver.resolve(f"n{index}.example"))
         assert self.found(self.resolver.resolve("other.example")) == []
@@ -68,7 +59,6 @@ class ResolverTests(SynchronousTestCase):
         assert len(self.names.asked) == LOOKUPS_MAX + 1
 
     def test_a_lookup_can_be_cancelled(self) -> None:
-        """Return none, and leave no deadline."""
         looking = self.resolver.resolve("n1.example")
         looking.cancel()
         assert self.found(looking) == []

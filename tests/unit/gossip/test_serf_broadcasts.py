@@ -21,21 +21,16 @@ LIMIT = retransmit_limit(LAN.retransmit_mult, NODES)
 
 
 class BroadcastsTests(SynchronousTestCase):
-    """The queues."""
-
     def setUp(self) -> None:
-        """Make empty queues."""
         self.broadcasts = Broadcasts(LAN)
 
     def test_intents_go_before_queries_and_these_before_events(self) -> None:
-        """Keep this order, however long the messages are."""
         self.broadcasts.add_event(b"event" * 9)
         self.broadcasts.add_query(b"query" * 3)
         self.broadcasts.add_intent(b"intent")
         assert self.broadcasts.take(OVERHEAD, SPACE, NODES) == [b"intent", b"query" * 3, b"event" * 9]
 
     def test_all_that_is_taken_fits_the_space(self) -> None:
-        """Count the overhead of each message."""
         for index in range(100):
             self.broadcasts.add_intent(b"i" * (index % 7 + 1))
             self.broadcasts.add_event(b"e" * index)
@@ -43,22 +38,19 @@ class BroadcastsTests(SynchronousTestCase):
             taken = self.broadcasts.take(OVERHEAD, space, NODES)
             assert sum(len(body) + OVERHEAD for body in taken) <= space
 
-    def test_messages_of_equal_kind_stand_beside_each_other_and_leave_after_their_transmissions(self) -> None:
-        """Replace no message in a queue, not even an equal one."""
+    def test_equal_messages_are_queued_separately_and_dropped_after_their_transmissions(self) -> None:
         self.broadcasts.add_event(b"same")
         self.broadcasts.add_event(b"same")
         taken = [self.broadcasts.take(OVERHEAD, SPACE, NODES) for _ in range(LIMIT + 1)]
         assert taken == [[b"same", b"same"]] * LIMIT + [[]]
 
     def test_an_urgent_message_replaces_the_one_before_it(self) -> None:
-        """Send only the newest one, the full number of times."""
         for body in (b"old, and longer", b"new"):
             self.broadcasts.put_urgent(body)
         taken = [self.broadcasts.take_urgent(OVERHEAD, SPACE, NODES) for _ in range(LIMIT + 1)]
         assert taken == [[b"new"]] * LIMIT + [[]]
 
     def test_a_message_too_large_for_a_packet_is_not_queued(self) -> None:
-        """Drop a message that is too long for any packet."""
         longest = LAN.packet_size_max - PACKET_MARGIN
         self.broadcasts.add_event(b"e" * (longest + 1))
         self.broadcasts.put_urgent(b"e" * (longest + 1))
@@ -67,7 +59,6 @@ class BroadcastsTests(SynchronousTestCase):
         assert self.broadcasts.take(OVERHEAD, SPACE - 2, NODES) == [b"e" * longest]
 
     def test_queues_are_bounded(self) -> None:
-        """Drop the messages that were sent most often."""
         for index in range(QUEUE_MAX + 10):
             body = str(index).encode()
             self.broadcasts.add_event(body)
@@ -81,11 +72,8 @@ class BroadcastsTests(SynchronousTestCase):
 
 
 class UrgentTests(SynchronousTestCase):
-    """The urgent message in the packets of a whole node."""
-
     @takes_long
     def test_a_thousand_value_events_in_a_row_leave_room_for_others(self) -> None:
-        """Send all other messages as often as they should be, and keep every packet within its size."""
         serf = make_serf(1, swim_settings=replace(LAN, probe_interval_s=1e6))  # nobody is there to answer a probe
         serf.start(0.0)
         for index in range(2, 7):

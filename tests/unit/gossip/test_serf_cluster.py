@@ -32,10 +32,7 @@ def _deploy(serf: Serf, payload: bytes, _: object, now: float) -> None:
 
 
 class MembershipTests(SynchronousTestCase):
-    """Members that join, fail and leave."""
-
     def test_two_nodes_that_join_know_each_other_with_their_tags(self) -> None:
-        """Emit one MemberJoin on each side."""
         net = SerfNet(2)
         net.join("n2", "n1")
         assert net.run_until(lambda: net.all_see(ALIVE, ["n1", "n2"]), 1.0)
@@ -47,7 +44,6 @@ class MembershipTests(SynchronousTestCase):
         assert [event.error for event in net.emitted("n2", JoinDone)] == [None]
 
     def test_a_member_that_crashes_has_failed_for_all(self) -> None:
-        """Emit one MemberFailed at each node, within the time that SWIM needs."""
         net = _joined(5)
         net.crash("n4")
         assert net.run_until(lambda: net.all_see(FAILED, ["n4"]), 20.0)
@@ -56,7 +52,6 @@ class MembershipTests(SynchronousTestCase):
             assert [event.member.name for event in net.emitted(name, MemberFailed)] == ["n4"]
 
     def test_only_requested_joins_are_reported(self) -> None:
-        """Emit no JoinDone for periodic push/pulls."""
         net = SerfNet(2, swim_settings=replace(LAN, push_pull_interval_s=1.0))
         net.join_all()
         assert [event.error for event in net.emitted("n2", JoinDone)] == [None]
@@ -65,7 +60,6 @@ class MembershipTests(SynchronousTestCase):
         assert all(net.emitted(name, JoinDone) == [] for name in net.names)
 
     def test_new_tags_reach_all(self) -> None:
-        """Gossip new tags."""
         net = _joined(4)
         net.call("n2", lambda _, now: net.serfs["n2"].update_tags({"role": "db"}, now))
         net.run(3.0)
@@ -73,7 +67,6 @@ class MembershipTests(SynchronousTestCase):
 
     @takes_long
     def test_a_node_that_starts_anew_with_incarnation_one_is_alive_again_for_all(self) -> None:
-        """Accept it whether the others knew it as failed, left or alive."""
         for away_s, leaves in [(0.2, False), (20.0, False), (20.0, True)]:
             self._check_restart(away_s, leaves=leaves)
 
@@ -96,7 +89,6 @@ class MembershipTests(SynchronousTestCase):
         assert all(member(net.serfs[name], "n4").tags == {"index": "4"} for name in net.names)
 
     def test_a_left_member_is_reaped_after_its_time(self) -> None:
-        """Emit a MemberReap, also for a failed member."""
         net = _joined(4, settings=SerfSettings(tombstone_timeout_s=30.0, reconnect_timeout_s=60.0))
         net.call("n4", lambda _, now: net.serfs["n4"].leave(now))
         net.run(7.1)
@@ -109,11 +101,8 @@ class MembershipTests(SynchronousTestCase):
 
 
 class ReconnectTests(SynchronousTestCase):
-    """Members that find each other again."""
-
     @takes_long
     def test_the_sides_of_a_partition_that_outlasts_all_timeouts_find_each_other_by_themselves(self) -> None:
-        """Join halves again, and one node with all others, long after memberlist has forgotten the other side."""
         for left in (["n1"], ["n1", "n2"]):
             self._check_partition(left)
 
@@ -131,7 +120,6 @@ class ReconnectTests(SynchronousTestCase):
         assert net.run_until(lambda: net.all_see(ALIVE, net.names), 90.0), left
 
     def test_an_isolated_node_keeps_dialling_whom_it_lost_beyond_the_time_to_reap_them(self) -> None:
-        """Dial at least one member in each interval, and forget none while no other is alive."""
         settings = SerfSettings(reconnect_timeout_s=60.0)
         serf = make_serf(1, settings=settings, swim_settings=replace(LAN, tcp_pings=False))
         serf.start(0.0)
@@ -172,11 +160,8 @@ class ReconnectTests(SynchronousTestCase):
 
 
 class EventTests(SynchronousTestCase):
-    """User events in a cluster."""
-
     @takes_long
     def test_an_event_reaches_all_others_exactly_once(self) -> None:
-        """Lose every tenth packet: a push/pull brings an event that gossip missed."""
         net = _joined(6, loss=0.1)
         for number, name in enumerate(net.names):
             net.call(name, partial(_deploy, net.serfs[name], name.encode()))
@@ -186,8 +171,7 @@ class EventTests(SynchronousTestCase):
             heard = [each.payload for event in net.emitted(name, UserEvents) for each in event.events]
             assert sorted(heard) == sorted(other.encode() for other in net.names if other != name), name
 
-    def test_a_newcomer_gets_the_events_of_the_past_together(self) -> None:
-        """Emit one UserEvents with the events from the push/pull of the join."""
+    def test_a_new_member_receives_past_events_in_one_batch(self) -> None:
         net = _joined(3)
         for payload in (b"0", b"1", b"2"):
             net.call("n1", partial(_deploy, net.serfs["n1"], payload))
@@ -199,7 +183,6 @@ class EventTests(SynchronousTestCase):
         assert [each.payload for each in all_of_them.events] == [b"0", b"1", b"2"]
 
     def test_a_held_event_goes_no_further_than_it_is_sent(self) -> None:
-        """Let only the sender gossip a held event, and not those that receive it."""
         net = SerfNet(3, held_events=["onevalue"])
         net.join_all()
         net.run(3.0)
@@ -215,7 +198,6 @@ class EventTests(SynchronousTestCase):
         assert net.emitted("n3", UserEvents) == []
 
     def test_one_seed_gives_one_run(self) -> None:
-        """Emit the same events at every node in two runs of one seed."""
         runs = []
         for _ in range(2):
             net = _joined(4, seed=5, loss=0.2)
@@ -226,10 +208,7 @@ class EventTests(SynchronousTestCase):
 
 
 class HeldTests(SynchronousTestCase):
-    """What acks say behind the coordinate."""
-
     def test_each_ack_says_what_the_member_holds(self) -> None:
-        """Tell it only to who has probed, and say nothing if the member holds nothing."""
         net = SerfNet(3, swim_settings=quick())
         heard: set[tuple[str, str, bytes]] = set()
         for name, serf in net.serfs.items():

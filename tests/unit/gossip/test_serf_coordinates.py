@@ -27,31 +27,24 @@ rtts = st.floats(0, RTT_MAX_S) | st.floats()
 
 
 def at(*vec: float, height: float = HEIGHT_MIN_S, adjustment: float = 0.0, error: float = ERROR_MAX) -> Coordinate:
-    """Return a coordinate whose other dimensions are 0."""
     return Coordinate((*vec, *ORIGIN.vec[len(vec) :]), error, adjustment, height)
 
 
 def decoded(plain: dict[str, Any]) -> Coordinate:
-    """Return a coordinate of the recorded data."""
     return Coordinate(tuple(plain["Vec"]), plain["Error"], plain["Adjustment"], plain["Height"])
 
 
 def all_numbers(coordinate: Coordinate) -> tuple[float, ...]:
-    """Return all numbers of a coordinate."""
     vec, *others = astuple(coordinate)
     return (*vec, *others)
 
 
 def client(seed: int = 1) -> CoordinateClient:
-    """Return the client of a node named `me`."""
     return CoordinateClient("me", Random(seed))
 
 
 class RunTests(SynchronousTestCase):
-    """Results that must equal Serf's."""
-
     def test_every_update_of_the_run_leads_where_serf_came(self) -> None:
-        """Compare the estimates to the nanosecond."""
         run = json.loads(_DATA.read_text(encoding="utf-8"))["vivaldi"]
         assert len(run) == 60
         me = client()
@@ -65,10 +58,7 @@ class RunTests(SynchronousTestCase):
 
 
 class DistanceTests(SynchronousTestCase):
-    """The estimate between two coordinates."""
-
     def test_a_distance_is_the_way_and_both_heights_and_adjustments(self) -> None:
-        """Add the adjustments only if the sum stays above 0."""
         a = at(0.03, height=0.001)
         for b, expected in [
             (at(0, 0.04, height=0.002), 0.053),
@@ -80,22 +70,17 @@ class DistanceTests(SynchronousTestCase):
             assert distance_s(a, b) == distance_s(b, a)
 
     def test_a_distance_is_truncated_to_whole_nanoseconds(self) -> None:
-        """Truncate, and do not round."""
         assert distance_s(at(), at(1.9e-9, height=0.0)) == 10001 / NS_PER_S
 
 
 class ClientTests(SynchronousTestCase):
-    """The coordinates that one node knows."""
-
     def test_a_client_starts_at_the_origin_and_knows_only_itself(self) -> None:
-        """Begin with the largest error."""
         me = client()
         assert me.coordinate == me.of("me") == Coordinate((0.0,) * 8, 1.5, 0.0, 1e-5)
         assert me.of("peer") is None
         assert me.rtt_s("me", "peer") is None
 
     def test_a_round_trip_outside_the_bounds_changes_nothing(self) -> None:
-        """Accept the bounds themselves."""
         me = client()
         for rtt_s in (-1e-9, RTT_MAX_S + 1e-9, inf, -inf, nan):
             assert not me.update("peer", at(1.0), rtt_s), rtt_s
@@ -104,7 +89,6 @@ class ClientTests(SynchronousTestCase):
         assert me.update("peer", at(1.0), RTT_MAX_S)
 
     def test_the_median_of_three_round_trips_counts(self) -> None:
-        """Ignore one slow packet."""
         me, steady = client(), client()
         for rtt_s in (0.01, 0.01, 9.0, 0.01):
             me.update("peer", at(0.01), rtt_s)
@@ -112,7 +96,6 @@ class ClientTests(SynchronousTestCase):
         assert me.coordinate == steady.coordinate
 
     def test_estimates_are_between_any_two_known_nodes(self) -> None:
-        """Use the newest coordinate of each."""
         me = client()
         me.update("a", at(0.9), 0.01)
         me.update("a", at(0.03), 0.01)
@@ -122,8 +105,7 @@ class ClientTests(SynchronousTestCase):
         assert me.rtt_s("me", "a") == me.rtt_s("a", "me") == distance_s(me.coordinate, at(0.03))
         assert me.rtt_s("a", "unknown") is None
 
-    def test_the_peer_that_was_silent_longest_makes_room(self) -> None:
-        """Remember MEMBERS_MAX members."""
+    def test_the_least_recently_updated_peer_is_evicted(self) -> None:
         me = client()
         for number in range(MEMBERS_MAX):
             me.update(str(number), at(0.01), 0.01)
@@ -139,7 +121,6 @@ class ClientTests(SynchronousTestCase):
             assert isclose(dist(me.coordinate.vec, ORIGIN.vec), 0.25 * 0.5 * (0.1 - 2e-5), rel_tol=1e-3)
 
     def test_two_clients_converge_to_the_true_round_trip(self) -> None:
-        """Get within a few per cent in a hundred updates."""
         for rtt_s in (0.0002, 0.03, 0.4):
             a, b = client(1), CoordinateClient("b", Random(2))
             for _ in range(100):
@@ -151,15 +132,12 @@ class ClientTests(SynchronousTestCase):
 
 
 class HostileTests(SynchronousTestCase):
-    """Members that send wrong coordinates."""
-
     @takes_long
     @LAW
     @given(st.lists(st.tuples(st.sampled_from("abc"), coordinates, rtts), max_size=30))
     def test_the_own_coordinate_stays_finite_and_nothing_raises(
         self, updates: list[tuple[str, Coordinate, float]]
     ) -> None:
-        """Survive any finite coordinates and any round trips; all estimates stay finite, too."""
         me = client()
         for peer, other, rtt_s in updates:
             assert me.update(peer, other, rtt_s) is (0 <= rtt_s <= RTT_MAX_S)
@@ -168,7 +146,6 @@ class HostileTests(SynchronousTestCase):
             assert estimate_s is None or isfinite(estimate_s)
 
     def test_a_non_finite_coordinate_is_reset_and_counted(self) -> None:
-        """Reset the samples, too: the next update equals that of a new client."""
         me = client()
         assert me.update("evil", at(HUGE), 0.01)
         assert (me.coordinate, me.resets) == (ORIGIN, 1)
@@ -202,8 +179,5 @@ class HostileTests(SynchronousTestCase):
 
 
 class StuckRng(Random):
-    """A random source that always returns one half."""
-
     def random(self) -> float:
-        """Return one half."""
         return 0.5

@@ -39,7 +39,6 @@ PEER: Address = ("10.0.0.2", PORT)
 
 
 def _started(**options: object) -> Serf:
-    """Start node n1 with n2 alive beside it, and remove the first events."""
     serf = make_serf(1, **options)
     serf.start(0.0)
     receive_alive(serf, "n2", 2)
@@ -48,7 +47,6 @@ def _started(**options: object) -> Serf:
 
 
 def _gossiped(serf: Serf) -> list[bytes]:
-    """Return the Serf messages that the node gossips, in order, each once."""
     return serf.broadcasts(3, 1300)
 
 
@@ -75,7 +73,6 @@ def _state(**fields: object) -> bytes:
 
 
 def _exchange(serf: Serf, state: bytes, now: float = 1.0) -> SerfState:
-    """Let a member push/pull this state with the node; return the node's state."""
     message = decode_stream(serf.receive_stream(_push_pull(state), now))
     assert isinstance(message, PushPull)
     assert isinstance(message.user_state, SerfState)
@@ -83,15 +80,11 @@ def _exchange(serf: Serf, state: bytes, now: float = 1.0) -> SerfState:
 
 
 def _push_pull(state: bytes) -> StreamMessage:
-    """Return the push/pull message with this user state, as decoded from a stream."""
     return decode_stream(encode_stream(PushPull(join=False, nodes=(), user_state=state), compress=False))
 
 
 class StartTests(SynchronousTestCase):
-    """A node without others."""
-
     def test_a_node_that_starts_is_an_alive_member_with_its_tags(self) -> None:
-        """Begin as the only member of a cluster."""
         serf = make_serf(1, tags={"role": "db"})
         serf.start(0.0)
         (own,) = serf.members()
@@ -104,7 +97,6 @@ class StartTests(SynchronousTestCase):
         assert [type(event) for event in emitted(serf)] == [events.MemberJoin]
 
     def test_tags_that_are_too_long_are_refused_and_nothing_changes(self) -> None:
-        """Refuse them at the start and later."""
         too_long = {"a": "x" * 300, "b": "y" * 300}
         with pytest.raises(ConfigError):
             make_serf(1, tags=too_long)
@@ -114,7 +106,6 @@ class StartTests(SynchronousTestCase):
         assert serf.members()[0].tags == {"index": "1"}
 
     def test_new_tags_are_shown_and_gossiped(self) -> None:
-        """Gossip them with a new incarnation."""
         serf = _started()
         serf.update_tags({"role": "web"}, 1.0)
         assert serf.members()[0].tags == {"role": "web"}
@@ -124,7 +115,6 @@ class StartTests(SynchronousTestCase):
         assert any(isinstance(message, Alive) and message.incarnation == 2 for message in sent)
 
     def test_clocks_resume_from_their_saved_times(self) -> None:
-        """Ignore events from before the restart as too old."""
         serf = _started(clocks=Clocks(time_of(10), time_of(20), time_of(30)))
         assert serf.clocks == Clocks(time_of(10), time_of(20), time_of(30))
         deliver(serf, _event(19))
@@ -133,7 +123,6 @@ class StartTests(SynchronousTestCase):
         assert len(emitted(serf)) == 1
 
     def test_time_that_steps_back_does_nothing_twice(self) -> None:
-        """Use the largest time so far."""
         serf = _started()
         serf.handle_timer(50.0)
         deadline = serf.next_deadline()
@@ -142,10 +131,7 @@ class StartTests(SynchronousTestCase):
 
 
 class IntentTests(SynchronousTestCase):
-    """Join and leave intents that come as gossip."""
-
     def test_a_new_intent_is_applied_and_forwarded_unchanged_once(self) -> None:
-        """Keep unknown fields."""
         table: list[tuple[LeaveIntent | JoinIntent, Status]] = [
             (LeaveIntent(time_of(5), "n2"), Status.LEAVING),
             (JoinIntent(time_of(6), "n2"), Status.ALIVE),
@@ -162,7 +148,6 @@ class IntentTests(SynchronousTestCase):
             assert _gossiped(serf) == [raw]
 
     def test_an_intent_about_an_unknown_member_is_kept_and_forwarded(self) -> None:
-        """Keep the intent, because the member may join a moment later."""
         serf = _started()
         raw = deliver(serf, LeaveIntent(time_of(5), "n3"))
         assert _gossiped(serf) == [raw]
@@ -172,7 +157,6 @@ class IntentTests(SynchronousTestCase):
         assert known.status is Status.LEAVING
 
     def test_a_leave_intent_about_this_node_is_refuted_and_not_forwarded(self) -> None:
-        """Refute with a join intent whose time is later."""
         serf = _started()
         deliver(serf, LeaveIntent(time_of(5), "n1"))
         assert _gossiped(serf) == [encode_serf(JoinIntent(time_of(6), "n1"))]
@@ -181,7 +165,6 @@ class IntentTests(SynchronousTestCase):
         assert (own.status, own.status_ltime) == (Status.ALIVE, 6)
 
     def test_forcing_this_node_to_leave_is_an_error(self) -> None:
-        """Refuse: this node leaves by `leave`."""
         serf = _started()
         with pytest.raises(LocalProtocolError, match="n1"):
             serf.force_leave("n1", prune=False, now=1.0)
@@ -189,10 +172,7 @@ class IntentTests(SynchronousTestCase):
 
 
 class EventTests(SynchronousTestCase):
-    """User events."""
-
     def test_a_new_event_is_delivered_and_forwarded_unchanged_once(self) -> None:
-        """Do neither for a repetition."""
         serf = _started()
         raw = encode_serf(_event(5)) + b"and more"
         for _ in range(2):
@@ -202,22 +182,19 @@ class EventTests(SynchronousTestCase):
         assert serf.counters["serf_user_events"] == serf.counters["serf_user_events_old"] == 1
 
     def test_an_event_whose_name_is_held_is_delivered_and_not_forwarded(self) -> None:
-        """Leave the decision to the owner."""
         serf = _started(held_events=["onevalue"])
         raw = deliver(serf, _event(5, "onevalue"))
         assert emitted(serf) == [UserEvents((UserEvent("onevalue", b"p", raw, relay_wanted=True, ltime=5),))]
         assert _gossiped(serf) == []
 
     def test_a_local_event_is_gossiped_and_not_delivered(self) -> None:
-        """Emit no event, not even when the message comes back."""
         serf = _started()
         raw = serf.user_event("deploy", b"p", coalesce=True, now=1.0)
         assert _gossiped(serf) == [raw]
         deliver(serf, raw, 2.0)
         assert emitted(serf) == []
 
-    def test_an_event_in_a_slot_is_sent_straight_and_in_the_slot_only(self) -> None:
-        """Replace the event with a later one of the slot; send direct copies without gossip."""
+    def test_an_event_in_a_slot_is_sent_directly_and_gossiped_from_the_slot(self) -> None:
         serf = _started()
         serf.user_event("onevalue", b"1", coalesce=False, is_urgent=True, now=1.0)
         serf.datagrams_to_send()
@@ -229,7 +206,6 @@ class EventTests(SynchronousTestCase):
         assert serf.urgent_broadcasts(3, 1300) == [raw]
 
     def test_an_event_in_a_slot_is_gossiped_once_at_once(self) -> None:
-        """Make one round of gossip at once, in case all direct copies are lost, and the others later."""
         serf = _started()
         serf.datagrams_to_send()
         raw = serf.user_event("onevalue", b"1", coalesce=False, is_urgent=True, now=1.0)
@@ -238,7 +214,6 @@ class EventTests(SynchronousTestCase):
         assert serf.urgent_broadcasts(3, 1300) == [raw]
 
     def test_the_event_of_another_takes_the_slot_as_the_same_bytes(self) -> None:
-        """Send it at once to the direct addresses and to random members."""
         serf = _started(held_events=["onevalue"])
         receive_alive(serf, "n2", 2)
         serf.datagrams_to_send()
@@ -251,7 +226,6 @@ class EventTests(SynchronousTestCase):
         assert serf.urgent_broadcasts(3, 1300) == [raw]
 
     def test_a_flood_of_events_of_others_makes_no_flood_of_gossip(self) -> None:
-        """Keep a pause between urgent rounds; the event then waits for the interval."""
         serf = _started(held_events=["onevalue"])
         receive_alive(serf, "n2", 2)
         rounds = 0.0
@@ -264,31 +238,25 @@ class EventTests(SynchronousTestCase):
 
 
 class QueryTests(SynchronousTestCase):
-    """Queries that this node only gossips on."""
-
     def test_a_new_query_is_forwarded_unchanged_once_whatever_its_filters(self) -> None:
-        """Treat another id at the same time as another query."""
         serf = _started()
         raws = [deliver(serf, _query()), deliver(serf, _query()), deliver(serf, _query(query_id=8))]
         assert sorted(_gossiped(serf)) == sorted(raws[1:])
         assert serf.clocks.query == 6
 
     def test_a_no_broadcast_query_is_not_forwarded(self) -> None:
-        """Obey flag 2, alone or with others."""
         for flags, sent in [(0, 1), (1, 1), (2, 0), (3, 0)]:
             serf = _started()
             deliver(serf, _query(flags=flags))
             assert len(_gossiped(serf)) == sent, flags
 
     def test_a_query_that_is_too_old_is_dropped(self) -> None:
-        """Drop a query that is more than 512 behind the clock."""
         serf = _started()
         deliver(serf, _query(ltime=1000, flags=2))
         deliver(serf, _query(ltime=400))
         assert _gossiped(serf) == []
 
     def test_the_answer_to_a_query_is_passed_on_to_its_destination(self) -> None:
-        """Send it without the relay's header, alone in a packet."""
         serf = _started()
         serf.datagrams_to_send()
         inner = encode_serf(QueryResponse(time_of(5), 7, "n3", 0, b"up"))
@@ -298,8 +266,7 @@ class QueryTests(SynchronousTestCase):
         assert decode_packet(data).messages == [User(inner)]
         assert serf.counters["serf_relayed"] == 1
 
-    def test_nothing_else_is_passed_on(self) -> None:
-        """Refuse to send other messages for strangers."""
+    def test_nothing_else_is_relayed(self) -> None:
         serf = _started()
         serf.datagrams_to_send()
         inner = encode_serf(QueryResponse(time_of(5), 7, "n3", 0, b"up"))
@@ -310,10 +277,7 @@ class QueryTests(SynchronousTestCase):
 
 
 class PushPullTests(SynchronousTestCase):
-    """Serf's state in a push/pull."""
-
     def test_the_local_state_has_clocks_members_and_events(self) -> None:
-        """Return the state from before the push/pull."""
         serf = _started()
         deliver(serf, JoinIntent(time_of(5), "n2"))
         deliver(serf, _event(8))
@@ -332,7 +296,6 @@ class PushPullTests(SynchronousTestCase):
         assert serf.clocks == Clocks(time_of(100), time_of(1), time_of(7))
 
     def test_members_that_left_at_the_peer_are_leaving_or_left_here_and_others_take_their_time(self) -> None:
-        """Take the peer's time + 1 for a leave, and gossip the intent only if the member is present."""
         serf = _started()
         receive_alive(serf, "n3", 3)
         _exchange(serf, _state(status_ltimes={"n2": time_of(5), "n3": time_of(6)}, left_members=("n2",)))
@@ -343,14 +306,12 @@ class PushPullTests(SynchronousTestCase):
         assert decode_serf(raw) == LeaveIntent(time_of(6), "n2")
 
     def test_a_node_refutes_a_peer_that_thinks_it_has_left(self) -> None:
-        """Refute, because the node has come back."""
         serf = _started()
         _exchange(serf, _state(ltime=time_of(9), status_ltimes={"n1": time_of(8)}, left_members=("n1",)))
         (raw,) = _gossiped(serf)
         assert decode_serf(raw) == JoinIntent(time_of(10), "n1")
 
     def test_the_new_events_of_a_push_pull_are_one_batch_oldest_first(self) -> None:
-        """Leave out known events, and gossip none of them on."""
         serf = _started(held_events=["onevalue"])
         deliver(serf, _event(3, "known"))
         emitted(serf)
@@ -368,8 +329,7 @@ class PushPullTests(SynchronousTestCase):
             ("onevalue", b"9", False),
         ]
 
-    def test_a_state_that_makes_no_sense_is_counted_and_changes_nothing(self) -> None:
-        """Refuse another message, no message, and any time out of range."""
+    def test_a_malformed_state_is_counted_and_changes_nothing(self) -> None:
         beyond = time_of(LAMPORT_TIME_MAX + 1)
         junk = [
             encode_serf(JoinIntent(time_of(50), "n2")),
@@ -387,10 +347,7 @@ class PushPullTests(SynchronousTestCase):
 
 
 class JoinTests(SynchronousTestCase):
-    """Joins of an address."""
-
     def test_a_join_without_a_response_ends_with_a_reason_and_no_intent(self) -> None:
-        """Emit JoinDone with the reason that the shell gives."""
         serf = make_serf(1)
         serf.start(0.0)
         emitted(serf)
@@ -403,7 +360,6 @@ class JoinTests(SynchronousTestCase):
         assert _gossiped(serf) == []
 
     def test_a_join_that_was_answered_ends_with_one_join_intent_above_the_peers_time(self) -> None:
-        """Apply the intent here and gossip it (gossip-wire.md 5.4)."""
         serf, peer = make_serf(1), make_serf(2, clocks=Clocks(time_of(40), time_of(1), time_of(1)))
         for each in (serf, peer):
             each.start(0.0)
@@ -420,10 +376,7 @@ class JoinTests(SynchronousTestCase):
 
 
 class NonsenseTests(SynchronousTestCase):
-    """Messages that make no sense."""
-
     def test_the_status_shows_what_was_counted_of_each_layer(self) -> None:
-        """Show Serf's counters beside SWIM's: only Serf finds an empty filter malformed."""
         serf = _started()
         raw = encode_serf(_query()).replace(b"\x91\xa4\x00\x91\xa1x", b"\x91\xa0")
         serf.receive_datagram(encode_packet([encode_message(User(raw))], compress=False, crc=False), PEER, 1.0)
@@ -432,7 +385,6 @@ class NonsenseTests(SynchronousTestCase):
         assert serf.counters["serf_malformed"] == 1
 
     def test_a_message_with_a_time_out_of_range_is_counted_and_changes_nothing(self) -> None:
-        """Refuse it in each kind of message."""
         beyond = LAMPORT_TIME_MAX + 1
         messages: list[SerfMessage] = [
             JoinIntent(time_of(beyond), "n2"),
@@ -453,7 +405,6 @@ class NonsenseTests(SynchronousTestCase):
     def test_any_bytes_in_a_user_message_or_a_state_leave_the_members_as_they_are(
         self, bodies: list[bytes], seed: int
     ) -> None:
-        """Raise nothing, whatever the bytes are."""
         serf = _started()
         real = [encode_serf(_query()), encode_serf(_event(5)), encode_serf(JoinIntent(time_of(5), "n9")), _state()]
         damaged = [_damaged(raw, random.Random(seed)) for raw in real]

@@ -29,8 +29,6 @@ def _dialler(*targets: str) -> Dialler:
 
 
 class DiallerTests(SynchronousTestCase):
-    """Join addresses and peers; times are in seconds."""
-
     def _attempt(self, dialler: Dialler, text: str, addresses: list[Address], now: float) -> list[Address]:
         assert text in dialler.due(now)
         dialled = dialler.resolved(text, addresses)
@@ -38,14 +36,12 @@ class DiallerTests(SynchronousTestCase):
         return dialled
 
     def test_each_target_is_due_at_once_and_only_once_however_often_it_is_named(self) -> None:
-        """Begin no second attempt while one is under way."""
         dialler = _dialler("a", "b", "a")
         assert dialler.due(0.0) == ["a", "b"]
         assert dialler.due(1000.0) == []
         assert dialler.next_deadline() is None
 
     def test_only_so_many_are_dialled_at_the_same_time(self) -> None:
-        """Dial the first targets of the list, and the next one when an attempt is over."""
         addresses = [f"n{index}" for index in range(ATTEMPTS_MAX + 2)]
         dialler = _dialler(*addresses)
         assert dialler.due(0.0) == addresses[:ATTEMPTS_MAX]
@@ -54,8 +50,8 @@ class DiallerTests(SynchronousTestCase):
         assert dialler.due(1.0) == [addresses[ATTEMPTS_MAX]]
         assert dialler.next_deadline() is None
 
-    def test_pauses_double_from_a_quarter_of_a_second_to_half_a_minute_for_ever(self) -> None:
-        """But a node that is alone dials every 3 s: it may have lost the network."""
+    def test_pauses_double_from_a_quarter_of_a_second_to_half_a_minute(self) -> None:
+        """A node that is alone dials every 3 s, since it may have lost its network."""
         for others, longest in [([B], [4.0, 8.0, 16.0, 30.0, 30.0, 30.0]), ([], [3.0] * 6)]:
             dialler, now, pauses = _dialler("a"), 0.0, []
             dialler.observe(others, now)
@@ -69,7 +65,6 @@ class DiallerTests(SynchronousTestCase):
             assert pauses == [0.25, 0.5, 1.0, 2.0, *longest]
 
     def test_a_node_that_has_moved_dials_at_once(self) -> None:
-        """The network was away, most likely. The new address is its own, and the former one no longer."""
         dialler = _dialler("a")
         for now in (0.0, 100.0, 200.0):
             self._attempt(dialler, "a", [A], now)
@@ -77,8 +72,7 @@ class DiallerTests(SynchronousTestCase):
         assert self._attempt(dialler, "a", [OWN, B], 200.1) == [OWN]
         assert dialler.next_deadline() == 200.1 + 0.25
 
-    def test_a_numeric_address_of_an_alive_member_rests_until_that_is_gone(self) -> None:
-        """Begin again with short pauses after that."""
+    def test_the_address_of_an_alive_member_is_not_dialled(self) -> None:
         dialler = _dialler(B[0])
         for now in (0.0, 10.0, 20.0):
             self._attempt(dialler, B[0], [B], now)
@@ -99,7 +93,6 @@ class DiallerTests(SynchronousTestCase):
         assert dialler.due(30.0) == ["web", "web.example:7000"]
 
     def _joined(self, members: list[Address]) -> Dialler:
-        """Return a dialler whose name "all" led to these members at time 0."""
         dialler = _dialler("all")
         self._attempt(dialler, "all", members, 0.0)
         dialler.observe(members, 0.0)
@@ -128,7 +121,6 @@ class DiallerTests(SynchronousTestCase):
         assert dialler.next_deadline() == 30.25
 
     def test_dead_addresses_do_not_hide_a_live_one(self) -> None:
-        """Each attempt is bounded, both before and after the node has joined anybody."""
         found = [*(("10.1.0.1", port) for port in range(1, 100)), B]
         for dialler, members, bound in (
             (_dialler("all"), [], ADDRESSES_PER_TARGET_MAX),
@@ -152,27 +144,23 @@ class DiallerTests(SynchronousTestCase):
         assert 1 <= refreshes <= 3 * REFRESH_NODES_MAX
 
     def test_an_alive_member_at_another_address_does_not_count(self) -> None:
-        """Go on dialling if the target leads to another address."""
         dialler = _dialler("a")
         self._attempt(dialler, "a", [A], 0.0)
         dialler.observe([B], 0.1)
         assert dialler.next_deadline() == 0.25
 
     def test_this_node_is_never_dialled(self) -> None:
-        """Leave this node out of the addresses of a name."""
         dialler = _dialler("self", "both")
         dialler.due(0.0)
         assert dialler.resolved("self", [OWN]) == []
         assert dialler.resolved("both", [OWN, A, A]) == [A]
 
     def test_a_name_that_led_only_to_this_node_is_looked_up_again(self) -> None:
-        """Look it up again, because it may have got other addresses since."""
         dialler = _dialler("all")
         assert self._attempt(dialler, "all", [OWN], 0.0) == []
         assert self._attempt(dialler, "all", [OWN, B], 0.25) == [B]
 
     def test_the_first_round_is_done_when_each_target_was_tried_or_is_this_node(self) -> None:
-        """Count a name that leads nowhere as tried; the round is done at once without targets."""
         assert _dialler().first_round_done
         dialler = _dialler("self", "nowhere", "a")
         dialler.due(0.0)
@@ -184,7 +172,6 @@ class DiallerTests(SynchronousTestCase):
         assert dialler.first_round_done
 
     def test_it_is_known_when_all_targets_are_this_node(self) -> None:
-        """Assume another node while a name was not looked up, or leads nowhere."""
         assert _dialler().leads_nowhere_else
         dialler = _dialler("self", "x")
         dialler.due(0.0)
@@ -194,7 +181,6 @@ class DiallerTests(SynchronousTestCase):
             assert dialler.leads_nowhere_else is alone, addresses
 
     def test_targets_and_their_addresses_are_bounded(self) -> None:
-        """Dial only some addresses of a name that has thousands."""
         with pytest.raises(ConfigError, match=str(TARGETS_MAX)):
             _dialler(*(str(index) for index in range(TARGETS_MAX + 1)))
         dialler = _dialler("a")
@@ -202,7 +188,6 @@ class DiallerTests(SynchronousTestCase):
         assert len(self._attempt(dialler, "a", found, 0.0)) == ADDRESSES_PER_TARGET_MAX
 
     def test_a_peer_is_dialled_until_the_pauses_are_the_longest(self) -> None:
-        """Give the peer up then, but go on with a join address."""
         dialler, now, dialled = Dialler(["a"], SerfSettings(), [OWN], {"n2/x": A}, rng=Random(1)), 0.0, []
         while (deadline := dialler.next_deadline()) is not None and now < 1000.0:
             now = max(now, deadline)
@@ -214,7 +199,6 @@ class DiallerTests(SynchronousTestCase):
         assert not dialler.leads_nowhere_else
 
     def test_a_peer_that_was_seen_alive_needs_no_dialling(self) -> None:
-        """Skip it before its first attempt, and also after it is gone again."""
         dialler = Dialler([], SerfSettings(), [OWN], {"n2/x": A, "n3/x": B}, rng=Random(1))
         dialler.observe([B], 0.0)
         assert dialler.due(0.0) == ["n2/x"]
@@ -232,7 +216,6 @@ class DiallerTests(SynchronousTestCase):
         assert (dialler.next_deadline(), dialler.first_round_done) == (None, True)
 
     def test_peers_come_after_join_addresses_and_take_the_room_that_is_left(self) -> None:
-        """Leave out peers above the bound, so that a node of a large cluster can start again."""
         peers = {f"n{index}/x": ("10.1.0.1", index) for index in range(1, 2 * TARGETS_MAX)}
         dialler, dialled, now = Dialler(["a"], SerfSettings(), [OWN], peers, rng=Random(1)), [], 0.0
         dialler.observe([A], 0.0)
@@ -251,7 +234,6 @@ class DiallerTests(SynchronousTestCase):
 
     @given(st.lists(st.tuples(st.sampled_from(["due", "over", "seen", "lost"]), st.floats(0, 100)), max_size=40))
     def test_a_target_without_a_member_is_always_retried(self, steps: list[tuple[str, float]]) -> None:
-        """Keep a deadline, whatever happened before and however time jumped."""
         dialler, running = _dialler("a"), False
         for step, now in steps:
             if step == "due":

@@ -24,10 +24,7 @@ NEW, DUPLICATE, TOO_OLD, REFUSED = RingVerdict.NEW, RingVerdict.DUPLICATE, RingV
 
 
 class RingTests(SynchronousTestCase):
-    """`LamportRing`."""
-
     def setUp(self) -> None:
-        """Make an empty ring."""
         self.clock = LamportClock()
         self.ring: LamportRing[str] = LamportRing(self.clock, time_of(0))
 
@@ -35,7 +32,6 @@ class RingTests(SynchronousTestCase):
         return self.ring.offer(time_of(ltime), key, size)
 
     def test_equal_time_and_equal_key_are_one_entry(self) -> None:
-        """Accept another key at the same time, and the same key at another time."""
         assert [self._offer(5, "a"), self._offer(5, "a"), self._offer(5, "b"), self._offer(6, "a")] == [
             NEW,
             DUPLICATE,
@@ -45,14 +41,12 @@ class RingTests(SynchronousTestCase):
         assert self.clock.time == 7
 
     def test_a_time_more_than_the_ring_behind_the_clock_is_too_old(self) -> None:
-        """Accept the last slot, and refuse a time before it."""
         self._offer(1000, "now")
         assert self.clock.time == 1001
         assert self._offer(1001 - RING_SLOTS, "a") is NEW
         assert self._offer(1000 - RING_SLOTS, "a") is TOO_OLD
 
     def test_a_slot_is_replaced_by_a_later_time(self) -> None:
-        """Remove the earlier entries, which are then too old."""
         self._offer(3, "a")
         assert self._offer(3 + RING_SLOTS, "b") is NEW
         assert self.ring.entries()[3] == (3 + RING_SLOTS, ("b",))
@@ -60,25 +54,21 @@ class RingTests(SynchronousTestCase):
         assert self.ring.size == 10
 
     def test_a_time_below_the_minimum_is_too_old(self) -> None:
-        """Refuse entries from before a restart."""
         self.ring = LamportRing(self.clock, time_of(5))
         assert [self._offer(4, "a"), self._offer(5, "a")] == [TOO_OLD, NEW]
 
     def test_a_time_out_of_range_is_nonsense_and_changes_nothing(self) -> None:
-        """Leave the clock as it is, too."""
         with pytest.raises(RemoteProtocolError):
             self._offer(LAMPORT_TIME_MAX + 1, "a")
         assert self.clock.time == 1
         assert not any(self.ring.entries())
 
     def test_a_slot_holds_a_bounded_number_of_entries(self) -> None:
-        """Refuse further entries of one time, and remember those in the slot."""
         verdicts = [self._offer(5, str(index)) for index in range(EVENTS_PER_SLOT_MAX + 1)]
         assert verdicts == [NEW] * EVENTS_PER_SLOT_MAX + [REFUSED]
         assert self._offer(5, "0") is DUPLICATE
 
-    def test_the_oldest_make_room_when_the_ring_is_full_of_bytes_and_do_not_come_back(self) -> None:
-        """Stay within the size, and treat removed entries as too old."""
+    def test_entries_evicted_by_the_size_limit_are_not_accepted_again(self) -> None:
         half = RING_SIZE_MAX // 2
         for first in (1, RING_SLOTS - 1):  # the oldest is not always that of the first slot
             self.setUp()
@@ -95,7 +85,6 @@ class RingTests(SynchronousTestCase):
 
     @given(st.lists(st.tuples(st.integers(0, 2000), st.sampled_from("abc")), max_size=60))
     def test_nothing_is_new_twice(self, offers: list[tuple[int, str]]) -> None:
-        """Accept each entry once, in any order."""
         ring: LamportRing[str] = LamportRing(LamportClock(), time_of(0))
         new = [offer for offer in offers if ring.offer(time_of(offer[0]), offer[1], 1) is NEW]
         assert len(new) == len(dict.fromkeys(new))
@@ -103,22 +92,17 @@ class RingTests(SynchronousTestCase):
 
 
 class EventLogTests(SynchronousTestCase):
-    """`EventLog`."""
-
     def setUp(self) -> None:
-        """Make an empty log."""
         self.clock = LamportClock()
         self.log = EventLog(SerfSettings(), self.clock, time_of(0))
 
     def test_own_events_have_different_times_and_are_recorded(self) -> None:
-        """Keep two equal events apart, and recognise an event that comes back."""
         messages = [decode_serf(self.log.stamp("deploy", b"1", coalesce=True)) for _ in range(2)]
         assert messages == [UserEventMessage(time_of(ltime), "deploy", b"1", coalesce=True) for ltime in (1, 2)]
         assert isinstance(messages[0], UserEventMessage)
         assert self.log.receive(messages[0]) is DUPLICATE
 
     def test_an_own_event_that_is_too_long_is_refused_and_no_time_passes(self) -> None:
-        """Count the whole message: name and payload of 512 bytes are too long."""
         longest = len(encode_serf(UserEventMessage(time_of(1), "n", b"x" * 470)))
         fits = 470 + SerfSettings().user_event_size_max - longest
         for size in (fits + 1, 512, 9000):
@@ -128,13 +112,11 @@ class EventLogTests(SynchronousTestCase):
         assert len(self.log.stamp("n", b"x" * fits, coalesce=False)) == SerfSettings().user_event_size_max
 
     def test_name_and_payload_count_against_the_bytes_of_the_buffer(self) -> None:
-        """Count events of this node and of others."""
         self.log.stamp("name", b"payload", coalesce=False)
         self.log.receive(UserEventMessage(time_of(9), "n\u00e9", b"other"))
         assert self.log._ring.size == len("name") + len("payload") + len("né".encode()) + len("other")
 
     def test_the_buffer_survives_a_push_pull(self) -> None:
-        """Send 512 slots, some empty; the other side finds each event new once, oldest first."""
         for ltime, name in [(520, "c"), (3, "too old"), (9, "a"), (9, "b")]:
             self.log.receive(UserEventMessage(time_of(ltime), name, b""))
         slots = self.log.slots()
@@ -146,7 +128,6 @@ class EventLogTests(SynchronousTestCase):
         assert list(other.merge(slots)) == [None] * len(found)
 
     def test_an_event_of_a_push_pull_can_be_forwarded(self) -> None:
-        """Encode the message again, without `relay_wanted`."""
         (event,) = self.log.merge([None, EventSlot(time_of(4), (("n", b"p"),))])
         assert event is not None
         assert decode_serf(event.raw) == UserEventMessage(time_of(4), "n", b"p")

@@ -31,29 +31,22 @@ COSTLY = (
 
 
 def names(*wanted: str) -> bytes:
-    """Return an encoded filter by names."""
     return encode_filter(NodeFilter(wanted))
 
 
 def tag(expression: str, name: str = "role") -> bytes:
-    """Return an encoded filter by a tag."""
     return encode_filter(TagFilter(name, expression))
 
 
 def found(expression: str, value: str) -> bool:
-    """Return whether an expression matches a tag of this value."""
     return matches([tag(expression)], "n1", {"role": value})
 
 
 class FilterTests(SynchronousTestCase):
-    """Encoded filters."""
-
     def test_no_filters_match_everybody(self) -> None:
-        """Match every node, whatever its name and tags."""
         assert matches([], "n1", {})
 
     def test_a_node_filter_matches_exact_names_only(self) -> None:
-        """Match no part of a name and no other case; an empty list matches no node."""
         table = [
             (("n1",), True),
             (("n0", "n1"), True),
@@ -66,72 +59,60 @@ class FilterTests(SynchronousTestCase):
             assert matches([names(*wanted)], "n1", {}) is expected, wanted
 
     def test_all_filters_must_match(self) -> None:
-        """Combine filters by names and by tags."""
         web, n1 = tag("web"), names("n1")
         assert matches([n1, web], "n1", {"role": "web"})
         assert not matches([n1, web], "n2", {"role": "web"})
         assert not matches([web, n1], "n1", {"role": "db"})
 
     def test_an_unknown_or_malformed_filter_matches_no_node(self) -> None:
-        """Match no node with an empty or truncated filter, either."""
         for data in [b"", b"\x02\x90", b"\xff", b"\x00", b"\x01", b"\x00\xc1", tag("web")[:-1]]:
             assert not matches([data], "n1", {"role": "web"}), data
             assert not matches([names("n1"), data], "n1", {"role": "web"}), data
 
     def test_filters_match_up_to_the_bound_and_not_beyond(self) -> None:
-        """Bound the time that one query can take."""
         assert matches([tag("web")] * FILTERS_MAX, "n1", {"role": "web"})
         assert not matches([tag("web")] * (FILTERS_MAX + 1), "n1", {"role": "web"})
 
     @LAW
     @given(st.lists(st.binary() | st.binary().map(lambda data: b"\x01" + data), max_size=3), st.text(), st.text())
     def test_nothing_raises(self, filters: list[bytes], name: str, value: str) -> None:
-        """Raise nothing, whatever the filters and the tag contain."""
         assert matches(filters, name, {"": value}) in {True, False}
 
 
 class ExpressionTests(SynchronousTestCase):
-    """Expressions in the syntax of RE2, as in Go."""
-
     def test_an_expression_is_searched_anywhere_in_the_value(self) -> None:
-        """Match the whole value only with anchors; treat a missing tag as empty."""
         assert found("e", "web")
         assert not found("^e", "web")
         assert not found("^we$", "web")
         assert matches([tag("^$", "absent")], "n1", {})
         assert not matches([tag(".", "absent")], "n1", {})
 
-    def test_an_expression_speaks_of_characters(self) -> None:
-        """Match characters and not bytes, with the cases and classes of Unicode."""
+    def test_an_expression_matches_characters_and_not_bytes(self) -> None:
         for expression, value in [("^.$", "é"), ("(?i)^É$", "é"), (r"^\pL+$", "straße"), (r"^\w$", "a"), ("^.$", "\0")]:
             assert found(expression, value), expression
         assert not found(r"^\w$", "é")
 
     def test_bytes_that_are_not_text_count_as_one_replacement_character_each(self) -> None:
-        """Read them as Go does."""
         value = b"a\xff\xe2\x82z".decode("utf-8", "surrogateescape")
         assert found("^a.{3}z$", value)
         assert found("^a\ufffd{3}z$", value)
         assert found("^.$", "\ud800")
 
     def test_lookaround_and_backreferences_match_no_node(self) -> None:
-        """Match no node with anything that RE2 does not know."""
         for expression in BAD[:-1]:  # the last cannot travel
             assert not found(expression, "aa"), expression
 
-    def test_the_evil_pattern_is_answered_at_once(self) -> None:
-        """Answer an expression with which Python's `re` would take years."""
+    def test_a_pathological_pattern_is_matched_quickly(self) -> None:
+        """Python's `re` would take years."""
         value = "a" * 100_000
         assert found(EVIL, value)
         assert not found(EVIL, value + "!")
 
     def test_an_expression_beyond_the_bounds_matches_no_node(self) -> None:
-        """Bound the size, the Unicode classes and the compiled size."""
         for expression in COSTLY:
             assert not found(expression, "abc" * 100), expression
 
     def test_an_expression_at_the_bounds_matches(self) -> None:
-        """Match expressions at the bounds, and usual ones."""
         for expression, value in [
             ("a" * EXPRESSION_SIZE_MAX, "a" * EXPRESSION_SIZE_MAX),
             (r"\pL*" * UNICODE_CLASSES_MAX, "é"),
@@ -143,16 +124,12 @@ class ExpressionTests(SynchronousTestCase):
 
 
 class CheckTests(SynchronousTestCase):
-    """Expressions that clients of this node send."""
-
     def test_an_invalid_expression_is_rejected_with_a_reason(self) -> None:
-        """Refuse invalid expressions, and those beyond the bounds."""
         for expression in (*BAD, *COSTLY):
             with pytest.raises(LocalProtocolError, match=r"invalid filter expression: \w+"):
                 check_expression(expression)
 
     def test_the_reason_is_that_of_re2(self) -> None:
-        """Give the error of RE2, or the bound with its number."""
         for expression, reason in [
             ("é(", r"missing \): é\("),
             (r"(a)\1", r"invalid escape sequence: \\1"),
@@ -163,6 +140,5 @@ class CheckTests(SynchronousTestCase):
                 check_expression(expression)
 
     def test_valid_re2_expressions_are_accepted(self) -> None:
-        """Accept the empty expression, too, which matches every node."""
         for expression in ("", "web", EVIL, "^(web|db)-[0-9]+$", r"(?i)\pL"):
             check_expression(expression)

@@ -22,10 +22,7 @@ BACK_WITHIN_S = 120.0
 
 @takes_long
 class ForceLeaveTests(SynchronousTestCase):
-    """Four nodes, of which n1 forces n4 to leave."""
-
     def cluster(self, seed: int = 1) -> SerfNet:
-        """Return a cluster whose nodes know each other."""
         net = SerfNet(4, seed=seed)
         net.join_all()
         net.run(3.0)
@@ -33,16 +30,13 @@ class ForceLeaveTests(SynchronousTestCase):
         return net
 
     def force(self, net: SerfNet, *, prune: bool, name: str = "n4") -> None:
-        """Force the member to leave at n1, and let the others hear of it."""
         net.call("n1", lambda _, now: net.serfs["n1"].force_leave(name, prune=prune, now=now))
         net.run(HEARD_WITHIN_S)
 
     def seen(self, net: SerfNet, name: str = "n4") -> list[Status | None]:
-        """Return the status of the member at n1, n2 and n3."""
         return [net.status(at, name) for at in ("n1", "n2", "n3")]
 
     def test_a_failed_member_has_left_or_is_forgotten(self) -> None:
-        """Emit one event at each member."""
         for prune, status in [(False, LEFT), (True, FORGOTTEN)]:
             net = self.cluster()
             net.crash("n4")
@@ -55,7 +49,6 @@ class ForceLeaveTests(SynchronousTestCase):
                 assert len(net.emitted(at, MemberReap)) == int(prune)
 
     def test_an_alive_member_refutes(self) -> None:
-        """Keep the member alive, even if it hears the intent late and others list it as leaving meanwhile."""
         for prune in (False, True):
             for deaf_s in (0.0, 4.8):  # not long enough to fail
                 net = self.cluster()
@@ -68,7 +61,6 @@ class ForceLeaveTests(SynchronousTestCase):
                 assert not any(net.emitted(at, MemberReap) for at in net.names)
 
     def test_a_member_that_fails_after_that_has_left_or_is_forgotten_then(self) -> None:
-        """Handle a member that crashed just before, unnoticed."""
         for prune, status in [(False, LEFT), (True, FORGOTTEN)]:
             net = self.cluster()
             net.crash("n4")
@@ -78,14 +70,12 @@ class ForceLeaveTests(SynchronousTestCase):
             assert self.seen(net) == [status] * 3
 
     def test_an_unknown_name_changes_nothing(self) -> None:
-        """Emit no event."""
         net = self.cluster()
         self.force(net, prune=True, name="nobody")
         assert self.seen(net, "nobody") == [FORGOTTEN] * 3
         assert not any(net.emitted(at, MemberReap) for at in net.names)
 
     def test_a_member_that_starts_anew_is_alive(self) -> None:
-        """Accept it, whether it was left or forgotten."""
         for prune in (False, True):
             net = self.cluster()
             net.crash("n4")
@@ -97,7 +87,6 @@ class ForceLeaveTests(SynchronousTestCase):
             assert net.all_see(ALIVE, net.names), prune
 
     def test_a_joining_member_learns_that_it_was_force_left(self) -> None:
-        """Send the intent to a member that joins, because it may not know of it; send none to other members."""
         for made_to_leave in (True, False):
             serf = make_serf(1)
             serf.start(0.0)

@@ -1,4 +1,4 @@
-"""Partitions that last longer than every timeout, and lost members, in virtual time."""
+"""Partitions that outlast every timeout, and lost members, in virtual time."""
 
 from dataclasses import replace
 from functools import partial
@@ -41,7 +41,6 @@ SHORT = SerfSettings(
 
 
 def cluster(size: int, settings: SerfSettings | None = None, seed: int = 1, swim: SwimSettings = LAN) -> SerfNet:
-    """Return a cluster whose nodes know each other."""
     net = SerfNet(size, settings=settings, swim_settings=swim, seed=seed)
     net.join_all()
     net.run(3.0)
@@ -50,22 +49,17 @@ def cluster(size: int, settings: SerfSettings | None = None, seed: int = 1, swim
 
 
 def record(name: str, index: int) -> MemberRecord:
-    """Return memberlist's record of a member."""
     addr = bytes([10, 1, index // 256, index % 256])
     meta = encode_tags({})
     return MemberRecord(name, addr, PORT, meta, VSN, Incarnation(1), NodeStatus.ALIVE, 0.0)
 
 
 def serf_joins(serf: Serf, address: Address, name: str, _: object, now: float) -> None:
-    """Let a node dial a peer."""
     serf.join(address, now, name)
 
 
 class LeavingTests(SynchronousTestCase):
-    """Members whose status is leaving for long."""
-
     def test_a_member_stuck_in_leaving_is_notified_and_refutes(self) -> None:
-        """Send the leave intent to a member that never heard it, because the intent was old and no longer gossiped."""
         net = cluster(3)
         net.serfs["n1"]._intake.message(encode_serf(LeaveIntent(time_of(90), "n3")), net.now)
         net.serfs["n1"]._broadcasts.take(0, 10_000, 1)  # nobody hears of it from n1 by gossip
@@ -73,7 +67,6 @@ class LeavingTests(SynchronousTestCase):
         assert net.run_until(lambda: net.status("n1", "n3") is ALIVE, 2 * SerfSettings().reap_interval_s + 2.0)
 
     def test_a_member_that_just_announced_its_leave_is_not_notified(self) -> None:
-        """Send nothing during a usual leave, and to at most REMINDERS_MAX members at once."""
         healing = make_serf(1)._healing
         for index in range(2 * REMINDERS_MAX):
             healing._common.roster.joined(record(f"m{index}", index + 1), 0.0)
@@ -87,10 +80,7 @@ class LeavingTests(SynchronousTestCase):
 
 @takes_long
 class PartitionTests(SynchronousTestCase):
-    """Networks that were cut for long."""
-
     def heals(self, net: SerfNet, cut_s: float, within_s: float, left: list[str]) -> None:
-        """Cut the network until both sides have forgotten each other, heal it, and wait for one cluster."""
         right = [name for name in net.names if name not in left]
         net.cut(left, right)
         net.run(cut_s)
@@ -101,25 +91,20 @@ class PartitionTests(SynchronousTestCase):
         assert net.run_until(lambda: net.all_see(ALIVE, net.names), within_s)
 
     def test_two_halves_heal_after_any_time(self) -> None:
-        """Cut for ten times the longest timeout, with short timeouts."""
         self.heals(cluster(6, SHORT), 100.0, 20.0, ["n1", "n2", "n3"])
 
-    def test_a_few_of_many_heal_too(self) -> None:
-        """Dial about as many members as a side misses."""
+    def test_a_small_partitioned_minority_heals(self) -> None:
         for seed in (1, 2, 3):
             self.heals(cluster(8, SHORT, seed), 100.0, 20.0, ["n7", "n8"])
 
     @pytest.mark.extended
     def test_with_the_usual_timeouts_a_partition_of_days_heals(self) -> None:
-        """Join again within minutes, after the failed members were forgotten."""
         self.heals(cluster(4, swim=SLOW), 1.2 * DAY_S, 600.0, ["n1", "n2"])
 
     def test_one_node_alone_comes_back(self) -> None:
-        """Keep all failed members at a node that is alone, and let the others dial it, too."""
         self.heals(cluster(4, SHORT), 100.0, 20.0, ["n1"])
 
-    def test_a_side_that_started_anew_meanwhile_comes_back(self) -> None:
-        """Restart all nodes of one side with only the peers in their journals."""
+    def test_a_side_that_restarted_during_the_partition_rejoins(self) -> None:
         for left, anew in [(["n1"], ["n1"]), (["n1", "n2", "n3"], ["n1", "n2", "n3"]), (["n1", "n2"], ["n2", "n5"])]:
             net = cluster(6, SHORT)
             right = [name for name in net.names if name not in left]
@@ -139,14 +124,12 @@ class PartitionTests(SynchronousTestCase):
             assert net.all_see(ALIVE, net.names), (left, anew)
 
     def restart(self, net: SerfNet, name: str) -> Dialler:
-        """Restart the node with its journal; return the Dialler of its peers."""
         peers = [each for each in net.serfs[name].members() if each.name != name] + net.serfs[name].lost()
         net.begin(int(name[1:]), clocks=net.serfs[name].clocks, lost=peers)
         targets = {f"{peer.name}/{peer.address}:{PORT}": peer.gossip_address for peer in peers}
         return Dialler([], SHORT, [net.nodes[name].address], targets, rng=Random(1))
 
     def dial(self, net: SerfNet, diallers: dict[str, Dialler]) -> None:
-        """Dial the peers that are due, without waiting for the answers."""
         for name, dialler in diallers.items():
             serf = net.serfs[name]
             alive = [each.gossip_address for each in serf.members() if each.status is ALIVE and each.name != name]
@@ -157,7 +140,6 @@ class PartitionTests(SynchronousTestCase):
                 dialler.over(text, net.now)
 
     def test_a_member_that_left_during_the_partition_has_left_for_all(self) -> None:
-        """Forget the lost member as soon as its leave is known."""
         for cut_s in (20.0, 60.0):
             net = cluster(6, replace(SHORT, tombstone_timeout_s=500.0))
             net.cut(["n1", "n2", "n3"], ["n4", "n5", "n6"])
@@ -173,7 +155,6 @@ class PartitionTests(SynchronousTestCase):
                 assert net.serfs[name].lost() == [], (cut_s, name)
 
     def test_a_member_that_left_meanwhile_is_not_looked_for(self) -> None:
-        """Dial only members that failed."""
         net = cluster(4, SHORT)
         net.call("n4", lambda _, now: net.serfs["n4"].leave(now))
         net.run(10.0)
@@ -184,7 +165,6 @@ class PartitionTests(SynchronousTestCase):
             assert net.serfs[name].lost() == []
 
     def test_a_member_that_is_made_to_leave_is_not_looked_for(self) -> None:
-        """Stop dialling it on all nodes, whether it was lost or failed."""
         for wait_s in (20.0, 60.0):
             net = cluster(4, SHORT)
             net.crash("n4")
@@ -211,7 +191,6 @@ class PartitionTests(SynchronousTestCase):
         assert net.serfs["n1"].counters["serf_reconnects"] > 5
 
     def test_an_unknown_node_at_the_address_of_a_peer_is_not_joined(self) -> None:
-        """Ask for the name after a restart, too, and emit the reason; join a peer that has its name."""
         for name, error in [("n9", "no node named n9 responds there"), ("n2", None)]:
             net = SerfNet(2, settings=SHORT)
             net.call("n1", partial(serf_joins, net.serfs["n1"], net.nodes["n2"].address, name))
@@ -220,7 +199,6 @@ class PartitionTests(SynchronousTestCase):
             assert (net.status("n1", "n2") is ALIVE) == (error is None)
 
     def test_a_lost_member_that_starts_anew_is_found(self) -> None:
-        """Find it at its old address, though it knows no other member."""
         net = cluster(3, SHORT)
         net.crash("n3")
         net.run(60.0)
@@ -231,10 +209,7 @@ class PartitionTests(SynchronousTestCase):
 
 @takes_long
 class PaceTests(SynchronousTestCase):
-    """How often missing members are dialled."""
-
     def dialled(self, failed: int, lost: int, until_s: float) -> list[tuple[float, bool]]:
-        """Return when a node that is alone dials, and whether by push/pull; no node ever answers."""
         peers = [missing_member(f"lost{index}", (f"10.3.0.{index}", PORT)) for index in range(lost)]
         settings = SerfSettings(reconnect_timeout_s=2 * until_s)
         serf = make_serf(1, settings=settings, swim_settings=replace(LAN, tcp_pings=False), lost=peers)
@@ -251,14 +226,12 @@ class PaceTests(SynchronousTestCase):
         return [(at, is_exchange) for at, is_exchange in found if at > 120.0]  # all have failed by then
 
     def test_a_node_alone_dials_one_in_each_interval_however_many_are_lost(self) -> None:
-        """Ask each lost member for its name, without end."""
         times = [at for at, is_exchange in self.dialled(0, LOST_MAX, 7200.0) if not is_exchange]
         assert len(times) > 200
         gaps = [b - a for a, b in pairwise(times)]
         assert gaps == pytest.approx([30.0] * len(gaps))
 
     def test_a_failed_member_does_not_wait_behind_all_lost_members(self) -> None:
-        """Dial failed and lost members in turn."""
         kinds = [is_exchange for _, is_exchange in self.dialled(1, LOST_MAX, 3600.0)]
         assert len(kinds) > 100
         assert all(a != b for a, b in pairwise(kinds))
@@ -266,10 +239,7 @@ class PaceTests(SynchronousTestCase):
 
 @takes_long
 class FlapTests(SynchronousTestCase):
-    """Members that join again soon after a failure."""
-
     def test_a_flapping_member_is_counted_and_reported(self) -> None:
-        """Emit the time since the failure; count it only if it was short."""
         net = cluster(3)
         for pause_s, flaps in ((30.0, 1), (200.0, 1)):
             net.clear_events()
@@ -286,10 +256,9 @@ class FlapTests(SynchronousTestCase):
 
 @takes_long
 class ForgeryTests(SynchronousTestCase):
-    """An attacker forges hundreds of members, which slows gossip down, and calls the real ones dead."""
+    """An attacker forges hundreds of members, which slows gossip, and declares the real ones dead."""
 
     def lie(self, net: SerfNet, incarnation: int) -> None:
-        """Forge 300 members, then call the real ones dead."""
         crowd = [Alive(Incarnation(1), f"x{i}", bytes([10, 9, i >> 8, i & 255]), PORT, b"", VSN) for i in range(300)]
         lies = [Dead(Incarnation(incarnation), name, "x1") for name in net.names]
         for messages in (crowd[:100], crowd[100:200], crowd[200:], lies):
@@ -298,14 +267,12 @@ class ForgeryTests(SynchronousTestCase):
                 net.call(name, partial(hear_packet, packet))
 
     def test_real_members_agree_again_at_once(self) -> None:
-        """Refute whatever incarnation the forgery has."""
         for incarnation in (1, 1000, 2**32 - 1):
             net = cluster(4)
             self.lie(net, incarnation)
             assert net.run_until(lambda: net.all_see(ALIVE, ["n1", "n2", "n3", "n4"]), 1.0), incarnation  # noqa: B023
 
     def test_real_members_agree_again_soon_if_packets_were_lost(self) -> None:
-        """Lose all packets of the first refutations."""
         net = cluster(4)
         net.loss = 1.0
         self.lie(net, 1)
@@ -314,30 +281,24 @@ class ForgeryTests(SynchronousTestCase):
         net.loss = 0.0
         assert net.run_until(lambda: net.all_see(ALIVE, net.names), 20.0)
 
-    def test_real_members_agree_again_after_the_largest_incarnation_that_counts(self) -> None:
-        """Forget the members, which cannot refute above it, and accept them again."""
+    def test_real_members_converge_after_a_forgery_with_the_largest_incarnation(self) -> None:
         net = cluster(4)
         self.lie(net, INCARNATION_MAX)
         assert net.run_until(lambda: net.all_see(ALIVE, net.names), 60.0)
 
 
 def hear_packet(packet: bytes, engine: Engine, now: float) -> None:
-    """Pass in a packet of a stranger."""
     engine.receive_datagram(packet, UNKNOWN_ADDRESS, now)
 
 
 class LostTests(SynchronousTestCase):
-    """The table of lost members."""
-
     def lose(self, roster: Roster, count: int) -> None:
-        """Let this number of members join, fail and be forgotten."""
         for index in range(count):
             roster.joined(record(f"m{index}", index), float(index))
             roster.departed(f"m{index}", float(index))
         roster.reap(1e6, keep_failed=False)
 
-    def test_only_so_many_are_lost_at_once(self) -> None:
-        """Drop the member that was lost first."""
+    def test_lost_members_are_bounded(self) -> None:
         roster = Roster(SerfSettings())
         self.lose(roster, LOST_MAX + 3)
         names = [each.name for each in roster.lost()]
@@ -345,7 +306,6 @@ class LostTests(SynchronousTestCase):
         assert len(roster) == 0
 
     def test_a_member_that_returned_is_not_lost(self) -> None:
-        """Remove members that join again, were pruned or left."""
         roster = Roster(SerfSettings())
         self.lose(roster, 2)
         roster.joined(record("m0", 0), 1e6)
@@ -355,7 +315,6 @@ class LostTests(SynchronousTestCase):
         assert [each.name for each in roster.lost()] == ["m1"]
 
     def test_an_old_leave_intent_does_not_end_the_search(self) -> None:
-        """Forget a lost member only after a newer intent; the MemberReap tells the journal."""
         roster = Roster(SerfSettings())
         roster.joined(record("m0", 0), 0.0)
         roster.join_intent("m0", time_of(5), 0.0)
@@ -365,8 +324,7 @@ class LostTests(SynchronousTestCase):
             outcome = roster.leave_intent("m0", time_of(ltime), 1e6)
             assert (len(roster.lost()), outcome.reaped is None) == (lost, bool(lost))
 
-    def test_peers_of_before_are_lost_from_the_start(self) -> None:
-        """Take the first LOST_MAX of them; the last of these is dropped first."""
+    def test_saved_peers_start_as_lost_members(self) -> None:
         peers = [missing_member(f"m{index}", ("10.1.0.1", 1 + index)) for index in range(LOST_MAX + 2)]
         roster = Roster(SerfSettings(), lost=peers)
         assert [each.name for each in roster.lost()] == [each.name for each in reversed(peers[:LOST_MAX])]
@@ -376,7 +334,6 @@ class LostTests(SynchronousTestCase):
         assert [each.name for each in roster.lost()][:1] == [f"m{LOST_MAX - 2}"]
 
     def test_members_are_counted_by_status(self) -> None:
-        """Keep the order in which the members got their status."""
         roster = Roster(SerfSettings())
         for index in range(4):
             roster.joined(record(f"m{index}", index), 0.0)

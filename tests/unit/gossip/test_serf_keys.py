@@ -40,8 +40,6 @@ def sealed(*keys: bytes, label: bytes = b"", incoming: bool = True, outgoing: bo
 
 
 class KeyNet(SerfNet):
-    """A cluster whose nodes save changed keyrings at once, or refuse with an error."""
-
     def __init__(self, *envelopes: Envelope) -> None:
         super().__init__(0)
         self.fault: dict[str, str] = {}
@@ -51,7 +49,6 @@ class KeyNet(SerfNet):
             self.kept[f"n{index}"] = []
 
     def keep(self) -> bool:
-        """Answer all KeyringChange events."""
         for name, node in self.nodes.items():
             for change in [event for event in node.events if isinstance(event, events.KeyringChange)]:
                 node.events.remove(change)
@@ -66,7 +63,6 @@ class KeyNet(SerfNet):
         serf.keyring_kept(change_id, error, now)
 
     def ask(self, at: str, action: KeyAction, key: bytes = b"") -> KeyOutcome:
-        """Ask about keys, and return the result, which comes within five seconds."""
         outcome = KeyOutcome(self.serfs[at].present)
         self.call(at, lambda _, now: self.serfs[at].ask_about_keys(action, key, 0, now))
 
@@ -81,17 +77,13 @@ class KeyNet(SerfNet):
         return outcome
 
     def rings(self) -> list[tuple[bytes, ...]]:
-        """Return the keys of each node."""
         found = [node.envelope.keyring for node in self.nodes.values()]
         return [ring.keys if ring else () for ring in found]
 
 
 @takes_long
 class EncryptedTests(SynchronousTestCase):
-    """Clusters with one key, with several, without, and in between."""
-
     def test_nodes_of_one_key_are_a_cluster(self) -> None:
-        """Encrypt all packets, so that a node without the key can read none."""
         net = KeyNet(sealed(OLD), sealed(OLD), sealed(OLD))
         heard: list[bytes] = []
         send = net._send
@@ -102,7 +94,6 @@ class EncryptedTests(SynchronousTestCase):
         assert not any(decode_packet(data).messages for data in heard)
 
     def test_another_key_or_label_or_none_is_another_cluster(self) -> None:
-        """Refuse and count the packets, on both sides."""
         for mine, theirs, counter in [
             (sealed(OLD), sealed(NEW), "undecipherable"),
             (sealed(OLD), sealed(), "undecipherable"),
@@ -124,7 +115,6 @@ class EncryptedTests(SynchronousTestCase):
             assert len(net.emitted("n1", PacketRefused)) == 1
 
     def test_a_cluster_moves_from_plain_to_encrypted_one_node_after_the_other(self) -> None:
-        """Take three steps without a failure: set keys, encrypt outgoing packets, then demand encryption."""
         net = KeyNet(sealed(), sealed(), sealed(), sealed())
         net.join_all()
         for incoming, outgoing in [(False, False), (False, True), (True, True)]:
@@ -139,8 +129,6 @@ class EncryptedTests(SynchronousTestCase):
 
 
 class RotationTests(SynchronousTestCase):
-    """Changes of the keys of all nodes, from one of them."""
-
     def setUp(self) -> None:
         self.net = KeyNet(sealed(OLD), sealed(OLD), sealed(OLD), sealed(OLD))
         self.net.join_all()
@@ -148,7 +136,6 @@ class RotationTests(SynchronousTestCase):
         self.net.clear_events()
 
     def test_a_key_is_installed_used_and_the_old_one_removed(self) -> None:
-        """Change all nodes and save each keyring, without a failure."""
         for at, action, key, rings in [
             ("n1", KeyAction.INSTALL, NEW, (OLD, NEW)),
             ("n2", KeyAction.USE, NEW, (NEW, OLD)),
@@ -162,7 +149,6 @@ class RotationTests(SynchronousTestCase):
         assert self.net.all_see(Status.ALIVE, self.net.names)
 
     def test_keys_are_counted(self) -> None:
-        """Return how many nodes have each key, and how many encrypt with it."""
         self.net.ask("n1", KeyAction.INSTALL, NEW)
         outcome = self.net.ask("n2", KeyAction.LIST)
         assert outcome.keys == {encode_key(OLD): 4, encode_key(NEW): 4}
@@ -170,7 +156,6 @@ class RotationTests(SynchronousTestCase):
         assert encode_key(OLD) not in repr(outcome)
 
     def test_ring_rejections_are_counted_for_every_message_type(self) -> None:
-        """Leave the keyrings as they are; accept a key that is already there."""
         for action, key, words in [
             (KeyAction.USE, NEW, "install it first"),
             (KeyAction.REMOVE, OLD, "primary"),
@@ -185,7 +170,6 @@ class RotationTests(SynchronousTestCase):
         assert not any(self.net.kept.values())
 
     def test_a_node_that_cannot_keep_its_ring_does_not_change_it(self) -> None:
-        """Return its error, and change the other nodes."""
         self.net.fault["n3"] = "no space left"
         outcome = self.net.ask("n1", KeyAction.INSTALL, NEW)
         assert (outcome.answers, outcome.errors) == (4, 1)
@@ -193,24 +177,19 @@ class RotationTests(SynchronousTestCase):
         assert self.net.rings() == [(OLD, NEW), (OLD, NEW), (OLD,), (OLD, NEW)]
 
     def test_a_silent_member_leaves_the_request_incomplete(self) -> None:
-        """End at the timeout; the other nodes have changed their keys."""
         self.net.crash("n4")
         outcome = self.net.ask("n1", KeyAction.INSTALL, NEW)
         assert (outcome.nodes, outcome.answers, outcome.errors) == (4, 3, 0)
 
 
 class PollTests(SynchronousTestCase):
-    """The collected answers to one key query."""
-
     def outcome(self, payloads: Sequence[bytes]) -> KeyOutcome:
-        """Add answers, and return the result."""
         outcome = KeyOutcome(5)
         for number, payload in enumerate(payloads):
             add_answer(outcome, f"m{number}", payload)
         return outcome
 
     def test_intents_are_counted(self) -> None:
-        """Count errors with and without a message, malformed answers, and listed keys."""
         payloads = [
             encode_key_response(KeyResponse(True, "", ("k1", "k2"), "k1")),
             encode_key_response(KeyResponse(True, "only some", ("k1", "k1"), "k2")),
@@ -225,7 +204,6 @@ class PollTests(SynchronousTestCase):
         assert (summary.messages["m1"], summary.messages["m2"]) == ("only some", "no")
 
     def test_remembered_state_is_bounded(self) -> None:
-        """Keep a bounded number of messages and keys, but count all answers."""
         violations = [encode_key_response(KeyResponse(result=False, message="no"))] * (MESSAGES_MAX + 5)
         listed = [encode_key_response(KeyResponse(True, "", (f"k{n}",), f"k{n}")) for n in range(KEYS_LISTED_MAX + 5)]
         summary = self.outcome(violations)
@@ -236,17 +214,13 @@ class PollTests(SynchronousTestCase):
 
 
 class RequestTests(SynchronousTestCase):
-    """One node that gets key queries."""
-
     def asked(self, serf: Serf, action: KeyAction, payload: bytes, number: int = 1) -> None:
-        """Pass in a key query as gossip."""
         query = Query(
             time_of(number), number, bytes([10, 0, 9, 9]), PORT, "asker", (), 0, 0, 10**10, action.value, payload
         )
         serf._intake.message(encode_serf(query), 0.0)
 
     def answers(self, serf: Serf, envelope: Envelope) -> list[KeyResponse]:
-        """Return the answers that the node sends now, encrypted or not."""
         reader = Envelope(keyring=envelope.keyring, verify_incoming=False)
         found = []
         for data, _ in serf.datagrams_to_send():
@@ -257,14 +231,13 @@ class RequestTests(SynchronousTestCase):
         return found
 
     def serf(self, envelope: Envelope) -> Serf:
-        """Return a started node."""
         serf = make_serf(1, envelope=envelope)
         serf.start(0.0)
         emitted(serf)
         return serf
 
     def test_a_node_without_keys_refuses(self) -> None:
-        """Refuse also while the node accepts plain packets: anybody could ask, or read the answer."""
+        """Otherwise anyone could send the query or read the response."""
         for envelope in (sealed(), sealed(OLD, incoming=False), sealed(OLD, outgoing=False)):
             serf = self.serf(envelope)
             for number, action in enumerate(KeyAction, 1):
@@ -275,7 +248,6 @@ class RequestTests(SynchronousTestCase):
             assert emitted(serf) == []
 
     def test_a_list_that_does_not_fit_says_so(self) -> None:
-        """List as many keys as fit, the primary one in any case."""
         keys = [bytes([index]) * 32 for index in range(KEYS_MAX)]
         envelope = sealed(*keys)
         serf = self.serf(envelope)
@@ -287,7 +259,6 @@ class RequestTests(SynchronousTestCase):
         assert f"of {KEYS_MAX} keys" in response.message
 
     def test_changes_are_made_one_after_the_other(self) -> None:
-        """Apply each change to the keyring that was saved before, and refuse too many."""
         envelope = sealed(OLD)
         serf = self.serf(envelope)
         for number in range(CHANGES_MAX + 2):
@@ -305,7 +276,6 @@ class RequestTests(SynchronousTestCase):
         assert [response.result for response in self.answers(serf, envelope)] == [True] * CHANGES_MAX
 
     def test_nonsense_is_refused(self) -> None:
-        """Change nothing."""
         envelope = sealed(OLD)
         serf = self.serf(envelope)
         self.asked(serf, KeyAction.INSTALL, b"\x07\xff")

@@ -17,10 +17,7 @@ from tests.support.skips import takes_long
 
 
 class TimelineTests(SynchronousTestCase):
-    """The leave of one node."""
-
     def _sent(self, serf: Serf, until: float) -> list[tuple[float, PacketMessage]]:
-        """Return the messages that the node sends, with their times, while no member answers."""
         found: list[tuple[float, PacketMessage]] = []
         while (now := serf.next_deadline()) is not None and now <= until:
             serf.handle_timer(now)
@@ -29,7 +26,6 @@ class TimelineTests(SynchronousTestCase):
         return found
 
     def test_a_node_that_is_alone_is_done_at_once(self) -> None:
-        """Wait for no other member."""
         serf = make_serf(1)
         serf.start(0.0)
         serf.leave(1.0)
@@ -37,7 +33,6 @@ class TimelineTests(SynchronousTestCase):
         assert serf.members()[0].status is Status.LEFT
 
     def test_the_intent_goes_before_the_departure_and_both_are_gossiped_to_the_end(self) -> None:
-        """Send each the full number of times, then wait for a second."""
         serf = make_serf(1)
         serf.start(0.0)
         for index in (2, 3, 4):
@@ -52,7 +47,6 @@ class TimelineTests(SynchronousTestCase):
         assert any(isinstance(event, LeaveDone) for event in emitted(serf))
 
     def test_timeouts_only_shorten_the_leave(self) -> None:
-        """End the leave after 3 + 3 + 1 s, even if gossip is too slow."""
         serf = make_serf(1, swim_settings=replace(LAN, retransmit_mult=10000))
         serf.start(0.0)
         receive_alive(serf, "n2", 2)
@@ -66,7 +60,6 @@ class TimelineTests(SynchronousTestCase):
         assert any(isinstance(event, LeaveDone) for event in emitted(serf))
 
     def test_an_intent_that_is_sent_at_last_does_not_shorten_the_next_stage(self) -> None:
-        """Give the departure its full time after an intent that took longer than 3 s."""
         serf = make_serf(1, swim_settings=replace(LAN, retransmit_mult=20, probe_interval_s=1e6))
         serf.start(0.0)
         receive_alive(serf, "n2", 2)
@@ -94,7 +87,6 @@ class TimelineTests(SynchronousTestCase):
         assert own.status is Status.LEFT
 
     def test_a_member_that_leaves_permanently_is_pruned_and_reported(self) -> None:
-        """Handle a leave intent with prune about an alive member that does not refute."""
         serf = make_serf(1, swim_settings=replace(LAN, probe_interval_s=1e6))
         serf.start(0.0)
         receive_alive(serf, "n2", 2)
@@ -108,7 +100,6 @@ class TimelineTests(SynchronousTestCase):
         assert member(serf, "n2") is None
 
     def test_a_second_leave_does_nothing(self) -> None:
-        """Go on with the first."""
         serf = make_serf(1)
         serf.start(0.0)
         receive_alive(serf, "n2", 2)
@@ -124,10 +115,7 @@ def _is_leave_intent(message: PacketMessage) -> bool:
 
 @takes_long
 class ClusterTests(SynchronousTestCase):
-    """A leave as other members see it."""
-
     def test_a_leaving_node_is_left_everywhere_and_never_failed(self) -> None:
-        """Mark it left in time, even if the node stops right after its leave; repeat for several seeds."""
         for seed in range(8):
             self._check_leave(seed)
 
@@ -143,7 +131,6 @@ class ClusterTests(SynchronousTestCase):
             assert net.emitted(name, MemberFailed) == [], (seed, name)
 
     def test_a_failed_member_that_is_made_to_leave_is_left_for_all(self) -> None:
-        """Force it to leave at one node; with prune all nodes forget it."""
         for prune, expected in [(False, Status.LEFT), (True, None)]:
             self._check_force_leave(expected, prune=prune)
 
@@ -157,7 +144,6 @@ class ClusterTests(SynchronousTestCase):
         assert [len(net.emitted(name, MemberReap)) for name in ("n1", "n2", "n3")] == [int(prune)] * 3
 
     def test_an_alive_node_refutes_a_force_leave(self) -> None:
-        """Refute, and be alive for all with a later status time."""
         net = _joined(4)
         net.call("n1", lambda _, now: net.serfs["n1"].force_leave("n4", prune=True, now=now))
         assert net.status("n1", "n4") is Status.LEAVING

@@ -37,10 +37,7 @@ def _record(name: str = "m", host: int = 1, **tags: str) -> MemberRecord:
 
 
 class IntentTests(SynchronousTestCase):
-    """Intents about known members."""
-
     def test_an_intent_that_is_not_newer_changes_nothing(self) -> None:
-        """Ignore both kinds in any status, at a time up to the status time."""
         for status in Status:
             for ltime in (OLD, SAME):
                 assert after_join_intent(_member(status), ltime) == _member(status)
@@ -51,21 +48,18 @@ class IntentTests(SynchronousTestCase):
         """Refute, because others may have ignored the join intent as stale."""
         assert leave_rule(_member(ALIVE), SAME, disputed=True) is LeaveRule.REFUTE
 
-    def test_a_join_intent_takes_back_only_leaving(self) -> None:
-        """Update the status time in every status."""
+    def test_a_join_intent_only_reverts_the_leaving_status(self) -> None:
         for before, after in [(ALIVE, ALIVE), (LEAVING, ALIVE), (LEFT, LEFT), (FAILED, FAILED)]:
             member = after_join_intent(_member(before), NEW)
             assert (member.status, member.status_ltime) == (after, NEW), before
 
     def test_a_leave_intent_follows_the_table(self) -> None:
-        """Change alive to leaving and failed to left; else update only the time."""
         for before, after in [(ALIVE, LEAVING), (LEAVING, LEAVING), (LEFT, LEFT), (FAILED, LEFT)]:
             assert leave_rule(_member(before), NEW, disputed=False) is LeaveRule.APPLY
             member = after_leave_intent(_member(before), NEW, 1.0)
             assert (member.status, member.status_ltime) == (after, NEW), before
 
     def test_a_leave_intent_about_a_node_that_stays_is_refuted_and_not_applied(self) -> None:
-        """Leave the status time as it is, too."""
         assert leave_rule(_member(ALIVE), NEW, disputed=True) is LeaveRule.REFUTE
         roster = Roster(SerfSettings())
         member = roster.joined(_record(), 0.0)
@@ -73,16 +67,12 @@ class IntentTests(SynchronousTestCase):
         assert roster.get("m") is member
 
     def test_only_after_a_leave_intent_does_a_departure_mean_left(self) -> None:
-        """Mark other alive members failed; leave failed and left ones as they are."""
         table = [(ALIVE, FAILED), (LEAVING, LEFT), (LEFT, LEFT), (FAILED, FAILED)]
         assert [(status, status_after_departure(status)) for status, _ in table] == table
 
 
 class RosterTests(SynchronousTestCase):
-    """The table of members."""
-
     def setUp(self) -> None:
-        """Make an empty table."""
         self.settings = SerfSettings()
         self.roster = Roster(self.settings)
 
@@ -94,7 +84,6 @@ class RosterTests(SynchronousTestCase):
             self.roster.departed("m", 0.0)
 
     def test_a_member_that_returns_is_alive_with_its_new_address_and_tags(self) -> None:
-        """Keep the status time, whatever the status was."""
         for status in (ALIVE, LEAVING, LEFT, FAILED):
             self.roster = Roster(self.settings)
             self._known(status)
@@ -106,7 +95,6 @@ class RosterTests(SynchronousTestCase):
             assert member.status_ltime == before.status_ltime
 
     def test_the_members_are_the_same_object_until_one_of_them_changes(self) -> None:
-        """Sort by name, and build the list again only after a change."""
         self.roster.joined(_record("b"), 0.0)
         changes: list[Callable[[], object]] = [
             lambda: self.roster.joined(_record("a"), 1.0),
@@ -126,7 +114,6 @@ class RosterTests(SynchronousTestCase):
         assert self.roster.members() is same
 
     def test_an_intent_that_came_before_its_member_is_applied_when_it_joins(self) -> None:
-        """Take the time of a join intent; mark the member leaving after a leave intent."""
         for is_leave, status in [(False, ALIVE), (True, LEAVING)]:
             self.roster = Roster(self.settings)
             intent = self.roster.leave_intent if is_leave else self.roster.join_intent
@@ -135,7 +122,6 @@ class RosterTests(SynchronousTestCase):
             assert (member.status, member.status_ltime) == (status, SAME)
 
     def test_of_the_intents_before_its_member_the_newest_counts(self) -> None:
-        """Accept only newer intents, of either kind."""
         assert self.roster.join_intent("m", SAME, 0.0).is_news
         assert not self.roster.leave_intent("m", SAME, 0.0).is_news
         assert self.roster.leave_intent("m", NEW, 0.0).is_news
@@ -143,7 +129,6 @@ class RosterTests(SynchronousTestCase):
         assert self.roster.joined(_record(), 1.0).status is LEAVING
 
     def test_intents_before_their_members_are_forgotten_after_five_minutes(self) -> None:
-        """Apply an intent only to a member that joins in time."""
         timeout_s = self.settings.recent_intent_timeout_s
         for reaped_at, status in [(timeout_s - 1.0, LEAVING), (timeout_s + 1.0, ALIVE)]:
             self.roster = Roster(self.settings)
@@ -152,15 +137,13 @@ class RosterTests(SynchronousTestCase):
             assert self.roster.joined(_record(), 400.0).status is status
 
     def test_the_intents_before_their_members_are_bounded(self) -> None:
-        """Drop the oldest."""
         for index in range(RECENT_INTENTS_MAX + 1):
             self.roster.leave_intent(f"m{index}", SAME, 0.0)
         assert len(self.roster._recent) == RECENT_INTENTS_MAX
         assert self.roster.joined(_record("m0"), 1.0).status is ALIVE
         assert self.roster.joined(_record("m1"), 1.0).status is LEAVING
 
-    def test_the_members_are_bounded_and_who_is_gone_longest_makes_room(self) -> None:
-        """Keep alive members."""
+    def test_the_longest_departed_member_is_evicted_at_the_limit(self) -> None:
         self.roster = Roster(self.settings, members_max=3)
         for index, name in enumerate(["a", "b", "c"]):
             self.roster.joined(_record(name), float(index))
@@ -169,8 +152,7 @@ class RosterTests(SynchronousTestCase):
         self.roster.joined(_record("d"), 7.0)
         assert [member.name for member in self.roster.members()] == ["a", "b", "d"]
 
-    def test_the_left_and_the_failed_make_room_alike(self) -> None:
-        """Forget the member that has been gone longest, of either status."""
+    def test_left_and_failed_members_are_evicted_alike(self) -> None:
         for first, second in (("failed", "left"), ("left", "failed")):
             self.roster = Roster(self.settings, members_max=2)
             for name in ("failed", "left"):
@@ -182,7 +164,6 @@ class RosterTests(SynchronousTestCase):
             assert [member.name for member in self.roster.members()] == sorted(["new", second])
 
     def test_gossip_about_a_departed_member_does_not_delay_reaping(self) -> None:
-        """Forget the member, and others that are gone as long, at the usual time."""
         day_s = self.settings.reconnect_timeout_s
         for index, name in enumerate(["a", "b", "c"]):
             self.roster.joined(_record(name), 0.0)
@@ -192,7 +173,6 @@ class RosterTests(SynchronousTestCase):
         assert [member.name for member in self.roster.reap(day_s + 15.0, keep_failed=False)] == ["a", "b"]
 
     def test_a_member_gone_for_a_day_is_reaped(self) -> None:
-        """Forget left and failed members after their own times, and never alive ones."""
         day_s = self.settings.tombstone_timeout_s
         for status in (ALIVE, LEFT, FAILED):
             self.roster = Roster(self.settings)
@@ -200,22 +180,19 @@ class RosterTests(SynchronousTestCase):
             assert self.roster.reap(day_s, keep_failed=False) == []
             assert len(self.roster.reap(day_s + 1.0, keep_failed=False)) == int(status is not ALIVE)
 
-    def test_the_day_of_a_failed_member_that_is_made_to_leave_begins_then(self) -> None:
-        """Count the time from the change to left."""
+    def test_the_reap_timeout_restarts_when_a_failed_member_is_force_left(self) -> None:
         self._known(FAILED)
         assert self.roster.leave_intent("m", NEW, 1000.0).left is not None
         assert self.roster.reap(self.settings.tombstone_timeout_s + 1000.0, keep_failed=False) == []
         assert len(self.roster.reap(self.settings.tombstone_timeout_s + 1001.0, keep_failed=False)) == 1
 
     def test_failed_members_that_must_still_be_dialled_are_not_reaped(self) -> None:
-        """Keep them while `keep_failed` is set; forget left ones."""
         for status, reaped in [(FAILED, 0), (LEFT, 1)]:
             self.roster = Roster(self.settings)
             self._known(status)
             assert len(self.roster.reap(1e9, keep_failed=True)) == reaped
 
-    def test_pruning_forgets_who_is_gone_at_once_and_who_is_there_when_it_is_gone(self) -> None:
-        """Apply a leave intent with prune in each status."""
+    def test_pruning_removes_departed_members_now_and_others_when_they_depart(self) -> None:
         for status in (LEFT, FAILED, ALIVE, LEAVING):
             self.roster = Roster(self.settings)
             self._known(status)
@@ -233,7 +210,6 @@ class RosterTests(SynchronousTestCase):
             assert self.roster.prune("m") is None
 
     def test_a_member_that_refutes_in_time_is_not_pruned(self) -> None:
-        """Keep a member after a newer join intent."""
         self._known(ALIVE)
         self.roster.leave_intent("m", NEW, 0.0, prune=True)
         self.roster.join_intent("m", time_of(NEW + 1), 0.0)
@@ -242,15 +218,13 @@ class RosterTests(SynchronousTestCase):
         assert self.roster.get("m") is not None
 
     def test_a_stale_refutation_does_not_keep_a_member(self) -> None:
-        """Ignore a join intent from before the leave intent."""
         self._known(ALIVE)
         self.roster.leave_intent("m", NEW, 0.0, prune=True)
         self.roster.join_intent("m", SAME, 0.0)
         self.roster.departed("m", 1.0)
         assert self.roster.prune("m") is not None
 
-    def test_of_a_name_that_is_not_known_nothing_can_be_changed(self) -> None:
-        """Create no member from late news."""
+    def test_updates_about_an_unknown_name_change_nothing(self) -> None:
         assert self.roster.departed("m", 1.0) is None
         assert self.roster.updated(_record()) is None
         assert self.roster.prune("m") is None
@@ -258,7 +232,6 @@ class RosterTests(SynchronousTestCase):
         assert (self.roster.members(), len(self.roster)) == ((), 0)
 
     def test_a_member_that_is_back_in_time_is_not_pruned(self) -> None:
-        """Keep a member that joins again before its failure was known."""
         self._known(ALIVE)
         self.roster.leave_intent("m", NEW, 0.0, prune=True)
         self.roster.joined(_record(), 1.0)

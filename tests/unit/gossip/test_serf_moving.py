@@ -1,4 +1,4 @@
-"""A node gets another address while it runs, in a network in virtual time."""
+"""A node's address changes while it runs, in virtual time."""
 
 from dataclasses import replace
 
@@ -20,7 +20,6 @@ SEEDS = range(1, 6)
 
 
 def joined(seed: int = 1, loss: float = 0.0) -> SerfNet:
-    """Return four nodes that know each other."""
     net = SerfNet(4, swim_settings=AS_SERF, seed=seed, loss=loss)
     net.join_all()
     net.run(5.0)
@@ -29,15 +28,12 @@ def joined(seed: int = 1, loss: float = 0.0) -> SerfNet:
 
 
 def unreached(net: SerfNet) -> str | None:
-    """Return what n2 says of its address."""
     return reports.unreached(net.serfs["n2"], own=[])
 
 
 class MovingTests(SynchronousTestCase):
-    """The others follow, and nothing flaps."""
-
-    def test_all_follow_at_once_and_it_stays_so(self) -> None:
-        """Each sees one failure, when the node leaves its former address, and no second node of its name."""
+    def test_all_members_follow_a_move_without_flapping(self) -> None:
+        """Each sees one failure at the old address, and no name conflict."""
         net = joined()
         net.move("n2", NEW)
         assert net.run_until(lambda: net.all_list("n2", NEW), 0.5)
@@ -48,15 +44,13 @@ class MovingTests(SynchronousTestCase):
             assert net.emitted(name, NameConflict) == []
         assert net.emitted("n2", NameConflict) == []
 
-    def test_lost_packets_are_made_up_for(self) -> None:
-        """A fifth of all packets is lost."""
+    def test_a_move_survives_packet_loss(self) -> None:
         for seed in SEEDS:
             net = joined(seed, loss=0.2)
             net.move("n2", NEW)
             assert net.run_until(lambda net=net: net.all_list("n2", NEW), 10.0), seed
 
     def test_a_node_may_move_again_and_back(self) -> None:
-        """Before all have heard of the first move."""
         net = joined()
         former = net.nodes["n2"].address
         for address in (NEW, NEWER, former):
@@ -65,7 +59,6 @@ class MovingTests(SynchronousTestCase):
         assert net.run_until(lambda: net.all_list("n2", former), 10.0)
 
     def test_a_host_returns_with_another_address_after_a_long_absence(self) -> None:
-        """All others take it for dead at the old one, and it takes them for dead."""
         net = joined()
         others = ["n1", "n3", "n4"]
         net.cut(["n2"], others)
@@ -76,7 +69,7 @@ class MovingTests(SynchronousTestCase):
         assert net.run_until(lambda: net.all_list("n2", NEW), 5.0)
 
     def test_a_member_that_missed_the_move_learns_of_it_on_contact(self) -> None:
-        """It would hold on to the old address until it forgets the node there."""
+        """Otherwise it would keep the old address until it reaps the node."""
         net = joined()
         net.cut(["n1", "n2", "n4"], ["n3"])
         net.move("n2", NEW)
@@ -87,7 +80,6 @@ class MovingTests(SynchronousTestCase):
         assert net.run_until(lambda: net.all_list("n2", NEW), 1.0)
 
     def test_a_node_that_leaves_does_not_move(self) -> None:
-        """It would be back."""
         net = joined()
         net.call("n2", lambda _, now: net.serfs["n2"].leave(now))
         net.run(3.0)
@@ -96,7 +88,6 @@ class MovingTests(SynchronousTestCase):
         assert net.status("n1", "n2") is Status.LEFT
 
     def test_a_node_at_a_wrong_address_says_so(self) -> None:
-        """The others call it failed again and again, and it hears that whenever it speaks to them."""
         net, n2 = joined(), "n2"
         self.patch(reports, "source_towards", lambda _: "10.0.0.2")
         assert unreached(net) is None
@@ -108,7 +99,6 @@ class MovingTests(SynchronousTestCase):
         assert net.run_until(lambda: unreached(net) is None, 10.0)
 
     def test_a_node_without_ipv6_says_whom_it_does_not_reach(self) -> None:
-        """A name with addresses of both kinds led the others to IPv6."""
         net = joined()
         net.move("n1", ("2001:db8::1", 7946))
         assert net.run_until(lambda: unreached(net) is not None, 1.0)

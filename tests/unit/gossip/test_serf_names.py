@@ -1,4 +1,4 @@
-"""Two nodes with one name, the votes that agents call, and a member that comes back at another address."""
+"""Duplicate names, the conflict votes of agents, and members that return at another address."""
 
 from functools import partial
 from unittest.mock import patch
@@ -23,7 +23,6 @@ SECOND: Address = ("10.0.0.99", PORT)
 
 
 def cluster(size: int) -> SerfNet:
-    """Return a cluster whose nodes know each other."""
     net = SerfNet(size)
     net.join_all()
     net.run(2.0)
@@ -32,7 +31,6 @@ def cluster(size: int) -> SerfNet:
 
 
 def begin_second(net: SerfNet, name: str = "n1") -> str:
-    """Start another node of this name at another address and let it join; return its name in the network."""
     serf = make_serf(99, name=name)
     net.serfs["second"] = serf
     net.add("second", serf, SECOND)
@@ -41,27 +39,21 @@ def begin_second(net: SerfNet, name: str = "n1") -> str:
 
 
 def knows_second(net: SerfNet, at: str) -> bool:
-    """Return whether a node knows n1 as alive at its second address."""
     known = member(net.serfs[at], "n1")
     return known is not None and known.gossip_address == SECOND and known.status is Status.ALIVE
 
 
 def hear_moved(serf: Serf, _: object, now: float) -> None:
-    """Pass in that n1 is alive at its second address."""
     receive_alive(serf, "n1", 99, now)
 
 
 def hear_failed(serf: Serf, _: object, now: float) -> None:
-    """Pass in that n1 is dead."""
     dead = encode_message(Dead(Incarnation(1), "n1", "outsider"))
     serf.receive_datagram(encode_packet([dead], compress=False, crc=False), SECOND, now)
 
 
 class DisputeTests(SynchronousTestCase):
-    """Another node uses the name of a node."""
-
     def test_members_keep_to_the_node_that_they_know_and_both_nodes_go_on(self) -> None:
-        """Report the conflict at the members and at the later node; end neither node, and call no vote."""
         net = cluster(4)
         begin_second(net)
         net.run(10.0)
@@ -77,8 +69,8 @@ class DisputeTests(SynchronousTestCase):
             assert known is not None
             assert (known.gossip_address, known.status) == (("10.0.0.1", PORT), Status.ALIVE)
 
-    def test_two_alone_both_go_on(self) -> None:
-        """Keep both nodes running, where Serf would end both."""
+    def test_two_lone_nodes_with_one_name_both_keep_running(self) -> None:
+        """Serf would shut down both."""
         net = SerfNet(1)
         net.serfs["second"] = make_serf(99, name="n1")
         net.add("second", net.serfs["second"], SECOND)
@@ -89,7 +81,6 @@ class DisputeTests(SynchronousTestCase):
             assert net.emitted(name, events.LeaveDone) == []
 
     def test_a_lasting_conflict_is_reported_periodically(self) -> None:
-        """Distinguish conflicts by name and address, and remember a bounded number."""
         serf = make_serf(1)
         serf.start(0.0)
         receive_alive(serf, "n2", 2)
@@ -106,8 +97,7 @@ class DisputeTests(SynchronousTestCase):
             serf.names.conflict(NameConflict(serf.swim.local, bytes([10, 0, 0, 3]), port), REPORT_AGAIN_S)
         assert len(serf.names._claims) == CONFLICTS_MAX
 
-    def test_a_node_says_often_where_it_is_and_later_less_so(self) -> None:
-        """Gossip the address until there is no sign of the other node for QUIET_S."""
+    def test_a_disputed_node_announces_its_address_with_backoff(self) -> None:
         serf = make_serf(1)
         serf.start(now := 0.0)
         with patch.object(serf.swim, "repeat_alive") as insisted:
@@ -124,22 +114,19 @@ class DisputeTests(SynchronousTestCase):
 
 
 class NamesakeTests(SynchronousTestCase):
-    """Machines that were set up from one image have one name."""
+    """Machines that were created from one image share a name."""
 
     def begin(self, *names: str) -> SerfNet:
-        """Start a node of each name; each joins all others every 30 s, as nodes with the same `--join` do."""
         net = SerfNet(0)
         for index, name in enumerate(names, 1):
             self.add(net, index, name)
         return net
 
     def add(self, net: SerfNet, index: int, name: str) -> None:
-        """Start one more node."""
         net.serfs[str(index)] = serf = make_serf(index, name=name)
         net.add(str(index), serf, (f"10.0.0.{index}", PORT))
 
     def run_on(self, net: SerfNet, seconds: float) -> None:
-        """Let time pass, with all these joins."""
         end = net.now + seconds
         while net.now < end:
             up = [name for name in net.names if net.nodes[name].up]
@@ -150,14 +137,12 @@ class NamesakeTests(SynchronousTestCase):
             net.run(min(30.0, end - net.now))
 
     def said(self, net: SerfNet, *names: str) -> list[dict[str, list[str]]]:
-        """Return what each node says, with hosts alone."""
         return [
             {name: [host for host, _ in found] for name, found in net.serfs[each].names.namesakes(net.now).items()}
             for each in names
         ]
 
     def test_all_nodes_name_all_machines_until_they_have_other_names(self) -> None:
-        """Within seconds each of three machines of one name knows all, and so does a fourth of another name."""
         net = self.begin("raspberrypi", "raspberrypi", "raspberrypi", "web-4")
         self.run_on(net, 12.0)
         everybody = {"raspberrypi": ["10.0.0.1", "10.0.0.2", "10.0.0.3"]}
@@ -172,7 +157,6 @@ class NamesakeTests(SynchronousTestCase):
         assert self.said(net, "1", "2", "3", "4") == [{}] * 4
 
     def test_a_departed_host_is_not_a_name_conflict(self) -> None:
-        """Forget it when it was not noticed for QUIET_S."""
         net = self.begin("raspberrypi", "raspberrypi", "web-3")
         self.run_on(net, 12.0)
         net.crash("2")
@@ -180,7 +164,6 @@ class NamesakeTests(SynchronousTestCase):
         assert self.said(net, "1", "3") == [{}, {}]
 
     def test_a_node_that_has_moved_does_not_conflict_with_itself(self) -> None:
-        """Say nothing at any time while the others find out that it is gone at its old address."""
         for size in (2, 4):
             net = cluster(size)
             net.crash("n1")
@@ -192,14 +175,10 @@ class NamesakeTests(SynchronousTestCase):
 
 
 class AnswerTests(SynchronousTestCase):
-    """The answer of a node to a vote that an agent calls."""
-
     def test_the_status_is_encoded_with_serfs_numbers(self) -> None:
-        """Say 1 for alive, 2 for leaving, 3 for left and 4 for failed."""
         assert [_STATUS_NUMBERS[status] for status in Status] == [1, 2, 3, 4]
 
     def test_a_node_says_whom_it_knows_and_is_silent_about_itself(self) -> None:
-        """Answer with address, status, tags and versions of the member, or that the name is unknown."""
         serf = make_serf(1)
         serf.start(0.0)
         receive_alive(serf, "n2", 2)
@@ -225,10 +204,7 @@ class AnswerTests(SynchronousTestCase):
 
 
 class MovedTests(SynchronousTestCase):
-    """A node that comes back at another address."""
-
     def test_a_node_that_crashed_is_taken_up_at_its_new_address_promptly(self) -> None:
-        """Probe the old address out of turn: all know the new one within 15 s."""
         for size in (3, 8):
             net = cluster(size)
             net.crash("n1")
@@ -242,8 +218,7 @@ class MovedTests(SynchronousTestCase):
             assert net.run_until(moved, 15.0), size
             assert net.now - begun > 1.0
 
-    def test_a_node_whose_old_self_is_suspected_already_is_taken_up_too(self) -> None:
-        """Accept it though some members know its old record as suspect or dead."""
+    def test_a_new_address_is_accepted_while_the_old_one_is_suspect(self) -> None:
         for pause_s in (0.5, 2.0, 4.0, 7.0, 8.0, 12.0):
             net = cluster(3)
             net.crash("n1")
@@ -256,7 +231,6 @@ class MovedTests(SynchronousTestCase):
             assert net.run_until(moved, 15.0), pause_s
 
     def test_a_new_address_announced_once_is_tried_when_the_old_one_fails(self) -> None:
-        """Remember the new address from one message, shortly before or after the failure."""
         for is_before in (True, False):
             net = cluster(3)
             net.crash("n1")
@@ -270,7 +244,6 @@ class MovedTests(SynchronousTestCase):
             assert net.run_until(lambda: knows_second(net, "n2") and knows_second(net, "n3"), 5.0), is_before  # noqa: B023
 
     def test_a_node_that_left_may_come_back_elsewhere_at_once(self) -> None:
-        """Accept it as soon as gossip arrives."""
         net = cluster(3)
         net.call("n1", lambda _, now: net.serfs["n1"].leave(now))
         net.run(5.0)

@@ -1,4 +1,4 @@
-"""Coordinates in acks: estimated round trips, and payloads that make no sense."""
+"""Coordinates in acks: estimated round trips, and malformed payloads."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -14,10 +14,7 @@ from tests.support.swim_net import PORT
 
 
 class PlacesTests(SynchronousTestCase):
-    """Coordinates in a cluster."""
-
     def test_each_node_estimates_the_round_trip_between_any_two(self) -> None:
-        """Get near the real delays, up to 4 ms and 2 ms on average, after some probes."""
         net = SerfNet(5)
         net.join_all()
         net.run(60.0)
@@ -29,8 +26,7 @@ class PlacesTests(SynchronousTestCase):
                     assert (rtt_s == 0.0) == (one == other)
                     assert 0.0 <= rtt_s < 0.006, (at, one, other, rtt_s)
 
-    def test_a_failed_member_has_its_place_until_it_is_reaped(self) -> None:
-        """Keep its coordinate, as a Serf agent does; return None for an unknown name."""
+    def test_a_failed_member_keeps_its_coordinate_until_it_is_reaped(self) -> None:
         net = SerfNet(3, settings=SerfSettings(reconnect_timeout_s=200.0))
         net.join_all()
         net.run(20.0)
@@ -47,7 +43,6 @@ class PlacesTests(SynchronousTestCase):
         assert net.serfs["n1"].coordinate("n3") is None
 
     def test_a_ping_is_answered_with_the_own_coordinate(self) -> None:
-        """Send the origin at the beginning."""
         serf = make_serf(1)
         serf.start(0.0)
         packet = encode_packet([encode_message(Ping(SequenceNumber(7), "n1"))], compress=False, crc=False)
@@ -56,7 +51,6 @@ class PlacesTests(SynchronousTestCase):
         assert [decode_coordinate(ack.payload or b"") for ack in acks] == [ORIGIN]
 
     def test_payloads_that_make_no_sense_change_nothing(self) -> None:
-        """Count them; the probe is a success in any case, also without a payload."""
         for payload, malformed in [(None, 0), (b"\x02", 1), (b"\x01\xff", 1), (b"", 1)]:
             serf = make_serf(1)
             serf.start(0.0)

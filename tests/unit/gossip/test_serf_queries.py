@@ -35,13 +35,11 @@ ASKER = bytes([10, 0, 9, 9])
 
 
 def query(**fields: object) -> Query:
-    """Return a query of a stranger."""
     asked = Query(time_of(7), 4, ASKER, PORT, "asker", (), ACK_WANTED, 0, 10**9, "which", b"payload")
     return replace(asked, **fields)
 
 
 def started(*others: int, settings: SerfSettings | None = None) -> Serf:
-    """Start a node that knows these other members."""
     serf = make_serf(1, settings=settings)
     serf.start(0.0)
     for index in others:
@@ -52,7 +50,6 @@ def started(*others: int, settings: SerfSettings | None = None) -> Serf:
 
 
 def sent(serf: Serf) -> list[tuple[SerfMessage, Address]]:
-    """Return the Serf messages that the node sends directly now."""
     found = []
     for data, address in serf.datagrams_to_send():
         found += [(decode_serf(m.body), address) for m in decode_packet(data).messages if isinstance(m, User)]
@@ -60,10 +57,7 @@ def sent(serf: Serf) -> list[tuple[SerfMessage, Address]]:
 
 
 class AnswerTests(SynchronousTestCase):
-    """Queries of other nodes."""
-
     def test_a_query_with_the_ack_flag_is_acked_and_delivered_once(self) -> None:
-        """Send the ack to the address in the query, and ignore a repetition."""
         serf = started()
         deliver(serf, query(), 1.0)
         ack = QueryResponse(time_of(7), 4, "n1", IS_ACK, b"")
@@ -75,14 +69,12 @@ class AnswerTests(SynchronousTestCase):
         assert (sent(serf), emitted(serf)) == ([], [])
 
     def test_without_the_flag_there_is_no_ack(self) -> None:
-        """Emit the query all the same."""
         serf = started()
         deliver(serf, query(flags=0))
         assert sent(serf) == []
         assert len(emitted(serf)) == 1
 
     def test_a_timely_response_is_sent_and_a_late_one_is_not(self) -> None:
-        """Count the deadline from the arrival."""
         for now, answers in [(1.9, 1), (2.1, 0)]:
             serf = started()
             deliver(serf, query(flags=0), 1.0)
@@ -92,7 +84,6 @@ class AnswerTests(SynchronousTestCase):
             assert len(sent(serf)) == answers
 
     def test_an_answer_that_is_too_long_is_refused(self) -> None:
-        """Send nothing."""
         serf = started()
         deliver(serf, query(flags=0))
         (event,) = emitted(serf)
@@ -102,7 +93,6 @@ class AnswerTests(SynchronousTestCase):
         assert sent(serf) == []
 
     def test_filters_decide_who_answers_but_not_who_passes_on(self) -> None:
-        """Match names exactly and tags by expression; gossip every query on."""
         for filters, fits in [
             ([encode_filter(NodeFilter(("n1", "n2")))], True),
             ([encode_filter(NodeFilter(("n2",)))], False),
@@ -116,14 +106,12 @@ class AnswerTests(SynchronousTestCase):
             assert len(serf.broadcasts(3, 1000)) == 1
 
     def test_a_query_may_forbid_to_pass_it_on(self) -> None:
-        """Answer it, but do not gossip it on."""
         serf = started()
         deliver(serf, query(flags=ACK_WANTED | NO_REBROADCAST))
         assert len(sent(serf)) == 1
         assert serf.broadcasts(3, 1000) == []
 
     def test_answers_come_by_relays_too(self) -> None:
-        """Use as many relays as wanted if there are more members, up to the bound."""
         for factor, others, relays in [(0, 3, 0), (2, 3, 2), (4, 3, 0), (255, 3, 0), (100, 120, RELAYS_PER_ANSWER_MAX)]:
             serf = started(*range(2, 2 + others))
             deliver(serf, query(relay_factor=factor))
@@ -136,7 +124,6 @@ class AnswerTests(SynchronousTestCase):
                 assert decode_serf(message.inner) == first[0]
 
     def test_an_answer_that_is_too_long_for_a_relay_comes_straight_only(self) -> None:
-        """Apply the bound of answers to the whole relay message."""
         size_max = SerfSettings().query_response_size_max
         around = len(encode_serf(QueryResponse(time_of(7), 4, "n1", 0, bytes(500)))) - 500
         for size, copies in ((size_max - around, 0), (500, 2)):
@@ -148,7 +135,6 @@ class AnswerTests(SynchronousTestCase):
             assert len(sent(serf)) == 1 + copies
 
     def test_an_unreachable_sender_gets_no_response(self) -> None:
-        """Ignore a query without a port, an address or time."""
         serf = started()
         deliver(serf, query(port=0))
         assert (sent(serf), emitted(serf)) == ([], [])
@@ -162,7 +148,6 @@ class AnswerTests(SynchronousTestCase):
         assert event.received.deadline == 1.0 + QUERY_TIME_MAX_S
 
     def test_internal_queries_are_never_delivered(self) -> None:
-        """Answer `_serf_ping` by its ack alone, and unknown internal queries not at all."""
         for name in ("_serf_ping", "_serf_unknown"):
             serf = started()
             deliver(serf, query(name=name, payload=b""))
@@ -171,17 +156,12 @@ class AnswerTests(SynchronousTestCase):
 
 
 class AskTests(SynchronousTestCase):
-    """Queries of this node."""
-
     def ask(self, net: SerfNet, question: OutgoingQuery, at: str = "n1") -> int:
-        """Ask the question at a node."""
         ids: list[int] = []
         net.call(at, lambda _, now: ids.append(net.serfs[at].ask(question, now)))
         return ids[0]
 
     def answering(self, net: SerfNet, *names: str) -> Callable[[], bool]:
-        """Return a function that lets these nodes answer each query with their names."""
-
         def answer() -> bool:
             for name in names:
                 for event in net.emitted(name, events.QueryReceived):
@@ -193,7 +173,6 @@ class AskTests(SynchronousTestCase):
         return answer
 
     def joined(self, size: int, **keywords: object) -> SerfNet:
-        """Return a cluster whose nodes know each other."""
         net = SerfNet(size, **keywords)
         net.join_all()
         net.run(1.0)
@@ -201,7 +180,6 @@ class AskTests(SynchronousTestCase):
         return net
 
     def test_a_query_is_sent_at_once_to_those_that_it_names(self) -> None:
-        """Or to all; of many members to some."""
         serf = started(*range(2, DIRECT_MAX + 4))
         serf.ask(OutgoingQuery("which", filters=[NodeFilter(("n3", "n9", "n1", "nobody"))]), 1.0)
         asked = [address for message, address in sent(serf) if isinstance(message, Query)]
@@ -211,7 +189,6 @@ class AskTests(SynchronousTestCase):
         assert len(set(asked)) == len(asked) == DIRECT_MAX
 
     def test_all_members_ack_and_answer_the_asker_too(self) -> None:
-        """Get one of each from every member, and end the query after the last answer."""
         net = self.joined(5)
         begun = net.now
         request = self.ask(net, OutgoingQuery("which", ack=True))
@@ -225,7 +202,6 @@ class AskTests(SynchronousTestCase):
         assert net.now - begun <= 1.0
 
     def test_a_query_without_responses_ends_at_its_deadline(self) -> None:
-        """Wait for 16 gossip intervals for each digit of the number of members."""
         net = self.joined(3)
         self.ask(net, OutgoingQuery("nobody-knows"))
         net.run(3.1)
@@ -233,8 +209,7 @@ class AskTests(SynchronousTestCase):
         net.run(0.2)
         assert len(net.emitted("n1", events.QueryDone)) == 1
 
-    def test_only_those_whom_it_concerns_are_awaited(self) -> None:
-        """Wait only for members whose name and tags match."""
+    def test_only_matching_members_are_awaited(self) -> None:
         net = self.joined(4)
         self.ask(net, OutgoingQuery("which", filters=[NodeFilter(("n2", "n3")), TagFilter("index", "[3-9]")]))
         net.run_until(self.answering(net, *net.names), 1.0)
@@ -242,7 +217,6 @@ class AskTests(SynchronousTestCase):
         assert len(net.emitted("n1", events.QueryDone)) == 1
 
     def test_it_ends_after_as_many_answers_as_are_expected(self) -> None:
-        """Where the asker knows how many match, nobody waits for the time of a query that is slow to count."""
         for expected, is_over in ((2, True), (None, False)):
             net = self.joined(9)
             self.ask(net, OutgoingQuery("which", filters=[TagFilter("index", "[34]")], expected=expected))
@@ -251,14 +225,12 @@ class AskTests(SynchronousTestCase):
             assert bool(net.emitted("n1", events.QueryDone)) is is_over
 
     def test_a_ping_of_all_ends_with_the_last_ack(self) -> None:
-        """Wait for acks only: no member answers it otherwise."""
         net = self.joined(4)
         self.ask(net, OutgoingQuery("_serf_ping", ack=True))
         assert net.run_until(lambda: bool(net.emitted("n1", events.QueryDone)), 2.0)
         assert len(net.emitted("n1", events.QueryAcked)) == 4
 
     def test_relays_carry_responses_around_a_broken_link(self) -> None:
-        """Count an answer once, whether it comes directly or through a relay."""
         net = self.joined(6)
         net.cut(["n1"], ["n6"])
         self.ask(net, OutgoingQuery("which", ack=True, relay_factor=4))
@@ -267,7 +239,6 @@ class AskTests(SynchronousTestCase):
         assert sorted(event.sender for event in net.emitted("n1", events.QueryAcked)) == net.names
 
     def test_late_responses_and_those_of_unknown_nodes_are_only_counted(self) -> None:
-        """Ignore another id, another time, a second answer of one member, and an answer after the end."""
         serf = started(2, 3)
         request = serf.ask(OutgoingQuery("which", timeout_s=1.0), 0.0)
         (own,) = [m for m in map(decode_serf, serf.broadcasts(3, 1400)) if isinstance(m, Query)]
@@ -288,7 +259,6 @@ class AskTests(SynchronousTestCase):
         assert serf.counters["serf_query_responses_late"] == 5
 
     def test_an_invalid_query_is_rejected(self) -> None:
-        """Refuse internal names, long payloads, wrong numbers and expressions, and too many queries; send nothing."""
         serf = started()
         for question in (
             OutgoingQuery("_serf_install-key", b"x"),
@@ -314,7 +284,6 @@ class AskTests(SynchronousTestCase):
             serf.ask_about_keys(KeyAction.LIST, b"", 0, 0.0)
 
     def test_each_of_several_ends_at_its_own_time(self) -> None:
-        """Keep a timeout for each query."""
         serf = started(2)
         asked = [serf.ask(OutgoingQuery("which", timeout_s=seconds), 0.0) for seconds in (3.0, 1.0, 2.0)]
         asked.append(serf.ask_about_keys(KeyAction.LIST, b"", 0, 0.0))
@@ -328,7 +297,6 @@ class AskTests(SynchronousTestCase):
         assert ended == [(asked[1], 1.0), (asked[2], 2.0), (asked[0], 3.0), (asked[3], 3.2)]  # the usual time
 
     def test_acks_are_wanted_only_if_asked_for(self) -> None:
-        """Set the flag of the query."""
         for ack, flags in ((False, 0), (True, ACK_WANTED)):
             serf = started(2)
             serf.ask(OutgoingQuery("which", ack=ack), 0.0)
@@ -338,7 +306,6 @@ class AskTests(SynchronousTestCase):
             assert asked.flags == flags
 
     def test_an_own_query_can_be_given_up(self) -> None:
-        """End it, and make room for another."""
         serf = started()
         request = serf.ask(OutgoingQuery("q"), 0.0)
         serf.end_query(request)
@@ -346,7 +313,6 @@ class AskTests(SynchronousTestCase):
         assert [e for e in emitted(serf) if isinstance(e, events.QueryDone)] == [events.QueryDone(request)]
 
     def test_a_query_asked_after_a_restart_is_new_to_others(self) -> None:
-        """Resume the clock, and ignore queries from before the restart."""
         serf = started()
         deliver(serf, query())
         assert serf.clocks.query == 8

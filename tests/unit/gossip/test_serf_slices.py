@@ -22,7 +22,6 @@ LONG = 3000
 
 
 def state(**fields: object) -> SerfState:
-    """Return a state that is empty otherwise."""
     values: dict[str, object] = {
         "ltime": time_of(1),
         "status_ltimes": {},
@@ -35,7 +34,6 @@ def state(**fields: object) -> SerfState:
 
 
 def nodes(count: int) -> tuple[NodeState, ...]:
-    """Return alive members m0, m1 and so on."""
     meta = encode_tags({})
     return tuple(
         NodeState(f"m{i}", b"\x0a\x01" + i.to_bytes(2, "big"), PORT, meta, Incarnation(1), NodeStatus.ALIVE, VSN)
@@ -44,8 +42,6 @@ def nodes(count: int) -> tuple[NodeState, ...]:
 
 
 class Node:
-    """A started `Serf`, and its time."""
-
     def __init__(self) -> None:
         self.serf: Serf = make_serf(1)
         self.now = 0.0
@@ -53,7 +49,6 @@ class Node:
         emitted(self.serf)
 
     def wait(self, seconds: float) -> list[SerfEvent]:
-        """Let time pass, with every timer on time; return the events."""
         events: list[SerfEvent] = []
         end = self.now + seconds
         while (deadline := self.serf.next_deadline()) is not None and deadline <= end:
@@ -66,7 +61,6 @@ class Node:
 
     @property
     def unmerged(self) -> tuple[object, object]:
-        """Return the number of entries that wait in SWIM, and in Serf."""
         status = self.serf.status()
         swim = status["swim"]
         assert isinstance(swim, dict)
@@ -74,14 +68,11 @@ class Node:
 
 
 class StateTests(SynchronousTestCase):
-    """Long push/pull states."""
-
     def setUp(self) -> None:
         self.node = Node()
         self.serf = self.node.serf
 
     def test_a_join_is_done_when_all_is_merged(self) -> None:
-        """Emit the members first, then what the state says about them, then the end."""
         request_id = self.serf.join(PEER, self.node.now)
         self.serf.streams_to_open()
         times = {f"m{index}": time_of(7) for index in range(LONG)}
@@ -99,7 +90,6 @@ class StateTests(SynchronousTestCase):
         assert self.node.unmerged == (0, 0)
 
     def test_the_end_of_a_join_waits_for_the_state_of_another(self) -> None:
-        """Keep the order, though the own state is short."""
         request_id = self.serf.join(PEER, self.node.now)
         long = state(status_ltimes={f"m{index}": time_of(7) for index in range(LONG)})
         self.serf.receive_stream(PushPull(True, (), long), self.node.now)
@@ -109,7 +99,6 @@ class StateTests(SynchronousTestCase):
         assert self.node.wait(1.0) == [JoinDone(request_id, None)]
 
     def test_many_events_are_delivered_in_batches_oldest_first(self) -> None:
-        """Emit each event once."""
         slots = tuple(EventSlot(time_of(ltime), (("deploy", b"x"),)) for ltime in range(1, 1001))
         self.serf.receive_stream(PushPull(True, (), state(events=tuple(reversed(slots)))), self.node.now)
         groups = [event for event in emitted(self.serf) + self.node.wait(1.0) if isinstance(event, UserEvents)]
@@ -118,7 +107,6 @@ class StateTests(SynchronousTestCase):
         assert self.serf.counters["serf_user_events"] == 1000
 
     def test_states_above_the_bound_are_refused_and_counted(self) -> None:
-        """Merge those that wait already."""
         long = state(status_ltimes={f"m{index}": time_of(7) for index in range(LONG)})
         for _ in range(BACKLOG_WORKS_MAX + 2):
             self.serf.receive_stream(PushPull(True, (), long), self.node.now)
@@ -128,7 +116,6 @@ class StateTests(SynchronousTestCase):
         assert self.node.unmerged == (0, 0)
 
     def test_a_node_can_leave_while_it_merges(self) -> None:
-        """Leave in the usual time, and merge the rest."""
         self.serf.receive_stream(PushPull(True, nodes(LONG), state()), self.node.now)
         self.serf.leave(self.node.now)
         self.node.wait(10.0)
@@ -137,10 +124,7 @@ class StateTests(SynchronousTestCase):
 
 
 class QueryFloodTests(SynchronousTestCase):
-    """Many queries with filters, whose expressions may be hostile."""
-
-    def test_a_few_are_dealt_with_at_once_others_soon_and_the_rest_is_counted(self) -> None:
-        """Count all of them as queries, and gossip them on."""
+    def test_excess_queries_are_deferred_and_then_dropped_and_counted(self) -> None:
         node = Node()
         filters = (encode_filter(TagFilter("index", "1")),) * 8
         count = 2 * BACKLOG_WORKS_MAX

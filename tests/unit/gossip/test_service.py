@@ -1,4 +1,4 @@
-"""The gossip engine starts, goes on after exceptions, and stops with nothing left open."""
+"""The gossip engine starts, survives exceptions, and stops without leaks."""
 
 import random
 from collections.abc import Callable, Sequence
@@ -56,34 +56,27 @@ class FaultySerf(Serf):
             raise ZeroDivisionError(name)
 
     def receive_datagram(self, data: bytes, source: Address, now: float) -> None:
-        """See Serf."""
         self._maybe("receive_datagram")
         super().receive_datagram(data, source, now)
 
     def handle_timer(self, now: float) -> None:
-        """See Serf."""
         self.handled += 1
         self._maybe("handle_timer")
         super().handle_timer(now)
 
     def stream_failed(self, request_id: int, reason: str, now: float, *, refused: bool = False) -> None:
-        """See Serf."""
         self.refusals.append(refused)
         super().stream_failed(request_id, reason, now, refused=refused)
 
     def leave(self, now: float) -> None:
-        """See Serf."""
         self._maybe("leave")
         super().leave(now)
 
     def next_deadline(self) -> float | None:
-        """See Serf."""
         return 0.0 if self.always_due else super().next_deadline()
 
 
 class GossipTestCase(SynchronousTestCase):
-    """A service on a reactor in memory."""
-
     def setUp(self) -> None:
         self.reactor = GossipReactor()
         self.names = Names()
@@ -92,7 +85,6 @@ class GossipTestCase(SynchronousTestCase):
         self.gossip = self.make()
 
     def make(self, targets: Sequence[str] = (), *, host: str = OWN[0]) -> GossipService:
-        """Return a service that has not started."""
         FaultySerf.refusals = []
         self.serf = FaultySerf(
             name="n1",
@@ -116,47 +108,36 @@ class GossipTestCase(SynchronousTestCase):
         )
 
     def receive(self, data: bytes) -> None:
-        """Have a packet arrive from the other node."""
         self.reactor.udp_ports[-1].protocol.datagramReceived(data, OTHER)
 
     def hear_of(self, name: str) -> None:
-        """Have a packet say that a member is alive at the other address."""
         self.receive(encode_message(Alive(Incarnation(1), name, bytes([10, 0, 0, 2]), OTHER[1], b"", VSN)))
 
     def faults_logged(self) -> int:
-        """Return how many exceptions were logged since the last call."""
         return len(self.flushLoggedErrors(ZeroDivisionError))
 
     def check_stopped(self, stopped: "Deferred[None]") -> None:
-        """Check that the service has stopped, with no timer and no port left."""
         self.successResultOf(stopped)
         assert not self.reactor.getDelayedCalls()
         assert not any(port.open for port in self.reactor.udp_ports)
 
 
 class StartTests(GossipTestCase):
-    """Starting."""
-
     def test_it_is_a_membership(self) -> None:
-        """Provide all that IMembership declares."""
         assert verifyObject(IMembership, self.gossip)
 
     def test_both_ports_are_bound(self) -> None:
-        """Bind one UDP and one TCP port, and become a member."""
         self.gossip.startService()
         assert len(self.reactor.udp_ports) == len(self.reactor.tcpServers) == 1
         assert [member.name for member in self.gossip.members()] == ["n1"]
         assert self.gossip.status()["inbound_streams"] == 0
 
-    def test_both_ports_bear_a_burst(self) -> None:
-        """Ask the system for a large buffer of packets, and a long queue of connections."""
+    def test_both_ports_have_room_for_a_burst(self) -> None:
         self.gossip.startService()
         assert self.reactor.udp_ports[0].options == {(SOL_SOCKET, SO_RCVBUF): UDP_BUFFER}
         assert [backlog for _, _, backlog, _ in self.reactor.tcpServers] == [ACCEPT_QUEUE_MAX]
 
     def test_a_system_may_refuse_a_large_buffer(self) -> None:
-        """Start with the buffer that the socket has."""
-
         def refuse(*_: object) -> None:
             raise OSError(ENOBUFS, "No buffer space available")
 
@@ -165,7 +146,6 @@ class StartTests(GossipTestCase):
         assert self.gossip.running
 
     def test_a_taken_port_leaves_none_bound(self) -> None:
-        """Raise the error and close the UDP port again; stopping does no harm afterwards."""
         self.reactor.tcp_taken = True
         with pytest.raises(CannotListenError):
             self.gossip.startService()
@@ -173,7 +153,6 @@ class StartTests(GossipTestCase):
         self.check_stopped(self.gossip.stopService())
 
     def test_connections_to_it_are_bounded(self) -> None:
-        """Close a connection above INBOUND_STREAMS_MAX unread."""
         self.gossip.startService()
         [(_, factory, *_)] = self.reactor.tcpServers
         for _ in range(INBOUND_STREAMS_MAX):
@@ -185,16 +164,12 @@ class StartTests(GossipTestCase):
 
 
 class RefusedTests(GossipTestCase):
-    """What the core and observers hear."""
-
     def test_the_core_hears_whether_a_host_has_refused(self) -> None:
-        """Report a refusal only if the host refused the connection, not if the connection was cut."""
         self.gossip._driver.stream_ended(1, Failure(ConnectionRefusedError()))
         self.gossip._driver.stream_ended(2, Failure(ConnectionAborted()))
         assert self.serf.refusals == [True, False]
 
     def test_observers_receive_the_cores_events(self) -> None:
-        """Pass each event of the core on to engine observers."""
         seen: list[object] = []
         self.gossip.observe_engine(seen.append)
         self.gossip.startService()
@@ -202,7 +177,6 @@ class RefusedTests(GossipTestCase):
         assert [event.member.name for event in seen if isinstance(event, MemberJoin)] == ["n1", "n2"]
 
     def test_events_are_logged(self) -> None:
-        """Pass events on as happenings, with the words of the log."""
         seen: list[MemberEvent] = []
         self.gossip.observe_member_events(seen.append)
         self.gossip.startService()
@@ -212,10 +186,7 @@ class RefusedTests(GossipTestCase):
 
 
 class FaultTests(GossipTestCase):
-    """An exception in one turn does not keep the next turn from coming."""
-
-    def test_a_fault_at_a_deadline_is_not_the_last(self) -> None:
-        """Log the exception and set the timer again, with a pause so that exceptions do not fill the log."""
+    def test_the_timer_is_rescheduled_after_an_exception(self) -> None:
         self.gossip.startService()
         self.serf.faults = ("handle_timer",)
         self.serf.always_due = True
@@ -229,8 +200,7 @@ class FaultTests(GossipTestCase):
         assert self.serf.handled > handled
         assert not self.faults_logged()
 
-    def test_a_fault_in_a_packet_is_not_the_last(self) -> None:
-        """Answer the next packet."""
+    def test_packets_are_still_handled_after_an_exception(self) -> None:
         self.gossip.startService()
         self.serf.faults = ("receive_datagram",)
         self.receive(PING)
@@ -240,7 +210,6 @@ class FaultTests(GossipTestCase):
         assert self.reactor.udp_ports[0].written
 
     def test_a_deadline_that_is_always_past_does_not_spin(self) -> None:
-        """Handle such a deadline once in a turn of the reactor."""
         self.gossip.startService()
         self.serf.always_due = True
         self.receive(PING)
@@ -249,7 +218,6 @@ class FaultTests(GossipTestCase):
         assert self.serf.handled == before + 1
 
     def test_an_observer_that_raises_does_not_block_others(self) -> None:
-        """Call the other observers all the same, and the same observer again next time."""
         emitted: list[int] = []
 
         def fault(*_: Any) -> None:
@@ -267,7 +235,6 @@ class FaultTests(GossipTestCase):
         assert self.faults_logged() >= 2
 
     def test_an_observer_may_call_back(self) -> None:
-        """Send an event that an observer asks for while it is being called."""
         self.gossip.startService()
         self.hear_of("n2")
 
@@ -287,12 +254,10 @@ class FaultTests(GossipTestCase):
         self.refuses_questions()
 
     def refuses_questions(self) -> None:
-        """Check that queries and key requests fail at once."""
         for asked in (self.gossip.query(QueryRequest("uptime")), self.gossip.change_keys("list", b"", 0)):
             self.failureResultOf(asked, LocalProtocolError)
 
     def test_packets_that_cannot_be_sent_are_lost(self) -> None:
-        """Raise nothing if a packet has no route, a wrong address family or port, or is too long; send the next one."""
         self.gossip.startService()
         [port] = self.reactor.udp_ports
         for fault in [OSError(101, "unreachable"), ValueError("family"), OverflowError("port"), MessageLengthError()]:
@@ -303,7 +268,6 @@ class FaultTests(GossipTestCase):
         assert len(port.written) == 1
 
     def test_an_ipv6_socket_reaches_ipv4_in_its_mapped_form(self) -> None:
-        """Send to IPv4 hosts at their mapped address if the node is bound to ::."""
         for ipv6, sent in [(True, ["::ffff:10.0.0.2", "fe80::2"]), (False, ["10.0.0.2", "fe80::2"])]:
             udp = Udp(GossipReactor(), lambda _data, _address: None, ipv6=ipv6)
             port = self.reactor.listenUDP(7946, udp, maxPacketSize=65536)
@@ -313,22 +277,17 @@ class FaultTests(GossipTestCase):
 
 
 class StopTests(GossipTestCase):
-    """Stopping."""
-
     def stop_within(self, seconds: float) -> "Deferred[None]":
-        """Stop the service, and let this many seconds pass."""
         stopped = self.gossip.stopService()
         for _ in range(int(seconds * 10)):
             self.reactor.advance(0.1)
         return stopped
 
     def test_alone_it_stops_at_once(self) -> None:
-        """Stop without delay if there is no other member to tell."""
         self.gossip.startService()
         self.check_stopped(self.gossip.stopService())
 
     def test_with_others_it_leaves_first(self) -> None:
-        """Tell the others before the ports close, within the budget."""
         self.gossip.startService()
         self.hear_of("n2")
         self.assertNoResult(stopped := self.gossip.stopService())
@@ -338,7 +297,6 @@ class StopTests(GossipTestCase):
         assert self.reactor.udp_ports[0].written
 
     def test_stopping_twice_does_no_harm(self) -> None:
-        """Fire both Deferreds, and a third one later."""
         self.gossip.startService()
         self.hear_of("n2")
         first = self.gossip.stopService()
@@ -347,11 +305,9 @@ class StopTests(GossipTestCase):
         self.check_stopped(self.gossip.stopService())
 
     def test_a_service_that_never_started_can_stop(self) -> None:
-        """Fire at once."""
         self.check_stopped(self.gossip.stopService())
 
     def test_a_fault_in_the_leave_does_not_keep_the_ports_open(self) -> None:
-        """Close the ports after LEAVE_TIME_MAX_S if the core cannot leave."""
         self.gossip.startService()
         self.serf.faults = ("leave",)
         stopped = self.stop_within(LEAVE_TIME_MAX_S + 1)
@@ -360,7 +316,6 @@ class StopTests(GossipTestCase):
         self.check_stopped(stopped)
 
     def test_open_streams_are_aborted(self) -> None:
-        """Cut a join that is being dialled, and one that hangs in the middle of an exchange."""
         self.gossip = self.make(["10.0.0.2", "10.0.0.3"])
         self.gossip.startService()
         assert len(self.reactor.tcpClients) == 2
@@ -391,7 +346,6 @@ class StopTests(GossipTestCase):
         assert sent_to == {OTHER}
 
     def test_a_lookup_that_hangs_begins_no_join_later(self) -> None:
-        """Ignore an address that is found after the stop."""
         self.gossip = self.make(["somewhere.example"])
         self.gossip.startService()
         self.check_stopped(self.gossip.stopService())
@@ -401,27 +355,20 @@ class StopTests(GossipTestCase):
 
 
 class HangingTransport:
-    """A connection to a peer that never answers."""
-
     def __init__(self, lost: Callable[..., None]) -> None:
         self.written = b""
         self._lost = lost
 
     def write(self, data: bytes) -> None:
-        """See ITransport."""
         self.written += data
 
     def abortConnection(self) -> None:
-        """See ITCPTransport."""
         lost, self._lost = self._lost, lambda: None
         lost()
 
 
 class JoinTests(GossipTestCase):
-    """Joining."""
-
     def test_with_no_addresses_all_have_been_tried(self) -> None:
-        """Call observers at the start, and later ones at once."""
         emitted: list[bool] = []
         self.gossip.observe_addresses_tried(emitted.append)
         self.gossip.startService()
@@ -429,7 +376,6 @@ class JoinTests(GossipTestCase):
         assert emitted == [True, True]
 
     def test_an_address_that_does_not_answer_is_dialled_again(self) -> None:
-        """Dial without end, and tell observers once that the address was tried."""
         emitted: list[bool] = []
         self.gossip = self.make(["10.0.0.2"])
         self.gossip.observe_addresses_tried(emitted.append)
@@ -440,7 +386,6 @@ class JoinTests(GossipTestCase):
         assert emitted == [False]
 
     def test_a_member_that_is_lost_is_not_absent(self) -> None:
-        """Leave it to `lost`, as a failed one to `members`: it would be told twice."""
         self.gossip = self.make(["10.0.0.2"])
         self.gossip.startService()
         for _ in range(200):
@@ -450,7 +395,6 @@ class JoinTests(GossipTestCase):
         assert self.gossip.absent() == {}
 
     def test_a_name_is_looked_up_again(self) -> None:
-        """Look a name without addresses up again, and never ask for a name that the resolver cannot encode."""
         self.gossip = self.make(["somewhere.example", "x" * 64 + ".example"])
         self.gossip.startService()
         assert [host for host, _ in self.names.asked] == ["somewhere.example"]
@@ -463,7 +407,6 @@ class JoinTests(GossipTestCase):
         assert [client[0] for client in self.reactor.tcpClients] == ["10.0.0.2", "10.0.0.3"]
 
     def test_a_name_is_refreshed_although_it_leads_to_a_member(self) -> None:
-        """Dial the address that has appeared since, and not the member."""
         self.gossip = self.make(["all.example"])
         self.gossip.startService()
         self.names.answer(0, OTHER[0])
@@ -479,7 +422,6 @@ class JoinTests(GossipTestCase):
         assert [client[0] for client in self.reactor.tcpClients] == ["10.0.0.3"]
 
     def test_a_join_counts_who_answered(self) -> None:
-        """Count neither silent addresses nor texts that are no addresses."""
         self.gossip.startService()
         joined = self.gossip.join(["10.0.0.2", "10.0.0.3:1:2", ""])
         for _ in range(110):

@@ -1,4 +1,4 @@
-"""The gossip engine tells observers of changed members once a turn, however many members have changed."""
+"""The gossip engine notifies member observers once per turn, however many members have changed."""
 
 import random
 
@@ -21,7 +21,7 @@ NEW_MEMBERS = 50
 
 
 class TellingOfMembersTest(SynchronousTestCase):
-    """One push/pull may bring a thousand members. To look at all of them after each change would take seconds."""
+    """One push/pull may bring a thousand members. Scanning all of them after each change would take seconds."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -48,12 +48,10 @@ class TellingOfMembersTest(SynchronousTestCase):
         self.gossip.observe_members(lambda: self.emitted.append(len(self.gossip.members())))
 
     def hear_of(self, index: int) -> None:
-        """Have a packet say that a member is alive."""
         alive = Alive(Incarnation(1), f"m{index}", bytes([10, 1, 0, index]), 7946, b"", VSN)
         self.gossip._driver.datagram_received(encode_message(alive), ("10.0.9.9", 7946))
 
     def test_a_burst_of_changes_is_reported_once(self) -> None:
-        """Call observers in the next turn of the reactor, with all new members."""
         for index in range(NEW_MEMBERS):
             self.hear_of(index)
         self.clock.advance(0)
@@ -62,7 +60,6 @@ class TellingOfMembersTest(SynchronousTestCase):
         assert self.emitted == [NEW_MEMBERS + 1]
 
     def test_a_later_change_is_reported_again(self) -> None:
-        """Call observers once for each burst."""
         self.hear_of(1)
         self.clock.advance(0)
         self.hear_of(2)
@@ -70,7 +67,6 @@ class TellingOfMembersTest(SynchronousTestCase):
         assert self.emitted == [2, 3]
 
     def test_nothing_is_reported_after_the_service_has_closed(self) -> None:
-        """Leave no delayed call."""
         self.hear_of(1)
         self.successResultOf(self.gossip._close())
         assert not self.clock.getDelayedCalls()

@@ -1,4 +1,4 @@
-"""Gossip streams read one message and send at most one, on a transport in memory."""
+"""Gossip streams read one message and send at most one, on an in-memory transport."""
 
 from twisted.internet.defer import CancelledError
 from twisted.internet.error import ConnectionDone
@@ -30,62 +30,49 @@ LONG = encode_stream(User(b"x" * 5000), compress=False)
 
 
 def plain(message: StreamMessage, *, is_long: bool = False) -> Outgoing:
-    """Return the message, to be sent without label and encryption."""
     return Outgoing(lambda: message, bytes, compress=False, is_long=is_long)
 
 
 class StreamsTestCase(SynchronousTestCase):
-    """What all tests of streams share."""
-
     def setUp(self) -> None:
         self.reactor = GossipReactor()
         self.open_streams: list[MessageReader] = []
         self.around = StreamContext(self.reactor, Envelope(), Worker(self.reactor))
 
     def connect(self, stream: MessageReader) -> StringTransport:
-        """Connect a stream, and return its transport."""
         transport = StringTransport()
         stream.makeConnection(transport)
         return transport
 
     def lose(self, stream: MessageReader) -> None:
-        """End the connection of a stream."""
         stream.connectionLost(Failure(ConnectionDone()))
 
     def check_failed(self, stream: OutboundStream, kind: type[Exception]) -> None:
-        """Check that `done` has failed with this kind of error."""
         self.failureResultOf(stream.done, kind)
 
     def check_nothing_left(self) -> None:
-        """Check that no timer runs and no stream counts as open."""
         assert not self.reactor.getDelayedCalls()
         assert not self.open_streams
 
 
 class InboundTests(StreamsTestCase):
-    """Streams that others open."""
-
     def setUp(self) -> None:
         super().setUp()
         self.received: list[StreamMessage] = []
         self.malformed: list[RemoteProtocolError] = []
 
     def make(self) -> tuple[InboundStream, StringTransport]:
-        """Return an open stream, and its transport."""
         stream = InboundStream(self.around, TIME_MAX_S, self.open_streams, self.answer, self.refused)
         return stream, self.connect(stream)
 
     def refused(self, error: RemoteProtocolError, _host: str) -> None:
-        """Note the error of a malformed stream."""
         self.malformed.append(error)
 
     def answer(self, message: StreamMessage) -> Outgoing | None:
-        """Answer a ping with an ack, and other messages with nothing."""
         self.received.append(message)
         return plain(Ack(message.seq_no)) if isinstance(message, Ping) else None
 
     def test_a_message_in_pieces_is_answered_once(self) -> None:
-        """Write the answer, close, and ignore what comes after the message."""
         stream, transport = self.make()
         for index in range(len(PING)):
             stream.dataReceived(PING[index : index + 1])
@@ -99,7 +86,6 @@ class InboundTests(StreamsTestCase):
         self.check_nothing_left()
 
     def test_a_call_is_handed_over_with_its_first_bytes(self) -> None:
-        """Then it takes no place of a stream, and has no deadline here. Without room for calls it is closed."""
         for calls in ([AccumulatingProtocol()], []):
             stream = InboundStream(
                 *(self.around, TIME_MAX_S, self.open_streams, self.answer, self.refused),
@@ -115,7 +101,6 @@ class InboundTests(StreamsTestCase):
         assert not self.malformed
 
     def test_only_the_first_byte_identifies_a_call(self) -> None:
-        """A message may have the same byte within."""
         stream = InboundStream(self.around, TIME_MAX_S, self.open_streams, self.answer, self.refused, lambda _: None)
         transport = self.connect(stream)
         stream.dataReceived(PING[:1])
@@ -124,7 +109,6 @@ class InboundTests(StreamsTestCase):
         self.lose(stream)
 
     def test_a_malformed_stream_gets_an_error_with_the_reason(self) -> None:
-        """Send the reason back as an err message, and report the error once."""
         stream, transport = self.make()
         stream.dataReceived(b"\xff nonsense")
         assert isinstance(StreamDecoder().feed(transport.value()), Err)
@@ -134,7 +118,6 @@ class InboundTests(StreamsTestCase):
         self.check_nothing_left()
 
     def test_a_silent_connection_is_closed(self) -> None:
-        """Cut a connection at its deadline, even if a byte comes now and then."""
         stream, transport = self.make()
         for byte in PING[:4]:
             stream.dataReceived(bytes([byte]))
@@ -145,7 +128,6 @@ class InboundTests(StreamsTestCase):
         self.check_nothing_left()
 
     def test_a_connection_that_does_not_read_its_response_is_closed(self) -> None:
-        """Keep the deadline until the connection is gone."""
         stream, transport = self.make()
         stream.dataReceived(PING)
         assert not transport.disconnected
@@ -155,7 +137,6 @@ class InboundTests(StreamsTestCase):
         self.check_nothing_left()
 
     def test_an_empty_stream_is_not_malformed(self) -> None:
-        """Report a peer that leaves in the middle of a message, but not one that sends nothing, like a port scanner."""
         for data, count in [(b"", 0), (PING[:3], 1)]:
             stream, _ = self.make()
             stream.dataReceived(data)
@@ -164,7 +145,6 @@ class InboundTests(StreamsTestCase):
         self.check_nothing_left()
 
     def test_a_long_message_is_decoded_in_a_thread(self) -> None:
-        """Pause the connection while a thread decodes."""
         stream, transport = self.make()
         stream.dataReceived(LONG[:3000])
         assert transport.producerState == "paused"
@@ -176,7 +156,6 @@ class InboundTests(StreamsTestCase):
         assert transport.disconnecting
 
     def test_a_connection_that_ends_while_a_thread_decodes(self) -> None:
-        """Take the message if it was whole; if not, fail then and not at the deadline."""
         for sent, received, malformed in [(len(LONG), 1, 0), (3000, 1, 1)]:
             stream, _ = self.make()
             stream.dataReceived(LONG[:sent])
@@ -186,7 +165,6 @@ class InboundTests(StreamsTestCase):
         self.check_nothing_left()
 
     def test_a_stream_found_malformed_in_a_thread_is_reported_too(self) -> None:
-        """Send the reason back, as for short messages."""
         stream, transport = self.make()
         stream.dataReceived(b"\xff" + bytes(2000))
         self.reactor.pool.run()
@@ -194,8 +172,6 @@ class InboundTests(StreamsTestCase):
         assert len(self.malformed) == 1
 
     def test_a_fault_in_the_answer_closes_the_stream(self) -> None:
-        """Log the exception once, and cut the connection."""
-
         def fault(_: StreamMessage) -> Outgoing | None:
             raise ZeroDivisionError
 
@@ -207,7 +183,6 @@ class InboundTests(StreamsTestCase):
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
 
     def test_all_streams_together_have_a_bound(self) -> None:
-        """Cut off the stream that brings too much, and read the others on."""
         self.patch(streams, "INBOUND_BYTES_MAX", 6000)
         first, one = self.make()
         second, other = self.make()
@@ -221,15 +196,11 @@ class InboundTests(StreamsTestCase):
         assert len(self.received) == 1
 
     def test_connections_beyond_the_limit_get_no_protocol(self) -> None:
-        """Return no protocol, so that Twisted closes the connection."""
         assert StreamFactory(lambda: None).buildProtocol(None) is None
 
 
 class OutboundTests(StreamsTestCase):
-    """Streams that this node opens."""
-
     def make(self) -> tuple[OutboundStream, StringTransport]:
-        """Return an open stream that has sent its request, and its transport."""
         stream = OutboundStream(self.around, TIME_MAX_S, self.open_streams, plain(_PING))
         assert StreamFactory(lambda: stream).buildProtocol(None) is stream
         transport = self.connect(stream)
@@ -237,7 +208,6 @@ class OutboundTests(StreamsTestCase):
         return stream, transport
 
     def test_the_answer_fires(self) -> None:
-        """Fire `done` with the answer, and close."""
         stream, transport = self.make()
         stream.dataReceived(ACK)
         assert self.successResultOf(stream.done) == Ack(SequenceNumber(7))
@@ -246,7 +216,6 @@ class OutboundTests(StreamsTestCase):
         self.check_nothing_left()
 
     def test_an_early_end_fails(self) -> None:
-        """Fail at once if nothing came, or half a message, also while a thread decodes."""
         for data in [b"", LONG[:100], LONG[:3000]]:
             stream, _ = self.make()
             stream.dataReceived(data)
@@ -257,7 +226,6 @@ class OutboundTests(StreamsTestCase):
         self.check_nothing_left()
 
     def test_it_fails_at_its_deadline(self) -> None:
-        """Fail `done`, and cut the connection."""
         stream, transport = self.make()
         self.reactor.advance(TIME_MAX_S)
         self.check_failed(stream, RemoteProtocolError)
@@ -266,7 +234,6 @@ class OutboundTests(StreamsTestCase):
         self.check_nothing_left()
 
     def test_it_can_be_cancelled(self) -> None:
-        """Cut the connection, and ignore an answer that was on its way."""
         stream, transport = self.make()
         stream.done.cancel()
         self.check_failed(stream, CancelledError)

@@ -1,4 +1,4 @@
-"""Long work in slices (`WorkBacklog`), and push/pulls that are merged that way."""
+"""Long jobs are run in slices (`WorkBacklog`), including the merge of push/pulls."""
 
 from collections.abc import Callable
 
@@ -26,16 +26,12 @@ LONG = 3 * SLICE_COST
 
 
 class BacklogTests(SynchronousTestCase):
-    """The order of works, and how much is done in one slice."""
-
     def setUp(self) -> None:
         self.timers = Timers()
         self.backlog = WorkBacklog(self.timers, "backlog")
         self.done: list[tuple[str, float]] = []
 
     def work(self, name: str, steps: int) -> Callable[[float], Work]:
-        """Return a work of this number of steps, which notes the time of each."""
-
         def begin(now: float) -> Work:
             for _ in range(steps):
                 self.done.append((name, now))
@@ -44,20 +40,17 @@ class BacklogTests(SynchronousTestCase):
         return begin
 
     def go_on(self) -> float:
-        """Run the next slice; return its time."""
         now = self.timers.next_deadline()
         assert now is not None
         self.timers.run(now)
         return now
 
     def test_short_work_is_done_at_once(self) -> None:
-        """Finish short work within `add`; nothing waits afterwards."""
         assert self.backlog.add(3, self.work("a", 3), 1.0)
         assert self.done == [("a", 1.0)] * 3
         assert (len(self.backlog), self.timers.next_deadline()) == (0, None)
 
     def test_one_turn_does_at_most_one_slice_however_the_work_is_split(self) -> None:
-        """Leave the rest to later slices, and pass each its own time."""
         quarter = SLICE_COST // 4
         for name in "abc":
             self.backlog.add(3 * quarter, self.work(name, 3 * quarter), 1.0)
@@ -72,7 +65,6 @@ class BacklogTests(SynchronousTestCase):
         assert (len(self.backlog), self.timers.next_deadline()) == (0, None)
 
     def test_work_waits_for_that_before_it(self) -> None:
-        """Keep the order, even for short work."""
         self.backlog.add(LONG, self.work("long", LONG), 1.0)
         self.backlog.add(1, self.work("short", 1), 1.5)
         while len(self.backlog):
@@ -80,7 +72,6 @@ class BacklogTests(SynchronousTestCase):
         assert [name for name, _ in self.done] == ["long"] * LONG + ["short"]
 
     def test_later_work_runs_after_all_pending_work(self) -> None:
-        """Run the action of `then` after all waiting works, or at once if there are none."""
         self.backlog.then(lambda now: self.done.append(("first", now)), 1.0)
         assert self.done == [("first", 1.0)]
         self.backlog.add(LONG, self.work("long", LONG), 2.0)
@@ -91,7 +82,6 @@ class BacklogTests(SynchronousTestCase):
         assert self.done[-1] == ("last", last)
 
     def test_the_backlog_is_bounded_by_entries_and_by_jobs(self) -> None:
-        """Refuse work above either bound, but accept a work of any size if nothing waits."""
         assert self.backlog.add(2 * BACKLOG_ENTRIES_MAX, self.work("long", LONG), 1.0)
         assert not self.backlog.add(1, self.work("refused", 1), 1.0)
         while len(self.backlog):
@@ -104,8 +94,6 @@ class BacklogTests(SynchronousTestCase):
         assert {name for name, _ in self.done} == {"long"}
 
     def test_a_fault_in_one_work_does_not_hold_up_the_next(self) -> None:
-        """Raise the error, remove that work, and go on with the next."""
-
         def faulty(now: float) -> Work:
             for _ in range(SLICE_COST + 10):
                 now = yield 1.0
@@ -121,10 +109,7 @@ class BacklogTests(SynchronousTestCase):
 
 
 class TimersTests(SynchronousTestCase):
-    """Many timers that are due at one moment."""
-
     def test_a_run_has_a_bound_and_the_next_goes_on(self) -> None:
-        """Run ACTIONS_PER_RUN_MAX actions, and the others in the next run, in order."""
         timers = Timers()
         run: list[int] = []
         count = ACTIONS_PER_RUN_MAX + 50
@@ -145,10 +130,7 @@ def _members(count: int, prefix: str = "m", status: NodeStatus = NodeStatus.ALIV
 
 
 class LongMergeTests(SynchronousTestCase):
-    """Push/pulls with more members than one slice merges."""
-
     def test_members_come_first_then_the_state_then_the_end(self) -> None:
-        """Merge the entries in order, in many slices, then emit the user state, then the end."""
         bench = Bench()
         request_id = bench.swim.join(address_of("b"), bench.now)
         bench.swim.stream_answered(request_id, PushPull(False, _members(LONG), b"state"), bench.now)
@@ -165,8 +147,7 @@ class LongMergeTests(SynchronousTestCase):
         ]
         assert bench.swim.status()["unmerged"] == 0
 
-    def test_one_after_the_other(self) -> None:
-        """Merge a short push/pull after the long one that came before it."""
+    def test_push_pulls_are_merged_in_arrival_order(self) -> None:
         bench = Bench()
         bench.swim.receive_stream(PushPull(True, _members(LONG), b"long"), bench.now)
         bench.swim.receive_stream(PushPull(True, _members(1, "short"), b"short"), bench.now)
@@ -177,7 +158,6 @@ class LongMergeTests(SynchronousTestCase):
         assert bench.swim.counters["push_pulls"] == 2
 
     def test_a_version_that_does_not_fit_refuses_all(self) -> None:
-        """Refuse the whole push/pull, even if only the last entry has a wrong version."""
         bench = Bench()
         bad = NodeState("z", b"\x0a\x00\x00\x09", PORT, b"", Incarnation(1), NodeStatus.ALIVE, bytes([9] * 6))
         bench.swim.receive_stream(PushPull(True, (*_members(10 * LONG), bad), b"state"), bench.now)
@@ -186,7 +166,6 @@ class LongMergeTests(SynchronousTestCase):
         assert (len(bench.swim.members()), bench.swim.counters["push_pulls_refused"]) == (1, 1)
 
     def test_packets_are_dealt_with_between_slices(self) -> None:
-        """Answer a ping between slices; keep newer news about a member when the older entry is merged."""
         bench = Bench()
         bench.swim.receive_stream(PushPull(True, _members(LONG)), bench.now)
         last = f"m{LONG - 1}"
@@ -200,7 +179,6 @@ class LongMergeTests(SynchronousTestCase):
         assert (record.incarnation, len(bench.swim.members())) == (9, LONG + 1)
 
     def test_work_beyond_the_bound_is_rejected_and_reported(self) -> None:
-        """Answer the other side all the same, and end the own request with the reason."""
         bench = Bench()
         for _ in range(BACKLOG_WORKS_MAX):
             bench.swim.receive_stream(PushPull(True, _members(LONG)), bench.now)
@@ -216,7 +194,6 @@ class LongMergeTests(SynchronousTestCase):
         assert bench.swim.member("x") is None
 
     def test_a_member_that_leaves_during_a_merge_stays_left(self) -> None:
-        """Merge the rest, but do not refute what it says about this node."""
         bench = Bench("b")
         about_self = NodeState("a", bench.swim.local.addr, PORT, b"", Incarnation(5), NodeStatus.ALIVE, VSN)
         bench.swim.receive_stream(PushPull(True, (*_members(LONG), about_self)), bench.now)

@@ -24,10 +24,7 @@ def _joined(size: int, seed: int = 1, settings: SwimSettings | None = None, loss
 
 
 class JoinTests(SynchronousTestCase):
-    """Members that join."""
-
     def test_five_nodes_that_join_one_know_all(self) -> None:
-        """Emit one MemberJoined for each member, itself included, within a second."""
         net = SwimNet(5)
         for name in net.names[1:]:
             net.join(name, "n1")
@@ -37,7 +34,6 @@ class JoinTests(SynchronousTestCase):
             assert joined.count(name) == len(net.names)
 
     def test_two_clusters_become_one_by_a_single_exchange(self) -> None:
-        """Spread all members by gossip after one push/pull; the next periodic push/pull brings what gossip missed."""
         net = SwimNet(6)
         for name, other in [("n2", "n1"), ("n3", "n1"), ("n5", "n4"), ("n6", "n4")]:
             net.join(name, other)
@@ -49,10 +45,7 @@ class JoinTests(SynchronousTestCase):
 
 @takes_long
 class FailureTests(SynchronousTestCase):
-    """Members that crash, pause or lose packets."""
-
     def test_a_crash_is_seen_by_all_within_bound(self) -> None:
-        """Declare it dead after a round of probes and about the shortest suspicion: 13 s with 5 members."""
         for seed in range(5):
             net = _joined(5, seed)
             net.run(5.0)
@@ -62,7 +55,6 @@ class FailureTests(SynchronousTestCase):
             assert sorted(gone) == [(name, "n3") for name in net.names if name != "n3"]
 
     def test_a_node_that_pauses_is_suspected_and_refutes(self) -> None:
-        """Never declare it dead; it refutes with a larger incarnation, and is alive for all."""
         for seed in range(5):
             net = _joined(5, seed)
             net.run(5.0)
@@ -76,7 +68,6 @@ class FailureTests(SynchronousTestCase):
             assert net.swims["n3"].local.incarnation > 1
 
     def test_a_broken_link_between_two_members_fails_neither(self) -> None:
-        """Reach the member through others, by indirect pings."""
         net = _joined(5)
         net.cut(["n1"], ["n2"])
         net.run(120.0)
@@ -84,7 +75,6 @@ class FailureTests(SynchronousTestCase):
         assert net.swims["n1"].counters["probes_failed"] == 0
 
     def test_a_member_that_crashed_is_forgotten_by_all(self) -> None:
-        """Forget it after 30 s."""
         net = _joined(5)
         net.crash("n3")
         assert net.run_until(lambda: net.all_see(DEAD, ["n3"]), 20.0)
@@ -92,7 +82,6 @@ class FailureTests(SynchronousTestCase):
         assert all(net.record(name, "n3") is None for name in net.names if name != "n3")
 
     def test_a_restarted_member_comes_back_with_incarnation_1(self) -> None:
-        """Refute with a larger incarnation than the one with which the others remember this member as dead."""
         net = _joined(4)
         net.pause("n3", 3.0)
         net.run(20.0)
@@ -104,7 +93,6 @@ class FailureTests(SynchronousTestCase):
         assert net.run_until(net.all_alive, 5.0)
 
     def test_no_healthy_member_stays_dead_under_heavy_loss(self) -> None:
-        """Lose a fifth of all packets for two minutes, then none: all members are alive for all."""
         for seed in range(2):
             net = _joined(6, seed, loss=0.2)
             net.run(120.0)
@@ -113,10 +101,7 @@ class FailureTests(SynchronousTestCase):
 
 
 class LeaveTests(SynchronousTestCase):
-    """Members that leave."""
-
     def test_a_leave_is_seen_as_left_by_all(self) -> None:
-        """Mark the member left, without a suspicion, and emit LeaveSent there."""
         net = _joined(5)
         net.call("n3", lambda _, now: net.swims["n3"].leave(now))
         assert net.run_until(lambda: net.all_see(LEFT, ["n3"]), 2.0)
@@ -127,7 +112,6 @@ class LeaveTests(SynchronousTestCase):
         assert net.all_see(LEFT, ["n3"])
 
     def test_a_member_that_left_may_return_from_another_address(self) -> None:
-        """Accept it at once at its new address, with incarnation 1."""
         net = _joined(4)
         net.call("n3", lambda _, now: net.swims["n3"].leave(now))
         net.run(3.0)
@@ -142,10 +126,7 @@ class LeaveTests(SynchronousTestCase):
 
 @takes_long
 class PartitionTests(SynchronousTestCase):
-    """A network that is cut into two halves."""
-
     def test_one_exchange_repairs_a_healed_partition(self) -> None:
-        """Let each side refute, after one push/pull, that it is dead."""
         for seed in range(3):
             net = _joined(6, seed)
             left, right = net.names[:3], net.names[3:]
@@ -157,7 +138,6 @@ class PartitionTests(SynchronousTestCase):
             assert net.run_until(net.all_alive, 15.0), seed
 
     def test_a_short_partition_heals_by_itself(self) -> None:
-        """Gossip to dead members for a while, so that they hear the accusation and refute."""
         net = _joined(4)
         net.cut(["n1", "n2"], ["n3", "n4"])
         assert net.run_until(lambda: net.status("n1", "n3") is DEAD and net.status("n4", "n2") is DEAD, 40.0)
@@ -168,10 +148,7 @@ class PartitionTests(SynchronousTestCase):
 
 @takes_long
 class QuietTests(SynchronousTestCase):
-    """A cluster in which nothing happens."""
-
     def test_ten_quiet_minutes_show_no_failure_and_little_traffic(self) -> None:
-        """Send at most 3 packets and 500 bytes a second for each of 8 members, without any suspicion."""
         net = _joined(8)
         net.run(10.0)
         for node in net.nodes.values():
@@ -185,7 +162,6 @@ class QuietTests(SynchronousTestCase):
             assert node.bytes_sent <= BYTES_PER_S_MAX * minutes * 60, node.name
 
     def test_the_same_seed_is_the_same_run(self) -> None:
-        """Emit the same events in two runs of one seed, and others with another seed."""
         runs = []
         for seed in (1, 1, 2):
             net = _joined(5, seed, loss=0.1)

@@ -1,4 +1,4 @@
-"""One `Swim` member: packets, streams, time, and messages that make no sense."""
+"""One `Swim` member: packets, streams, time, and malformed messages."""
 
 import random
 import zlib
@@ -23,10 +23,7 @@ PLAIN = SwimSettings(compression=False)
 
 
 class PingTests(SynchronousTestCase):
-    """Answers to pings."""
-
     def test_a_ping_is_answered_where_it_says_or_where_it_came_from(self) -> None:
-        """Use the address in the ping if it is complete, else that of the packet; add the delegate's payload."""
         for fields, address in [
             ((addr_of("c"), 5000, "c"), ("10.0.0.3", 5000)),
             ((addr_of("c"), 0, "c"), UNKNOWN_ADDRESS),
@@ -38,8 +35,7 @@ class PingTests(SynchronousTestCase):
             bench.deliver(Ping(SequenceNumber(4), "a", *fields))
             assert bench.sent() == [(Ack(SequenceNumber(4), b"coordinate"), address), (alive("a"), address)]
 
-    def test_a_ping_for_another_name_is_met_with_silence(self) -> None:
-        """Compare names exactly; a ping without a name is for any node."""
+    def test_a_ping_for_another_name_is_ignored(self) -> None:
         bench = Bench()
         bench.deliver(Ping(SequenceNumber(4), "A"), Ping(SequenceNumber(4), "b"))
         assert bench.sent() == []
@@ -47,7 +43,6 @@ class PingTests(SynchronousTestCase):
         assert len(bench.sent_of(Ack)) == 1
 
     def test_no_more_than_a_few_pings_of_one_packet_are_answered(self) -> None:
-        """Count the other pings, and handle all other messages of the packet."""
         bench = Bench()
         pings = [Ping(SequenceNumber(number), "a") for number in range(PINGS_PER_PACKET_MAX + 3)]
         bench.deliver(*pings, alive("c"))
@@ -56,7 +51,6 @@ class PingTests(SynchronousTestCase):
         assert (bench.swim.counters["pings_refused"], len(bench.swim.members())) == (3, 2)
 
     def test_packets_count_by_their_first_message(self) -> None:
-        """Count unreadable packets, too; `status` has the sums of packets and bytes."""
         bench = Bench()
         ping = encode_packet(
             [encode_message(Ping(SequenceNumber(4), "a")), encode_message(alive("c"))], compress=False, crc=False
@@ -74,7 +68,6 @@ class PingTests(SynchronousTestCase):
         assert counters["bytes_in"] == len(ping) + 1
 
     def test_a_long_user_message_on_a_stream_is_refused(self) -> None:
-        """Accept a message as long as the bound, and refuse a longer one."""
         bench = Bench()
         for size in (STREAM_USER_SIZE_MAX, STREAM_USER_SIZE_MAX + 1):
             assert bench.swim.receive_stream(User(bytes(size)), 1.0) is None
@@ -82,7 +75,6 @@ class PingTests(SynchronousTestCase):
         assert bench.swim.counters["streams_refused"] == 1
 
     def test_stream_pings_are_answered_without_payload_and_those_for_others_not(self) -> None:
-        """Close the stream without a reply if the name is wrong."""
         bench = Bench()
         bench.delegate.payload = b"coordinate"
         answer = bench.swim.receive_stream(Ping(SequenceNumber(4), "a"), 0.0)
@@ -91,7 +83,6 @@ class PingTests(SynchronousTestCase):
         assert bench.swim.receive_stream(Ping(SequenceNumber(4), "b"), 0.0) is None
 
     def test_unexpected_streams_are_closed_silently(self) -> None:
-        """Send no reply to an ack or an error; emit a user message without a source."""
         bench = Bench()
         assert bench.swim.receive_stream(Ack(SequenceNumber(1)), 0.0) is None
         assert bench.swim.receive_stream(Err("x"), 0.0) is None
@@ -100,10 +91,7 @@ class PingTests(SynchronousTestCase):
 
 
 class DefenceTests(SynchronousTestCase):
-    """Answers to a member that calls this node suspect or dead."""
-
     def test_an_accuser_receives_the_refutation_at_once(self) -> None:
-        """Answer once a packet, even to an old accusation; do not answer accusations of others."""
         bench = Bench("bc")
         accused = Incarnation(1)
         table: list[tuple[list[Suspect | Dead], list[Alive]]] = [
@@ -118,7 +106,6 @@ class DefenceTests(SynchronousTestCase):
             assert bench.sent() == [(answer, address_of("b")) for answer in answers], messages
 
     def test_a_leaving_node_does_not_refute(self) -> None:
-        """Send no answer to an accuser while leaving."""
         bench = Bench("b")
         bench.swim.leave(bench.now)
         bench.sent()
@@ -127,10 +114,7 @@ class DefenceTests(SynchronousTestCase):
 
 
 class PacketTests(SynchronousTestCase):
-    """What packets contain, and how large they are."""
-
     def test_the_order_is_message_urgent_bodies_updates_other_bodies(self) -> None:
-        """Put urgent messages of the delegate before memberlist's own (gossip-wire.md 4.7)."""
         bench = Bench()
         bench.delegate.urgent, bench.delegate.other = [b"urgent"], [b"other 1", b"other 2"]
         bench.deliver(Ping(SequenceNumber(1), "a"))
@@ -138,7 +122,6 @@ class PacketTests(SynchronousTestCase):
         assert [message for message, _ in bench.sent()] == expected
 
     def test_packets_are_as_full_as_can_be_and_never_larger_than_the_limit(self) -> None:
-        """Count compound header, lengths and CRC, in packets of gossip and of acks."""
         largest = 0
         for seed in range(60):
             rng = random.Random(seed)
@@ -154,7 +137,6 @@ class PacketTests(SynchronousTestCase):
         assert largest > PLAIN.packet_size_max - 20
 
     def test_many_small_messages_go_as_several_compounds(self) -> None:
-        """Put at most 127 messages into one compound."""
         bench = Bench("b", SwimSettings(packet_size_max=9000, compression=False))
         for _ in range(300):
             bench.swim._states.queue.add(b"\x08x")
@@ -163,7 +145,6 @@ class PacketTests(SynchronousTestCase):
         assert [data[1] for data in packets if data[0] == COMPOUND_ID] == [COMPOUND_PARTS_MAX] * 2 + [302 - 254 + 1]
 
     def test_a_user_message_goes_alone_with_a_checksum_for_known_members(self) -> None:
-        """Add a CRC only for members that can read it; compress long messages."""
         bench = Bench("b")
         body = b"value " * 50
         bench.swim.send_user(address_of("b"), body, 0.0)
@@ -174,8 +155,7 @@ class PacketTests(SynchronousTestCase):
         assert int.from_bytes(known[1:5], "big") == zlib.crc32(known[5:])
         assert len(known) < len(body)
 
-    def test_gossip_goes_to_the_living_the_suspect_and_the_freshly_dead(self) -> None:
-        """Send no gossip to members that left, or have been dead for more than 30 s."""
+    def test_gossip_goes_to_alive_suspect_and_recently_dead_members(self) -> None:
         bench = Bench("bcde", SwimSettings(gossip_nodes=9, indirect_checks=0, tcp_pings=False))
         bench.deliver(Dead(Incarnation(1), "b", "b"), Dead(Incarnation(1), "c", "x"), Suspect(Incarnation(1), "d", "x"))
         bench.sent()
@@ -184,7 +164,6 @@ class PacketTests(SynchronousTestCase):
         assert reached == {address_of(name) for name in "cde"}
 
     def test_the_living_get_gossip_however_long_they_are_known(self) -> None:
-        """Stop gossip to a dead member after 30 s, though it is remembered for longer."""
         settings = SwimSettings(gossip_nodes=9, probe_interval_s=1000.0)
         bench = Bench("bcde", settings)
         bench.deliver(Dead(Incarnation(1), "b", "b"), Dead(Incarnation(1), "c", "x"), Suspect(Incarnation(1), "d", "x"))
@@ -196,8 +175,7 @@ class PacketTests(SynchronousTestCase):
             reached = {address for message, address in bench.sent() if isinstance(message, Alive)}
             assert reached == {address_of(name) for name in names}
 
-    def test_silence_costs_nothing(self) -> None:
-        """Send no gossip while the queues are empty."""
+    def test_nothing_is_gossiped_while_the_queues_are_empty(self) -> None:
         bench = Bench("b", SwimSettings(probe_interval_s=1000.0))
         bench.wait(5.0)
         bench.sent()
@@ -206,10 +184,7 @@ class PacketTests(SynchronousTestCase):
 
 
 class HeardTests(SynchronousTestCase):
-    """`Swim.last_heard`."""
-
     def test_packets_of_members_count_and_those_of_unknown_senders_do_not(self) -> None:
-        """Recognise a member by the source, by the sender in a ping, or by its answer to a probe."""
         bench = Bench("bc")
         assert bench.swim.last_heard is None
         bench.now = 1.0
@@ -227,17 +202,13 @@ class HeardTests(SynchronousTestCase):
         assert bench.swim.last_heard == 2.1
 
     def test_bytes_without_meaning_do_not_count(self) -> None:
-        """Ignore them even if they come from the address of a member."""
         bench = Bench("b")
         bench.swim.receive_datagram(b"\xfe nonsense", address_of("b"), 0.0)
         assert (bench.swim.last_heard, bench.swim.counters["malformed"]) == (None, 1)
 
 
 class TimeTests(SynchronousTestCase):
-    """Clocks that stand still, step back or leap."""
-
     def test_a_clock_that_stops_or_steps_back_fires_nothing_twice(self) -> None:
-        """Do nothing until the time is above the largest one so far."""
         bench = Bench("b")
         bench.swim.handle_timer(10.0)
         bench.swim.datagrams_to_send()
@@ -252,8 +223,7 @@ class TimeTests(SynchronousTestCase):
         assert newcomer is not None
         assert newcomer.changed == 10.0
 
-    def test_after_a_leap_each_thing_is_done_once(self) -> None:
-        """Make one probe and one round of gossip after a missed hour, not thousands; survive an absurd time."""
+    def test_timers_fire_once_after_a_clock_jump(self) -> None:
         bench = Bench("bc")
         bench.swim.handle_timer(3600.0)
         assert len(bench.swim.datagrams_to_send()) <= 5
@@ -261,7 +231,6 @@ class TimeTests(SynchronousTestCase):
         assert len(bench.swim.datagrams_to_send()) <= 9
 
     def test_nothing_is_taken_in_before_the_start_and_there_is_one_start(self) -> None:
-        """Drop packets before the start, and raise at a second start."""
         swim = make_swim("a", addr_of("a"))
         swim.receive_datagram(encode_message(alive("b")), UNKNOWN_ADDRESS, 0.0)
         assert (len(swim.members()), swim.next_deadline(), swim.receive_stream(Ping(SequenceNumber(1), "a"), 0.0)) == (
@@ -294,11 +263,8 @@ _MESSAGES = st.one_of(
 
 
 class NonsenseTests(SynchronousTestCase):
-    """Random bytes and forged messages."""
-
     @given(st.binary(max_size=300))
     def test_any_bytes_leave_the_members_unchanged(self, data: bytes) -> None:
-        """Change nothing for random bytes."""
         bench = Bench("bc")
         before = _members(bench)
         bench.swim.receive_datagram(data, UNKNOWN_ADDRESS, 1.0)
@@ -306,7 +272,6 @@ class NonsenseTests(SynchronousTestCase):
 
     @given(st.lists(_MESSAGES, max_size=12), st.integers(0, 3))
     def test_any_messages_leave_a_node_that_runs_on(self, messages: list[Ping | Ack | Alive | User], seed: int) -> None:
-        """Raise nothing for well-formed forged messages, now or later, and stay alive."""
         bench = Bench("bc")
         for message in messages:
             bench.swim.receive_datagram(encode_message(message), UNKNOWN_ADDRESS, bench.now)
@@ -318,14 +283,12 @@ class NonsenseTests(SynchronousTestCase):
 
     @given(st.binary(max_size=80), st.integers(0, 200))
     def test_a_damaged_packet_is_taken_as_far_as_it_is_whole(self, noise: bytes, at: int) -> None:
-        """Raise nothing, and mark no member dead that the packet does not name."""
         bench = Bench("bc")
         data = encode_packet([encode_message(alive("d")), encode_message(User(bytes(90)))], compress=False, crc=False)
         bench.swim.receive_datagram(data[:at] + noise + data[at + len(noise) :], UNKNOWN_ADDRESS, 1.0)
         assert bench.events_of(MemberGone) == []
 
     def test_wrong_arguments_of_the_owner_are_refused(self) -> None:
-        """Raise for a name, address, port or meta that other members could not read."""
         for name, addr, meta, port in [
             ("", bytes(4), b"", 1),
             ("a", bytes(3), b"", 1),

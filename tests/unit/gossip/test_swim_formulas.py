@@ -22,28 +22,22 @@ def _cases(key: str) -> list[dict[str, Any]]:
 
 
 class FormulaTests(SynchronousTestCase):
-    """Results that must equal memberlist's."""
-
     def test_retransmit_limit_is_that_of_memberlist(self) -> None:
-        """Send each message as often as memberlist does."""
         for case in _cases("retransmit_limit"):
             assert retransmit_limit(case["mult"], case["n"]) == case["retransmit_limit"], case
 
     def test_shortest_suspicion_is_that_of_memberlist(self) -> None:
-        """Let the shortest suspicion last as long as memberlist's."""
         for case in _cases("suspicion_min_ns"):
             expected = case["suspicion_min_ns"] * NS
             assert isclose(timeout_min_s(case["mult"], case["n"], 1.0), expected), case
 
     def test_remaining_suspicion_is_that_of_memberlist(self) -> None:
-        """Leave as much time after each confirmation as memberlist does."""
         for case in _cases("remaining_ns"):
             lasts = timeout_s(case["confirmations"], case["k"], case["min_ns"] * NS, case["max_ns"] * NS)
             remaining = lasts - case["elapsed_ns"] * NS
             assert isclose(remaining, case["remaining_ns"] * NS), case
 
     def test_push_pull_interval_is_that_of_memberlist(self) -> None:
-        """Make the periodic push/pull rarer in a large cluster, as memberlist does."""
         for case in _cases("pushpull_interval_ns"):
             assert isclose(interval_s(30.0, case["n"]), case["pushpull_interval_ns"] * NS), case
 
@@ -55,10 +49,7 @@ class FormulaTests(SynchronousTestCase):
 
 
 class SuspicionTests(SynchronousTestCase):
-    """One suspicion and its confirmations."""
-
     def test_each_new_accuser_brings_the_deadline_nearer_down_to_the_shortest(self) -> None:
-        """Count each member once, not the first accuser, and none above k."""
         suspicion = Suspicion("b", wanted=2, min_s=4.0, max_s=24.0, now=10.0)
         assert suspicion.deadline == 34.0
         assert not suspicion.confirm("b")
@@ -71,11 +62,9 @@ class SuspicionTests(SynchronousTestCase):
         assert suspicion.confirmations == 2
 
     def test_without_members_to_confirm_it_is_as_short_as_can_be(self) -> None:
-        """Begin with the shortest time if k is 0."""
         assert Suspicion("b", wanted=0, min_s=4.0, max_s=24.0, now=1.0).deadline == 5.0
 
     def test_a_suspect_whose_host_refuses_has_half_of_the_shortest_time(self) -> None:
-        """Count from the first accusation, whatever the confirmations."""
         suspicion = Suspicion("b", wanted=2, min_s=4.0, max_s=24.0, now=10.0)
         suspicion.mark_refused()
         assert suspicion.deadline == 12.0
@@ -84,10 +73,7 @@ class SuspicionTests(SynchronousTestCase):
 
 
 class AwarenessTests(SynchronousTestCase):
-    """The health score."""
-
     def test_score_stays_in_its_range_and_scales_intervals(self) -> None:
-        """Keep the score from 0 to the multiplier - 1; make intervals score + 1 times as long."""
         awareness = Awareness(8)
         for delta, score in [(-1, 0), (1, 1), (3, 4), (-1, 3), (9, 7), (1, 7), (-3, 4)]:
             awareness.adjust(delta)

@@ -32,10 +32,7 @@ def _round(table: MemberTable, rng: random.Random) -> list[str]:
 
 
 class TableTests(SynchronousTestCase):
-    """The order of probes, and random choices."""
-
     def test_every_round_of_probes_meets_each_member_once_in_an_order_of_its_own(self) -> None:
-        """Give each member one turn in a round, and shuffle the order for the next."""
         rng = random.Random(1)
         table = _table("abcdefghij", rng)
         first, second = _round(table, rng), _round(table, rng)
@@ -43,7 +40,6 @@ class TableTests(SynchronousTestCase):
         assert first != second
 
     def test_membership_changes_during_a_round_do_not_disturb_the_order(self) -> None:
-        """Keep the turns of all others; give a new member at most one, and a forgotten one no more."""
         for seed in range(30):
             rng = random.Random(seed)
             table = _table("abcdef", rng)
@@ -57,7 +53,6 @@ class TableTests(SynchronousTestCase):
             assert counts["new"] <= 1
 
     def test_random_choice_covers_every_member_of_a_small_table(self) -> None:
-        """Choose all members that suit if there are no more than wanted."""
         for seed in range(50):
             rng = random.Random(seed)
             table = _table("abcdefghijklmnop", rng)
@@ -67,7 +62,6 @@ class TableTests(SynchronousTestCase):
             assert table.choose(0, lambda _: True, rng) == []
 
     def test_choice_is_even(self) -> None:
-        """Choose each member that suits about equally often."""
         rng = random.Random(7)
         table = _table("abcdefghij", rng)
         counts = Counter(table.choose(1, lambda record: record.name != "a", rng)[0].name for _ in range(9000))
@@ -75,7 +69,6 @@ class TableTests(SynchronousTestCase):
         assert all(850 < counts[name] < 1150 for name in "bcdefghij"), counts
 
     def test_an_address_leads_to_its_member_until_it_moves_or_is_forgotten(self) -> None:
-        """Keep the index by address up to date."""
         rng = random.Random(1)
         table = _table("ab", rng)
         assert table.at(("10.0.0.1", 2)) == table.get("b")
@@ -86,10 +79,7 @@ class TableTests(SynchronousTestCase):
 
 
 class AddressTests(SynchronousTestCase):
-    """Raw addresses and their text."""
-
     def test_mapped_addresses_are_dialled_as_ipv4(self) -> None:
-        """Convert 4 bytes, their mapped form of 16 bytes, and IPv6."""
         mapped = bytes(10) + b"\xff\xff" + bytes([127, 0, 0, 1])
         table = [
             (bytes([127, 0, 0, 1]), "127.0.0.1"),
@@ -105,7 +95,6 @@ class AddressTests(SynchronousTestCase):
                 to_address(bytes(size), 5)
 
     def test_sources_that_a_dual_stack_socket_shows_are_recognised(self) -> None:
-        """Turn `::ffff:10.0.0.1` into IPv4, and leave other texts as they are."""
         for host, shown in [
             ("::ffff:10.0.0.1", "10.0.0.1"),
             ("10.0.0.1", "10.0.0.1"),
@@ -116,10 +105,7 @@ class AddressTests(SynchronousTestCase):
 
 
 class TimerTests(SynchronousTestCase):
-    """Timers by key."""
-
     def test_each_is_run_once_in_order_and_those_replaced_or_cancelled_never(self) -> None:
-        """Run equal deadlines in the order in which they were set."""
         timers, ran = Timers(), []
         for key, at in [("late", 3.0), ("b", 2.0), ("c", 2.0), ("moved", 1.0), ("gone", 1.0)]:
             timers.set(key, at, lambda _, key=key: ran.append(key))
@@ -131,7 +117,6 @@ class TimerTests(SynchronousTestCase):
         assert (ran, timers.next_deadline()) == (["b", "c", "moved"], 3.0)
 
     def test_an_action_that_sets_itself_into_the_past_does_not_hang(self) -> None:
-        """Run no more actions than timers were set at the beginning of the run."""
         timers, ran = Timers(), []
 
         def again(now: float) -> None:
@@ -143,7 +128,6 @@ class TimerTests(SynchronousTestCase):
         assert ran == [5.0]
 
     def test_replaced_deadlines_do_not_pile_up(self) -> None:
-        """Keep the heap small after ten thousand replacements of one timer."""
         timers = Timers()
         for at in range(10000):
             timers.set("k", float(at), lambda _: None)

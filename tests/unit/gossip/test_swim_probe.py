@@ -32,7 +32,6 @@ def _ping(message: PacketMessage) -> Ping:
 
 
 def _begin(bench: Bench) -> Ping:
-    """Wait for the next probe; return its ping."""
     return _ping(bench.wait_for(Ping)[0])
 
 
@@ -46,16 +45,12 @@ def _nacks(ping: Ping, count: int) -> list[Nack]:
 
 
 class DirectTests(SynchronousTestCase):
-    """The direct ping of a probe."""
-
     def test_a_ping_names_its_target_and_its_sender(self) -> None:
-        """Send the first ping with number 1 and the own address to the member's address."""
         message, address = Bench("b").wait_for(Ping)
         assert message == Ping(SequenceNumber(1), "b", addr_of("a"), PORT, "a")
         assert address == address_of("b")
 
     def test_a_timely_ack_reports_the_round_trip_and_its_payload(self) -> None:
-        """End the probe, send nothing more for it, and improve the health score by one."""
         bench = Bench("bcde")
         bench.swim._states.awareness.adjust(3)
         ping = _begin(bench)
@@ -71,7 +66,6 @@ class DirectTests(SynchronousTestCase):
         assert bench.sent_of(IndirectPing) == []
 
     def test_a_member_that_is_wanted_soon_is_probed_next_but_not_always(self) -> None:
-        """Probe out of turn at most every other time; ignore unknown names."""
         bench = Bench("bcde")
         probed: list[str] = []
         for _ in range(8):
@@ -85,7 +79,6 @@ class DirectTests(SynchronousTestCase):
         assert all("c" in pair for pair in pairwise(probed))
 
     def test_a_member_that_was_wanted_soon_once_is_out_of_turn_once(self) -> None:
-        """Give the member its usual turn afterwards."""
         bench = Bench("bcdef")
         bench.swim.probe_soon("c")
         probed: list[str] = []
@@ -97,7 +90,6 @@ class DirectTests(SynchronousTestCase):
         assert probed[1:].count("c") == 4
 
     def test_acks_are_matched_by_number_alone(self) -> None:
-        """Ignore an ack with an unknown number, and the second ack of one number."""
         bench = Bench("b")
         ping = _begin(bench)
         bench.deliver(Ack(SequenceNumber(ping.seq_no + 1)), Ack(SequenceNumber(0)))
@@ -106,7 +98,6 @@ class DirectTests(SynchronousTestCase):
         assert len(bench.events_of(AckReceived)) == 1
 
     def test_a_ping_to_a_suspect_carries_the_suspicion(self) -> None:
-        """Send a compound of the ping and the suspect message, without gossip."""
         bench = Bench("b", SwimSettings(gossip_nodes=0))
         bench.deliver(Suspect(Incarnation(1), "b", "x"))
         bench.wait_for(Ping)
@@ -115,10 +106,7 @@ class DirectTests(SynchronousTestCase):
 
 
 class IndirectTests(SynchronousTestCase):
-    """Indirect pings, the ping by stream, and the verdict."""
-
     def test_three_others_are_asked_under_the_same_number(self) -> None:
-        """Ask alive members other than the target, want nacks, and ping by stream until the verdict."""
         bench = Bench("bcdefg")
         ping, began = _begin(bench), bench.now
         bench.deliver(Suspect(Incarnation(1), next(name for name in "bcdefg" if name != ping.node), "x"))
@@ -135,8 +123,7 @@ class IndirectTests(SynchronousTestCase):
         assert request.address == address_of(ping.node)
         assert abs(request.deadline - (began + 1.0)) < 1e-9
 
-    def test_each_way_of_ending_has_its_verdict_and_its_price(self) -> None:
-        """Count a late or relayed ack and a stream ping as success; a failure costs the missing nacks."""
+    def test_each_probe_outcome_has_its_verdict_and_health_score_change(self) -> None:
         table: list[tuple[str, int, bool, int]] = [
             # how, nacks received, suspect, health afterwards (from 4)
             ("late ack", 0, False, 3),
@@ -175,7 +162,6 @@ class IndirectTests(SynchronousTestCase):
             assert counted == [how == "stream", suspect], how
 
     def test_a_refused_connection_speeds_up_failure_detection(self) -> None:
-        """Declare it dead after half of the shortest suspicion; after any other failure wait the usual time."""
         for refused, dead in [(True, True), (False, False)]:
             bench = Bench("bcde")
             ping = _begin(bench)
@@ -188,7 +174,6 @@ class IndirectTests(SynchronousTestCase):
             assert (_status(bench, ping.node) is NodeStatus.DEAD) == dead
 
     def test_a_suspicion_of_others_ends_sooner_too(self) -> None:
-        """Shorten a suspicion that others began, but let the member refute."""
         bench = Bench("b", SwimSettings(probe_interval_s=2.0))
         bench.deliver(Suspect(Incarnation(1), "b", "x"))
         _begin(bench)
@@ -207,8 +192,7 @@ class IndirectTests(SynchronousTestCase):
         bench.deliver(Ack(ping.seq_no, b"payload"))
         assert bench.events_of(AckReceived) == []
 
-    def test_old_members_are_not_asked_for_what_they_do_not_know(self) -> None:
-        """Want no nack below protocol 4, and ping no stream below 3; a failed probe then costs 1."""
+    def test_old_protocol_versions_get_no_nack_requests_or_stream_pings(self) -> None:
         bench = Bench("bcde", vsn=OLD)
         _begin(bench)
         bench.wait(0.5)
@@ -219,14 +203,12 @@ class IndirectTests(SynchronousTestCase):
         assert bench.swim.health_score == 1
 
     def test_streams_can_be_switched_off(self) -> None:
-        """Open no stream for a probe if `tcp_pings` is off."""
         bench = Bench("bc", SwimSettings(tcp_pings=False))
         _begin(bench)
         bench.wait(0.9)
         assert bench.requests == []
 
     def test_a_refutation_during_the_probe_is_not_overruled(self) -> None:
-        """Accuse the incarnation that was pinged."""
         bench = Bench("b")
         ping = _begin(bench)
         bench.wait(0.6)
@@ -237,7 +219,6 @@ class IndirectTests(SynchronousTestCase):
         assert record.status is NodeStatus.ALIVE
 
     def test_a_slow_node_probes_more_slowly_and_never_two_at_once(self) -> None:
-        """Wait score + 1 intervals for the verdict, skip the ticks until then, and begin the next probe at once."""
         bench = Bench("bcd")
         bench.swim._states.awareness.adjust(2)
         _begin(bench)
@@ -248,7 +229,6 @@ class IndirectTests(SynchronousTestCase):
         assert abs(bench.now - (began + 3.0)) < 1e-6
 
     def test_members_that_are_gone_are_not_probed(self) -> None:
-        """Skip members that are dead or left, and this node itself."""
         bench = Bench("bc")
         bench.deliver(Dead(Incarnation(1), "b", "b"), Dead(Incarnation(1), "c", "x"))
         bench.sent()
@@ -261,8 +241,6 @@ def _settled_health(bench: Bench) -> int:
 
 
 class RelayTests(SynchronousTestCase):
-    """Indirect pings that this node sends for others."""
-
     def _ask(self, bench: Bench, *, nack: bool, source: bool) -> Ping:
         fields = (addr_of("c"), PORT, "c") if source else (b"", 0, "")
         bench.deliver(IndirectPing(SequenceNumber(900), addr_of("z"), 5000, "z", nack, *fields))
@@ -271,13 +249,11 @@ class RelayTests(SynchronousTestCase):
         return _ping(sent[0])
 
     def test_the_ping_carries_the_relays_own_name_and_number(self) -> None:
-        """Let the target answer the relay, not the member that asked."""
         ping = self._ask(Bench(), nack=True, source=True)
         assert ping == Ping(ping.seq_no, "z", addr_of("a"), PORT, "a")
         assert ping.seq_no != 900
 
     def test_an_ack_goes_on_under_the_requesters_number_without_its_payload(self) -> None:
-        """Send it to the address in the request, else to that of the packet; send no nack afterwards."""
         for source, address in [(True, address_of("c")), (False, UNKNOWN_ADDRESS)]:
             bench = Bench()
             ping = self._ask(bench, nack=True, source=source)
@@ -287,7 +263,6 @@ class RelayTests(SynchronousTestCase):
             assert bench.sent_of(Nack) == []
 
     def test_silence_becomes_a_nack_after_the_probe_timeout_if_wanted(self) -> None:
-        """Send one nack at the timeout, and do not relay a later ack."""
         bench = Bench()
         ping = self._ask(bench, nack=True, source=True)
         bench.wait(0.49)
@@ -297,8 +272,7 @@ class RelayTests(SynchronousTestCase):
         bench.deliver(Ack(ping.seq_no))
         assert bench.sent_of(Ack) == []
 
-    def test_silence_stays_silence_if_no_nack_is_wanted(self) -> None:
-        """Forget the relay at the timeout."""
+    def test_a_relay_timeout_sends_nothing_if_no_nack_is_wanted(self) -> None:
         bench = Bench()
         self._ask(bench, nack=False, source=True)
         bench.wait(1.0)
@@ -306,13 +280,11 @@ class RelayTests(SynchronousTestCase):
         assert bench.swim.status()["relays"] == 0
 
     def test_port_0_is_the_own_port(self) -> None:
-        """Take port 0 in a request as the port of this node."""
         bench = Bench()
         bench.deliver(IndirectPing(SequenceNumber(1), addr_of("z"), 0, "z", False))
         assert bench.sent_of(Ping)[0][1] == ("10.0.0.26", PORT)
 
     def test_a_flood_of_requests_is_bounded(self) -> None:
-        """Count and drop requests above RELAYS_MAX until earlier ones have ended."""
         bench = Bench()
         request = IndirectPing(SequenceNumber(1), addr_of("z"), 1, "z", False)
         for _ in range(RELAYS_MAX // PINGS_PER_PACKET_MAX + 1):

@@ -17,21 +17,16 @@ def _queue(*messages: bytes, mult: int = 4, entries_max: int = 100) -> Broadcast
 
 
 class OrderTests(SynchronousTestCase):
-    """Which messages go into a packet."""
-
     def test_longer_messages_go_first_and_of_equal_ones_the_newest(self) -> None:
-        """Order messages with equal transmissions by length, then by age."""
         assert _queue(b"aa", b"bbb", b"cc").take(2, 100, 1) == [b"bbb", b"cc", b"aa"]
 
     def test_messages_sent_less_often_go_first_whatever_their_length(self) -> None:
-        """Order by transmissions before length."""
         queue = _queue(b"long message")
         queue.take(2, 100, 1)
         queue.add(b"new")
         assert queue.take(2, 100, 1) == [b"new", b"long message"]
 
     def test_a_message_that_does_not_fit_is_skipped_tier_by_tier(self) -> None:
-        """Fill the space with the longest message that still fits."""
         queue = _queue(b"1" * 5)
         queue.take(2, 100, 1)
         for message in (b"2" * 30, b"3" * 20, b"4" * 10):
@@ -40,21 +35,16 @@ class OrderTests(SynchronousTestCase):
         assert queue.take(2, 19, 1) == [b"4" * 10, b"1" * 5]
 
     def test_overhead_is_charged_for_each_message(self) -> None:
-        """Take a message only if it fits together with its overhead."""
         queue = _queue(b"12345678")
         assert queue.take(3, 10, 1) == []
         assert queue.take(3, 11, 1) == [b"12345678"]
 
     def test_no_message_is_taken_twice_for_one_packet(self) -> None:
-        """Return one copy, even if there is space for two."""
         assert _queue(b"x").take(2, 100, 9) == [b"x"]
 
 
 class LimitTests(SynchronousTestCase):
-    """How often each message is sent, and how many wait."""
-
     def test_a_message_leaves_after_its_full_number_of_transmissions(self) -> None:
-        """Remove it after `retransmit_limit` packets, and return its token once."""
         for nodes in (1, 9, 10, 120):
             queue = BroadcastQueue(4, 10)
             queue.add(b"m", token="t")
@@ -66,7 +56,6 @@ class LimitTests(SynchronousTestCase):
             assert queue.take_finished() == []
 
     def test_a_newer_message_of_the_slot_replaces_the_older(self) -> None:
-        """Send only the newer one, the full number of times, and return the token of the older."""
         queue = BroadcastQueue(1, 10)
         queue.add(b"old", slot="n", token="old")
         queue.add(b"other", slot="m")
@@ -78,7 +67,6 @@ class LimitTests(SynchronousTestCase):
         assert queue.take(2, 100, 1) == [b"again"]
 
     def test_above_the_bound_the_most_transmitted_is_dropped(self) -> None:
-        """Keep the messages that were sent least, and return the tokens of the dropped ones."""
         queue = BroadcastQueue(4, 2)
         queue.add(b"worn", token="worn")
         queue.take(2, 100, 1)
@@ -94,7 +82,6 @@ class LimitTests(SynchronousTestCase):
     def test_packets_never_overflow_and_every_token_is_reported_once(
         self, messages: list[tuple[bytes, str | None]], spaces: list[int]
     ) -> None:
-        """Fit the space, and return each token at most once, for any sequence of calls."""
         queue, finished = BroadcastQueue(2, 8), []
         for token, (message, slot) in enumerate(messages):
             queue.add(message, slot=slot, token=token)

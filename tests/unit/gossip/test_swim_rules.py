@@ -1,4 +1,4 @@
-"""The state rules of gossip-wire.md 4.5, as tables of what is known and what the news says."""
+"""The state rules of gossip-wire.md 4.5, as tables of known state and incoming message."""
 
 from dataclasses import replace
 
@@ -49,27 +49,21 @@ def _verdict(
 
 
 class AliveTests(SynchronousTestCase):
-    """Alive messages, by the rows of the table."""
-
     def test_row_1_a_leaving_node_ignores_that_it_is_alive(self) -> None:
-        """Ignore even a larger incarnation; accept news about others."""
         assert _verdict(_known(), _alive(9), local=True, leaving=True) is IGNORE
         assert _verdict(_known(), _alive(9), leaving=True) is ACCEPT
 
     def test_row_2_impossible_versions_are_ignored(self) -> None:
-        """Refuse minimum 0, maximum 0 and minimum above maximum; and an unknown node without versions."""
         for head in ([0, 5], [1, 0], [3, 2], [0, 0]):
             assert _verdict(None, _alive(9, vsn=bytes([*head, 2, 2, 5, 5]))) is IGNORE, head
         assert _verdict(None, _alive(9, vsn=b"")) is IGNORE
         assert _verdict(_known(), _alive(9, vsn=b"")) is ACCEPT
 
     def test_row_4_an_unknown_node_counts_as_dead_with_incarnation_0(self) -> None:
-        """Ignore incarnation 0, and accept 1."""
         assert _verdict(None, _alive(0)) is IGNORE
         assert _verdict(None, _alive(1)) is ACCEPT
 
     def test_rows_5_and_6_another_address_needs_a_name_that_is_free(self) -> None:
-        """Accept any incarnation with reclaim; without it report a conflict, also for another port or address form."""
         for incarnation in (0, 4, 5, 6):
             assert _verdict(_known(NodeStatus.DEAD), _alive(incarnation, THERE), reclaim=True) is ACCEPT
             assert _verdict(_known(), _alive(incarnation, THERE)) is CONFLICT
@@ -78,7 +72,6 @@ class AliveTests(SynchronousTestCase):
         assert _verdict(_known(), _alive(9, THERE), local=True) is CONFLICT
 
     def test_row_7_others_need_a_larger_incarnation_in_every_state(self) -> None:
-        """Accept only larger incarnations, whatever the status."""
         for status in NodeStatus:
             for incarnation, verdict in [(4, IGNORE), (5, IGNORE), (6, ACCEPT)]:
                 for reclaim in (False, True):
@@ -86,7 +79,6 @@ class AliveTests(SynchronousTestCase):
                     assert got is verdict, (status, incarnation)
 
     def test_rows_8_and_9_about_self(self) -> None:
-        """Ignore old news and own messages, refute all else; accept the own start and update."""
         table = [
             (_alive(4), False, IGNORE),
             (_alive(4, meta=b"x"), False, IGNORE),
@@ -101,7 +93,6 @@ class AliveTests(SynchronousTestCase):
             assert _verdict(_known(), news, local=True, own=own) is verdict, (news, own)
 
     def test_row_5_a_name_is_free_when_its_member_left_or_was_dead_long_enough(self) -> None:
-        """Free the name of a left member at once, of a dead one after the reclaim time, never if that is 0."""
         table = [
             (NodeStatus.LEFT, 0.0, 100.0, True),
             (NodeStatus.DEAD, 0.0, 1e6, False),
@@ -115,10 +106,7 @@ class AliveTests(SynchronousTestCase):
 
 
 class ForgeryTests(SynchronousTestCase):
-    """News with an incarnation that no honest member reaches."""
-
     def test_an_update_is_ignored_only_above_the_largest_incarnation(self) -> None:
-        """Treat alive, suspect and dead messages alike, about this node and about others."""
         for incarnation, is_ignored in [(INCARNATION_MAX, False), (INCARNATION_MAX + 1, True), (2**32 - 1, True)]:
             news = Suspect(Incarnation(incarnation), "n", "x"), Dead(Incarnation(incarnation), "n", "x")
             for local in (False, True):
@@ -132,10 +120,7 @@ class ForgeryTests(SynchronousTestCase):
 
 
 class SuspectTests(SynchronousTestCase):
-    """Suspect messages."""
-
     def test_over_all_states_and_incarnations(self) -> None:
-        """Accept an equal incarnation; only an alive member becomes suspect."""
         for status in NodeStatus:
             for incarnation in (4, 5, 6):
                 for local in (False, True):
@@ -147,23 +132,18 @@ class SuspectTests(SynchronousTestCase):
                     assert got is expected, (status, incarnation, local)
 
     def test_a_running_suspicion_takes_confirmations_that_are_not_old(self) -> None:
-        """Confirm with the same or a larger incarnation, and ignore a smaller one."""
         for incarnation, verdict in [(4, IGNORE), (5, CONFIRM), (6, CONFIRM)]:
             news = Suspect(Incarnation(incarnation), "n", "x")
             got = transition_for_suspect(_known(NodeStatus.SUSPECT), news, local=False, suspected=True)
             assert got is verdict, incarnation
 
     def test_an_unknown_node_cannot_be_suspect_or_dead(self) -> None:
-        """Ignore news about unknown names."""
         assert transition_for_suspect(None, Suspect(Incarnation(9), "n", "x"), local=False, suspected=False) is IGNORE
         assert transition_for_dead(None, Dead(Incarnation(9), "n", "x"), local=False, leaving=False) is IGNORE
 
 
 class DeadTests(SynchronousTestCase):
-    """Dead messages."""
-
     def test_over_all_states_and_incarnations(self) -> None:
-        """Accept an equal incarnation; leave dead and left members as they are; refute news about this node."""
         for status in NodeStatus:
             for incarnation in (4, 5, 6):
                 for local, leaving in [(False, False), (False, True), (True, False), (True, True)]:
@@ -176,10 +156,7 @@ class DeadTests(SynchronousTestCase):
 
 
 class RefutationTests(SynchronousTestCase):
-    """The incarnation of a refutation."""
-
-    def test_it_is_above_the_own_and_above_the_accused(self) -> None:
-        """Take the larger one plus 1; begin again at 1 above INCARNATION_MAX."""
+    def test_a_refutation_exceeds_both_the_own_and_the_accused_incarnation(self) -> None:
         largest = INCARNATION_MAX
         for own, accused, expected in [(1, 1, 2), (5, 3, 6), (3, 7, 8), (1, largest - 1, largest), (1, largest, 1)]:
             assert next_incarnation(Incarnation(own), Incarnation(accused)) == expected

@@ -1,4 +1,4 @@
-"""A member whose process stood still: it reads its messages before it accuses others (`StallDetector`)."""
+"""A member that has stalled reads its messages before it accuses others (`StallDetector`)."""
 
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
@@ -17,33 +17,26 @@ QUIET = SwimSettings(
 
 
 def stand_still(bench: Bench, seconds: float) -> None:
-    """Let time pass without a call, then run all overdue timers first, as a reactor does."""
     bench.now += seconds
     bench.swim.handle_timer(bench.now)
 
 
 def status(bench: Bench, name: str) -> NodeStatus | None:
-    """Return the status that the member under test has for another."""
     record = bench.swim.member(name)
     return None if record is None else record.status
 
 
 def suspicion_s(bench: Bench, name: str) -> float:
-    """Return when the suspicion about a member ends."""
     return bench.swim._states._suspicions[name].deadline
 
 
 class SuspicionTests(SynchronousTestCase):
-    """Suspicions that should have ended while the process stood still."""
-
     def suspected(self) -> Bench:
-        """Make a bench on which b has just become suspect."""
         bench = Bench("bcde", QUIET)
         bench.deliver(Suspect(Incarnation(1), "b", "x"))
         return bench
 
     def test_a_refutation_that_came_meanwhile_counts(self) -> None:
-        """Read it before the suspicion ends, however overdue that is."""
         bench = self.suspected()
         stand_still(bench, 30_000.0)
         assert status(bench, "b") is NodeStatus.SUSPECT
@@ -51,8 +44,7 @@ class SuspicionTests(SynchronousTestCase):
         bench.wait(60.0)
         assert status(bench, "b") is NodeStatus.ALIVE
 
-    def test_without_one_it_ends_a_probe_timeout_after_the_waking(self) -> None:
-        """Declare the suspect dead exactly then."""
+    def test_an_unrefuted_suspicion_ends_one_probe_timeout_after_the_stall(self) -> None:
         bench = self.suspected()
         stand_still(bench, 30_000.0)
         bench.wait(LAN.probe_timeout_s - 0.01)
@@ -60,15 +52,13 @@ class SuspicionTests(SynchronousTestCase):
         bench.wait(0.02)
         assert status(bench, "b") is NodeStatus.DEAD
 
-    def test_one_that_lasts_longer_is_left_alone(self) -> None:
-        """Keep a deadline that is later than that anyway."""
+    def test_a_later_deadline_is_not_extended(self) -> None:
         bench = self.suspected()
         before = suspicion_s(bench, "b")
         stand_still(bench, 5.0)
         assert suspicion_s(bench, "b") == before
 
     def test_a_longer_stall_uses_up_nothing(self) -> None:
-        """Count only calls of `put_off` that move the deadline."""
         suspicion = Suspicion("x", wanted=0, min_s=10.0, max_s=60.0, now=0.0)
         assert not any(suspicion.put_off(float(until)) for until in range(11))
         assert suspicion.deadline == 10.0
@@ -76,7 +66,6 @@ class SuspicionTests(SynchronousTestCase):
         assert suspicion.deadline == 10.0 + PUT_OFFS_MAX
 
     def test_confirmations_do_not_end_it_before_that(self) -> None:
-        """Wait for a refutation that may be unread behind the confirmations."""
         bench = self.suspected()
         stand_still(bench, 30_000.0)
         bench.deliver(*(Suspect(Incarnation(1), "b", accuser) for accuser in "cde"))
@@ -84,7 +73,6 @@ class SuspicionTests(SynchronousTestCase):
         assert status(bench, "b") is NodeStatus.SUSPECT
 
     def test_a_member_that_stalls_repeatedly_eventually_accuses(self) -> None:
-        """Put off a suspicion PUT_OFFS_MAX times, and no more."""
         bench = self.suspected()
         stand_still(bench, 30_000.0)
         for _ in range(PUT_OFFS_MAX):
@@ -94,17 +82,13 @@ class SuspicionTests(SynchronousTestCase):
 
 
 class ProbeTests(SynchronousTestCase):
-    """Probes during which the process stood still."""
-
     def begun(self) -> tuple[Bench, Ping]:
-        """Make a bench on which a probe has just begun; return its ping, too."""
         bench = Bench("bcde")
         ping = bench.wait_for(Ping)[0]
         assert isinstance(ping, Ping)
         return bench, ping
 
     def test_the_probe_in_progress_is_not_evidence(self) -> None:
-        """Suspect no member, and probe the same one again with the full time."""
         bench, first = self.begun()
         stand_still(bench, 30.0)
         [(again, address)] = bench.sent_of(Ping)
@@ -117,7 +101,6 @@ class ProbeTests(SynchronousTestCase):
         assert bench.swim.status()["suspicions"] == 0
 
     def test_a_late_ack_of_a_dropped_probe_does_no_harm(self) -> None:
-        """Ignore the ack."""
         bench, first = self.begun()
         stand_still(bench, 30.0)
         health = bench.swim.health_score
@@ -125,7 +108,6 @@ class ProbeTests(SynchronousTestCase):
         assert bench.swim.health_score == health
 
     def test_probes_are_not_dropped_for_ever(self) -> None:
-        """Judge the next probe after DROPPED_MAX dropped ones."""
         bench, _ = self.begun()
         for _ in range(DROPPED_MAX):
             stand_still(bench, 100.0)
@@ -136,10 +118,7 @@ class ProbeTests(SynchronousTestCase):
 
 
 class HealthTests(SynchronousTestCase):
-    """The health score, and what counts as a stall."""
-
-    def test_it_is_worse_by_the_probes_that_were_missed(self) -> None:
-        """Add the missed probes to the health score, up to its maximum."""
+    def test_missed_probes_raise_the_health_score(self) -> None:
         slow = SwimSettings(probe_interval_s=5.0)
         table = [
             (0.3, 1, LAN),
@@ -179,15 +158,14 @@ class HealthTests(SynchronousTestCase):
         assert bench.swim.counters["stalls"] == 0
 
     def test_a_stall_counts_once(self) -> None:
-        """Count one stall, however often timers run before the next round of gossip."""
         bench = Bench("b", QUIET)
         stand_still(bench, 100.0)
         for _ in range(3):
             stand_still(bench, 0.0)
         assert bench.swim.counters["stalls"] == 1
 
-    def test_it_takes_nothing_of_chance(self) -> None:
-        """Draw no random numbers, so that the runs of a seed stay the same."""
+    def test_stall_detection_draws_no_random_numbers(self) -> None:
+        """Otherwise it would change the run of every seed."""
         bench = Bench("bcde", QUIET)
         bench.deliver(Suspect(Incarnation(1), "b", "x"))
         before = bench.swim._common.rng.getstate()
@@ -197,23 +175,18 @@ class HealthTests(SynchronousTestCase):
 
 
 class IdleTests(SynchronousTestCase):
-    """A member with nothing to gossip sleeps until its next probe."""
-
     def idle(self) -> Bench:
-        """Make a bench whose member has told all that it knows, and whose probe has just been answered."""
         bench = Bench("bcde")
         for _ in range(20):
             bench.deliver(Ack(bench.wait_for(Ping)[0].seq_no))
         return bench
 
     def test_it_wakes_only_to_probe(self) -> None:
-        """And to sleep so long is no stall."""
         bench = self.idle()
         assert bench.swim.next_deadline() == pytest.approx(bench.now + LAN.probe_interval_s)
         assert (bench.swim.health_score, bench.swim.counters["stalls"]) == (0, 0)
 
     def test_updates_are_sent_in_the_next_round(self) -> None:
-        """The rounds keep their beat, and those that were left out are no stall."""
         bench = self.idle()
         bench.wait(0.7)
         bench.deliver(alive("b", 2))
@@ -223,7 +196,6 @@ class IdleTests(SynchronousTestCase):
         assert bench.swim.counters["stalls"] == 0
 
     def test_a_stall_shows_by_the_probe_that_is_late(self) -> None:
-        """Also if a packet is read before the timers run."""
         for reads_first in (False, True):
             bench = self.idle()
             bench.now += 4.5

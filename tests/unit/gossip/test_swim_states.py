@@ -1,4 +1,4 @@
-"""What news does to members: suspicion, refutation, reclaim, forgetting and leaving, with their events."""
+"""Status transitions and their events: suspicion, refutation, reclaim, reaping and leaving."""
 
 from unittest.mock import patch
 
@@ -43,10 +43,7 @@ def _kinds(bench: Bench) -> list[type]:
 
 
 class NewsTests(SynchronousTestCase):
-    """News about other members."""
-
     def test_a_member_joins_is_updated_suspected_cleared_dies_and_returns(self) -> None:
-        """Emit one event for each change, in order."""
         bench = Bench()
         bench.deliver(alive("b"), alive("b"))
         assert _kinds(bench) == [MemberJoined]
@@ -67,7 +64,6 @@ class NewsTests(SynchronousTestCase):
         assert _known(bench, "b").status is NodeStatus.LEFT
 
     def test_only_accepted_updates_are_gossiped(self) -> None:
-        """Replace older news about a member in the queue."""
         bench = Bench("bc")
         bench.wait(5.0)
         bench.sent()
@@ -77,13 +73,11 @@ class NewsTests(SynchronousTestCase):
         assert set(news) == {_suspect("b", 2)}
 
     def test_a_port_of_0_is_the_own_port(self) -> None:
-        """Report no conflict with the member at that port."""
         bench = Bench("b")
         bench.deliver(Alive(Incarnation(2), "b", addr_of("b"), 0, b"", VSN))
         assert (_known(bench, "b").port, _known(bench, "b").incarnation) == (PORT, 2)
 
     def test_an_announced_port_becomes_the_members_port(self) -> None:
-        """Allow a port of its own for each member."""
         bench = Bench()
         bench.deliver(Alive(Incarnation(1), "b", addr_of("b"), 7999, b"", VSN))
         assert _known(bench, "b").address == (address_of("b")[0], 7999)
@@ -91,7 +85,6 @@ class NewsTests(SynchronousTestCase):
         assert [type(event) for event in bench.events()] == [MemberJoined, NameConflict]
 
     def test_a_member_without_a_name_or_an_address_is_none(self) -> None:
-        """Count the message as malformed, and change nothing."""
         bench = Bench("b")
         before = bench.swim.members()
         odd = [("", addr_of("c")), ("c", b""), ("b", b"")]
@@ -102,7 +95,6 @@ class NewsTests(SynchronousTestCase):
         assert bench.events() == []
 
     def test_a_known_member_keeps_its_versions_if_an_update_has_none(self) -> None:
-        """Keep the old versions if the message has none, else take the new ones."""
         bench = Bench("b")
         bench.deliver(alive("b", 2, vsn=b""))
         assert (_known(bench, "b").incarnation, _known(bench, "b").vsn) == (2, VSN)
@@ -111,14 +103,12 @@ class NewsTests(SynchronousTestCase):
         assert _known(bench, "b").vsn == newer
 
     def test_the_mapped_form_is_kept_as_it_came_and_dialled_as_ipv4(self) -> None:
-        """Keep the 16 bytes in the record."""
         bench = Bench()
         mapped = bytes(10) + b"\xff\xff" + addr_of("b")
         bench.deliver(alive("b", addr=mapped))
         assert (_known(bench, "b").addr, _known(bench, "b").address) == (mapped, address_of("b"))
 
     def test_a_used_name_from_another_address_is_a_conflict_and_changes_nothing(self) -> None:
-        """Report it for other members and for this node."""
         bench = Bench("b")
         before = bench.swim.members()
         bench.deliver(alive("b", 9, addr=addr_of("q")), alive("a", 9, addr=addr_of("q")))
@@ -126,8 +116,7 @@ class NewsTests(SynchronousTestCase):
         assert [(event.existing.name, event.addr) for event in events] == [("b", addr_of("q")), ("a", addr_of("q"))]
         assert bench.swim.members() == before
 
-    def test_the_name_of_the_left_and_of_the_long_dead_may_come_back_from_elsewhere(self) -> None:
-        """Accept any incarnation, at once after a leave and a second after a death."""
+    def test_the_name_of_a_left_or_long_dead_member_can_be_reclaimed(self) -> None:
         bench = Bench("bc")
         bench.deliver(_dead("b", 1, "b"), _dead("c"))
         bench.deliver(alive("b", 1, addr=addr_of("q")), alive("c", 1, addr=addr_of("r")))
@@ -137,7 +126,6 @@ class NewsTests(SynchronousTestCase):
         assert (_known(bench, "c").addr, _known(bench, "c").status) == (addr_of("r"), NodeStatus.ALIVE)
 
     def test_a_flood_of_names_stops_at_the_bound(self) -> None:
-        """Count the refused names, and go on accepting news about known members."""
         bench = Bench("b")
         with patch.object(bench.swim._states.table, "_members_max", 10):
             for number in range(40):
@@ -146,8 +134,7 @@ class NewsTests(SynchronousTestCase):
             bench.deliver(alive("b", 2))
         assert _known(bench, "b").incarnation == 2
 
-    def test_the_gone_are_forgotten_in_time_however_long_a_round_of_probes_takes(self) -> None:
-        """Forget a dead member after 30 s, though a thousand forged members make a round of probes last long."""
+    def test_departed_members_are_reaped_on_time_during_a_long_probe_round(self) -> None:
         bench = Bench("b")
         for number in range(1000):
             bench.deliver(Alive(Incarnation(1), f"invented {number}", addr_of("c"), 1000 + number, b"", VSN))
@@ -158,7 +145,6 @@ class NewsTests(SynchronousTestCase):
         assert bench.swim.member("b") is None
 
     def test_only_departed_members_are_forgotten_after_their_timeout(self) -> None:
-        """Forget members 30 s after they died or left; keep alive ones and this node."""
         bench = Bench("bcd")
         bench.deliver(_dead("b"), _dead("c", 1, "c"))
         for _ in range(290):
@@ -173,10 +159,7 @@ class NewsTests(SynchronousTestCase):
 
 
 class SuspicionTests(SynchronousTestCase):
-    """A suspicion, from the first accuser to its end."""
-
     def _death(self, confirm: str) -> float:
-        """Return how long b stays suspect, of six members, if those of `confirm` agree with x."""
         bench = Bench("bcdef")
         bench.deliver(_suspect("b"))
         began = bench.now
@@ -187,12 +170,10 @@ class SuspicionTests(SynchronousTestCase):
         return bench.now - began
 
     def test_confirmations_by_different_members_shorten_it(self) -> None:
-        """Wait 24 s without and 4 s with two confirmations; ignore the first accuser and repetitions."""
         for confirm, expected in [("", 24.0), ("x", 24.0), ("cc", 11.381), ("cd", 4.0), ("cdef", 4.0)]:
             assert abs(self._death(confirm) - expected) < 0.02, confirm
 
     def test_confirmations_that_count_are_gossiped_on(self) -> None:
-        """Gossip each confirmation unchanged, with its accuser, and no duplicate."""
         bench = Bench("bcdef")
         bench.deliver(_suspect("b"))
         for accuser, expected in [("c", 1), ("c", 0), ("d", 1), ("e", 0)]:
@@ -202,7 +183,6 @@ class SuspicionTests(SynchronousTestCase):
             assert bench.swim._states.queue._added - before == expected, accuser
 
     def test_a_refutation_ends_it_permanently(self) -> None:
-        """Cancel the timer of the suspicion."""
         bench = Bench("bc")
         bench.deliver(_suspect("b"))
         bench.deliver(alive("b", 2))
@@ -213,10 +193,7 @@ class SuspicionTests(SynchronousTestCase):
 
 
 class LocalTests(SynchronousTestCase):
-    """News about this node."""
-
     def test_start_is_alive_with_incarnation_1_and_gossiped(self) -> None:
-        """Gossip it to the first member that is known."""
         bench = Bench()
         assert (bench.swim.local.status, bench.swim.local.incarnation) == (NodeStatus.ALIVE, 1)
         bench.deliver(alive("b"))
@@ -224,7 +201,6 @@ class LocalTests(SynchronousTestCase):
         assert alive("a", 1) in [message for message, _ in bench.sent()]
 
     def test_accusations_are_refuted_upwards(self) -> None:
-        """Refute with a larger incarnation than the accusation has, and raise the health score by one."""
         table: list[tuple[Suspect | Dead | Alive, int]] = [
             (_suspect("a", 1), 2),
             (_suspect("a", 7), 8),
@@ -243,7 +219,6 @@ class LocalTests(SynchronousTestCase):
             assert alive("a", incarnation) in [message for message, _ in bench.sent()]
 
     def test_a_refutation_does_not_replace_other_updates_about_this_node(self) -> None:
-        """Send both the new meta and the refutation."""
         bench = Bench("b")
         bench.swim.update_meta(b"tags", bench.now)
         bench.deliver(_suspect("a", 5))
@@ -253,7 +228,6 @@ class LocalTests(SynchronousTestCase):
         assert alive("a", 6, meta=b"tags") in sent
 
     def test_old_accusations_are_ignored(self) -> None:
-        """Do nothing for an accusation that was refuted before."""
         bench = Bench("b")
         bench.deliver(_suspect("a", 1))
         bench.events()
@@ -261,7 +235,6 @@ class LocalTests(SynchronousTestCase):
         assert (bench.events(), bench.swim.local.incarnation, bench.swim.health_score) == ([], 2, 1)
 
     def test_after_the_largest_incarnation_the_counting_begins_anew(self) -> None:
-        """Gossip new meta with incarnation 1."""
         bench = Bench("b")
         bench.deliver(_suspect("a", INCARNATION_MAX - 1))
         assert bench.swim.local.incarnation == INCARNATION_MAX
@@ -269,7 +242,6 @@ class LocalTests(SynchronousTestCase):
         assert (bench.swim.local.incarnation, bench.swim.local.meta) == (1, b"m")
 
     def test_new_meta_has_a_new_incarnation_and_travels(self) -> None:
-        """Emit an update of this node, and refuse meta that is too long."""
         bench = Bench("b")
         bench.swim.update_meta(b"tags", bench.now)
         assert [type(event) for event in bench.events()] == [MemberUpdated]
@@ -280,7 +252,6 @@ class LocalTests(SynchronousTestCase):
         assert bench.swim.local.meta == b"tags"
 
     def test_a_leave_is_retransmitted_and_then_reported(self) -> None:
-        """Gossip the dead message of this node, then emit LeaveSent once, and refute nothing afterwards."""
         bench = Bench("b")
         bench.swim.leave(bench.now)
         assert [type(event) for event in bench.events()] == [MemberGone]
@@ -294,7 +265,6 @@ class LocalTests(SynchronousTestCase):
         assert (bench.swim.local.incarnation, bench.events()) == (1, [])
 
     def test_a_node_that_left_long_ago_still_knows_itself(self) -> None:
-        """Forget other members that are gone, but never this node."""
         bench = Bench("bc")
         bench.deliver(_dead("c"))
         bench.swim.leave(bench.now)
@@ -303,7 +273,6 @@ class LocalTests(SynchronousTestCase):
         assert bench.swim.local.status is NodeStatus.LEFT
 
     def test_a_leave_without_peers_is_reported_at_once(self) -> None:
-        """Emit LeaveSent at once if there is no other member, or all are gone."""
         for peers in ("", "b"):
             bench = Bench(peers)
             bench.deliver(*(_dead(name) for name in peers))

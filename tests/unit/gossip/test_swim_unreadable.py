@@ -1,4 +1,4 @@
-"""Whose messages a node could not read lately, and for how long it remembers that."""
+"""The record of peers whose messages could not be decrypted, and its expiry."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -23,8 +23,7 @@ KEY = UndecipherableError("no key of the ring decrypts it")
 class UnreadableTests(SynchronousTestCase):
     """Times are in seconds."""
 
-    def test_it_says_what_is_wrong(self) -> None:
-        """Distinguish another key, no key on either side, and another label."""
+    def test_the_reason_distinguishes_key_and_label_mismatches(self) -> None:
         seen = Unreadable()
         for error, text in [
             (KEY, OTHER_KEY),
@@ -38,15 +37,13 @@ class UnreadableTests(SynchronousTestCase):
         assert seen.why(("10.0.0.3", 7946), 0.0) is None
 
     def test_it_is_forgotten_after_a_while(self) -> None:
-        """Count from the last sign."""
         seen = Unreadable()
         for now in (0.0, UNREADABLE_S - 1):
             seen.note(B, KEY, now)
         assert seen.why(B, 2 * UNREADABLE_S - 2) == OTHER_KEY
         assert seen.why(B, 2 * UNREADABLE_S - 1) is None
 
-    def test_so_many_are_remembered(self) -> None:
-        """Forget the oldest: anybody can send what nobody can read."""
+    def test_the_record_is_bounded(self) -> None:
         seen = Unreadable()
         for port in range(1, UNREADABLE_MAX + 3):
             seen.note(("10.0.0.2", port), KEY, 0.0)
@@ -54,7 +51,7 @@ class UnreadableTests(SynchronousTestCase):
         assert emitted == list(range(3, UNREADABLE_MAX + 3))
 
     def test_a_packet_does_not_replace_what_a_stream_reported(self) -> None:
-        """A packet without encryption looks like one of another key."""
+        """An unencrypted packet looks like one with another key."""
         seen = Unreadable()
         seen.note(B, UndecipherableError(NOT_ENCRYPTED), 0.0)
         seen.note_packet(B, KEY, 1.0)
@@ -64,17 +61,13 @@ class UnreadableTests(SynchronousTestCase):
 
 
 class SwimTests(SynchronousTestCase):
-    """What a node hears."""
-
     def setUp(self) -> None:
         self.bench = Bench()
 
     def why(self, address: Address = B) -> str | None:
-        """Return what the node knows of an address."""
         return self.bench.swim.unreadable.why(address, self.bench.now)
 
     def test_a_corrected_key_is_not_blamed_for_a_later_failure(self) -> None:
-        """Forget it when the member is back, and not at old news of it."""
         bench, address = self.bench, address_of("b")
         bench.deliver(alive("b", 1))
         for each in (address, (address[0], ANY_PORT)):
@@ -85,23 +78,19 @@ class SwimTests(SynchronousTestCase):
         assert bench.swim.unreadable.found(bench.now) == {}
 
     def ask(self) -> int:
-        """Begin a push/pull with B."""
         return self.bench.swim.join(B, self.bench.now)
 
     def test_a_packet_that_no_key_opens(self) -> None:
-        """Remember its source, as IPv4 also where the socket is one for both."""
         self.bench.swim._common.envelope.keyring = Keyring([bytes(32)], bytes)
         theirs = Envelope(keyring=Keyring([bytes([1]) * 32], bytes))
         self.bench.swim.receive_datagram(theirs.seal_packet(b"x"), (f"::ffff:{B[0]}", B[1]), 0.0)
         assert self.why() == OTHER_KEY
 
     def test_a_stream_of_another_host(self) -> None:
-        """Remember the host; the port is not that of its gossip."""
         self.bench.swim.stream_refused(KEY, f"::ffff:{B[0]}", 0.0)
         assert (self.why(), self.why((B[0], ANY_PORT))) == (None, OTHER_KEY)
 
     def test_an_answer_that_cannot_be_read_until_one_can(self) -> None:
-        """Every end of a stream replaces what was known, also that nobody listens there any more."""
         for over in (
             lambda asked: self.bench.swim.stream_answered(asked, Ack(1), 0.0),
             lambda asked: self.bench.swim.stream_failed(asked, "connection refused", 0.0, refused=True),
@@ -112,7 +101,7 @@ class SwimTests(SynchronousTestCase):
             assert self.why() is None
 
     def test_the_other_side_says_that_the_label_is_wrong(self) -> None:
-        """It answers in plain words, since replies carry no label."""
+        """It responds in plaintext, since replies carry no label."""
         for label in (b"red", b""):
             theirs = Envelope(label=b"blue")
             try:

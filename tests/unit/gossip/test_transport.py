@@ -11,20 +11,14 @@ SOURCE: Address = ("10.0.0.2", 7946)
 
 
 class SlowClock(Clock):
-    """A reactor whose time passes while packets are handled."""
-
     maxThroughput = Port.maxThroughput  # and the port, in one
 
     def turn(self) -> None:
-        """Begin the next turn of the reactor."""
         self.advance(0)
 
 
 class TurnTests(SynchronousTestCase):
-    """How many packets one turn of the reactor takes."""
-
     def test_after_some_time_the_port_takes_no_more_in_this_turn(self) -> None:
-        """Read no more packets once TURN_TIME_MAX_S is over, until the next turn."""
         reactor = SlowClock()
         udp = Udp(
             reactor,
@@ -43,7 +37,6 @@ class TurnTests(SynchronousTestCase):
         assert reactor.maxThroughput > 0
 
     def test_a_closed_port_is_left_alone(self) -> None:
-        """Do nothing if the next turn comes after the port has closed."""
         reactor = SlowClock()
         udp = Udp(reactor, lambda _data, _source: None, ipv6=False)
         udp.makeConnection(reactor)

@@ -1,4 +1,4 @@
-"""Envelopes label and encrypt what leaves, and refuse what is not for this node."""
+"""Envelopes label and encrypt outgoing data, and refuse data of other clusters."""
 
 import re
 
@@ -16,7 +16,6 @@ PLAIN = encode_stream(Ping(SequenceNumber(1), "n1"), compress=False)
 
 
 def read(reader: Envelope, data: bytes, *, is_request: bool = True) -> StreamMessage | None:
-    """Return the message that a reader finds on a stream, which comes byte by byte."""
     decoder = StreamDecoder(reader, is_request=is_request)
     found = None
     for byte in data:
@@ -25,15 +24,11 @@ def read(reader: Envelope, data: bytes, *, is_request: bool = True) -> StreamMes
 
 
 def changed(data: bytes) -> bytes:
-    """Return the bytes with another last one, whatever it was."""
     return data[:-1] + bytes([data[-1] ^ 1])
 
 
 class PacketTests(SynchronousTestCase):
-    """Datagrams."""
-
     def test_a_packet_opens_with_the_same_label_and_one_common_key(self) -> None:
-        """Open packets of nodes with the same label and one common key. `packet_overhead` is exact."""
         for sender, reader in [
             (envelope(), envelope()),
             (envelope(OLD), envelope(NEW, OLD)),
@@ -46,7 +41,6 @@ class PacketTests(SynchronousTestCase):
         assert envelope(OLD, label=b"blue").packet_overhead == OVERHEAD + 2 + 4
 
     def test_a_packet_with_another_label_is_refused(self) -> None:
-        """Refuse another label, an unexpected or a missing one, and one that is malformed."""
         for sender, reader in [
             (envelope(label=b"red"), envelope(label=b"blue")),
             (envelope(label=b"red"), envelope()),
@@ -60,7 +54,6 @@ class PacketTests(SynchronousTestCase):
                 envelope().open_packet(data)
 
     def test_a_packet_that_no_key_decrypts_is_refused(self) -> None:
-        """Refuse another key, a plain packet, one that was cut or changed, and one whose label is not authenticated."""
         sealed = envelope(OLD).seal_packet(b"value")
         for data in (envelope(NEW).seal_packet(b"value"), b"value", sealed[:-1], sealed[:20], b"", changed(sealed)):
             with pytest.raises(UndecipherableError):
@@ -69,7 +62,6 @@ class PacketTests(SynchronousTestCase):
             envelope(OLD, label=b"blue").open_packet(b"\xf4\x04blue" + sealed)
 
     def test_a_plain_packet_is_read_if_incoming_packets_need_no_key(self) -> None:
-        """Read both kinds of packets in a cluster that moves to keys; send plain ones until outgoing is verified."""
         moving = envelope(OLD, incoming=False, outgoing=False)
         assert moving.open_packet(b"value") == b"value"
         assert moving.open_packet(envelope(OLD).seal_packet(b"value")) == b"value"
@@ -79,38 +71,31 @@ class PacketTests(SynchronousTestCase):
         assert envelope(OLD).open_packet(moved.seal_packet(b"value")) == b"value"
 
     def test_a_new_keyring_encrypts_the_next_packet(self) -> None:
-        """Use changed keys while the node runs."""
         changing = envelope(OLD)
         assert changing.keyring is not None
         changing.keyring = changing.keyring.installed(NEW).used(NEW)
         assert envelope(NEW).open_packet(changing.seal_packet(b"value")) == b"value"
 
     def test_an_error_shows_the_label_of_the_sender(self) -> None:
-        """Show a foreign label as the option has it, in a text that breaks no line of a log."""
         named = "the sender has the label 'blue', the receiver none"
         for label, words in ((b"blue", named), (b"\n\xff", r"label '\n�'")):
             with pytest.raises(MislabelledError, match=re.escape(words)):
                 envelope().check_label(label)
 
     def test_a_label_of_more_than_255_bytes_is_refused(self) -> None:
-        """Refuse a label whose size does not fit one byte."""
         assert envelope(label=bytes(LABEL_SIZE_MAX)).packet_overhead == LABEL_SIZE_MAX + 2
         with pytest.raises(ConfigError):
             envelope(label=bytes(LABEL_SIZE_MAX + 1))
 
 
 class StreamTests(SynchronousTestCase):
-    """Streams, on both sides."""
-
     def test_a_request_begins_with_the_label_and_a_reply_does_not(self) -> None:
-        """Authenticate the label on both sides if the stream is encrypted."""
         for one in (envelope(), envelope(OLD), envelope(label=b"blue"), envelope(OLD, label=b"blue")):
             for sealed, is_request in ((one.seal_request(PLAIN), True), (one.seal_reply(PLAIN), False)):
                 assert sealed.startswith(b"\xf4") == (is_request and bool(one.label))
                 assert read(one, sealed, is_request=is_request) == Ping(SequenceNumber(1), "n1")
 
     def test_a_stream_with_another_label_is_refused(self) -> None:
-        """Refuse a stream before anything behind the label is read."""
         for sender, reader in [
             (envelope(label=b"red"), envelope(label=b"blue")),
             (envelope(label=b"red"), envelope()),
@@ -123,7 +108,6 @@ class StreamTests(SynchronousTestCase):
             read(envelope(), b"\xf4\x00")
 
     def test_a_stream_that_no_key_decrypts_is_refused(self) -> None:
-        """Refuse another key, a key on one side only, changed bytes, and a reply with another label."""
         sealed = envelope(OLD).seal_reply(PLAIN)
         for reader, data in [
             (envelope(NEW), sealed),
@@ -137,7 +121,6 @@ class StreamTests(SynchronousTestCase):
                 read(reader, data, is_request=False)
 
     def test_a_plain_stream_is_read_if_incoming_streams_need_no_key(self) -> None:
-        """Read both kinds of streams. One that says that it is encrypted must decrypt all the same."""
         moving = envelope(OLD, incoming=False, outgoing=False)
         assert read(moving, PLAIN) == Ping(SequenceNumber(1), "n1")
         assert moving.seal_request(PLAIN) == PLAIN
@@ -145,7 +128,6 @@ class StreamTests(SynchronousTestCase):
             read(moving, envelope(NEW).seal_request(PLAIN))
 
     def test_an_encrypted_stream_that_claims_too_many_bytes_is_refused(self) -> None:
-        """Refuse a claim above the bound at the head of the stream; read the largest message with its envelope."""
         with pytest.raises(RemoteProtocolError, match="more than"):
             read(envelope(OLD), b"\x0a\xff\xff\xff\xff")
         one = envelope(OLD, label=bytes(LABEL_SIZE_MAX))

@@ -1,4 +1,4 @@
-"""Keyrings encrypt and decrypt, and labels go on and off."""
+"""Encryption with keyrings, and adding and removing labels."""
 
 from collections.abc import Callable
 
@@ -30,15 +30,11 @@ NONCE = bytes(range(NONCE_SIZE))
 
 
 def keyring(*keys: bytes) -> Keyring:
-    """Return a keyring that always takes the same nonce."""
     return Keyring(keys, lambda _: NONCE)
 
 
 class KeyringTests(SynchronousTestCase):
-    """Packets and streams under keys."""
-
     def test_the_first_key_encrypts_and_any_key_decrypts(self) -> None:
-        """Decrypt with any key and encrypt with the first, so that keys can be changed one node after the other."""
         sealed = keyring(OLD).encrypt(b"value", b"")
         assert len(sealed) == len(b"value") + OVERHEAD
         assert keyring(NEW, OLD).decrypt(sealed, b"") == b"value"
@@ -46,7 +42,6 @@ class KeyringTests(SynchronousTestCase):
             keyring(OLD).decrypt(keyring(NEW, OLD).encrypt(b"value", b""), b"")
 
     def test_each_encryption_has_a_new_nonce(self) -> None:
-        """Take twelve new bytes of entropy for each encryption."""
         nonces = [bytes(12), bytes([1] * 12)]
         ring = Keyring([OLD], lambda size: nonces.pop(0)[:size])
         assert ring.encrypt(b"value", b"")[1:13] == bytes(12)
@@ -55,7 +50,6 @@ class KeyringTests(SynchronousTestCase):
             Keyring([OLD], lambda _: b"short").encrypt(b"value", b"")
 
     def test_data_with_a_changed_byte_does_not_decrypt(self) -> None:
-        """Refuse data if any byte of nonce, ciphertext, tag or authenticated data has changed."""
         sealed = keyring(OLD).encrypt(b"value", b"blue")
         assert keyring(OLD).decrypt(sealed, b"blue") == b"value"
         for index in range(1, len(sealed)):
@@ -66,13 +60,11 @@ class KeyringTests(SynchronousTestCase):
             keyring(OLD).decrypt(sealed, b"red")
 
     def test_data_that_is_too_short_or_of_an_unknown_version_is_refused(self) -> None:
-        """Refuse data that is too short, or of an unknown version."""
         for data in (b"", bytes(OVERHEAD - 1), b"\x02" + bytes(OVERHEAD), keyring(OLD).encrypt(b"x", b"")[:-1]):
             with pytest.raises(RemoteProtocolError):
                 keyring(OLD).decrypt(data, b"")
 
     def test_the_padding_of_encryption_version_0_is_checked_and_removed(self) -> None:
-        """Remove the padding, and refuse wrong padding."""
         cipher = AESGCM(OLD)
         for plain, meaning in [
             (b"value" + b"\x0b" * 11, b"value"),
@@ -90,7 +82,6 @@ class KeyringTests(SynchronousTestCase):
                 keyring(OLD).decrypt(data, b"")
 
     def test_a_stream_with_another_length_or_label_does_not_decrypt(self) -> None:
-        """Refuse a stream with another label, or another length in front."""
         ring = keyring(OLD)
         sealed = ring.seal_stream(b"value", b"blue")
         assert ring.open_stream(sealed, b"blue") == b"value"
@@ -106,7 +97,6 @@ class KeyringTests(SynchronousTestCase):
                 ring.open_stream(data, label)
 
     def test_a_change_of_keys_makes_a_new_keyring(self) -> None:
-        """Add a key at the end, move one to the front, and remove one; the old keyring stays as it is."""
         ring = keyring(OLD)
         both = ring.installed(NEW)
         assert (ring.keys, both.keys, both.installed(NEW).keys) == ((OLD,), (OLD, NEW), (OLD, NEW))
@@ -117,7 +107,6 @@ class KeyringTests(SynchronousTestCase):
         assert turned.removed(bytes(16)).keys == (NEW, OLD)  # nobody had it
 
     def test_an_impossible_change_of_keys_is_refused(self) -> None:
-        """Refuse to use an unknown key, to remove the primary one, and to add a wrong key or one too many."""
         ring = keyring(OLD)
         full = keyring(*(bytes([index]) * 16 for index in range(KEYS_MAX)))
         changes: list[tuple[Callable[[bytes], Keyring], bytes]] = [
@@ -132,19 +121,16 @@ class KeyringTests(SynchronousTestCase):
             assert "secret" not in str(caught.value)
 
     def test_each_purpose_has_derived_keys_of_its_own(self) -> None:
-        """Derive another key for each purpose, the same on all nodes."""
         ring = keyring(OLD, NEW)
         assert len({*ring.derived(b"a"), *ring.derived(b"b"), OLD, NEW}) == 6
         assert keyring(NEW, OLD).derived(b"a") == list(reversed(ring.derived(b"a")))
 
     def test_a_keyring_without_keys_or_with_keys_of_wrong_sizes_is_refused(self) -> None:
-        """Refuse a keyring without keys, and keys of wrong sizes."""
         for keys in ([], [bytes(15)], [OLD, b""], [bytes(33)]):
             with pytest.raises(ConfigError):
                 Keyring(keys, lambda _: NONCE)
 
     def test_neither_repr_nor_an_error_shows_a_key(self) -> None:
-        """Show no key in repr or in an error."""
         assert repr(keyring(OLD, NEW)) == "<Keyring of 2 keys>"
         with pytest.raises(ConfigError) as caught:
             keyring(b"secret")
@@ -152,10 +138,7 @@ class KeyringTests(SynchronousTestCase):
 
 
 class LabelTests(SynchronousTestCase):
-    """Labels in front of packets and streams."""
-
     def test_split_label_undoes_join_label(self) -> None:
-        """Return the label and the data; an empty label adds nothing."""
         assert join_label(b"", b"data") == b"data"
         assert split_label(b"data") == (b"", b"data")
         assert join_label(b"blue", b"data") == b"\xf4\x04bluedata"
@@ -163,7 +146,6 @@ class LabelTests(SynchronousTestCase):
         assert split_label(join_label(longest, b"data")) == (longest, b"data")
 
     def test_an_empty_or_incomplete_label_is_refused(self) -> None:
-        """Refuse a label of no bytes, and one that is not all there."""
         with pytest.raises(RemoteProtocolError, match="must not be empty"):
             split_label(b"\xf4\x00data")
         for size in (1, 2, 5):

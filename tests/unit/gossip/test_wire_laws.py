@@ -1,4 +1,4 @@
-"""Laws of the wire: each message comes back from its bytes, and any bytes give a result or RemoteProtocolError."""
+"""Properties of the wire format: messages round-trip, and any bytes give a result or RemoteProtocolError."""
 
 import contextlib  # not "suppress" itself: trial reads a list of that name from a module
 
@@ -125,24 +125,20 @@ conflict_members = st.builds(ConflictMember, names, sources, ports, tags, i64, u
 
 
 class RoundTripTests(SynchronousTestCase):
-    """Each message comes back from its bytes."""
-
     @LAW
     @given(st.lists(packet_messages, min_size=1, max_size=COMPOUND_PARTS_MAX), st.booleans(), st.booleans())
-    def test_the_messages_of_a_packet_come_back_in_their_order(
+    def test_the_messages_of_a_packet_round_trip_in_order(
         self, messages: list[PacketMessage], compress: bool, crc: bool
     ) -> None:
-        """Return any messages in their order, however they are wrapped."""
         packet = decode_packet(encode_packet([encode_message(each) for each in messages], compress=compress, crc=crc))
         assert packet.errors == []
         assert packet.messages == messages
 
     @LAW
     @given(stream_messages, st.booleans(), st.integers(1, 50))
-    def test_the_message_of_a_stream_comes_back_from_pieces_of_any_size(
+    def test_a_stream_round_trips_in_chunks_of_any_size(
         self, message: StreamMessage, compress: bool, piece: int
     ) -> None:
-        """Return any message, in pieces of any size."""
         data = encode_stream(message, compress=compress)
         decoder = StreamDecoder()
         answers = [decoder.feed(data[start : start + piece]) for start in range(0, len(data), piece)]
@@ -151,14 +147,12 @@ class RoundTripTests(SynchronousTestCase):
 
     @LAW
     @given(serf_messages)
-    def test_each_serf_message_comes_back(self, message: SerfMessage) -> None:
-        """Return any message of Serf."""
+    def test_serf_messages_round_trip(self, message: SerfMessage) -> None:
         assert decode_serf(encode_serf(message)) == message
 
     @LAW
     @given(tags)
-    def test_tags_come_back(self, wanted: dict[str, str]) -> None:
-        """Return any tags that fit."""
+    def test_tags_round_trip(self, wanted: dict[str, str]) -> None:
         assert decode_tags(encode_tags(wanted)) == wanted
 
     @LAW
@@ -167,18 +161,16 @@ class RoundTripTests(SynchronousTestCase):
         st.builds(KeyResponse, st.booleans(), names, st.lists(names, max_size=3).map(tuple), names),
         st.none() | conflict_members,
     )
-    def test_payloads_of_internal_queries_come_back(
+    def test_payloads_of_internal_queries_round_trip(
         self, request: KeyRequest, response: KeyResponse, member: ConflictMember | None
     ) -> None:
-        """Return any request and answer about keys and names."""
         assert decode_key_request(encode_key_request(request)) == request
         assert decode_key_response(encode_key_response(response)) == response
         assert decode_conflict_answer(encode_conflict_answer(member)) == member
 
     @LAW
     @given(st.builds(Coordinate, st.tuples(*[floats] * 8), floats, floats, floats))
-    def test_coordinates_come_back(self, coordinate: Coordinate) -> None:
-        """Return any finite coordinate, exact to the last bit."""
+    def test_coordinates_round_trip(self, coordinate: Coordinate) -> None:
         assert decode_coordinate(encode_coordinate(coordinate)) == coordinate
 
 
@@ -195,19 +187,15 @@ junk_messages = st.builds(lambda lead, rest: bytes([lead]) + rest, st.integers(0
 
 
 def mutated(data: bytes, cut: int, position: int, byte: int) -> bytes:
-    """Return the data with its end cut off and one byte changed."""
     data = data[: len(data) - cut] if cut else data
     position %= max(1, len(data))
     return data[:position] + bytes([byte]) + data[position + 1 :]
 
 
 class AnyBytesTests(SynchronousTestCase):
-    """Nothing but RemoteProtocolError is raised for any bytes."""
-
     @LAW
     @given(junk_messages)
     def test_any_packet_gives_a_message_or_an_error(self, data: bytes) -> None:
-        """Find a message or an error in any packet, and raise nothing at all."""
         for each in (data, encode_compressed(data), encode_packet([data, data], compress=True, crc=True)):
             packet = decode_packet(each)
             assert packet.messages or packet.errors
@@ -217,7 +205,6 @@ class AnyBytesTests(SynchronousTestCase):
     def test_a_damaged_packet_gives_a_message_or_an_error(
         self, message: PacketMessage, cut: int, at: int, byte: int
     ) -> None:
-        """Find a message or an error if bytes were cut off or changed."""
         packet = decode_packet(
             mutated(encode_packet([encode_message(message)] * 2, compress=False, crc=False), cut, at, byte)
         )
@@ -228,7 +215,6 @@ class AnyBytesTests(SynchronousTestCase):
     def test_any_stream_gives_a_message_or_the_error(
         self, data: bytes, message: StreamMessage, cut: int, at: int, byte: int
     ) -> None:
-        """Return a message, ask for more bytes, or raise the error."""
         for each in (data, mutated(encode_stream(message, compress=False), cut, at, byte), encode_compressed(data)):
             with contextlib.suppress(RemoteProtocolError):
                 StreamDecoder().feed(each)
@@ -238,7 +224,6 @@ class AnyBytesTests(SynchronousTestCase):
     def test_any_serf_message_is_decoded_or_refused(
         self, data: bytes, message: SerfMessage, cut: int, at: int, byte: int
     ) -> None:
-        """Return a message that can be encoded again, or raise the error."""
         for each in (data, mutated(encode_serf(message), cut, at, byte)):
             with contextlib.suppress(RemoteProtocolError):
                 assert encode_serf(decode_serf(each))
@@ -246,7 +231,6 @@ class AnyBytesTests(SynchronousTestCase):
     @LAW
     @given(junk)
     def test_any_payload_is_decoded_or_refused(self, data: bytes) -> None:
-        """Return a result or raise the error; malformed tags are never an error."""
         assert isinstance(decode_tags(b"\xff" + data), dict)
         assert isinstance(decode_tags(data), dict)
         decoders = (decode_key_request, decode_key_response, decode_conflict_answer, decode_filter, decode_coordinate)
@@ -258,7 +242,6 @@ class AnyBytesTests(SynchronousTestCase):
     @LAW
     @given(junk)
     def test_random_bytes_do_not_decrypt(self, data: bytes) -> None:
-        """Decrypt nothing by chance."""
         ring = Keyring([bytes(16)], bytes)
         with contextlib.suppress(RemoteProtocolError):
             raise AssertionError(ring.decrypt(b"\x01" + data, b""))

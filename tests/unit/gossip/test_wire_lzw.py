@@ -20,7 +20,6 @@ CLEAR, EOF = 256, 257
 
 
 def pack(codes: Iterable[tuple[int, int]]) -> bytes:
-    """Return the codes, each with its width, least significant bit first."""
     bits = position = 0
     for code, width in codes:
         bits |= code << position
@@ -29,10 +28,7 @@ def pack(codes: Iterable[tuple[int, int]]) -> bytes:
 
 
 class LzwTests(SynchronousTestCase):
-    """Pairs of Go's encoder, and streams that it would not write."""
-
     def test_the_bytes_are_those_of_the_encoder_of_go(self) -> None:
-        """Change widths and reset the table at the same codes as Go's encoder."""
         pairs = json.loads((DATA / "lzw.json").read_text())["lzw"]
         assert len(pairs) == 29
         for pair in pairs:
@@ -50,7 +46,6 @@ class LzwTests(SynchronousTestCase):
             assert decompress(pack(codes), size) == plain[:size]
 
     def test_a_full_table_stays_until_a_clear_code(self) -> None:
-        """Read codes of 12 bits on when all 4096 are used, until a clear."""
         plain = bytes(index * 7 % 251 for index in range(5000))
         codes, high, width = [(CLEAR, 9)], EOF, 9
         for byte in plain:
@@ -61,11 +56,9 @@ class LzwTests(SynchronousTestCase):
         assert decompress(pack(codes), 6000) == plain + plain[:1]
 
     def test_bytes_after_the_end_code_are_ignored(self) -> None:
-        """Stop at the end code."""
         assert decompress(compress(b"value") + b"\xff\xff", 5) == b"value"
 
     def test_data_that_expands_beyond_the_bound_is_refused(self) -> None:
-        """Refuse one byte more than allowed, however small the input."""
         data = compress(bytes(100_000))
         assert len(data) < 1000
         assert decompress(data, 100_000) == bytes(100_000)
@@ -73,7 +66,6 @@ class LzwTests(SynchronousTestCase):
             decompress(data, 99_999)
 
     def test_data_without_an_end_or_with_an_unknown_code_is_refused(self) -> None:
-        """Refuse a stream without an end, and a code that has no entry yet."""
         for name, data in {
             "nothing": b"",
             "no end": pack([(CLEAR, 9), (65, 9)]),
@@ -84,25 +76,20 @@ class LzwTests(SynchronousTestCase):
                 raise AssertionError(f"{name}: {decompress(data, 1000)!r}")
 
     def test_a_code_may_stand_for_the_entry_that_it_completes(self) -> None:
-        """Read a code equal to the next entry as the last expansion and its first byte."""
         assert decompress(pack([(CLEAR, 9), (65, 9), (258, 9), (EOF, 9)]), 10) == b"AAA"
 
 
 class LzwLawTests(SynchronousTestCase):
-    """Laws over all inputs."""
-
     @LAW
     @given(st.binary(max_size=300), st.integers(1, 60))
-    def test_compressed_data_comes_back(self, piece: bytes, times: int) -> None:
-        """Return any bytes, repeated or not."""
+    def test_compressed_data_round_trips(self, piece: bytes, times: int) -> None:
         plain = piece * times
         assert decompress(compress(plain), len(plain)) == plain
 
     @takes_long
     @LAW
     @given(st.integers(0), st.integers(3500, 9000), st.integers(2, 256))
-    def test_long_data_that_resets_the_table_comes_back(self, seed: int, size: int, letters: int) -> None:
-        """Return inputs that fill the table, with few or many different bytes."""
+    def test_data_that_resets_the_table_round_trips(self, seed: int, size: int, letters: int) -> None:
         rng = random.Random(seed)
         plain = bytes(rng.randrange(letters) for _ in range(size))
         assert decompress(compress(plain), size) == plain
@@ -110,6 +97,5 @@ class LzwLawTests(SynchronousTestCase):
     @LAW
     @given(st.binary(max_size=300))
     def test_any_bytes_are_decompressed_or_refused(self, data: bytes) -> None:
-        """Raise nothing but RemoteProtocolError, and keep the bound."""
         with contextlib.suppress(RemoteProtocolError):
             assert len(decompress(data, 1000)) <= 1000

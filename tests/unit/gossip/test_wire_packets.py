@@ -1,4 +1,4 @@
-"""Packets: what a reader tolerates, what spoils only one part, and what is bounded."""
+"""Packets: what the decoder tolerates, what invalidates only one message, and what is bounded."""
 
 import re
 import tracemalloc
@@ -36,12 +36,10 @@ ALIVE_FIELDS = {"Addr": ALIVE.addr, "Incarnation": 3, "Meta": ALIVE.meta, "Node"
 
 
 def packed(message_id: int, fields: Mapping[str, Any], **options: Any) -> bytes:
-    """Return a message as another library writes it."""
     return bytes([message_id]) + bytes(msgpack.packb(dict(fields), use_bin_type=False, **options))
 
 
 def only(data: bytes) -> PacketMessage:
-    """Return the one message of a packet without errors."""
     packet = decode_packet(data)
     assert packet.errors == []
     (message,) = packet.messages
@@ -49,7 +47,6 @@ def only(data: bytes) -> PacketMessage:
 
 
 def error_of(data: bytes) -> str:
-    """Return the one error of a packet without messages."""
     packet = decode_packet(data)
     assert packet.messages == []
     (error,) = packet.errors
@@ -57,10 +54,7 @@ def error_of(data: bytes) -> str:
 
 
 class ToleranceTests(SynchronousTestCase):
-    """Our reader accepts what real nodes accept (gossip-wire.md 1.1)."""
-
     def test_keys_may_have_any_order_and_unknown_keys_are_skipped(self) -> None:
-        """Find fields by their keys, and skip values of any type under other keys."""
         unknown = {
             "Zz": [1, {"a": [None, 1.5, "x" * 300]}],
             "": b"",
@@ -72,37 +66,31 @@ class ToleranceTests(SynchronousTestCase):
         assert only(packed(4, fields)) == ALIVE
 
     def test_a_missing_field_and_nil_give_the_zero_value(self) -> None:
-        """Read a missing field, and nil, as empty."""
         assert only(packed(0, {})) == Ping(SequenceNumber(0), "")
         assert only(packed(0, dict.fromkeys(["SeqNo", "Node", "SourceAddr", "SourcePort"]))) == only(packed(0, {}))
         assert only(b"\x00\xc0") == only(packed(0, {}))
 
     def test_strings_and_bytes_may_have_their_modern_types(self) -> None:
-        """Read the modern types of strings and bytes too."""
         packed_modern = bytes([4]) + msgpack.packb({**ALIVE_FIELDS, "Node": "n" * 40}, use_bin_type=True)
         assert b"\xd9\x28" in packed_modern
         assert only(packed_modern).node == "n" * 40
 
     def test_a_struct_may_come_as_an_array(self) -> None:
-        """Read fields without keys in the order of memberlist's declaration, also if there are more or fewer."""
         values = [3, "n1", ALIVE.addr, 7946, ALIVE.meta, ALIVE.vsn]
         for extra in ([], ["more"]):
             assert only(bytes([4]) + msgpack.packb(values + extra, use_bin_type=False)) == ALIVE
         assert only(bytes([5]) + msgpack.packb([3, "n1"], use_bin_type=False)) == Dead(Incarnation(3), "n1", "")
 
     def test_a_number_may_have_a_longer_or_signed_form(self) -> None:
-        """Read positive numbers in signed and in longer forms, and 0 and 1 as booleans."""
         for spelling in (b"\xd0\x07", b"\xd1\x00\x07", b"\xd2\0\0\0\x07", b"\xd3" + bytes(7) + b"\x07", b"\xcd\0\x07"):
             assert only(b"\x0b\x81" + pack(b"SeqNo") + spelling) == NACK
         indirect = {"Target": ALIVE.addr, "Nack": 1}
         assert only(packed(1, indirect)).nack is True
 
     def test_bytes_after_a_message_are_ignored(self) -> None:
-        """Ignore what follows the one object of a message."""
         assert only(encode_message(NACK) + b"whatever") == NACK
 
     def test_a_name_that_is_not_utf8_keeps_its_bytes(self) -> None:
-        """Read them as surrogate escapes, and write the bytes that came."""
         data = b"\x05\x83" + b"".join(map(pack, (b"From", b"a\xff", b"Incarnation"))) + b"\x01"
         data += pack(b"Node") + pack(b"\xfe\x80")
         message = only(data)
@@ -110,20 +98,15 @@ class ToleranceTests(SynchronousTestCase):
         assert encode_message(message) == data
 
     def test_only_the_first_six_versions_are_kept(self) -> None:
-        """Keep the six bytes that real nodes look at."""
         assert only(packed(4, {**ALIVE_FIELDS, "Vsn": ALIVE.vsn + b"\x09\x09"})) == ALIVE
 
     def test_an_empty_payload_differs_from_none(self) -> None:
-        """Keep the difference between an empty payload and none."""
         assert only(packed(2, {"SeqNo": 1, "Payload": b""})) == Ack(SequenceNumber(1), b"")
         assert only(packed(2, {"SeqNo": 1, "Payload": None})) == Ack(SequenceNumber(1), None)
 
 
 class RefusalTests(SynchronousTestCase):
-    """A message with a wrong field gives an error that names the field, and nothing else."""
-
     def test_an_error_names_the_message_and_the_wrong_field(self) -> None:
-        """Name the message and the field in the error."""
         for field, value in [
             ("SeqNo", 1.0),
             ("SeqNo", -1),
@@ -141,7 +124,7 @@ class RefusalTests(SynchronousTestCase):
             assert error.startswith(f"message 0 (ping): {field} "), error
 
     def test_an_alive_message_with_a_wrong_address_meta_or_versions_is_refused(self) -> None:
-        """Refuse versions of 1 to 5 bytes, which crash old agents, and other wrong fields."""
+        """Versions of 1 to 5 bytes crash old agents."""
         wrong: list[tuple[str, Any]] = [("Vsn", bytes(size)) for size in range(1, 6)]
         wrong += [("Addr", bytes(3)), ("Addr", b""), ("Addr", None), ("Meta", bytes(META_SIZE_MAX + 1))]
         for field, value in wrong:
@@ -150,7 +133,6 @@ class RefusalTests(SynchronousTestCase):
         assert only(packed(4, {**ALIVE_FIELDS, "Vsn": None, "Meta": bytes(META_SIZE_MAX)}))
 
     def test_bytes_that_do_not_belong_in_a_packet_are_refused_with_a_hint(self) -> None:
-        """Refuse messages of streams, labels, unknown ids and what looks encrypted, each with a hint."""
         for data, word in [
             (encode_message(NACK)[:1] + b"\xc1", "must be a map"),
             (b"\x06", "stream"),
@@ -167,23 +149,18 @@ class RefusalTests(SynchronousTestCase):
             assert word in error_of(data), data
 
     def test_an_empty_datagram_has_no_message_and_no_error(self) -> None:
-        """Return neither a message nor an error."""
         packet = decode_packet(b"")
         assert (packet.messages, packet.errors) == ([], [])
 
 
 class WrapperTests(SynchronousTestCase):
-    """Checksum, compound and compression, in each other."""
-
     def test_a_wrong_checksum_drops_the_packet(self) -> None:
-        """Refuse a packet in which one bit has changed."""
         data = bytearray(encode_packet([encode_message(NACK)], compress=False, crc=True))
         assert only(bytes(data)) == NACK
         data[-1] ^= 1
         assert error_of(bytes(data)) == "the checksum does not match"
 
     def test_a_checksum_inside_a_packet_is_refused(self) -> None:
-        """Refuse a checksum inside a compound or a compressed part."""
         inner = encode_packet([encode_message(NACK)], compress=False, crc=True)
         assert "must come first" in error_of(encode_compressed(inner))
         packet = decode_packet(encode_packet([inner, encode_message(NACK)], compress=False, crc=True))
@@ -191,7 +168,6 @@ class WrapperTests(SynchronousTestCase):
         assert "must come first" in packet.errors[0]
 
     def test_parts_may_be_nested_up_to_a_bound(self) -> None:
-        """Read compounds in compressed parts in compounds, but no deeper than PACKET_DEPTH_MAX."""
         data = encode_message(NACK)
         for _ in range(PACKET_DEPTH_MAX // 2):
             data = encode_compressed(encode_packet([data, encode_message(ALIVE)], compress=False, crc=False))
@@ -201,40 +177,33 @@ class WrapperTests(SynchronousTestCase):
         assert "nested deeper" in error_of(_deep())
 
     def test_a_truncated_compound_gives_its_whole_messages(self) -> None:
-        """Return the parts that were whole, and one error for the rest."""
         data = encode_packet([encode_message(NACK), encode_message(ALIVE)], compress=False, crc=False)
         packet = decode_packet(data[:-1])
         assert packet.messages == [NACK]
         assert packet.errors == ["a compound ends early, after 1 of 2 messages"]
 
     def test_a_compound_with_an_incomplete_table_gives_no_message(self) -> None:
-        """Return one error: no part can be found."""
         for data in (b"\x07", b"\x07\x02\x00\x01\x00", b"\x07\xff" + bytes(100)):
             assert "list of lengths" in error_of(data)
         assert error_of(b"\x07\x00") == "a compound message has no parts"
 
     def test_a_malformed_message_does_not_spoil_others_in_its_compound(self) -> None:
-        """Return the parts before and after it."""
         parts = [encode_message(NACK), b"\x04\x80", encode_message(ALIVE)]
         packet = decode_packet(encode_packet(parts, compress=False, crc=False))
         assert packet.messages == [NACK, ALIVE]
         assert packet.errors == ["message 4 (alive): Addr is missing"]
 
     def test_an_empty_message_in_a_wrapper_is_refused(self) -> None:
-        """Refuse both, which crash old agents."""
+        """It crashes old agents."""
         assert error_of(b"\x07\x01\x00\x00") == "a message is empty"
         assert "empty message" in error_of(encode_compressed(b""))
 
     def test_a_compression_other_than_lzw_is_refused(self) -> None:
-        """Refuse another algorithm."""
         assert "Algo" in error_of(packed(9, {"Algo": 1, "Buf": b"x"}))
 
 
 class BoundTests(SynchronousTestCase):
-    """A packet cannot cost more than its bounds."""
-
     def test_all_parts_together_may_not_expand_beyond_the_bound(self) -> None:
-        """Refuse the second of two parts that would fit alone."""
         part = encode_compressed(b"\x08" + bytes(PACKET_DECOMPRESSED_MAX // 2))
         packet = decode_packet(encode_packet([part, part], compress=False, crc=False))
         assert packet.messages == [User(bytes(PACKET_DECOMPRESSED_MAX // 2))]
@@ -242,7 +211,6 @@ class BoundTests(SynchronousTestCase):
         assert "LZW data of more than" in packet.errors[0]
 
     def test_the_number_of_parts_is_bounded(self) -> None:
-        """Return a bounded number of errors for compounds of empty compounds."""
         inner = b"\x07\xff" + bytes(510)
         data = b"\x07\x64" + len(inner).to_bytes(2, "big") * 100 + inner * 100
         packet = decode_packet(data)
@@ -250,7 +218,6 @@ class BoundTests(SynchronousTestCase):
         assert len(packet.errors) <= PACKET_PARTS_MAX
 
     def test_the_number_of_entries_in_a_message_is_bounded(self) -> None:
-        """Refuse a head that claims many entries before any entry is read."""
         for head in (b"\xdd\xff\xff\xff\xff", b"\xdf\xff\xff\xff\xff", b"\x81\xa1x" + b"\xdc\xff\xff" * 20):
             assert re.search("entries|end early", error_of(b"\x0b" + head))
         keys = {str(index): index for index in range(ENTRIES_MAX)}
@@ -258,7 +225,6 @@ class BoundTests(SynchronousTestCase):
         assert "entries" in error_of(packed(11, {**keys, "x": 1}))
 
     def test_nested_arrays_that_claim_many_entries_take_no_memory(self) -> None:
-        """Refuse or skip heads of arrays in arrays, wherever they stand, and build nothing."""
         claims = b"\xdd\x00\x01\xff\xff" * 1000
         for start in (b"\x0b", b"\x0b\x81", b"\x0b\x81\xa5SeqNo", b"\x0b\x81\xa1x", b"\x0b\x91", b"\x05\x81\xa4Node"):
             self.addCleanup(tracemalloc.stop)
@@ -269,15 +235,12 @@ class BoundTests(SynchronousTestCase):
             assert peak < MEMORY_MAX, start
 
     def test_the_depth_of_an_unknown_field_is_bounded(self) -> None:
-        """Skip a nested value under an unknown key, unless it is too deep."""
         for head in (b"\x91", b"\x81\xa0"):
             assert only(b"\x0b\x81\xa1x" + head * 100 + b"\xc0") == Nack(SequenceNumber(0))
             assert "nested too deeply" in error_of(b"\x0b\x81\xa1x" + head * 5000 + b"\xc0")
 
 
 class ExtensionTests(SynchronousTestCase):
-    """Extensions and timestamps, which no message has."""
-
     EXTENSIONS = (
         b"\xd4\x05x",  # of one byte
         b"\xc7\x03\x80abc",  # of a negative type
@@ -288,12 +251,10 @@ class ExtensionTests(SynchronousTestCase):
     )
 
     def test_an_extension_under_an_unknown_key_is_skipped(self) -> None:
-        """Skip them, valid or not."""
         for extension in self.EXTENSIONS:
             assert only(b"\x0b\x82\xa1x" + extension + b"\xa5SeqNo\x07") == NACK
 
     def test_an_extension_as_field_key_or_message_is_refused(self) -> None:
-        """Refuse them as the value of a field, as a key and as the message, also one that claims 4 GiB."""
         for extension in (*self.EXTENSIONS, b"\xc9\xff\xff\xff\xff\x05x"):
             assert "SeqNo must be an integer" in error_of(b"\x0b\x81\xa5SeqNo" + extension)
             assert "must be a string" in error_of(b"\x0b\x81" + extension + b"\x07")
@@ -301,16 +262,12 @@ class ExtensionTests(SynchronousTestCase):
 
 
 class EncodingTests(SynchronousTestCase):
-    """Encoded bytes are exact; what cannot be encoded is a bug of ours."""
-
     def test_the_bytes_are_those_of_another_library(self) -> None:
-        """Sort the keys, and write strings in the old raw type and integers in their shortest form."""
         assert encode_message(ALIVE) == packed(4, ALIVE_FIELDS)
         assert encode_message(NACK) == packed(11, {"SeqNo": 7})
         assert encode_message(Ping(SequenceNumber(300), "n" * 40)) == packed(0, {"Node": "n" * 40, "SeqNo": 300})
 
     def test_several_messages_make_a_compound_and_one_does_not(self) -> None:
-        """Put a checksum of five bytes in front, which covers all that follows."""
         part = encode_message(NACK)
         assert encode_packet([part], compress=False, crc=False) == part
         compound = b"\x07\x02\x00\x09\x00\x09" + part + part
@@ -320,7 +277,6 @@ class EncodingTests(SynchronousTestCase):
         assert data[:CRC_HEADER_SIZE] == b"\x0c" + zlib.crc32(compound).to_bytes(4, "big")
 
     def test_a_packet_is_compressed_only_if_that_makes_it_smaller(self) -> None:
-        """Compress a repetitive message, and leave a short one as it is."""
         part = encode_message(NACK)
         assert encode_packet([part], compress=True, crc=False) == part
         long = encode_message(User(b"value" * 100))
@@ -329,7 +285,6 @@ class EncodingTests(SynchronousTestCase):
         assert len(data) < len(long)
 
     def test_a_packet_that_no_receiver_would_read_is_not_built(self) -> None:
-        """Refuse no parts, too many, empty ones, and ones too long for the table."""
         part = encode_message(NACK)
         assert len(decode_packet(encode_packet([part] * COMPOUND_PARTS_MAX, compress=True, crc=True)).messages) == 127
         for parts in ([], [b""], [part, b""], [part] * (COMPOUND_PARTS_MAX + 1), [part, bytes(1 << 16)]):
@@ -337,7 +292,6 @@ class EncodingTests(SynchronousTestCase):
                 encode_packet(parts, compress=False, crc=False)
 
     def test_a_value_that_does_not_fit_its_field_is_refused(self) -> None:
-        """Name the field in the error."""
         wrong: list[tuple[PacketMessage, str]] = [
             (Nack(SequenceNumber(-1)), "SeqNo"),
             (Nack(SequenceNumber(1 << 32)), "SeqNo"),
@@ -352,7 +306,6 @@ class EncodingTests(SynchronousTestCase):
                 encode_message(message)
 
     def test_values_take_their_shortest_forms(self) -> None:
-        """Write integers, strings and heads in their shortest forms, but no modern strings (gossip-wire.md 1.1)."""
         for value, head in [
             (127, "7f"),
             (128, "cc80"),

@@ -1,4 +1,4 @@
-"""Streams are decoded as their bytes come, and cannot claim more than their bounds."""
+"""Streams are decoded incrementally, and claimed sizes are bounded."""
 
 from dataclasses import replace
 from typing import Any
@@ -41,28 +41,22 @@ NODE_FIELDS = {
 
 
 def objects(message_id: int, *fields: dict[str, Any]) -> bytes:
-    """Return a message of several maps, as another library writes it."""
     return bytes([message_id]) + b"".join(msgpack.packb(each, use_bin_type=False) for each in fields)
 
 
 def push_pull(*nodes: dict[str, Any], count: int | None = None, user_state_size: int = 0) -> bytes:
-    """Return a push/pull of any node states."""
     header = {"Join": False, "Nodes": len(nodes) if count is None else count, "UserStateLen": user_state_size}
     return objects(6, header, *nodes)
 
 
 def feed_in_pieces(data: bytes, size: int) -> StreamMessage | None:
-    """Return the last answer of a decoder that gets the data in pieces of this size."""
     decoder = StreamDecoder()
     answers = [decoder.feed(data[start : start + size]) for start in range(0, len(data), size)]
     return answers[-1]
 
 
 class StreamTests(SynchronousTestCase):
-    """Messages on streams."""
-
-    def test_each_message_comes_back_plain_and_compressed(self) -> None:
-        """Return each message, plain and compressed, and ignore what follows."""
+    def test_each_message_round_trips_plain_and_compressed(self) -> None:
         messages: list[StreamMessage] = [
             PUSH_PULL,
             PushPull(join=False, nodes=()),
@@ -80,13 +74,11 @@ class StreamTests(SynchronousTestCase):
                 assert StreamDecoder().feed(data + b"\x06more") == message
 
     def test_the_members_of_a_large_fleet_are_compressed(self) -> None:
-        """Make the push/pull of 5000 members a tenth as long."""
         nodes = tuple(replace(NODE, name=f"web-{index}") for index in range(5000))
         plain, short = (encode_stream(PushPull(join=False, nodes=nodes), compress=each) for each in (False, True))
         assert len(short) < len(plain) / 8
 
     def test_a_message_for_several_nodes_is_encoded_once_and_sealed_for_each(self) -> None:
-        """Make the message once; give each node its own envelope."""
         made, sealed = [], iter([b"1", b"2"])
 
         def make() -> StreamMessage:
@@ -99,7 +91,6 @@ class StreamTests(SynchronousTestCase):
         assert len(made) == 1
 
     def test_a_message_may_come_in_any_pieces(self) -> None:
-        """Return the message with its last byte, and again for later bytes."""
         for compress in (False, True):
             data = encode_stream(PUSH_PULL, compress=compress)
             for cut in range(1, len(data)):
@@ -110,7 +101,6 @@ class StreamTests(SynchronousTestCase):
                 assert decoder.feed(b"more") == PUSH_PULL
 
     def test_a_long_message_is_read_once_however_many_pieces_it_has(self) -> None:
-        """Read a message once, when it is whole."""
         for compress in (False, True):
             read = self._sizes_read()
             data = encode_stream(User(bytes(range(256)) * 40), compress=compress)
@@ -119,14 +109,12 @@ class StreamTests(SynchronousTestCase):
             assert len(read) == 1 + compress
 
     def test_each_node_state_is_read_once(self) -> None:
-        """Read each node state of a push/pull once."""
         read = self._sizes_read()
         data = encode_stream(PushPull(join=False, nodes=(NODE,) * 100), compress=False)
         assert feed_in_pieces(data, 7) == PushPull(join=False, nodes=(NODE,) * 100)
         assert sum(read) == len(data) - 1
 
     def _sizes_read(self) -> list[int]:
-        """Return a list that gets the size of each piece of data that a decoder reads from now on."""
         sizes: list[int] = []
 
         class NotedReader(Reader):
@@ -138,22 +126,18 @@ class StreamTests(SynchronousTestCase):
         return sizes
 
     def test_the_structs_of_a_push_pull_may_come_as_arrays(self) -> None:
-        """Read fields without keys in the order of memberlist's declaration."""
         node = [NODE.name, NODE.addr, NODE.port, NODE.meta, 1, 0, NODE.vsn]
         data = b"\x06" + msgpack.packb([1, 0, True]) + msgpack.packb(node, use_bin_type=False)
         assert StreamDecoder().feed(data) == PushPull(join=True, nodes=(NODE,))
 
 
 class StreamRefusalTests(SynchronousTestCase):
-    """Malformed streams are refused at once, and absurd claims before anything is waited for."""
-
     def refused(self, data: bytes, words: str) -> None:
-        """Check that these bytes raise an error that matches the words."""
         with pytest.raises(RemoteProtocolError, match=words):
             StreamDecoder().feed(data)
 
     def test_a_count_that_is_negative_or_above_its_bound_is_refused(self) -> None:
-        """Refuse negative counts, which crash old agents, and counts above the bounds."""
+        """Negative counts crash old agents."""
         for count in (-1, PUSH_PULL_NODES_MAX + 1, 1_000_000, (1 << 63) - 1):
             self.refused(push_pull(count=count), "Nodes must be from 0 to")
         for size in (-1, STREAM_SIZE_MAX + 1, 100_000_000):
@@ -162,7 +146,6 @@ class StreamRefusalTests(SynchronousTestCase):
         self.refused(push_pull(count=(1 << 64) - 1), "Nodes must be from")
 
     def test_a_push_pull_with_one_malformed_node_is_refused(self) -> None:
-        """Name the node and the field in the error."""
         wrong: list[tuple[str, Any]] = [("Vsn", bytes(size)) for size in range(1, 6)]
         wrong += [("Addr", bytes(3)), ("Addr", b""), ("State", 4), ("State", -1), ("Meta", bytes(513)), ("Port", 1.5)]
         for field, value in wrong:
@@ -171,14 +154,12 @@ class StreamRefusalTests(SynchronousTestCase):
             self.refused(encode_compressed(data), f"node 1: {field} ")
 
     def test_a_sealed_stream_and_a_message_for_packets_are_refused(self) -> None:
-        """Refuse encrypted and labelled streams, and messages that belong in packets."""
         self.refused(b"\x0a\x00\x00\x00\x40", "no key")
         self.refused(b"\xf4\x04blue", "label")
         for data in (encode_message(Nack(SequenceNumber(1))), b"\x07\x00", b"\x0c\0\0\0\0", b"\xff"):
             self.refused(data, "does not travel on streams")
 
     def test_malformed_compressed_data_is_refused(self) -> None:
-        """Refuse compressed data that is empty, cut short, compressed twice, or of another algorithm."""
         ping = encode_message(Ping(SequenceNumber(1), "n1"))
         self.refused(encode_compressed(b""), "empty message")
         self.refused(encode_compressed(ping[:-1]), "ends early")
@@ -187,7 +168,6 @@ class StreamRefusalTests(SynchronousTestCase):
         self.refused(objects(9, {"Algo": 0, "Buf": b"\xff\xff"}), "LZW")
 
     def test_the_bytes_of_a_stream_are_bounded_as_they_come_and_decompressed(self) -> None:
-        """Bound what comes and what it expands to, and keep no byte above the bound, whatever is claimed."""
         data = encode_stream(User(bytes(2000)), compress=True)
         assert StreamDecoder(size_max=2100).feed(data) == User(bytes(2000))
         with pytest.raises(RemoteProtocolError, match="LZW data of more than 1999 bytes"):
@@ -210,6 +190,5 @@ class StreamRefusalTests(SynchronousTestCase):
         self.refused(b"\x00\x81\xa4Node\xda\x02\x01" + bytes(0x201), "Node must have at most")
 
     def test_a_stream_that_is_too_long_for_any_reader_is_not_built(self) -> None:
-        """Refuse to encode a stream that no peer would read."""
         with pytest.raises(LocalProtocolError):
             encode_stream(User(bytes(STREAM_SIZE_MAX)), compress=False)

@@ -47,17 +47,13 @@ def _keyring(vector: Vector, nonce: bytes = b"") -> Keyring:
 
 
 class PacketVectorTests(SynchronousTestCase):
-    """Every captured datagram."""
-
     def test_no_captured_datagram_is_missing(self) -> None:
-        """Find 58 datagrams, 17 of them encrypted and 4 with a label."""
         items = vectors("udp")
         assert len(items) == 58
         assert sum(item.key is not None for item in items) == 17
         assert sum("label" in item.decoded for item in items) == 4
 
     def test_datagrams_are_decoded_as_recorded(self) -> None:
-        """Decode each field, each layer around it, and each opaque field that has a known meaning, as recorded."""
         for vector in vectors("udp"):
             packet = decode_packet(self._plain(vector))
             assert packet.errors == [], vector.name
@@ -67,7 +63,6 @@ class PacketVectorTests(SynchronousTestCase):
                 _check_message(vector.name, decoded, message)
 
     def test_datagrams_are_encoded_to_the_same_bytes(self) -> None:
-        """Encode what was decoded, with the same wrappers and nonce, to the same bytes."""
         for vector in vectors("udp"):
             plain = self._plain(vector)
             parts = [encode_message(message) for message in decode_packet(plain).messages]
@@ -91,10 +86,7 @@ class PacketVectorTests(SynchronousTestCase):
 
 
 class StreamVectorTests(SynchronousTestCase):
-    """Every captured stream."""
-
     def test_streams_are_decoded_as_recorded(self) -> None:
-        """Decode each field of the message, of each node and of the user state as recorded."""
         items = vectors("tcp")
         assert len(items) == 20
         for vector in items:
@@ -106,7 +98,6 @@ class StreamVectorTests(SynchronousTestCase):
                 _check_message(vector.name, decoded, message)
 
     def test_streams_are_encoded_to_the_same_bytes(self) -> None:
-        """Encode what was decoded, with the same wrappers and nonce, to the same bytes."""
         for vector in vectors("tcp"):
             plain = self._plain(vector)
             message = StreamDecoder().feed(plain)
@@ -121,7 +112,6 @@ class StreamVectorTests(SynchronousTestCase):
                 assert vector.data == join_label(label, stream), vector.name
 
     def test_streams_are_read_with_label_and_key(self) -> None:
-        """Decode each stream as it came, with label and key, in pieces of any size."""
         for vector in vectors("tcp"):
             ring = None if vector.key is None else _keyring(vector)
             envelope = Envelope(label=self._label(vector), keyring=ring)
@@ -133,7 +123,6 @@ class StreamVectorTests(SynchronousTestCase):
                 assert [decoder.feed(piece) for piece in pieces] == [*([None] * (len(pieces) - 1)), plain], vector.name
 
     def test_a_stream_may_come_byte_by_byte(self) -> None:
-        """Return the message with its last byte, and not before."""
         for vector in vectors("tcp"):
             plain = self._plain(vector)
             decoder = StreamDecoder()

@@ -16,10 +16,7 @@ FAILED, LEFT = Status.FAILED, Status.LEFT
 
 
 class HeadlineTests(SynchronousTestCase):
-    """The level and headline for each state of a cluster."""
-
     def check(self, hosts: Hosts, level: str, *facts: str, here: LocalHealth | None = None) -> Health:
-        """Assert the level, that the text has these facts in this order, and its wording."""
         found = evaluate(here or LocalHealth(), hosts)
         text = f"{found.text} | {found.more}".strip(" |")
         assert found.level == level
@@ -51,13 +48,11 @@ class HeadlineTests(SynchronousTestCase):
             self.check(Hosts(have=2, down={"n3": seconds}), "bad", "2 of 3", "n3", shown)
 
     def test_the_latest_failures_are_named(self) -> None:
-        """Hosts with an unknown downtime come last."""
         self.check(Hosts(have=1, down={"n2": None, "n3": 300.0}), "bad", "1 of 3", "n3", "5 min", "n2")
         down = {f"n{number}": number * 60.0 for number in range(2, 8)}
         self.check(Hosts(have=1, down=down), "bad", "1 of 7", "6 hosts", "n2", "n3", "n4", "3 more")
 
     def test_hosts_that_are_behind_are_named(self) -> None:
-        """They are listed apart from silent hosts. Many are only counted."""
         self.check(Hosts(have=2, behind=["n2"]), "wait", "2 of 3", "n2")
         self.check(Hosts(have=2, silent=["n2"]), "wait", "2 of 3", "n2")
         many = Hosts(have=1, behind=["n3", "n2"], silent=["n4", "n5", "n6", "n7"])
@@ -68,7 +63,6 @@ class HeadlineTests(SynchronousTestCase):
         assert self.check(Hosts(have=2, silent=["n3"], suspect=["n3"]), "wait", "2 of 3").more.count("n3") == 1
 
     def test_cluster_size_overrides_the_count(self) -> None:
-        """With --cluster-size, hosts that never joined are missing."""
         self.check(Hosts(have=2, cluster_size=3), "wait", "2 of 3", "1 host")
         self.check(Hosts(have=2, down={"n3": 300.0}, cluster_size=3), "bad", "2 of 3", "n3")
         self.check(Hosts(have=3, down={"n3": 300.0}, cluster_size=3), "good", "3 of 3", "n3")
@@ -79,7 +73,6 @@ class HeadlineTests(SynchronousTestCase):
         self.check(Hosts(have=11, behind=["n3"], in_stage=2), "wait", "11 of 12", "rollout", "n3")
 
     def test_problems_come_first_with_their_reason(self) -> None:
-        """A host that has left is not a problem."""
         self.check(Hosts(have=3, left={"n4": 300.0, "n5": 1.0}), "good", "3 of 3", "n5", "n4", "5 min")
         self.check(Hosts(have=3, stuck={"n3": "it is full."}), "bad", "n3", "it is full", "3 of 3")
         self.check(Hosts(have=3, failing={"n3": ""}), "bad", "n3", "3 of 3")
@@ -89,7 +82,6 @@ class HeadlineTests(SynchronousTestCase):
         self.check(Hosts(have=3, warnings={"n3": "the file of n3 is old"}), "bad", "The file of n3 is old", "3 of 3")
 
     def test_join_hosts_count_and_are_named(self) -> None:
-        """They count without --cluster-size, and stop counting once that is reached."""
         late = {"web-3": NOT_JOINED}
         self.check(Hosts(have=2, absent=late), "wait", "2 of 3", "web-3")
         self.check(Hosts(have=2, absent=late, cluster_size=3), "wait", "2 of 3", "web-3")
@@ -104,7 +96,6 @@ class HeadlineTests(SynchronousTestCase):
         assert [problem.text for problem in self.check(mismatched, "bad").problems] == ["web-3 has another key"]
 
     def test_duplicate_names_are_reported(self) -> None:
-        """It is a local problem if this host is one of them."""
         hosts = Hosts(have=1, namesakes={"raspberrypi": ["10.0.0.7", "10.0.0.8", "10.0.0.9"]})
         facts = "3 ", "raspberrypi", "10.0.0.7, 10.0.0.8, 10.0.0.9"
         [problem] = self.check(hosts, "bad", *facts, here=LocalHealth(name="raspberrypi")).problems
@@ -138,10 +129,7 @@ class HeadlineTests(SynchronousTestCase):
 
 
 class ProblemTests(SynchronousTestCase):
-    """Each thing that is wrong, for commands and monitoring."""
-
     def test_local_problems_are_marked_here(self) -> None:
-        """Transient problems come last."""
         stale = Problem("the value file of n1 is old: no such folder", here=True)
         here = LocalHealth(name="n1", disk="it is full.", problems=[stale])
         hosts = Hosts(have=1, behind=["n2"], down={"n3": 300.0}, failing={"n1": "no database"})
@@ -170,7 +158,6 @@ class ProblemTests(SynchronousTestCase):
                 assert word in evaluate(LocalHealth(), hosts).problems[0].remedy
 
     def test_problems_have_remedies(self) -> None:
-        """With the command, where there is one."""
         hosts = Hosts(have=1, down={"n3": None}, stuck={"n2": "it is full"}, cluster_size=5)
         remedies = [problem.remedy for problem in evaluate(LocalHealth(), hosts).problems]
         assert "n2" in remedies[0]
@@ -180,14 +167,11 @@ class ProblemTests(SynchronousTestCase):
 
 
 class AbsenceTests(SynchronousTestCase):
-    """Which members are missing, and for how long."""
-
     def setUp(self) -> None:
         self.absences = Absences()
         self.absences.update([make_member("n1"), make_member("n2"), make_member("n3")], 10.0)
 
     def test_a_member_that_failed_is_missing_until_it_is_back_has_left_or_is_forgotten(self) -> None:
-        """Count from when this node noticed the failure, whatever other members do."""
         for end in ([make_member("n3")], [make_member("n3", status=LEFT)], []):
             self.absences.update([make_member("n1"), make_member("n3", status=FAILED)], 100.0)
             self.absences.update([make_member("n3", status=FAILED)], 200.0)
@@ -197,14 +181,12 @@ class AbsenceTests(SynchronousTestCase):
             self.absences.update([make_member("n3")], 600.0)
 
     def test_a_member_that_is_down_for_a_day_is_not_missed_any_more(self) -> None:
-        """Forget the member after a day, even if the engine lists it elsewhere then."""
         for now in (100.0, 100.0 + MISSED_MAX_S):
             self.absences.update([make_member("n3", status=FAILED)], now)
         assert list(self.absences.missing(99.0 + MISSED_MAX_S)) == ["n3"]
         assert self.absences.missing(100.0 + MISSED_MAX_S) == {}
 
     def test_downtime_is_unknown_for_a_member_never_seen_alive(self) -> None:
-        """Give no time for a member that was down already when this node started."""
         self.absences.update([make_member("n4", status=FAILED)], 100.0)
         assert self.absences.missing(400.0) == {"n4": None}
 

@@ -1,4 +1,4 @@
-"""Test `Fleet`: which hosts should be there, which are, and what each of them holds."""
+"""`Fleet`: which hosts are expected, which are present, and which state each holds."""
 
 from onevalue.common.members import Status
 from onevalue.common.types import Generation
@@ -14,8 +14,6 @@ from tests.support.golden import check_wording
 
 
 class InSyncTests(FleetTestCase):
-    """Who has the newest state."""
-
     def test_a_host_that_reports_the_tag_is_in_sync(self):
         old, new = self.store.current, self.write()
         assert [self.condition(name) for name in ("n1", "n2", "n3")] == ["has it", "unknown", "unknown"]
@@ -90,10 +88,7 @@ class InSyncTests(FleetTestCase):
 
 
 class HostsTests(FleetTestCase):
-    """Who should be there, and what is wrong."""
-
     def test_reported_problems_expire(self):
-        """And it ends with the next answer, or when the host is down. Of itself this node knows more."""
         self.receive("n1", self.store.current, problem="it is full")
         self.receive("n2", self.store.current, problem="it is full", warning="the value file of n2 is old: gone")
         assert self.fleet.hosts().stuck == {"n2": "it is full"}
@@ -114,7 +109,6 @@ class HostsTests(FleetTestCase):
         assert self.fleet.hosts().failing == {}
 
     def test_other_programs_do_not_count(self):
-        """Serf agents have no value."""
         self.meet("n1", agent=make_member("agent"), down=make_member("gone", status=Status.FAILED))
         hosts = self.fleet.hosts()
         assert (hosts.count, hosts.down, self.condition("agent")) == (1, {}, "other")
@@ -132,7 +126,6 @@ class HostsTests(FleetTestCase):
         assert [self.condition(name) for name in ("n2", "n3", "n4")] == ["down", "left", "down"]
 
     def test_only_sampled_hosts_count_in_a_large_fleet(self):
-        """And those that have spoken since the newest state came."""
         names = [f"m{number}" for number in range(ALL_ASKED_MAX)]
         self.meet("n1", *names)
         self.clock.advance(1.0)

@@ -1,4 +1,4 @@
-"""Test `HealthReport`: what it gathers of this node."""
+"""What `HealthReport` gathers about this node."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -16,10 +16,7 @@ from tests.support.web_node import WALL_TIME_S, WebNode
 
 
 class IsolatedTests(SynchronousTestCase):
-    """Whether this node is isolated, by what is known of the others."""
-
     def why(self, *others, contact_s=0.5, expects=True, learning=False):
-        """Return the reason, or "" for none."""
         node = WebNode(serves=False, expects_others=expects)
         node.membership.contact_s = contact_s
         node.membership.set_members(
@@ -30,29 +27,24 @@ class IsolatedTests(SynchronousTestCase):
         return node.health.isolated() or ""
 
     def test_a_node_with_live_peers_is_not_isolated(self):
-        """As long as one of them is there, and was heard lately."""
         assert self.why(Status.ALIVE, Status.FAILED) == ""
         assert self.why(Status.ALIVE, contact_s=ISOLATED_AFTER_S) == ""
         assert "11 s" in self.why(Status.ALIVE, contact_s=ISOLATED_AFTER_S + 1)
 
     def test_a_node_whose_peers_have_failed_is_isolated(self):
-        """Those who left are not missed, however long ago it was, nor when they are forgotten."""
         check_wording(self.why(Status.FAILED, Status.LEFT))
         assert self.why(Status.LEFT, contact_s=9999.0) == ""
         assert self.why(contact_s=99999.0) == ""
 
     def test_a_node_that_never_joined_is_isolated(self):
-        """If it was told of somebody."""
         assert "alone" in self.why(contact_s=None)
         assert self.why(contact_s=None, expects=False) == ""
 
     def test_a_learning_node_is_not_isolated(self):
-        """Neither one that was told of them, nor one that remembers them from before its restart."""
         assert self.why(contact_s=None, learning=True) == ""
         assert self.why(Status.FAILED, contact_s=None, learning=True) == ""
 
     def test_lost_members_count_as_failed_peers(self):
-        """It is no member any more, but still looked for; the node itself is none of the others."""
         node = WebNode(serves=False)
         assert node.health.isolated() is None
         node.membership.lost_members = [make_member("n2", status=Status.FAILED)]
@@ -63,8 +55,6 @@ class IsolatedTests(SynchronousTestCase):
 
 
 class LocalHealthTests(SynchronousTestCase):
-    """What is wrong with this node."""
-
     def test_disk_checks_and_engine_are_evaluated_each_time(self):
         journal = FailingJournal()
         node = WebNode(journal, serves=False)
@@ -90,13 +80,11 @@ class LocalHealthTests(SynchronousTestCase):
         assert [each.here for each in node.health.health().problems] == [False]
 
     def test_a_node_that_others_do_not_reach_says_so(self):
-        """On its host, and to those who ask from elsewhere."""
         node = WebNode(serves=False)
         node.membership.out_of_reach = "others do not reach n1 at 10.0.0.1:7946"
         assert node.health.health().problems[0].text == node.health.warning() == node.membership.out_of_reach
 
     def test_an_unfetchable_state_is_reported_with_its_source(self):
-        """After some seconds, while its holder is there; also to those who ask from elsewhere."""
         node = WebNode(serves=False)
 
         def see(n2: Member) -> None:

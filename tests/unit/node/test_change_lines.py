@@ -15,8 +15,6 @@ from tests.support.golden import check_wording
 
 
 class ChangeLinesTests(SynchronousTestCase):
-    """ChangeLogger, in virtual time."""
-
     def setUp(self) -> None:
         self.clock = Clock()
         self.store = Store(State(Generation(0), 42))
@@ -26,7 +24,6 @@ class ChangeLinesTests(SynchronousTestCase):
         self.addCleanup(globalLogPublisher.removeObserver, self.observe)
 
     def observe(self, event: LogEvent) -> None:
-        """Keep the lines of nodes."""
         if event.get("log_namespace") == "onevalue":
             is_legal = not isinstance(event.get("time"), str)  # twistd's log observer reads this field as a number
             self.lines.append(formatEvent(event) if is_legal else "a field has a reserved name")
@@ -34,14 +31,12 @@ class ChangeLinesTests(SynchronousTestCase):
     def learn(
         self, value: Value, author: str = "", message: str = "", origin: str = "n1", source: Source = Source.EVENT
     ) -> str:
-        """Return the lines that a new state causes."""
         self.lines.clear()
         generation = Generation(self.store.current.generation + 1)
         self.store.merge(State(generation, value, origin, 0.0, author, message), source)
         return "\n".join(self.lines)
 
     def test_a_line_says_who_changed_what_and_why(self) -> None:
-        """Leave out what is not known."""
         assert self.learn(0, "ann", "INC-412") == "ann on n1 set the value to 0 (was 42), generation 1: INC-412"
         assert self.learn(1) == "someone on n1 set the value to 1 (was 0), generation 2"
         assert self.learn(2, origin="") == "someone set the value to 2 (was 1), generation 3"
@@ -56,7 +51,6 @@ class ChangeLinesTests(SynchronousTestCase):
         assert self.lines[-1] == "ann on n1 changed the TTL of .debug, generation 2: INC-412"
 
     def test_a_changed_key_is_named(self) -> None:
-        """Name the first that changed, and count the others."""
         self.learn({"flags": {"pay": True, "new": 1}, "percent": 5})
         assert "set .flags.pay to false (was true), gen" in self.learn(
             {"flags": {"pay": False, "new": 1}, "percent": 5}
@@ -67,14 +61,12 @@ class ChangeLinesTests(SynchronousTestCase):
         assert "set .percent to 6.0 (was 6), gen" in self.learn({"percent": 6.0})
 
     def test_a_rollout_stage_is_described(self) -> None:
-        """Nobody wants to read `$rollout` in a log."""
         old: Value = {"release": "v1.2"}
         self.learn(old)
         assert self.learn(staged(old, Stage(("n1",), {}))) == "someone on n1: rollout on 1 host, generation 2"
         assert self.learn(old) == "someone on n1: rollout taken back, generation 3"
 
     def test_a_write_that_ends_a_rollout_is_logged(self) -> None:
-        """A kill switch, for example: its line says what it did."""
         old: dict[str, Value] = {"release": "v1", "checkout": True}
         self.learn(old)
         self.learn(staged(old, Stage(("n2",), {**old, "release": "v2"})))
@@ -82,7 +74,6 @@ class ChangeLinesTests(SynchronousTestCase):
         assert self.learn({**old, "checkout": False}) == expected
 
     def test_a_conflict_is_logged_with_its_restore_command(self) -> None:
-        """And who has changed the rest, whoever wrote last."""
         first = self.store.current
 
         def write(at: str, value: Value, time: float) -> State:
@@ -106,18 +97,15 @@ class ChangeLinesTests(SynchronousTestCase):
         assert self.store.current == theirs
 
     def test_a_write_that_changes_nothing_has_no_line(self) -> None:
-        """Some programs write the same value again and again."""
         assert self.learn(42) == ""
 
     def test_author_and_message_may_arrive_later(self) -> None:
-        """Tell them in a line of their own."""
         self.learn(7)
         self.lines.clear()
         self.store.merge(self.store.current.changed(author="ann", message="INC-412"), Source.ANTI_ENTROPY)
         assert self.lines == ["generation 1 was written by ann on n1: INC-412"]
 
     def test_a_busy_cluster_does_not_fill_the_log(self) -> None:
-        """Write a few lines a minute, and count the rest. Nobody can add a line by a message."""
         written = [self.learn(number, "eve\n12:00 ann", "\n") for number in range(CHANGES_LOGGED_MAX + 5)]
         assert [bool(line) for line in written] == [True] * CHANGES_LOGGED_MAX + [False] * 5
         assert "\n" not in written[0]

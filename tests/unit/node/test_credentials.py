@@ -14,8 +14,6 @@ UNIT = (Path(__file__).parents[3] / "deploy" / "onevalue.service").read_text(enc
 
 
 class SourceTests(SynchronousTestCase):
-    """`credential_sources`."""
-
     def test_the_shipped_unit_has_the_key_and_the_tokens(self) -> None:
         assert credential_sources(UNIT) == {name: Path("/etc", name) for name in ("onevalue.key", "onevalue.tokens")}
 
@@ -32,8 +30,6 @@ class SourceTests(SynchronousTestCase):
 
 
 class CheckTests(SynchronousTestCase):
-    """`check`."""
-
     def setUp(self) -> None:
         self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.source = self.directory / "source"

@@ -1,4 +1,4 @@
-"""The debug line: members and state, every few seconds, whatever the members call themselves."""
+"""The periodic debug line with the members and the state."""
 
 from collections.abc import Sequence
 
@@ -15,20 +15,15 @@ from tests.support.fakes import FakeMembership, make_member
 
 
 class BrokenMembership(FakeMembership):
-    """Members that cannot be told while `broken`."""
-
     broken = False
 
     def members(self) -> Sequence[Member]:
-        """See IMembership."""
         if self.broken:
             raise ZeroDivisionError
         return super().members()
 
 
 class DebugLineTests(SynchronousTestCase):
-    """DebugLogger, in virtual time."""
-
     def setUp(self) -> None:
         self.clock = Clock()
         self.membership = BrokenMembership()
@@ -37,19 +32,16 @@ class DebugLineTests(SynchronousTestCase):
         self.addCleanup(globalLogPublisher.removeObserver, self.observe)
 
     def observe(self, event: LogEvent) -> None:
-        """Keep the lines of this module."""
         if event.get("log_namespace") == "onevalue.node.log_messages.DebugLogger":
             self.lines.append(formatEvent(event))
 
     def make(self, interval_s: float) -> DebugLogger:
-        """Start a service."""
         store = Store(State(Generation(3), 44))
         service = DebugLogger(reactor=self.clock, store=store, membership=self.membership, interval_s=interval_s)
         service.startService()
         return service
 
     def test_members_and_state_are_printed_each_interval(self) -> None:
-        """As the original prints them; first after one interval, never again after the stop."""
         self.membership.set_members(make_member("n1"), make_member("n2", "::1", status=Status.FAILED))
         service = self.make(5.0)
         assert not self.lines
@@ -61,7 +53,6 @@ class DebugLineTests(SynchronousTestCase):
         assert not self.clock.getDelayedCalls()
 
     def test_a_long_list_is_truncated(self) -> None:
-        """The line tells how many more there are."""
         self.membership.set_members(*(make_member(f"n{number:03}") for number in range(MEMBERS_SHOWN_MAX + 5)))
         self.make(5.0)
         self.clock.advance(5.0)
@@ -69,20 +60,17 @@ class DebugLineTests(SynchronousTestCase):
         assert self.lines[0].count("=alive") == MEMBERS_SHOWN_MAX
 
     def test_names_are_printable(self) -> None:
-        """A member may call itself anything."""
         self.membership.set_members(make_member("n\x1b[2J\ud800{x}"))
         self.make(5.0)
         self.clock.advance(5.0)
         assert r"n\u001b[2J\ud800{x}@" in self.lines[0]
 
     def test_interval_0_disables_it(self) -> None:
-        """No loop runs, and the stop has nothing to end."""
         service = self.make(0.0)
         assert not self.clock.getDelayedCalls()
         service.stopService()
 
     def test_it_continues_after_an_error(self) -> None:
-        """It is logged, and the next line comes."""
         self.make(5.0)
         self.membership.broken = True
         self.clock.advance(5.0)

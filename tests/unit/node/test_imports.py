@@ -1,4 +1,4 @@
-"""Test what a node loads: each module takes memory, and time at the start."""
+"""Which modules a node imports, since each costs memory and start time."""
 
 import subprocess
 import sys
@@ -20,10 +20,7 @@ LIBRARIES = {"jsonschema_rs", "openfeature", "prometheus_client", "re2"}
 
 
 class ImportTests(SynchronousTestCase):
-    """A node without options, in a process of its own."""
-
     def test_nothing_is_loaded_before_it_is_needed(self) -> None:
-        """No guest of an option, and nothing that only those use."""
         loaded = set(subprocess.check_output([sys.executable, "-c", PROGRAM], text=True).split())
         folders = {"gossip.agent", *(f"features.{each.feature}" for each in OPTIONS.values() if each.feature)}
         assert "onevalue.features.page.feature" in loaded

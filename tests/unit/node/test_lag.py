@@ -10,17 +10,12 @@ from tests.support.golden import check_wording
 
 
 class LateClock(Clock):
-    """A reactor that does what is due as late as the test says."""
-
     def late(self, lag_s: float) -> None:
-        """Let the next look come late by this time."""
         self.rightNow += PROBE_INTERVAL_S + lag_s
         self.advance(0)
 
 
 class LagTests(SynchronousTestCase):
-    """LagProbe, on a clock that stands still at times."""
-
     def setUp(self) -> None:
         self.clock = LateClock()
         self.lines: list[str] = []
@@ -30,12 +25,10 @@ class LagTests(SynchronousTestCase):
         self.probe.startService()
 
     def observe(self, event: LogEvent) -> None:
-        """Keep the lines of this module."""
         if event.get("log_namespace") == "onevalue.node.lag.LagProbe":
             self.lines.append(formatEvent(event))
 
     def test_an_idle_reactor_has_no_lag(self) -> None:
-        """Two looks a second, and nothing in the log."""
         for _ in range(20):
             self.clock.advance(PROBE_INTERVAL_S)
         figures = self.probe.figures()
@@ -43,7 +36,6 @@ class LagTests(SynchronousTestCase):
         assert self.lines == []
 
     def test_the_last_lag_and_the_largest_are_shown(self) -> None:
-        """The largest for a minute, then the next largest since."""
         for lag_s in (0.1, 3.0, 0.2, 0.05):
             self.clock.late(lag_s)
         figures = self.probe.figures()
@@ -57,7 +49,6 @@ class LagTests(SynchronousTestCase):
         assert self.probe.figures().lag_max_s == pytest.approx(0.001)
 
     def test_every_probe_is_in_the_histogram(self) -> None:
-        """At most so late, or later than all bounds; with the sum."""
         lags = [bound * 0.99 for bound in BUCKETS_S] + [BUCKETS_S[-1] + 1]
         for lag_s in lags:
             self.clock.late(lag_s)
@@ -67,7 +58,6 @@ class LagTests(SynchronousTestCase):
         assert figures.stalls == sum(lag_s >= STALL_MIN_S for lag_s in lags)
 
     def test_stalls_are_logged_at_a_limited_rate(self) -> None:
-        """One line for the first, and then one that counts those between."""
         self.clock.late(STALL_MIN_S + 0.1)
         check_wording("\n".join(self.lines))
         for _ in range(int(LINE_PAUSE_S / (STALL_MIN_S + 0.1 + PROBE_INTERVAL_S))):
@@ -84,13 +74,11 @@ class LagTests(SynchronousTestCase):
         assert "6.00 s" in self.lines[1]
 
     def test_its_memory_is_bounded(self) -> None:
-        """Also when each lag is smaller than the one before, for an hour."""
         for look in range(7200):
             self.clock.late(0.2 - look / 1e6)
         assert len(self.probe._peaks) <= PEAK_AGE_MAX_S / PROBE_INTERVAL_S + 1
 
     def test_after_the_stop_no_call_is_left(self) -> None:
-        """And the figures stay; twice does no harm."""
         self.clock.late(1.0)
         self.probe.stopService()
         self.probe.stopService()
@@ -98,7 +86,6 @@ class LagTests(SynchronousTestCase):
         assert self.probe.figures().stalls == 1
 
     def test_it_continues_after_an_error(self) -> None:
-        """It is logged, and the next look comes."""
         self.probe._peaks.append(None)
         self.clock.late(0.0)
         assert len(self.flushLoggedErrors(TypeError)) == 1

@@ -1,4 +1,4 @@
-"""The node as a whole: a port that is taken is one clear line, and stopping ends whatever one part does."""
+"""Starting and stopping a node: a port in use is a one-line error, and no service can block the stop."""
 
 import os
 import re
@@ -16,15 +16,12 @@ from tests.support.node_setup import node_of
 
 
 class Part(Service):
-    """A part that notes what happens to it."""
-
     def __init__(self, name: str, notes: list[str], fault: Exception | None = None) -> None:
         self.label = name
         self.notes = notes
         self.fault = fault
 
     def startService(self) -> None:
-        """Note the start."""
         if self.fault is not None:
             raise self.fault
         super().startService()
@@ -32,15 +29,11 @@ class Part(Service):
 
 
 class NodeTests(SynchronousTestCase):
-    """Node, with parts of the test's own."""
-
     def setUp(self) -> None:
         self.clock = Clock()
         self.notes: list[str] = []
 
     def noting(self, name: str, result: Any = None) -> Any:
-        """Return a step that notes its call."""
-
         def stop() -> Any:
             self.notes.append(name)
             if isinstance(result, Exception):
@@ -50,14 +43,12 @@ class NodeTests(SynchronousTestCase):
         return stop
 
     def test_services_start_in_order(self) -> None:
-        """As they are given."""
         node = node_of(self.clock, [Part("a", self.notes), Part("b", self.notes)], [])
         node.privilegedStartService()
         node.startService()
         assert self.notes == ["start a", "start b"]
 
     def test_a_taken_port_ends_the_process_with_status_1(self) -> None:
-        """No traceback, and the parts behind it do not start."""
         fault = CannotListenError("127.0.0.1", 7946, OSError(98, "Address already in use"))
         node = node_of(self.clock, [Part("a", self.notes, fault), Part("b", self.notes)], [])
         with pytest.raises(SystemExit) as ended:
@@ -68,7 +59,6 @@ class NodeTests(SynchronousTestCase):
         assert not self.notes
 
     def test_any_listen_error_is_one_line(self) -> None:
-        """A socket in the file system, or in a folder that is not there, or all interfaces."""
         taken = OSError(98, "Address already in use")
         for fault, words in [
             (CannotListenError(None, b"/run/x", taken), "cannot listen on /run/x: [Errno 98] Address already in use"),
@@ -80,14 +70,12 @@ class NodeTests(SynchronousTestCase):
             assert "b'" not in str(ended.value)
 
     def test_a_listen_error_has_advice(self) -> None:
-        """A port that is taken, an address of another host, a port that is root's."""
         for number, words in [(98, "ss -lntup"), (99, "does not have this address"), (13, "needs root")]:
             fault = CannotListenError("10.0.0.1", 80, OSError(number, os.strerror(number)))
             with pytest.raises(SystemExit, match=re.escape(words)):
                 node_of(self.clock, [Part("a", self.notes, fault)], []).startService()
 
     def test_children_outside_the_stop_order_stop_last(self) -> None:
-        """The watchdog of systemd is one of them."""
         first: Deferred[None] = Deferred()
         listed, other = Part("listed", self.notes), Part("other", self.notes)
         node = node_of(self.clock, [other, listed], [listed, lambda: first])
@@ -99,7 +87,6 @@ class NodeTests(SynchronousTestCase):
         assert not other.running
 
     def test_each_step_waits_for_the_one_before(self) -> None:
-        """Until its Deferred has fired."""
         first: Deferred[None] = Deferred()
         stopped = node_of(self.clock, [], [self.noting("a", first), self.noting("b")]).stopService()
         assert self.notes == ["a"]
@@ -109,7 +96,6 @@ class NodeTests(SynchronousTestCase):
         assert not self.clock.getDelayedCalls()
 
     def test_a_failing_or_hanging_step_does_not_block_the_next(self) -> None:
-        """It is logged; nobody waits longer than the step may take."""
         hanging: Deferred[None] = Deferred()
         steps = [self.noting("raises", ZeroDivisionError()), self.noting("hangs", hanging), self.noting("last")]
         stopped = node_of(self.clock, [], steps).stopService()
@@ -122,7 +108,6 @@ class NodeTests(SynchronousTestCase):
         assert not self.clock.getDelayedCalls()
 
     def test_stopping_twice_stops_once(self) -> None:
-        """Both who asked hear when it is over."""
         first: Deferred[None] = Deferred()
         node = node_of(self.clock, [], [self.noting("a", first)])
         stops = [node.stopService(), node.stopService()]

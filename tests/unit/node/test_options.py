@@ -1,4 +1,4 @@
-"""The options: from the command line, from the environment, in this order; what is wrong is named."""
+"""Options: the command line overrides the environment, and errors name the option."""
 
 import os
 import shutil
@@ -51,15 +51,11 @@ OPTIONS: list[tuple[str, str, str, object, object]] = [
 
 
 def variable(option: str) -> str:
-    """Its name in the environment."""
     return "ONEVALUE_" + option.replace("-", "_").upper()
 
 
 class SourceTests(SynchronousTestCase):
-    """Where an option comes from."""
-
     def test_defaults(self) -> None:
-        """Told nothing, a node is closed, alone and durable."""
         config = parse()
         assert config.bind == config.advertise == ("127.0.0.1", 7946)
         assert config.http == http_at("127.0.0.1", 8080)
@@ -70,7 +66,6 @@ class SourceTests(SynchronousTestCase):
         assert config.history_max == HISTORY_MAX_DEFAULT
 
     def test_each_option_has_a_variable_and_wins_over_it(self) -> None:
-        """ONEVALUE_ and its name; an empty variable counts as none."""
         for option, value, other, field, expected in OPTIONS:
             assert getattr(parse(*ADVERTISED, f"--{option}={value}"), str(field)) == expected
             assert getattr(parse(*ADVERTISED, **{variable(option): value}), str(field)) == expected
@@ -78,8 +73,7 @@ class SourceTests(SynchronousTestCase):
             assert getattr(both, str(field)) == expected
             assert parse(*ADVERTISED, **{variable(option): ""}) == parse(*ADVERTISED)
 
-    def test_where_it_is(self) -> None:
-        """--bind and --advertise, and the settings of spreading."""
+    def test_address_and_replication_options_are_parsed(self) -> None:
         for config in (
             parse("--bind=127.0.0.2:99", "--advertise=127.0.0.3", "--members-to-notify=3", "--join-timeout=1.5"),
             parse(
@@ -93,7 +87,6 @@ class SourceTests(SynchronousTestCase):
             assert (config.members_to_notify, config.join_timeout_s) == (3, 1.5)
 
     def test_the_variables_of_the_original_are_understood(self) -> None:
-        """Ours win over them."""
         config = parse(ADVERTISE_ADDR="127.0.0.4", CLUSTER_ADDR="127.0.0.5, 127.0.0.6")
         assert (config.advertise[0], config.join) == ("127.0.0.4", ("127.0.0.5", "127.0.0.6"))
         config = parse(
@@ -102,7 +95,6 @@ class SourceTests(SynchronousTestCase):
         assert (config.advertise[0], config.join) == ("127.0.0.7", ("n1",))
 
     def test_lists_may_be_repeated(self) -> None:
-        """Join addresses and tags, each of which may be a comma list."""
         config = parse(*ADVERTISED, "--join", "n1, n2,", "--join", "n3", "--tag", "a=1", "--tag", "b=x=y")
         assert config.join == ("n1", "n2", "n3")
         assert config.tags == (("a", "1"), ("b", "x=y"), *OWN)
@@ -111,21 +103,17 @@ class SourceTests(SynchronousTestCase):
         assert parse(*ADVERTISED, "--ta", "a=1", "--ta=b=2").tags == (("a", "1"), ("b", "2"), *OWN)
 
     def test_tags_that_leave_no_room_for_the_version_are_no_error(self) -> None:
-        """They fitted before nodes had a version."""
+        """They fitted before nodes had a version tag."""
         size = next(size for size in range(META_SIZE_MAX, 0, -1) if _fits(size))
         assert parse(*ADVERTISED, f"--tag=a={'x' * size}").tags == (("a", "x" * size),)
 
     def test_the_name_carries_the_port_if_it_is_not_the_usual_one(self) -> None:
-        """So that several nodes of a host differ."""
         assert parse("--advertise=127.0.0.1:7000").name == f"{gethostname()}-7000"
         assert parse("--bind=127.0.0.1:7000", "--name=n").name == "n"
 
 
 class HttpAccessTests(SynchronousTestCase):
-    """Tokens, authorities and names."""
-
     def setUp(self) -> None:
-        """Make a folder with a file of tokens and an authority."""
         self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
         self.addCleanup(shutil.rmtree, self.folder)
         self.tokens = self.folder / "tokens"
@@ -134,12 +122,10 @@ class HttpAccessTests(SynchronousTestCase):
         self.authority = Authority.new(self.folder)
 
     def test_by_default_access_is_open_and_system_cas_are_trusted(self) -> None:
-        """As ever."""
         config = parse()
         assert (config.token_file, config.authorities, config.host_names) == (None, None, ())
 
     def test_each_has_a_variable(self) -> None:
-        """The files are read at once; what is kept of the token file is where it is, whatever the folder is later."""
         self.addCleanup(os.chdir, Path.cwd())
         os.chdir(self.folder)
         for config in (
@@ -151,7 +137,6 @@ class HttpAccessTests(SynchronousTestCase):
             assert config.host_names == ("a", "B.c")
 
     def test_a_token_file_may_be_a_credential_of_systemd(self) -> None:
-        """As the key file."""
         self.tokens.chmod(0o440)
         with pytest.raises(usage.UsageError, match="chmod 600"):
             parse(f"--token-file={self.tokens}")
@@ -159,7 +144,7 @@ class HttpAccessTests(SynchronousTestCase):
         assert parse(f"--token-file={self.tokens}").token_file == token_file(self.tokens)
 
     def test_the_word_none_in_a_file_stands_for_no_file(self) -> None:
-        """The service reads it where /etc has no such file. An empty file is a fault: it may have lost them."""
+        """The service passes this word if /etc has no such file. An empty file may be truncated, so it fails."""
         for name in ("token_file", "key_file"):
             self.tokens.write_text("none")
             option = f"--{name.replace('_', '-')}={self.tokens}"
@@ -169,11 +154,9 @@ class HttpAccessTests(SynchronousTestCase):
                 parse(option)
 
     def test_the_configuration_never_prints_a_token(self) -> None:
-        """It may be printed."""
         assert "token-of-sixteen" not in repr(parse(f"--token-file={self.tokens}"))
 
     def test_an_unusable_certificate_is_a_one_line_error(self) -> None:
-        """Which file is missing, or that one is none, or that the two do not belong together."""
         one, other = self.authority.pair("a"), self.authority.pair("b")
         for certificate, key, words in [
             (one.certificate, self.folder / "none", f"{self.folder}/none: No such file"),
@@ -192,10 +175,7 @@ class HttpAccessTests(SynchronousTestCase):
 
 
 class DataDirTests(SynchronousTestCase):
-    """Where the journal is."""
-
-    def test_the_order(self) -> None:
-        """The option, systemd's folder, the XDG state home with the node's name, the home folder."""
+    def test_the_data_directory_follows_the_order_of_precedence(self) -> None:
         name = ("--name", "n")
         for environ, expected in [
             ({}, "/home/x/.local/state/onevalue/n"),
@@ -209,15 +189,12 @@ class DataDirTests(SynchronousTestCase):
             assert parse(*name, "--data-dir=/o", **environ).data_dir == Path("/o")
 
     def test_no_journal_wins(self) -> None:
-        """On the command line or in the environment, over a data folder."""
         assert parse("--no-journal", "--data-dir=/o").data_dir is None
         assert parse("--no-journal", ONEVALUE_NO_JOURNAL="0").data_dir is None
         for text, kept in [("1", False), ("yes", False), ("TRUE", False), ("0", True), ("no", True), ("false", True)]:
             assert (parse(ONEVALUE_NO_JOURNAL=text, ONEVALUE_DATA_DIR="/d").data_dir is not None) is kept
 
     def test_without_a_home_it_says_what_to_give(self) -> None:
-        """The error names the option."""
-
         def nobody() -> Path:
             raise RuntimeError("Could not determine home directory.")
 
@@ -264,10 +241,7 @@ def _fits(size: int) -> bool:
 
 
 class InvalidOptionTests(SynchronousTestCase):
-    """What is wrong is a usage error."""
-
     def test_each_wrong_value_names_its_option(self) -> None:
-        """On the command line."""
         for option, text in WRONG:
             extra = () if option in {"bind", "advertise"} else ADVERTISED
             with pytest.raises(usage.UsageError) as error:
@@ -275,14 +249,12 @@ class InvalidOptionTests(SynchronousTestCase):
             assert str(error.value).startswith(f"--{option}: "), (option, text)
 
     def test_unknown_variables_are_recorded_for_a_warning(self) -> None:
-        """A slip of the pen in a file of settings; not what the command `onevalue` takes, nor what is not ours."""
         config = parse(
             ONEVALUE_JOIM="10.0.0.1", ONEVALUE_NAME="n", ONEVALUE_TAG="a=b", ONEVALUE_URL="http://h", PATH="/"
         )
         assert config.ignored == ("ONEVALUE_JOIM",)
 
     def test_the_error_is_not_buried_by_the_help(self) -> None:
-        """What is printed above the error is short; the help as it is asked for is not."""
         options = Options({"HOME": "/home/x"})
         assert "--advertise" in options.getUsage()
         with pytest.raises(usage.UsageError):
@@ -290,7 +262,6 @@ class InvalidOptionTests(SynchronousTestCase):
         assert options.getUsage() == "`twistd onevalue --help` lists all options.\n"
 
     def test_the_error_names_the_variable(self) -> None:
-        """If that is where it came from."""
         for option, text in WRONG:
             if text:
                 extra = () if option in {"bind", "advertise"} else ADVERTISED
@@ -298,19 +269,16 @@ class InvalidOptionTests(SynchronousTestCase):
                     parse(*extra, **{variable(option): text})
                 assert str(error.value).startswith(f"--{option} (from {variable(option)}): "), (option, text)
 
-    def test_the_variables_of_the_original_too(self) -> None:
-        """By their own names."""
+    def test_errors_name_the_variables_of_the_original_program(self) -> None:
         for name, option in [("ADVERTISE_ADDR", "advertise"), ("CLUSTER_ADDR", "join")]:
             with pytest.raises(usage.UsageError, match=rf"--{option} \(from {name}\): "):
                 parse(**{name: "a:b:c"})
 
     def test_a_flag_in_the_environment_is_yes_or_no(self) -> None:
-        """Anything else might mean either."""
         with pytest.raises(usage.UsageError, match=r"--no-journal \(from ONEVALUE_NO_JOURNAL\): "):
             parse(ONEVALUE_NO_JOURNAL="maybe")
 
     def test_redis_listens_on_loopback_by_default(self) -> None:
-        """A number alone is a port."""
         assert parse().redis is None
         for text, address in [
             ("6380", ("127.0.0.1", 6380)),
@@ -335,22 +303,17 @@ class InvalidOptionTests(SynchronousTestCase):
             parse("--flagd-anonymous")
 
     def test_an_unknown_option_is_rejected(self) -> None:
-        """An option that does not exist, a flag with a value, and words that belong to none."""
         for argument in ["--nonsense", "--no-journal=1", "word"]:
             with pytest.raises(usage.UsageError, match=argument.strip("-").split("=")[0]):
                 parse(argument)
 
     def test_a_number_of_the_wrong_type_names_the_right_one(self) -> None:
-        """2.5 is a number, but no number of nodes."""
         with pytest.raises(usage.UsageError, match=r"'2\.5' is not an integer"):
             parse("--cluster-size=2.5")
 
 
 class VersionTests(SynchronousTestCase):
-    """--version."""
-
     def test_it_prints_both_versions(self) -> None:
-        """Not only Twisted's, which is what Twisted's own would do."""
         out = StringIO()
         self.patch(sys, "stdout", out)
         with pytest.raises(SystemExit):

@@ -1,4 +1,4 @@
-"""The options of which engine a node has."""
+"""The options that select the membership engine."""
 
 import tempfile
 from pathlib import Path
@@ -15,28 +15,23 @@ from tests.support.node_setup import parse
 
 
 def refusal(*arguments: str, **environ: str) -> str:
-    """Why the options are refused."""
     with pytest.raises(usage.UsageError) as caught:
         parse(*arguments, **environ)
     return str(caught.value)
 
 
 class EngineOptionTests(SynchronousTestCase):
-    """--engine, --agent, --agent-auth-file."""
-
     def setUp(self) -> None:
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.file = Path(folder.name) / "rpc.key"
 
     def put(self, text: str, mode: int = 0o600) -> str:
-        """Write the text into the file, and return its path."""
         self.file.write_text(text)
         self.file.chmod(mode)
         return str(self.file)
 
     def test_the_default_engine_is_built_in(self) -> None:
-        """As it always was."""
         assert parse().agent is None
         assert parse("--engine", "gossip").agent is None
 
@@ -45,29 +40,24 @@ class EngineOptionTests(SynchronousTestCase):
         assert parse("--engine", "AGENT", "--agent", "10.0.0.1").agent == ("10.0.0.1", 7373)
 
     def test_the_default_agent_is_local(self) -> None:
-        """At the usual port."""
         assert parse("--engine", "agent").agent == ("127.0.0.1", 7373)
         assert parse(ONEVALUE_ENGINE="agent", ONEVALUE_AGENT="10.0.0.1:17373").agent == ("10.0.0.1", 17373)
 
     def test_the_key_is_the_first_line_of_its_file(self) -> None:
-        """Without white space around it; it is read again for each connection."""
         config = parse("--engine", "agent", "--agent-auth-file", self.put(" s3cret \n"))
         assert config.agent_auth_file == auth_file("agent-auth-file", self.file)
         assert config.agent_auth_file.read() == "s3cret"
 
     def test_an_unsuitable_key_file_is_rejected(self) -> None:
-        """Missing, open to others, or empty."""
         asked = ("--engine", "agent", "--agent-auth-file")
         assert "--agent-auth-file: /nowhere cannot be read" in refusal(*asked, "/nowhere")
         assert "chmod 600" in refusal(*asked, self.put("s3cret", 0o644))
         assert "has no key in its first line" in refusal(*asked, self.put("\n"))
 
     def test_an_unknown_engine_is_refused(self) -> None:
-        """With those that there are."""
         check_wording(refusal("--engine", "raft"))
 
     def test_a_wrong_address_is_refused(self) -> None:
-        """And named."""
         assert "--agent: 'here:' has no port" in refusal("--engine", "agent", "--agent", "here:")
 
     def test_options_of_the_other_engine_are_refused(self) -> None:
@@ -86,6 +76,5 @@ class EngineOptionTests(SynchronousTestCase):
             assert f"--{option}: requires --engine agent" in refusal(f"--{option}", "x")
 
     def test_http_listens_on_loopback_by_default(self) -> None:
-        """Where the agent is says nothing of who should reach this node."""
         assert parse("--engine", "agent").http == http_at("127.0.0.1", 8080)
         assert parse("--engine", "agent", "--http", "tcp:8080").http == HttpAddress("tcp:8080", "http", "0.0.0.0", 8080)

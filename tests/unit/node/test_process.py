@@ -11,10 +11,7 @@ from onevalue.node import process
 
 
 class ProcessTests(SynchronousTestCase):
-    """The clock and the file limit."""
-
     def test_the_wall_clock_does_not_move_the_reactors(self) -> None:
-        """Its time is monotonic from the start; calls that wait already keep the one that they were made with."""
         reactor, begun = MemoryReactorClock(), MemoryReactorClock()
         begun.callLater(1.0, int)
         for each in (reactor, begun):
@@ -26,12 +23,10 @@ class ProcessTests(SynchronousTestCase):
         not hasattr(time, "CLOCK_BOOTTIME"), reason="this system has no clock that counts suspended time"
     )
     def test_the_clock_includes_suspended_time(self) -> None:
-        """It is the one of the system that counts such time."""
         assert getattr(process.SINCE_BOOT, "args", None) == (time.CLOCK_BOOTTIME,)
         assert process.SINCE_BOOT() <= process.SINCE_BOOT()
 
     def test_the_open_file_limit_is_raised_up_to_the_hard_limit(self) -> None:
-        """The soft limit rises to what is wanted, or to the hard one, and is never lowered."""
         before = resource.getrlimit(resource.RLIMIT_NOFILE)
         self.addCleanup(resource.setrlimit, resource.RLIMIT_NOFILE, before)
         resource.setrlimit(resource.RLIMIT_NOFILE, (256, before[1]))

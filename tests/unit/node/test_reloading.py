@@ -16,27 +16,21 @@ from onevalue.node.reloading import Reloader
 
 
 class StillReactor:
-    """A reactor that runs what it is given when the test says so."""
-
     def __init__(self) -> None:
         self.when_running: list[Callable[[], None]] = []
         self.from_threads: list[Callable[[], None]] = []
         self.stopped = 0
 
     def callWhenRunning(self, what: Callable[[], None]) -> None:
-        """See IReactorCore."""
         self.when_running.append(what)
 
     def callFromThread(self, what: Callable[[], None]) -> None:
-        """See IReactorFromThreads."""
         self.from_threads.append(what)
 
     def stop(self) -> None:
-        """See IReactorCore."""
         self.stopped += 1
 
     def run(self) -> None:
-        """Turn the reactor."""
         for calls in (self.when_running, self.from_threads):
             due, calls[:] = list(calls), []
             for call in due:
@@ -44,10 +38,7 @@ class StillReactor:
 
 
 class ReloadingTests(SynchronousTestCase):
-    """Real signals to this process, and a reactor that stands still."""
-
     def setUp(self) -> None:
-        """Set a handler before the node does."""
         self.former_heard = 0
         self.addCleanup(signal.signal, signal.SIGHUP, signal.signal(signal.SIGHUP, self._former))
         self.reactor = StillReactor()
@@ -62,11 +53,9 @@ class ReloadingTests(SynchronousTestCase):
         self.former_heard += 1
 
     def hang_up(self) -> None:
-        """SIGHUP."""
         os.kill(os.getpid(), signal.SIGHUP)
 
     def test_steps_run_in_order_in_the_reactor(self) -> None:
-        """Once for each signal, and not inside the signal's handler."""
         for name in "ab":
             self.reloader.add(lambda name=name: self.called.append(name))
         self.service.startService()
@@ -82,8 +71,6 @@ class ReloadingTests(SynchronousTestCase):
         assert self.former_heard == 0
 
     def test_a_failing_step_does_not_block_the_next(self) -> None:
-        """What cannot be taken up is told in one line of the level error; a fault of ours with its traceback."""
-
         def wrong() -> None:
             raise ConfigError("--token-file: /t is wrong in line 3")
 
@@ -116,7 +103,6 @@ class ReloadingTests(SynchronousTestCase):
         assert self.reloader.errors == []
 
     def test_the_handler_is_installed_only_while_the_reactor_runs(self) -> None:
-        """Before, and after the stop, it does what it did before."""
         self.service.startService()
         self.hang_up()
         assert self.former_heard == 1
@@ -129,7 +115,6 @@ class ReloadingTests(SynchronousTestCase):
         assert signal.getsignal(signal.SIGHUP) == self._former
 
     def test_a_terminal_that_was_closed_stops_the_node(self) -> None:
-        """Read the files again while the terminal is there, and without one. Ignore the signal while the node stops."""
         self.reloader.add(lambda: self.called.append("read"))
         for before, now, stops in [(True, True, 0), (False, False, 0), (True, False, 1)]:
             self.called.clear()
@@ -143,7 +128,6 @@ class ReloadingTests(SynchronousTestCase):
         assert signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
 
     def test_a_node_that_was_started_with_sighup_ignored_outlives_its_terminal(self) -> None:
-        """It still reloads."""
         signal.signal(signal.SIGHUP, signal.SIG_IGN)
         self.reloader.add(lambda: self.called.append("read"))
         with mock.patch.object(process, "has_terminal", side_effect=[True, False]):
@@ -154,14 +138,12 @@ class ReloadingTests(SynchronousTestCase):
         assert (self.called, self.reactor.stopped) == (["read"], 0)
 
     def test_stopping_before_the_reactor_runs_installs_no_handler(self) -> None:
-        """It never will."""
         self.service.startService()
         self.service.stopService()
         self.reactor.run()
         assert signal.getsignal(signal.SIGHUP) == self._former
 
     def test_a_later_handler_is_left_in_place(self) -> None:
-        """A stop restores nothing over another's handler."""
         later = process.ProcessService(self.reactor, lambda: self.called.append("later"))
         for each in (self.service, later):
             each.startService()

@@ -14,27 +14,22 @@ from tests.support.node_setup import parse
 
 
 class RpcOptionsTests(SynchronousTestCase):
-    """Address and key."""
-
     def setUp(self) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
         self.addCleanup(shutil.rmtree, self.folder)
 
     def file(self, text: str, mode: int = 0o600) -> str:
-        """Return the path of a file with this text and mode."""
         path = self.folder / "auth"
         path.write_text(text)
         path.chmod(mode)
         return str(path)
 
     def test_without_the_option_there_is_no_rpc(self) -> None:
-        """Refuse a key without --rpc."""
         assert parse().rpc is None
         with pytest.raises(UsageError, match=r"^--rpc-auth-file: requires --rpc"):
             parse("--rpc-auth-file", self.file("key"))
 
     def test_host_and_port(self) -> None:
-        """Take names and numbers, and Serf's port unless another is given."""
         for text, host, port in [
             ("127.0.0.1", "127.0.0.1", 7373),
             ("localhost:1234", "localhost", 1234),
@@ -45,20 +40,17 @@ class RpcOptionsTests(SynchronousTestCase):
             assert (config.rpc, config.rpc_auth_file) == ((host, port), None)
 
     def test_an_invalid_address_is_rejected(self) -> None:
-        """Name the option in the error."""
         for text in ("127.0.0.1:", ":7373", "127.0.0.1:0", "127.0.0.1:99999", "a b"):
             with pytest.raises(UsageError, match=r"^--rpc: "):
                 parse("--rpc", text)
 
     def test_the_key_is_the_first_line(self) -> None:
-        """Strip white space around the key, and never show the key."""
         config = parse("--rpc=127.0.0.1", "--rpc-auth-file", self.file(" open sesame \nthe rest\n"))
         assert config.rpc_auth_file is not None
         assert config.rpc_auth_file.read() == "open sesame"
         assert "sesame" not in repr(config)
 
     def test_an_unsuitable_key_file_is_rejected(self) -> None:
-        """Name the file's fault and the remedy, but not the file's text."""
         for text, mode, why in [
             ("secret", 0o644, "chmod 600"),
             ("\nsecret", 0o600, "no key in its first line"),
@@ -74,7 +66,6 @@ class RpcOptionsTests(SynchronousTestCase):
             parse("--rpc=127.0.0.1", "--rpc-auth-file", str(self.folder / "nowhere"))
 
     def test_a_credential_of_systemd_may_be_read_by_its_group(self) -> None:
-        """Accept the mode that systemd gives to credentials."""
         self.patch(os, "environ", {"CREDENTIALS_DIRECTORY": str(self.folder)})
         config = parse("--rpc=127.0.0.1", "--rpc-auth-file", self.file("key", 0o440))
         assert config.rpc_auth_file == auth_file("rpc-auth-file", self.folder / "auth")

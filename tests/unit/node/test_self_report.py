@@ -1,4 +1,4 @@
-"""What a node tells people about itself: what is open to others."""
+"""A node's warnings about its own name and exposure."""
 
 import os
 import random
@@ -25,10 +25,7 @@ CLOSED = NodeConfig(bind=("127.0.0.1", 7946))
 
 
 class RenamedTests(SynchronousTestCase):
-    """A node that begins with an empty folder beside that of another name."""
-
     def setUp(self) -> None:
-        """Leave the folder of a node that was called `old`."""
         folder = TemporaryDirectory(prefix="onevalue-")
         self.addCleanup(folder.cleanup)
         self.home = Path(folder.name)
@@ -37,13 +34,11 @@ class RenamedTests(SynchronousTestCase):
         (self.old / FILE_NAME).touch()
 
     def test_the_directory_of_the_old_name_is_suggested(self) -> None:
-        """Name both folders."""
         [sentence] = renamed(self.of(self.new))
         assert str(self.new) in sentence
         assert f"--data-dir {self.old}`" in sentence
 
     def test_an_existing_directory_gets_no_warning(self) -> None:
-        """Nor who has chosen a name or a folder, or has another node that runs there."""
         assert renamed(self.of(None)) == renamed(self.of(self.home / "chosen")) == []
         assert renamed(replace(self.of(self.home / "n1"), name="n1")) == []
         lock = lock_directory(self.old)
@@ -54,20 +49,15 @@ class RenamedTests(SynchronousTestCase):
         assert renamed(self.of(self.new)) == []
 
     def test_a_node_on_another_port_is_not_a_rename(self) -> None:
-        """Take the folder of a node on another port for what it is."""
         self.old.rename(self.home / f"{gethostname()}-7947")
         assert renamed(self.of(self.new)) == []
 
     def of(self, folder: Path | None) -> NodeConfig:
-        """Return the options of a node that was given no name."""
         return NodeConfig(name=gethostname(), advertise=("10.0.0.1", 7946), data_dir=folder)
 
 
 class NamedByContainerTests(SynchronousTestCase):
-    """A node in a container of Docker to which nobody gave a name."""
-
     def test_a_container_id_as_name_gets_a_warning(self) -> None:
-        """But not a host with a name of people, nor who has chosen a name."""
         warnings = []
         for host, name in (("0123456789ab", ""), ("0123456789ab", "web-1"), ("web-1", "")):
             self.patch(self_report, "gethostname", lambda host=host: host)
@@ -79,10 +69,7 @@ class NamedByContainerTests(SynchronousTestCase):
 
 
 class ExposureTests(SynchronousTestCase):
-    """Sentences about what other hosts can use or read."""
-
     def test_gossip_is_open_without_a_key(self) -> None:
-        """Say so, until the node sends and takes nothing that is not encrypted."""
         opened = NodeConfig(bind=("0.0.0.0", 1))
         ring = Keyring([bytes(16)], random.randbytes)
         for config, envelope, words in [

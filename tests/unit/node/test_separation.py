@@ -18,10 +18,7 @@ UPGRADED = replace(EMPTY, state=state(5), home=HOME.text)
 
 
 class SeparationTests(SynchronousTestCase):
-    """`Separation`."""
-
     def start(self, contents: Contents) -> ClusterName:
-        """Start a node, and record in `self.saved` what it writes to the journal."""
         self.saved: list[str] = []
         journal = Mock(contents=contents, save_enforced=self.saved.append)
         return Separation(HOME, journal, Mock(), Store(state(0)), lambda: 0.0).name

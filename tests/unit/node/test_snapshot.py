@@ -1,4 +1,4 @@
-"""The keeper: the journal follows what this node learns beside its own writes."""
+"""The snapshotter saves replicated states, peers and clocks in the journal."""
 
 from collections.abc import Sequence
 
@@ -16,8 +16,6 @@ from tests.support.journals import MemoryJournal
 
 
 class RecordingJournal(MemoryJournal):
-    """Keeps what it is told to keep."""
-
     def __init__(self) -> None:
         super().__init__()
         self.learnt: list[tuple[int, Source]] = []
@@ -26,34 +24,26 @@ class RecordingJournal(MemoryJournal):
         self.clocks: list[LamportClocks] = []
 
     def learn(self, state: State, source: Source) -> None:
-        """See Journal."""
         self.learnt.append((state.generation, source))
 
     def save_peers(self, peers: Sequence[Peer]) -> None:
-        """See Journal."""
         self.peers.append([peer.name for peer in peers])
         self.places = {peer.name: peer.http for peer in peers}
 
     def save_clocks(self, clocks: LamportClocks) -> None:
-        """See Journal."""
         self.clocks.append(clocks)
 
 
 class TickingMembership(FakeMembership):
-    """Clocks that the test sets; None is a fault."""
-
     ticks: tuple[int, int, int] | None = (1, 2, 3)
 
     def clocks(self) -> tuple[int, int, int]:
-        """See IMembership."""
         if self.ticks is None:
             raise ZeroDivisionError
         return self.ticks
 
 
 class SnapshotterTests(SynchronousTestCase):
-    """Snapshotter, in virtual time."""
-
     def setUp(self) -> None:
         self.clock = Clock()
         self.store = Store(State(Generation(0), 42))
@@ -65,12 +55,10 @@ class SnapshotterTests(SynchronousTestCase):
         self.keeper.startService()
 
     def test_the_number_of_peers_is_bounded(self) -> None:
-        """However many members there are."""
         self.membership.set_members(*(make_member(f"m{index:05}") for index in range(PEERS_MAX + 100)))
         assert self.journal.peers == [[f"m{index:05}" for index in range(PEERS_MAX)]]
 
     def test_a_lost_member_stays_a_peer(self) -> None:
-        """It failed long ago and is no member any more; but after a restart it is looked for all the same."""
         self.membership.set_members(make_member("n1"), make_member("n2"), make_member("n3", status=Status.FAILED))
         self.membership.lost_members = [make_member("n3", status=Status.FAILED)]
         self.membership.set_members(make_member("n1"), make_member("n2"))
@@ -80,13 +68,11 @@ class SnapshotterTests(SynchronousTestCase):
         assert self.journal.peers[-1] == ["n2"]
 
     def test_received_states_are_saved(self) -> None:
-        """With their source; own writes were durable before anybody saw them, and are not kept again."""
         self.store.merge(State(Generation(1), 5), Source.EVENT)
         self.store.merge(State(Generation(2), 6), Source.SET)
         assert self.journal.learnt == [(1, Source.EVENT)]
 
     def test_peers_are_saved_for_the_next_start(self) -> None:
-        """All but this node and those that left; kept when they change, not at each telling."""
         members = [
             make_member("n1"),
             make_member("n2"),
@@ -100,7 +86,6 @@ class SnapshotterTests(SynchronousTestCase):
         assert self.journal.peers[1:] == [[]]
 
     def test_clocks_are_kept_when_they_move(self) -> None:
-        """Looked at each interval, and a last time at the stop."""
         for _ in range(4):
             self.clock.advance(CLOCKS_INTERVAL_S)
         assert self.journal.clocks == [LamportClocks(1, 2, 3)]
@@ -117,7 +102,6 @@ class SnapshotterTests(SynchronousTestCase):
         assert self.journal.clocks[-1] == LamportClocks(9, 2, 3)
 
     def test_it_continues_after_an_error(self) -> None:
-        """It is logged, and the next look comes."""
         self.membership.ticks = None
         self.clock.advance(CLOCKS_INTERVAL_S)
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
@@ -126,7 +110,6 @@ class SnapshotterTests(SynchronousTestCase):
         assert self.journal.clocks == [LamportClocks(1, 1, 1)]
 
     def test_stopping_twice_or_unstarted_does_no_harm(self) -> None:
-        """No loop is left."""
         self.keeper.stopService()
         self.keeper.stopService()
         Snapshotter(
@@ -135,14 +118,14 @@ class SnapshotterTests(SynchronousTestCase):
         assert not self.clock.getDelayedCalls()
 
     def test_the_last_http_address_of_a_peer_is_kept(self) -> None:
-        """Though they tell it no more: a node beside an agent that stops takes its tag away, and comes back."""
+        """A node removes its tag from its agent when it stops, but will return."""
         self.membership.set_members(make_member("n2", http="http:8080"), make_member("n3"))
         assert self.journal.places == {"n2": "http:8080", "n3": ""}
         self.membership.set_members(make_member("n2"), make_member("n3", http="-"))
         assert self.journal.places == {"n2": "http:8080", "n3": "-"}
 
     def test_members_that_leave_while_this_node_does_stay_peers(self) -> None:
-        """Once stopped it forgets nobody: a cluster that is stopped at once finds itself again."""
+        """This lets a cluster re-form after all nodes were stopped at once."""
         self.membership.set_members(make_member("n2"))
         self.keeper.stopService()
         self.membership.set_members(make_member("n2", status=Status.LEFT))

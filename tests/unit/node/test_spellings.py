@@ -1,4 +1,4 @@
-"""Test what a node makes of options as people, shells, Docker and systemd spell them."""
+"""Options and variables with stray quotes, whitespace and shell syntax."""
 
 import os
 import tempfile
@@ -64,8 +64,6 @@ REFUSED = [
 
 
 class SpellingTests(SynchronousTestCase):
-    """Options, and variables with what is left in them."""
-
     def setUp(self) -> None:
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
@@ -87,7 +85,7 @@ class SpellingTests(SynchronousTestCase):
             check_wording(raised.value)
 
     def test_identity_options_are_literal_and_get_a_warning(self) -> None:
-        """A running cluster may count on it."""
+        """A running cluster may depend on the literal value."""
         for option, text, field, expected in [
             ("name", '"web-1"', "name", '"web-1"'),
             ("name", " web-1", "name", " web-1"),
@@ -122,7 +120,6 @@ class SpellingTests(SynchronousTestCase):
         assert parse(*ADVERTISED, ONEVALUE_NAME="web-1\r").name == "web-1"
 
     def test_an_existing_data_directory_is_literal(self) -> None:
-        """Without one, ~ is the home folder."""
         assert parse("--data-dir=~/data").data_dir == self.folder / "data"
         Path("~/data").mkdir(parents=True)
         config = parse("--data-dir=~/data")
@@ -130,8 +127,6 @@ class SpellingTests(SynchronousTestCase):
 
 
 class TextTests(SynchronousTestCase):
-    """`option_text`."""
-
     def test_surrounding_quotes_are_stripped(self) -> None:
         spellings = ['"a"', "'a'", " a\r\n", "\u201ca\u201d", '" a "']
         assert {bare(text) for text in spellings} == {"a"}

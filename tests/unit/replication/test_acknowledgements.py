@@ -1,4 +1,4 @@
-"""Test confirmations: which members are asked, which count, and when the wait ends."""
+"""Write acknowledgements: which members are queried, which count, and when the wait ends."""
 
 from collections.abc import Sequence
 
@@ -15,8 +15,6 @@ from tests.support.replication_node import Node, member, members, state
 
 
 class Desk:
-    """A node whose writes the `others` are to confirm."""
-
     def __init__(self, others: Sequence[Member]) -> None:
         self.node = Node()
         self.node.meet(*others)
@@ -25,7 +23,6 @@ class Desk:
         self.results: list[Confirmed] = []
 
     def write(self, value: int, needed: int, *, by_all: bool = False, within_s: float = 5.0) -> State:
-        """Write a value that this many nodes are to hold."""
         self.node.write(value)
         written = self.node.store.current
         until = self.node.now + within_s
@@ -34,11 +31,9 @@ class Desk:
         return written
 
     def asked(self) -> list[str]:
-        """Return the names of the members that are being asked to confirm, sorted."""
         return sorted(name for name, exchange in self.node.under_way.items() if exchange.confirm)
 
     def holds(self, name: str, held: State, *, durable: bool = True) -> None:
-        """Let a member that is asked answer with this state."""
         exchange = self.node.under_way.pop(name)
         said = SyncMessage(name, learning=False, state=held, durable=durable)
         self.node.replicator.answered(exchange, said, self.node.now)
@@ -46,16 +41,12 @@ class Desk:
 
     @property
     def only(self) -> Confirmed:
-        """Return the result of the only write."""
         [result] = self.results
         return result
 
 
 class AskingTests(SynchronousTestCase):
-    """Which members are asked."""
-
     def test_queries_the_missing_members_plus_one(self) -> None:
-        """Send the whole state, and ask for an answer when it is on the disk."""
         desk = Desk(members(20))
         written = desk.write(7, 3)
         assert len(desk.asked()) == 2 + SPARE
@@ -64,7 +55,6 @@ class AskingTests(SynchronousTestCase):
         assert (said.confirm, said.state) == (True, written)
 
     def test_parallel_queries_are_bounded(self) -> None:
-        """Ask the other members when some have answered."""
         desk = Desk(members(40))
         written = desk.write(7, 1, by_all=True)
         assert len(desk.asked()) == PARALLEL_MAX
@@ -76,7 +66,6 @@ class AskingTests(SynchronousTestCase):
         assert desk.only == Confirmed(41, 41, None, None)
 
     def test_a_write_that_wants_few_comes_while_many_are_asked(self) -> None:
-        """Ask no more members for it."""
         desk = Desk(members(40))
         desk.write(7, 1, by_all=True, within_s=1.0)
         desk.node.run(1.0)
@@ -87,7 +76,6 @@ class AskingTests(SynchronousTestCase):
         assert desk.results[1] == Confirmed(2, 2, None, None)
 
     def test_the_queried_members_vary(self) -> None:
-        """Choose them at random."""
         desk = Desk(members(20))
         seen: dict[str, None] = {}
         for value in range(30):
@@ -98,7 +86,6 @@ class AskingTests(SynchronousTestCase):
         assert len(seen) > 10
 
     def test_a_silent_member_is_retried_after_a_pause(self) -> None:
-        """Ask another member meanwhile."""
         desk = Desk(members(3))
         written = desk.write(7, 2)
         first, second = desk.asked()
@@ -114,10 +101,7 @@ class AskingTests(SynchronousTestCase):
 
 
 class CountingTests(SynchronousTestCase):
-    """Which members count."""
-
     def test_a_member_counts_that_holds_the_write_durably(self) -> None:
-        """Count it once, and not if its state is older or not yet on its disk."""
         desk = Desk(members(4))
         written = desk.write(7, 3)
         one, two, three = desk.asked()
@@ -133,7 +117,6 @@ class CountingTests(SynchronousTestCase):
         assert desk.only == Confirmed(3, 3, None, None)
 
     def test_a_newer_state_counts_and_is_reported(self) -> None:
-        """Return the newest state that any member holds."""
         desk = Desk(members(3))
         desk.write(7, 3)
         one, two, _ = desk.asked()
@@ -142,7 +125,6 @@ class CountingTests(SynchronousTestCase):
         assert desk.only == Confirmed(3, 3, state(6, 60), None)
 
     def test_the_newest_state_is_reported_in_any_response_order(self) -> None:
-        """Keep the newer state when an older one comes later."""
         desk = Desk(members(3))
         desk.write(7, 3)
         one, two, _ = desk.asked()
@@ -151,7 +133,6 @@ class CountingTests(SynchronousTestCase):
         assert desk.only == Confirmed(3, 3, state(6, 60), None)
 
     def test_another_value_of_the_same_generation_ends_it(self) -> None:
-        """End the wait, whichever node holds the winner."""
         desk = Desk(members(3))
         desk.write(7, 4)
         desk.holds(desk.asked()[0], state(1, 9))
@@ -163,7 +144,6 @@ class CountingTests(SynchronousTestCase):
         desk.node.run(60.0)
 
     def test_a_tag_alone_can_confirm(self) -> None:
-        """Count a member that answers with a tag, as it does for a large value."""
         for named in (None, f"9-{'0' * 16}"):
             desk = Desk([member("a")])
             desk.node.write("x" * 5000)
@@ -175,7 +155,6 @@ class CountingTests(SynchronousTestCase):
             assert desk.only == Confirmed(2, 2, None, None)
 
     def test_an_earlier_confirmation_counts(self) -> None:
-        """Notice a newer state, or a winner, that came before `confirm` was called."""
         desk = Desk(members(3))
         for came, superseded_by, winner in ((state(5, 50), state(5, 50), None), (state(6, 60), None, state(6, 60))):
             desk.node.write(7)
@@ -198,7 +177,6 @@ class CountingTests(SynchronousTestCase):
         assert desk.only == Confirmed(2, 3, None, None)
 
     def test_a_later_member_is_not_part_of_all(self) -> None:
-        """Do not ask a member that joined after the write."""
         desk = Desk([member("a"), member("b")])
         written = desk.write(7, 1, by_all=True)
         desk.node.meet(member("a"), member("b"), member("late"))
@@ -212,7 +190,6 @@ class CountingTests(SynchronousTestCase):
         assert desk.only == Confirmed(3, 3, None, None)
 
     def test_without_a_journal_this_node_does_not_count(self) -> None:
-        """Wait for one more member."""
         desk = Desk(members(3))
         desk.node.write(7)
         written, until = desk.node.store.current, desk.node.now + 5.0
@@ -225,13 +202,11 @@ class CountingTests(SynchronousTestCase):
         assert desk.only == Confirmed(2, 2, None, None)
 
     def test_all_is_one_on_a_single_node(self) -> None:
-        """End at once."""
         desk = Desk([])
         desk.write(7, 1, by_all=True)
         assert desk.only == Confirmed(1, 1, None, None)
 
     def test_one_response_serves_all_waiting_writes(self) -> None:
-        """Count a member that holds the newest state for all older writes. Own writes that follow beat none of them."""
         desk = Desk([member("a")])
         for value in (7, 8, 9):
             written = desk.write(value, 2)
@@ -241,7 +216,6 @@ class CountingTests(SynchronousTestCase):
         assert [result.superseded_by for result in desk.results] == [None, None, None]
 
     def test_a_write_that_comes_while_a_member_is_asked_does_not_wait_for_a_pause(self) -> None:
-        """Ask the member again at once, because it heard of the older write only."""
         desk = Desk([member("a")])
         first = desk.write(7, 2)
         second = desk.write(8, 2)
@@ -251,7 +225,6 @@ class CountingTests(SynchronousTestCase):
         assert [result.held for result in desk.results] == [2, 2]
 
     def test_a_response_under_another_name_does_not_count(self) -> None:
-        """Ignore an answer from another node at the member's address."""
         desk = Desk([member("a")])
         written = desk.write(7, 2)
         exchange = desk.node.under_way.pop("a")
@@ -261,7 +234,6 @@ class CountingTests(SynchronousTestCase):
         assert desk.results == []
 
     def test_the_value_is_not_resent_to_a_member_that_has_it_in_memory(self) -> None:
-        """Send the tag of a large value."""
         desk = Desk([member("a")])
         large = "x" * 5000
         desk.node.write(large)
@@ -275,10 +247,7 @@ class CountingTests(SynchronousTestCase):
 
 
 class EndTests(SynchronousTestCase):
-    """When the wait ends."""
-
     def test_a_timeout_returns_the_partial_result(self) -> None:
-        """Return the result so far, and ask no more members."""
         desk = Desk(members(2))
         written = desk.write(7, 3, within_s=1.0)
         desk.holds(desk.asked()[0], written)
@@ -292,7 +261,6 @@ class EndTests(SynchronousTestCase):
         assert desk.node.replicator.next_deadline() is None
 
     def test_shutdown_returns_the_partial_results(self) -> None:
-        """Return the result so far once."""
         desk = Desk(members(3))
         written = desk.write(7, 3, within_s=1.0)
         desk.holds(desk.asked()[0], written)
@@ -302,7 +270,6 @@ class EndTests(SynchronousTestCase):
         assert len(desk.results) == 1
 
     def test_too_many_are_refused(self) -> None:
-        """Raise at once, and do not call `done`."""
         desk = Desk([])
         for _ in range(CONFIRMATIONS_MAX):
             desk.write(7, 2)

@@ -11,15 +11,11 @@ from tests.support.replication_node import Node, member, members, state
 
 
 class BoundTests(SynchronousTestCase):
-    """The limits."""
-
     def test_the_bounds(self) -> None:
-        """Allow 2**32 above ours for a push, and 2**63-1-2**32 for a pull."""
         assert GENERATION_LEAP_MAX == 2**32
         assert PULLED_GENERATION_MAX == 2**63 - 1 - 2**32
 
     def test_pushed_states(self) -> None:
-        """Accept any older generation, and refuse one that is out of range."""
         leap = GENERATION_LEAP_MAX
         high = GENERATION_MAX - 5
         for generation, ours, admitted in (
@@ -38,7 +34,6 @@ class BoundTests(SynchronousTestCase):
             assert (refuse_pushed(Generation(generation), Generation(ours)) is None) is admitted, (generation, ours)
 
     def test_pulled_states(self) -> None:
-        """Leave room for writes, whatever this node holds."""
         for generation, admitted in (
             (0, True),
             (2**33, True),
@@ -50,10 +45,7 @@ class BoundTests(SynchronousTestCase):
 
 
 class PushTests(SynchronousTestCase):
-    """Pushes that are refused."""
-
     def test_a_push_is_merged_and_returns_its_outcome(self) -> None:
-        """Report whether the state changed, for both forms of a push."""
         node = Node()
         assert node.replicator.receive_original(state(1, 5), node.now).changed
         assert not node.replicator.receive_original(state(1, 5), node.now).changed
@@ -64,7 +56,6 @@ class PushTests(SynchronousTestCase):
         assert (node.store.current, node.sources) == (state(2, 5), [Source.NOTIFY] * 2)
 
     def test_a_bad_push_cannot_freeze_the_value(self) -> None:
-        """Refuse the largest generations with a reason, and go on writing."""
         node = Node()
         node.meet(*members(5))
         outcome = node.replicator.receive_original(state(GENERATION_MAX - 1, 666), node.now)
@@ -76,7 +67,6 @@ class PushTests(SynchronousTestCase):
         assert node.store.current == state(1, 1)
 
     def test_a_refused_push_pulls_from_two_members(self) -> None:
-        """Ask whether the cluster is really that far ahead."""
         node = Node()
         node.meet(*members(5))
         node.answer("m00000", state(0, 42))  # the first contact of all
@@ -87,7 +77,6 @@ class PushTests(SynchronousTestCase):
         assert node.store.current == state(2**40, 5)
 
     def test_a_flood_of_refused_pushes_pulls_once_a_second(self) -> None:
-        """Count every kind of push."""
         node = Node()
         node.meet(*members(50))
         node.answer("m00000", state(0, 42))
@@ -101,7 +90,6 @@ class PushTests(SynchronousTestCase):
         assert node.replicator.counters["states_refused"] == 80
 
     def test_only_members_that_report_their_state_are_queried(self) -> None:
-        """Do not ask originals and plain members, which cannot answer with a state."""
         node = Node()
         node.meet(member("b"), *[member(f"plain{number}", None) for number in range(9)])
         node.answer("b", state(0, 42))
@@ -112,7 +100,6 @@ class PushTests(SynchronousTestCase):
         assert [name for _, name in node.asked] == ["b", "b"]
 
     def test_a_pulled_state_beyond_the_bound_is_refused(self) -> None:
-        """Count the refusal, and change nothing."""
         node = Node()
         node.meet(member("b"))
         node.answer("b", state(PULLED_GENERATION_MAX + 1, 1))

@@ -1,4 +1,4 @@
-"""Test events that build on a state which the others know: who derives the past, and who asks for it."""
+"""Delta-encoded events: when a receiver derives the causal context, and when it fetches it."""
 
 from dataclasses import replace
 from typing import Any
@@ -22,30 +22,24 @@ FIRST = with_context(state(0, 42))
 
 
 class Writer:
-    """Another node, b, as its events show it."""
-
     def __init__(self) -> None:
         self.bases = KnownBases("b", "x1", FIRST)
         self.current = FIRST
         self.time = 1.7e9
 
     def write(self, value: Value) -> State:
-        """Write a value."""
         self.time += 1
         made = State(Generation(self.current.generation + 1), value, "b", self.time, "bob")
         self.current = apply_write(self.current, made, writer_of("b", "x1"))
         return self.current
 
     def event(self, *, fresh: bool = True) -> UserEvent:
-        """Return the event of the newest write."""
         payload = encode_event(self.current, "b", self.bases.basis_of(self.current))
         self.bases.share(self.current)
         return UserEvent(EVENT_NAME, payload, b"raw", fresh)
 
 
 class EventTests(SynchronousTestCase):
-    """A node that hears events of b."""
-
     def setUp(self) -> None:
         self.node = Node()
         self.node.meet(member("b"))
@@ -53,17 +47,14 @@ class EventTests(SynchronousTestCase):
         self.other = Writer()
 
     def hear(self, **more: Any) -> None:
-        """Hear the newest event of b."""
         self.node.replicator.receive_events([self.other.event(**more)], self.node.now)
         self.node.turn()
 
     @property
     def held(self) -> State:
-        """What the node holds."""
         return self.node.store.current
 
     def test_a_node_with_the_base_derives_the_context(self) -> None:
-        """Ask nobody."""
         for value in (1, {"a": 1}, {"a": 1, "b": 2}):
             self.other.write(value)
             self.hear()
@@ -71,7 +62,6 @@ class EventTests(SynchronousTestCase):
         assert self.node.under_way == {}
 
     def test_a_clock_that_goes_back_changes_no_order(self) -> None:
-        """Tell the time of the mark beside that of the clock."""
         self.other.write({"a": 1})
         self.hear()
         self.other.time -= 3600
@@ -80,7 +70,6 @@ class EventTests(SynchronousTestCase):
         assert (self.held.time, self.held.digest) == (late.time, late.digest)
 
     def test_writes_without_an_event_are_in_the_next_one(self) -> None:
-        """Keep who has changed each part, and when."""
         self.other.write({"a": 1})
         first = self.other.write({"a": 1, "b": 2}).time
         self.other.write({"a": 1, "b": 2, "c": 3})
@@ -90,7 +79,6 @@ class EventTests(SynchronousTestCase):
         assert self.held.view.stamp(("b",)).time == first
 
     def test_a_concurrent_local_change_is_kept(self) -> None:
-        """Merge both, and tell nobody but by the own event."""
         self.other.write({"a": 1})
         self.hear()
         self.other.write({"a": 1, "b": 2})
@@ -101,7 +89,6 @@ class EventTests(SynchronousTestCase):
         assert len(self.node.rumours) == 3, "the own write, and two events of b that are passed on"
 
     def test_a_node_without_the_base_fetches_at_once(self) -> None:
-        """Show nothing in between: the node may have what the other lacks."""
         self.other.write(1)
         self.other.event()  # which is lost
         self.other.write(2)
@@ -111,7 +98,6 @@ class EventTests(SynchronousTestCase):
         assert self.held.digest == self.other.current.digest
 
     def test_a_value_without_context_is_merged_after_a_timeout(self) -> None:
-        """Take the larger value whole, and say so."""
         merges: list[State] = []
         self.node.replicator.whole_merges.connect(merges.append)
         self.other.write(1)
@@ -125,7 +111,6 @@ class EventTests(SynchronousTestCase):
         assert (self.held.value, merges) == (2, [self.other.current])
 
     def test_silence_on_the_gossip_port_means_a_partition(self) -> None:
-        """If one of the two takes calls there, wait for the end of the cut, say what is missed, and lose nothing."""
         for who, http in [("me", "http:8080"), ("b", "http:8080"), ("me", "-")]:
             self.setUp()
             both = {"b": member("b", http), "me": member("me")}
@@ -144,7 +129,7 @@ class EventTests(SynchronousTestCase):
             assert self.held.value == {"checkout": False, "percent": 2}
 
     def test_a_paused_node_restarts_the_timeout(self) -> None:
-        """The answer may be there, and unread. Without it, what was written here would be lost."""
+        """The response may have arrived unread. Merging without it would lose local writes."""
         self.node.write(7)
         self.node.turn()
         self.other.write(1)
@@ -160,7 +145,6 @@ class EventTests(SynchronousTestCase):
         assert self.node.store.writer in self.held.context.versions
 
     def test_a_value_from_an_uncallable_node_is_merged_at_once(self) -> None:
-        """Wait for nobody who cannot be asked."""
         self.node.meet(member("b", http="-"))
         self.other.write(1)
         self.other.event()
@@ -169,7 +153,7 @@ class EventTests(SynchronousTestCase):
         assert self.held.value == 2
 
     def test_after_a_partition_nothing_is_merged_without_context(self) -> None:
-        """The events of a push/pull may be of another side."""
+        """The events of a push/pull may come from the other side."""
         self.node.write(7)
         self.node.turn()
         self.node.meet()  # b is not a member yet
@@ -182,7 +166,7 @@ class EventTests(SynchronousTestCase):
         assert self.held.value == 7
 
     def test_a_lower_state_without_context_is_left_to_its_sender(self) -> None:
-        """Of two nodes the one with the smaller state asks, and merges."""
+        """Of two nodes, the one with the lower state fetches and merges."""
         for value in range(3):
             self.node.write(value)
         self.node.turn()
@@ -194,10 +178,7 @@ class EventTests(SynchronousTestCase):
 
 
 class BasesTests(SynchronousTestCase):
-    """What a node remembers."""
-
     def test_known_bases_are_bounded(self) -> None:
-        """Forget the state that was used least lately."""
         bases, states = KnownBases("a", "1", FIRST), [FIRST]
         for value in range(KNOWN_MAX):
             states.append(apply_write(states[-1], state(value + 1, value), "a~1"))
@@ -207,7 +188,6 @@ class BasesTests(SynchronousTestCase):
         assert bases.derived(event, DeltaBase(states[1].digest, "1")) is not None
 
     def test_stamps_that_do_not_fit_are_omitted(self) -> None:
-        """Then the past follows from no base, and the others ask."""
         also = {(f"part-{number}",): Stamp(1.7e9, number, "web-1~x7k2", "ann") for number in range(20)}
         payload = encode_event(state(21, "x" * 50), "a", DeltaBase(FIRST.digest, "x7k2", Intent(also=also)))
         decoded = decode_event(payload)

@@ -16,16 +16,12 @@ from tests.support.simulated_settings import SETTINGS
 
 
 class FirstJoinTests(SynchronousTestCase):
-    """A node whose only join address is n2."""
-
     def gate(self, why: str, generation: int = 0) -> FirstJoin:
-        """Return the gate of a node that knows this about n2."""
         self.membership, self.absent = FakeMembership(), {"n2": why}
         self.patch(self.membership, "absent", lambda: self.absent)
         return FirstJoin(Store(State(Generation(generation), 42)), self.membership)
 
     def test_a_mismatch_blocks_until_the_node_has_joined(self) -> None:
-        """It is not enough that the other host stops responding."""
         for why in (OTHER_KEY, OTHER_LABEL):
             gate = self.gate(why)
             assert why in str(gate.not_ready())

@@ -14,7 +14,6 @@ MAX = 1000
 
 
 def copies(everybody: list[Member], origin: str) -> Counter[str]:
-    """Return how many copies each member gets from the origin and from the heads."""
     straight = targets_of_origin(everybody, origin, MAX)
     got = Counter(one.name for one in straight)
     for head in straight:
@@ -23,10 +22,7 @@ def copies(everybody: list[Member], origin: str) -> Counter[str]:
 
 
 class SliceTests(SynchronousTestCase):
-    """Direct copies in clusters of all sizes."""
-
     def test_slices_form_a_square(self) -> None:
-        """Keep all members in order, each once."""
         for count in (0, 1, 2, 3, 4, 5, 99, 100, 101, 1500, 5000):
             everybody = members(count)
             cut = slices(everybody)
@@ -36,7 +32,6 @@ class SliceTests(SynchronousTestCase):
 
     @takes_long
     def test_a_small_cluster_is_reached_directly(self) -> None:
-        """Send one copy to each member, all from the origin."""
         for count in (1, 2, 500, MAX + 1):
             everybody = members(count)
             for origin in (everybody[0].name, everybody[-1].name):
@@ -45,7 +40,6 @@ class SliceTests(SynchronousTestCase):
 
     @takes_long
     def test_a_large_cluster_is_reached_through_heads(self) -> None:
-        """Send one copy to each member but the origin, and only some from each node."""
         for count in (MAX + 2, MAX + 3, 1500, 2500):
             everybody = members(count)
             size = math.isqrt(count) + 1
@@ -56,7 +50,6 @@ class SliceTests(SynchronousTestCase):
                 assert len(targets_of_origin(everybody, origin, MAX)) <= 2 * size + 1
 
     def test_departed_members_are_not_heads(self) -> None:
-        """Make slices of the present members only."""
         everybody = [
             Member(one.name, one.address, one.port, Status.FAILED, suspect=False, tags={}) if index % 3 == 0 else one
             for index, one in enumerate(members(2400))
@@ -67,7 +60,6 @@ class SliceTests(SynchronousTestCase):
         assert got == Counter(name for name in alive if name != alive[7])
 
     def test_a_head_sends_a_relayed_event_on_to_its_slice(self) -> None:
-        """Send the same bytes. Send nothing directly if this node is no head."""
         others = members(1500)
         everybody = [*others, member("me")]
         cut = slices(everybody)

@@ -1,4 +1,4 @@
-"""Test statements: the JSON of `POST /notify`."""
+"""Sync messages: the JSON of `POST /notify`."""
 
 import json
 
@@ -29,12 +29,9 @@ GOOD = {
 
 
 class SyncMessageTests(SynchronousTestCase):
-    """Encoding and decoding."""
-
     @LAW
     @given(strings.filter(bool), st.booleans(), states)
     def test_a_round_trip_keeps_all_fields(self, name: str, learning: bool, state: State) -> None:
-        """Check requests and answers."""
         said = SyncMessage(name, learning, state)
         for body in (encode_sync_message(said), encode_response(said, changed=True, refused="why")):
             announced = decode_sync_message(body)
@@ -44,7 +41,6 @@ class SyncMessageTests(SynchronousTestCase):
     @LAW
     @given(states, states)
     def test_the_before_field_round_trips(self, write: State, before: State) -> None:
-        """Name the write by its tag, and answer with the whole state, with author and message."""
         asked = SyncMessage("a", learning=False, state=None, named=write.tag, before=write.tag)
         assert decode_sync_message(encode_sync_message(asked)).before == write.tag
         sent = SyncMessage("b", learning=False, state=write, before=before)
@@ -53,7 +49,6 @@ class SyncMessageTests(SynchronousTestCase):
         assert announced.to_json() == before.to_json()
 
     def test_wire_format(self) -> None:
-        """Write the fields of gossip-wire.md 7.4 in canonical JSON."""
         said = SyncMessage("b", learning=False, state=State(Generation(3), 30, "b", 5.0))
         assert json.loads(encode_sync_message(said)) == GOOD
         assert json.loads(encode_response(said, changed=False, refused=None)) == {
@@ -65,12 +60,10 @@ class SyncMessageTests(SynchronousTestCase):
     @LAW
     @given(values)
     def test_unknown_fields_are_ignored(self, other: object) -> None:
-        """Accept the statement of a later version."""
         body = json.dumps({**GOOD, "more": other, "state": {**GOOD["state"], "more": other}}).encode()
         assert decode_sync_message(body) == decode_sync_message(json.dumps(GOOD).encode())
 
     def test_malformed_messages_are_refused(self) -> None:
-        """Refuse missing fields, wrong types, invalid text and invalid states."""
         decode_sync_message(json.dumps(GOOD).encode())
         bad: dict[str, list[object]] = {
             "name": [None, 1, "", [], "x" * (ORIGIN_LENGTH_MAX + 1), "\ud800"],
@@ -95,7 +88,6 @@ class SyncMessageTests(SynchronousTestCase):
                 decode_sync_message(json.dumps(obj).encode())
 
     def test_a_tag_needs_a_valid_generation(self) -> None:
-        """Accept the largest generation, and one spelling only."""
         digits = "0123456789abcdef"
         fields = {"name": "b", "learning": False}
         for generation in (0, 7, GENERATION_MAX):
@@ -113,7 +105,6 @@ class SyncMessageTests(SynchronousTestCase):
                 decode_sync_message(json.dumps({**fields, "tag": tag}).encode())
 
     def test_what_is_too_long_or_too_deep_is_refused(self) -> None:
-        """Accept a statement at the limit."""
         body = json.dumps(GOOD).encode()
         decode_sync_message(body.ljust(SYNC_MESSAGE_SIZE_MAX))
         digits = body.replace(b"30", b"3" * 5000)
@@ -125,7 +116,6 @@ class SyncMessageTests(SynchronousTestCase):
     @LAW
     @given(st.binary(max_size=200) | values.map(lambda value: json.dumps(value).encode()))
     def test_arbitrary_bytes_parse_or_are_refused(self, body: bytes) -> None:
-        """Raise nothing but RemoteProtocolError."""
         try:
             decode_sync_message(body)
         except RemoteProtocolError:
@@ -134,7 +124,6 @@ class SyncMessageTests(SynchronousTestCase):
     @LAW
     @given(st.text(max_size=12), st.text(max_size=12))
     def test_a_parsed_message_can_be_encoded(self, name: str, origin: str) -> None:
-        """Encode again every statement that was accepted."""
         state = {"generation": 1, "value": 1, "origin": origin}
         body = json.dumps({"name": name, "learning": True, "state": state}).encode()
         try:

@@ -20,10 +20,7 @@ def written(base: State, host: str, value: Value) -> State:
 
 
 class UnrelatedTests(SynchronousTestCase):
-    """`UnrelatedHistories`."""
-
     def merge(self, *states: State, members: str = "a", initial: State = INITIAL) -> list[Problem]:
-        """Merge states at host a, which knows these one-letter members, and return its problems."""
         store, self.warnings = Store(initial, "a"), list[Problem]()
         check = UnrelatedHistories(store, lambda: [member(name) for name in members], self.warnings.append)
         for state in states:
@@ -32,7 +29,6 @@ class UnrelatedTests(SynchronousTestCase):
         return [*check.problems()]
 
     def test_reported_until_the_next_write(self) -> None:
-        """The report names the peer and the previous tag."""
         ours, theirs = written(INITIAL, "a", {"x": 1}), written(INITIAL, "b", {"y": 1})
         [problem] = self.merge(ours, theirs)
         assert problem.text == f"unrelated histories: a merged its value {ours.tag} with {theirs.tag} of b"

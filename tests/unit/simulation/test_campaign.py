@@ -21,9 +21,6 @@ print(sum(type(each) is Cluster for each in gc.get_objects()))
 
 
 class PlayTests(SynchronousTestCase):
-    """One process that plays thousands of seeds."""
-
     def test_a_run_leaks_nothing(self) -> None:
-        """Free the cluster of a run, though Python itself hardly looks for garbage."""
         played = subprocess.run([sys.executable, "-c", PROGRAM], check=True, capture_output=True, text=True)
         assert played.stdout == "0\n"

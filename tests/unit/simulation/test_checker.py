@@ -1,4 +1,4 @@
-"""Tests of the referee: it complains when something does not hold, and only then."""
+"""The simulation's checker reports violations, and nothing else."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -18,13 +18,10 @@ SETTINGS = Settings(swim=replace(LOCAL, compression=False))
 
 
 def state(generation: int, value: int = 7) -> State:
-    """Return a state without origin and time."""
     return State(Generation(generation), value)
 
 
 class CheckerTests(SynchronousTestCase):
-    """Three nodes that know each other."""
-
     def setUp(self) -> None:
         self.cluster = Cluster(1, 3, Link(LATENCIES["lan"]), SETTINGS, self.starting)
         self.checker = Checker(self.cluster, fault_free=True)
@@ -35,26 +32,21 @@ class CheckerTests(SynchronousTestCase):
         self.node = self.running(self.host)
 
     def start(self, host: Host) -> None:
-        """Start a node that joins the first."""
         self.cluster.start(host, [self.cluster.hosts[0].address])
 
     def starting(self, node: SimNode, host: Host) -> None:
-        """See Cluster."""
         self.checker.starting(node, host, self.cluster.hosts[:1])
 
     def running(self, host: Host) -> SimNode:
-        """Return the node of a host."""
         assert host.node is not None
         return host.node
 
     def wait(self, seconds: int) -> None:
-        """Let seconds pass while the referee watches."""
         for _ in range(seconds):
             self.cluster.clock.run_until(self.cluster.clock.now + 1.0, self.checker.after)
             self.checker.second()
 
     def write(self, host: Host, value: int) -> None:
-        """Write a value on a host, and wait until it is acknowledged."""
         node = self.running(host)
         known = self.checker.known(node)
         writing = node.parts.writer.write(value)
@@ -63,7 +55,6 @@ class CheckerTests(SynchronousTestCase):
         self.successResultOf(writing)
 
     def check_complaint(self, about: str, spoil: Callable[[], object]) -> None:
-        """Spoil the cluster, and expect this complaint at the next step of the node."""
         assert self.checker.violation is None
         spoil()
         self.node.clock.callLater(0, int)
@@ -71,13 +62,11 @@ class CheckerTests(SynchronousTestCase):
             self.wait_for_a_complaint()
 
     def wait_for_a_complaint(self) -> None:
-        """Let time pass, and raise the complaint as a run does."""
         self.wait(2)
         if self.checker.violation is not None:
             raise Violation(self.checker.violation)
 
     def test_a_healthy_cluster_passes(self) -> None:
-        """Accept writes, a crash, a restart and a stop."""
         self.write(self.host, 1)
         self.cluster.crash(self.host)
         self.wait(3)
@@ -93,7 +82,6 @@ class CheckerTests(SynchronousTestCase):
         self.check_complaint("went from 1 at 1 back to 7 at 0", lambda: self.spoil_current(state(0)))
 
     def spoil_current(self, spoilt: State) -> None:
-        """Show this state to the readers of the node."""
         self.node.parts.store._current = spoilt
 
     def test_a_durable_state_must_not_go_back(self) -> None:
@@ -105,7 +93,6 @@ class CheckerTests(SynchronousTestCase):
         self.check_complaint("the disk of n00002 went from 1 at 1 to 7 at 0", spoil)
 
     def test_the_own_incarnation_must_not_go_back(self) -> None:
-        """Complain, because others would not believe the node any more."""
         states = self.node.embedded.serf.swim._states
 
         def spoil() -> None:
@@ -121,7 +108,6 @@ class CheckerTests(SynchronousTestCase):
         )
 
     def test_a_restarted_node_has_what_it_acknowledged(self) -> None:
-        """Complain if the state is gone, though no lost disk was reported."""
         self.write(self.host, 1)
 
         def spoil() -> None:
@@ -132,7 +118,6 @@ class CheckerTests(SynchronousTestCase):
         self.check_complaint("starts with 42 at 0, but acknowledged 1 at 1", spoil)
 
     def test_a_lost_disk_is_not_a_violation(self) -> None:
-        """Accept that a node has lost its state with its disk."""
         self.write(self.host, 1)
         self.cluster.crash(self.host)
         self.host.disk.wipe()
@@ -142,7 +127,6 @@ class CheckerTests(SynchronousTestCase):
         assert (self.checker.violation, self.running(self.host).current) == (None, state(1, 1))
 
     def test_a_write_must_exceed_states_that_others_have_long_had(self) -> None:
-        """Complain about a write that will be lost, if nothing keeps the nodes from each other."""
         self.write_and_restart()
         known = self.checker.known(self.node)
         assert known == state(1, 1)
@@ -152,7 +136,6 @@ class CheckerTests(SynchronousTestCase):
         )
 
     def write_and_restart(self) -> None:
-        """Write a value, let all nodes hold it for long, and start a node again."""
         self.write(self.cluster.hosts[0], 1)
         self.wait(STABLE_S)
         self.cluster.crash(self.host)
@@ -160,7 +143,6 @@ class CheckerTests(SynchronousTestCase):
         self.node = self.running(self.host)
 
     def test_checks_are_relaxed_after_a_fault(self) -> None:
-        """Demand nothing of writes until all nodes have known each other for long again."""
         assert self.checker.known(self.node) is None
         self.write_and_restart()
         assert self.checker.known(self.node) == state(1, 1)
@@ -168,7 +150,6 @@ class CheckerTests(SynchronousTestCase):
         assert self.checker.known(self.node) is None
 
     def test_an_undisturbed_node_is_never_declared_failed(self) -> None:
-        """Complain only where there are no faults at all."""
         serf = self.node.embedded.serf
         self.check_complaint(
             "n00002 calls n00000 failed",
@@ -176,32 +157,27 @@ class CheckerTests(SynchronousTestCase):
         )
 
     def test_packets_have_a_limit(self) -> None:
-        """Take the limit from the settings."""
         self.check_complaint(
             "a packet of 10.0.0.3 has 1401 bytes, not 1400 at most",
             lambda: self.node.endpoint.send(bytes(1401), ("10.0.0.1", 7946)),
         )
 
     def test_queues_have_bounds(self) -> None:
-        """Take the bounds from the code."""
         self.check_complaint("the queue .* has 5000 entries, not 4096 at most", self.spoil_queue)
 
     def spoil_queue(self) -> None:
-        """Put more events into a queue than it may have."""
         queue = self.node.embedded.serf._broadcasts._events
         queue._entries_max = 9999
         for number in range(5000):
             queue.add(b"%d" % number)
 
     def test_every_node_makes_progress(self) -> None:
-        """Demand that each node probes others once the faults have stopped."""
         self.checker.calm()
         assert self.checker.unsettled() == "n00000 has probed nobody since"
         self.wait(3)
         assert self.checker.unsettled() is None
 
     def test_a_diverged_node_is_named(self) -> None:
-        """Name what differs: the value, the members, the disk, or whether the node takes writes."""
         assert self.checker.unsettled() is None
         self.spoil_current(state(9))
         assert self.checker.unsettled() == "n00001 holds 42 at 0, and n00002 7 at 9"

@@ -12,36 +12,28 @@ from tests.support.simulated_settings import SETTINGS
 
 
 class ClusterTests(SynchronousTestCase):
-    """Three hosts, whose nodes join the first."""
-
     def build(self, settings: Settings = SETTINGS) -> None:
-        """Start the nodes, and let ten seconds pass."""
         self.cluster = Cluster(1, 3, Link(LATENCIES["lan"]), settings)
         for host in self.cluster.hosts:
             self.start(host)
         self.wait(10.0)
 
     def start(self, host: Host) -> SimNode:
-        """Start the node of a host."""
         return self.cluster.start(host, [self.cluster.hosts[0].address])
 
     def wait(self, seconds: float) -> None:
-        """Let virtual time pass."""
         self.cluster.clock.run_until(self.cluster.clock.now + seconds)
 
     def write(self, host: Host, value: int) -> None:
-        """Write a value on a host, and wait until it is acknowledged."""
         assert host.node is not None
         writing = host.node.parts.writer.write(value)
         self.wait(0.1)
         self.successResultOf(writing)
 
     def held(self) -> list[object]:
-        """Return the values of all nodes."""
         return [node.current.value for node in self.cluster.nodes]
 
     def seen(self, of: int, at: int = 0) -> tuple[Status, str] | None:
-        """Return status and address of the node on one host, as the node on another sees them."""
         node = self.cluster.hosts[at].node
         assert node is not None
         name = self.cluster.hosts[of].name
@@ -50,7 +42,6 @@ class ClusterTests(SynchronousTestCase):
         )
 
     def test_a_failing_store_observer_is_logged_and_blocks_nothing(self) -> None:
-        """Writes are acknowledged and replicated, and later observers still run."""
         self.build()
         store, seen = self.cluster.nodes[0].parts.store, []
         store.observe(lambda _: 1 / 0)
@@ -61,7 +52,6 @@ class ClusterTests(SynchronousTestCase):
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 2
 
     def test_nodes_join_and_converge(self) -> None:
-        """Spread values also where UDP is blocked, and with encryption."""
         for keys in ((), (KEY,)):
             self.build(replace(SETTINGS, keys=keys))
             self.write(self.cluster.hosts[1], 7)
@@ -74,7 +64,6 @@ class ClusterTests(SynchronousTestCase):
                 assert all(node.endpoint.http_bytes for node in self.cluster.nodes)
 
     def test_a_node_without_the_key_cannot_join(self) -> None:
-        """Refuse the calls of a stranger, and ignore its packets."""
         self.build(replace(SETTINGS, keys=(KEY,)))
         self.cluster.crash(self.cluster.hosts[2])
         self.cluster.settings = SETTINGS
@@ -90,7 +79,6 @@ class ClusterTests(SynchronousTestCase):
         assert self.successResultOf(http({}, body)) == (403, {}, b"")
 
     def test_a_crashed_node_comes_back_with_its_disk_and_another_address(self) -> None:
-        """Keep its name, and let it learn from the others if its disk is wiped."""
         self.build()
         self.write(self.cluster.hosts[0], 7)
         host = self.cluster.hosts[2]
@@ -109,7 +97,6 @@ class ClusterTests(SynchronousTestCase):
         assert self.held() == [7, 7, 7]
 
     def test_a_node_that_stops_has_left(self) -> None:
-        """Let the others know, and let the node start again."""
         self.build()
         stopping = self.cluster.stop(self.cluster.hosts[1])
         self.wait(10.0)
@@ -120,7 +107,6 @@ class ClusterTests(SynchronousTestCase):
         assert self.seen(1) == (Status.ALIVE, "10.0.0.2")
 
     def test_members_can_be_known_from_the_start(self) -> None:
-        """Need neither packets nor join addresses for that."""
         self.cluster = Cluster(1, 3, Link(LATENCIES["lan"]), SETTINGS)
         known = known_to_all(self.cluster.hosts)
         for host in self.cluster.hosts:
@@ -136,7 +122,6 @@ class ClusterTests(SynchronousTestCase):
         assert self.seen(2) == (Status.FAILED, "10.0.0.3")
 
     def test_crashing_what_does_not_run_does_nothing(self) -> None:
-        """Crash a host twice."""
         self.build()
         self.cluster.crash(self.cluster.hosts[1])
         self.cluster.crash(self.cluster.hosts[1], power=True)

@@ -1,4 +1,4 @@
-"""Nodes that start with a copy of another node's data folder, in simulated clusters."""
+"""Nodes that start with a copy of another node's data directory, in simulated clusters."""
 
 from dataclasses import replace
 from functools import partial
@@ -20,41 +20,32 @@ IMAGE = DirectoryIdentity("image").text
 
 
 class CopyTests(SynchronousTestCase):
-    """Hosts that join the first, with folders that a node called `image` has used."""
-
     def build(self, size: int, seed: int = 1) -> list[Host]:
-        """Return hosts without nodes."""
         self.cluster = Cluster(seed, size, Link(LATENCIES["lan"]), SETTINGS)
         return self.cluster.hosts
 
     def copy(self, host: Host, generation: int, value: int, home: str = IMAGE) -> None:
-        """Give a host a folder with this state."""
         host.disk.contents = replace(EMPTY, state=State(Generation(generation), value), home=home)
 
     def start(self, *hosts: Host, seconds: float = 10.0) -> None:
-        """Start nodes that join the first host and the last, and let time pass."""
         join = [self.cluster.hosts[0].address, self.cluster.hosts[-1].address]
         for host in hosts:
             self.cluster.start(host, join)
         self.wait(seconds)
 
     def wait(self, seconds: float) -> None:
-        """Let virtual time pass."""
         self.cluster.clock.run_until(self.cluster.clock.now + seconds)
 
     def write(self, host: Host, value: Value) -> None:
-        """Write a value on a host."""
         assert host.node is not None
         writing = host.node.parts.writer.write(value)
         self.wait(0.1)
         self.successResultOf(writing)
 
     def held(self) -> list[object]:
-        """Return the generations and values of all nodes."""
         return [(node.current.generation, node.current.value) for node in self.cluster.nodes]
 
-    def test_the_value_of_the_cluster_stays(self) -> None:
-        """Learn the value of the cluster, though that of the folder has a larger generation; also after a restart."""
+    def test_the_cluster_wins_over_a_copy_with_a_higher_generation(self) -> None:
         first, second, third = self.build(3)
         self.start(first, second)
         self.write(first, 7)
@@ -67,7 +58,6 @@ class CopyTests(SynchronousTestCase):
         assert third.disk.contents.home == DirectoryIdentity(third.name).text
 
     def test_nothing_of_a_copy_is_merged_into_the_value_of_the_cluster(self) -> None:
-        """Also if it was written upon a state that the cluster has had."""
         first, second, third = self.build(3)
         self.start(first, second)
         self.write(first, 7)
@@ -79,11 +69,9 @@ class CopyTests(SynchronousTestCase):
         assert self.held() == [(1, 7)] * 3
 
     def _machine_id(self, machine: str) -> None:
-        """Give this id to the nodes that start from here on."""
         self.patch(cluster_module, "DirectoryIdentity", partial(DirectoryIdentity, machine=machine))
 
     def test_a_new_machine_id_loses_no_acknowledged_write(self) -> None:
-        """Only the node with the new id has the write. It is merged, and survives a power cut."""
         for more in ({}, {"b": 2}):
             self._machine_id("first boot")
             a, b = self.build(2)
@@ -118,7 +106,6 @@ class CopyTests(SynchronousTestCase):
         assert self.held() == [(1, 7)] * 2
 
     def test_a_cluster_that_starts_has_its_value_too(self) -> None:
-        """Learn it from nodes that are learning themselves."""
         first, second, third = self.build(3)
         for host in (first, second):
             self.copy(host, 1, 7, DirectoryIdentity(host.name).text)
@@ -126,8 +113,7 @@ class CopyTests(SynchronousTestCase):
         self.start(third, first, second)
         assert self.held() == [(1, 7)] * 3
 
-    def test_the_copy_counts_if_no_node_has_a_value(self) -> None:
-        """Restore a cluster: whether the others run or start, and alone after the time limit."""
+    def test_a_copy_is_used_if_no_node_has_a_value(self) -> None:
         for others_run in (True, False):
             first, second, third = self.build(3)
             self.copy(third, 5, 1)
@@ -141,7 +127,6 @@ class CopyTests(SynchronousTestCase):
         assert self.held() == [(5, 1)]
 
     def test_of_several_copies_the_newest_counts(self) -> None:
-        """Restore a whole cluster on other hosts, some with an older folder, in any order."""
         for seed in range(20):
             hosts = self.build(4, seed)
             for generation, host in enumerate(hosts, 5):
@@ -150,7 +135,6 @@ class CopyTests(SynchronousTestCase):
             assert self.held() == [(8, 8)] * 4, seed
 
     def test_what_was_written_after_the_copy_counts(self) -> None:
-        """Ask nobody at the next start whether an acknowledged write counts."""
         first, second = self.build(2)
         self.copy(second, 5, 1)
         self.start(second)
@@ -162,8 +146,8 @@ class CopyTests(SynchronousTestCase):
         self.start(second)
         assert self.held() == [(6, 2)] * 2
 
-    def test_a_directory_without_an_identity_counts(self) -> None:
-        """Take it for the node's own: earlier releases left none."""
+    def test_a_directory_without_an_identity_is_trusted(self) -> None:
+        """Earlier releases stored no identity."""
         first, second = self.build(2)
         self.start(first)
         self.write(first, 7)

@@ -17,8 +17,6 @@ ONE, TWO = State(Generation(1), 1), State(Generation(2), 2)
 
 
 class DiskTests(SynchronousTestCase):
-    """The disk of one host."""
-
     def setUp(self) -> None:
         self.clock = Clock()
         self.node = NodeClock(self.clock)
@@ -26,11 +24,9 @@ class DiskTests(SynchronousTestCase):
         self.journal = self.disk.open(self.node)
 
     def run_for(self, seconds: float) -> None:
-        """Let virtual time pass."""
         self.clock.run_until(self.clock.now + seconds)
 
     def test_a_write_is_durable_before_it_is_acknowledged(self) -> None:
-        """Keep the larger state, in whatever order states come."""
         done = self.journal.commit([TWO])
         self.assertNoResult(done)
         self.run_for(0.02)
@@ -41,7 +37,6 @@ class DiskTests(SynchronousTestCase):
         assert self.disk.state == TWO
 
     def test_peers_and_clocks_are_there_for_the_next_process(self) -> None:
-        """Find nothing on a wiped disk."""
         self.journal.learn(ONE, Source.EVENT)
         self.journal.save_peers([Peer("n2", "10.0.0.2", 7946)])
         self.journal.save_clocks(LamportClocks(1, 2, 3))
@@ -53,7 +48,6 @@ class DiskTests(SynchronousTestCase):
         assert self.disk.open(NodeClock(self.clock)).contents.state is None
 
     def test_a_process_that_dies_first_has_written_nothing(self) -> None:
-        """Acknowledge nothing either."""
         done = self.journal.commit([ONE])
         self.node.is_dead = True
         self.run_for(1.0)
@@ -61,7 +55,6 @@ class DiskTests(SynchronousTestCase):
         assert self.disk.state is None
 
     def test_a_broken_disk_refuses_until_it_is_repaired(self) -> None:
-        """Lose the refused write, and keep what was learnt for later."""
         self.disk.broken = "disk is full"
         refused = self.journal.commit([ONE])
         self.journal.learn(TWO, Source.EVENT)
@@ -73,7 +66,6 @@ class DiskTests(SynchronousTestCase):
         assert self.disk.state == TWO
 
     def test_a_failed_fsync_is_in_doubt_until_the_next_write(self) -> None:
-        """Show the state after a power cut, or not, unless a later transaction has replaced it."""
         found: dict[State | None, None] = {}
         for seed in range(20):
             for succeeds in (False, True):
@@ -95,7 +87,6 @@ class DiskTests(SynchronousTestCase):
         assert set(found) == {None, ONE, TWO}
 
     def test_a_disk_that_hangs_keeps_all_waiting(self) -> None:
-        """Finish the transaction when the disk is repaired."""
         self.disk.hangs = True
         done = self.journal.commit([ONE])
         self.run_for(5.0)
@@ -105,6 +96,5 @@ class DiskTests(SynchronousTestCase):
         self.successResultOf(done)
 
     def test_there_is_no_history(self) -> None:
-        """Fail when the history is asked for."""
         self.failureResultOf(self.journal.history(3), JournalError)
         self.successResultOf(self.journal.close())

@@ -34,8 +34,6 @@ A, B = ("10.0.0.1", 7946), ("10.0.0.2", 7946)
 
 
 class Peer:
-    """A node that keeps what arrives, answers each ping, and notes how its own streams end."""
-
     def __init__(self, network: Network, clock: Clock, address: Address) -> None:
         self.clock = NodeClock(clock)
         self.endpoint = Endpoint(network, address, self.clock, Envelope())
@@ -60,45 +58,35 @@ class Peer:
 
 
 def outgoing(message: StreamMessage) -> Outgoing:
-    """Return a message without envelope."""
     return Outgoing(lambda: message, Envelope().seal_request, compress=False)
 
 
 def request(address: Address, node: str, deadline: float) -> StreamRequest:
-    """Return a ping by stream."""
     return StreamRequest(1, address, outgoing(Ping(SequenceNumber(7), node)), deadline)
 
 
 class NetworkTestCase(SynchronousTestCase):
-    """Two nodes, 10 ms apart."""
-
     def setUp(self) -> None:
         self.build(Link(STEADY))
 
     def build(self, link: Link) -> None:
-        """Put this link between them."""
         self.clock = Clock()
         self.network = Network(self.clock, Random(1), link)
         self.a, self.b = Peer(self.network, self.clock, A), Peer(self.network, self.clock, B)
 
     def send(self, count: int = 1, size: int = 3) -> None:
-        """Send packets from a to b, and let a second pass."""
         for _ in range(count):
             self.a.endpoint.send(bytes(size), B)
         self.clock.run_until(self.clock.now + 1.0)
 
 
 class PacketTests(NetworkTestCase):
-    """Datagrams."""
-
     def test_a_packet_arrives_after_the_delay_and_is_counted_with_its_headers(self) -> None:
-        """Show the sender's address."""
         self.send(size=100)
         assert self.b.packets == [(0.01, bytes(100), A)]
         assert (self.a.endpoint.packets, self.a.endpoint.packet_bytes) == (1, 100 + IP_AND_UDP_HEADERS)
 
     def test_loss_duplication_and_delay_match_the_link(self) -> None:
-        """Keep each share within a few per cent."""
         self.build(Link(STEADY, loss=0.2))
         self.send(2000)
         assert 0.77 < len(self.b.packets) / 2000 < 0.83
@@ -111,7 +99,6 @@ class PacketTests(NetworkTestCase):
         assert max(at for at, _, _ in self.b.packets) < 0.52
 
     def test_delays_have_the_stated_median_and_tail(self) -> None:
-        """Draw delays of both networks that people can choose."""
         rng = Random(1)
         for latency in LATENCIES.values():
             drawn = sorted(latency.draw(rng) for _ in range(20_000))
@@ -120,7 +107,6 @@ class PacketTests(NetworkTestCase):
             assert drawn[0] >= latency.floor_s
 
     def test_a_partition_is_one_way_and_a_udp_block_two_way(self) -> None:
-        """Deliver packets again when the fault has ended."""
         self.network.cuts[A[0], B[0]] = None
         self.send()
         self.b.endpoint.send(b"back", A)
@@ -135,7 +121,6 @@ class PacketTests(NetworkTestCase):
         assert len(self.b.packets) == 1
 
     def test_buffering_for_a_stalled_node_is_bounded(self) -> None:
-        """Lose the packets beyond BUFFERED_MAX."""
         self.b.clock.stalled_until = 0.5
         self.send(BUFFERED_MAX + 10)
         assert len(self.b.packets) == BUFFERED_MAX
@@ -144,7 +129,6 @@ class PacketTests(NetworkTestCase):
         assert len(self.b.packets) == BUFFERED_MAX + 1
 
     def test_an_unbound_address_receives_nothing(self) -> None:
-        """Drop packets also if the node closes while they are under way."""
         with pytest.raises(CannotListenError):
             self.network.attach(Endpoint(self.network, B, self.b.clock, Envelope()))
         self.a.endpoint.send(b"x", B)
@@ -154,16 +138,12 @@ class PacketTests(NetworkTestCase):
 
 
 class StreamTests(NetworkTestCase):
-    """Streams."""
-
     def ask(self, node: str = "b", within_s: float = 10.0) -> list[tuple[float, StreamMessage | Failure]]:
-        """Return how a ping by stream ended."""
         self.a.endpoint.ask(request(B, node, self.clock.now + within_s))
         self.clock.run_until(self.clock.now + 20.0)
         return self.a.ended
 
     def test_a_response_takes_two_round_trips(self) -> None:
-        """Count one for the connection; blocked UDP does not matter."""
         self.network.without_udp[B[0]] = None
         [(at, answer)] = self.ask()
         assert (at, answer) == (0.04, Ack(SequenceNumber(7)))
@@ -171,7 +151,6 @@ class StreamTests(NetworkTestCase):
         assert self.b.endpoint.stream_bytes > 0
 
     def test_a_missing_reply_or_listener_is_a_failure(self) -> None:
-        """Refuse the connection if the host is there, and stay silent if it is switched off."""
         [(_, closed)] = self.ask(node="silent")
         assert isinstance(closed, Failure)
         assert closed.check(RemoteProtocolError)
@@ -185,7 +164,6 @@ class StreamTests(NetworkTestCase):
         assert self.ask() == []
 
     def test_a_lossy_network_is_slow_for_streams_and_loses_none(self) -> None:
-        """Send lost parts again, which takes time."""
         self.build(Link(STEADY, loss=0.4))
         took = []
         for _ in range(50):
@@ -197,7 +175,6 @@ class StreamTests(NetworkTestCase):
         assert max(took) > 2 * RETRANSMISSION_S
 
     def test_a_short_partition_is_a_delay(self) -> None:
-        """Answer nothing if the cut is longer than the deadline."""
         self.network.cuts[B[0], A[0]] = None
         self.clock.call(3.0, None, self.network.cuts.clear)
         [(at, answer)] = self.ask()
@@ -208,7 +185,6 @@ class StreamTests(NetworkTestCase):
         assert self.ask(within_s=5.0) == []
 
     def test_a_malformed_stream_is_reported_to_the_receiver(self) -> None:
-        """Close the stream without an answer."""
         nonsense = Outgoing(lambda: Ping(SequenceNumber(1), "b"), lambda _: b"\xc8", compress=False)
         self.a.endpoint.ask(StreamRequest(1, B, nonsense, 10.0))
         self.clock.run_until(1.0)
@@ -218,22 +194,17 @@ class StreamTests(NetworkTestCase):
 
 
 class CallTests(NetworkTestCase):
-    """HTTP calls."""
-
     def call(self) -> "Deferred[tuple[int, dict[str, str], bytes]]":
-        """Call b from a, and let some time pass."""
         done = self.network.post(self.a.endpoint, B[0], {"x": "1"}, b"body", 2.0)
         self.clock.run_until(self.clock.now + 3.0)
         return done
 
     def test_a_call_returns_the_response(self) -> None:
-        """Count the bytes of both sides."""
         self.b.endpoint.http = lambda headers, body: succeed((200, {**headers, "y": "2"}, body + b"!"))
         assert self.successResultOf(self.call()) == (200, {"x": "1", "y": "2"}, b"body!")
         assert (self.a.endpoint.http_bytes, self.b.endpoint.http_bytes) == (4, 5)
 
     def test_without_a_service_it_is_refused_and_without_a_host_silent(self) -> None:
-        """Do as for streams."""
         self.failureResultOf(self.call(), ConnectionRefusedError)
         self.network.gone[B[0]] = None
         self.assertNoResult(self.call())

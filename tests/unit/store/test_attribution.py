@@ -17,16 +17,12 @@ FIRST = with_context(State(Generation(1), {"a": 0, "b": 0}))
 
 
 def write(base, author, time, message="", **keys):
-    """Return the state after `author` has set these keys at their host."""
     state = State(Generation(base.generation + 1), {**base.value, **keys}, HOSTS[author], time, author, message)
     return apply_write(base, state, HOSTS[author])
 
 
 class NodeTestCase(SynchronousTestCase):
-    """A store and a journal, connected as in a node."""
-
     def receive(self, *states):
-        """Start a node, and let it receive these states in order."""
         self.store, self.journal = Store(State(Generation(0), {})), MemoryJournal()
         self.store.observe(lambda change: self.journal.learn(change.new, change.source))
         self.store.observe_explanations(self.journal.explain)
@@ -34,7 +30,6 @@ class NodeTestCase(SynchronousTestCase):
             self.store.merge(state, Source.EVENT)
 
     def newest_entry(self):
-        """Return the newest entry of the history."""
         return self.successResultOf(self.journal.history(1))[0]
 
     def undo(self, tag=None, before=None):
@@ -46,8 +41,6 @@ class NodeTestCase(SynchronousTestCase):
 
 
 class HistoryTests(NodeTestCase):
-    """Who is credited."""
-
     def test_an_identical_concurrent_write_does_not_erase_the_credit_of_a_missed_one(self):
         ann = write(FIRST, "ann", 1.0, a=1)
         bob, carl = write(ann, "bob", 2.0, b=1), write(ann, "carl", 3.0, b=1)
@@ -66,7 +59,6 @@ class HistoryTests(NodeTestCase):
         assert self.store.current.facts() == bob.facts()
 
     def test_the_winning_side_of_a_conflict_records_the_overwritten_write(self):
-        """It does not show a second write by the winner."""
         self.receive(write(FIRST, "ann", 2.0, a=1), write(FIRST, "bob", 1.0, a=2))
         merge = self.newest_entry().state
         assert (merge.generation, merge.value["a"], merge.author, merge.origin) == (3, 1, "bob", "n2")
@@ -80,8 +72,6 @@ class HistoryTests(NodeTestCase):
 
 
 class UndoTests(NodeTestCase):
-    """Undo reverts the write that it names, and nothing else."""
-
     def test_a_key_of_another_writer_in_a_new_object_stays(self):
         ann, bob = write(FIRST, "ann", 1.0, flags={"checkout": True}), write(FIRST, "bob", 2.0, flags={"sale": 1})
         for order in ((ann, bob), (bob, ann)):

@@ -29,7 +29,6 @@ conflicts = st.builds(Conflict, paths, st.sampled_from([None, b"", b'"x"']), sta
 
 
 def tables(changes):
-    """Return the empty table, and the table after each update."""
     found = [StampTable()]
     for entries, are_tombstones in changes:
         found.append(found[-1].updated(entries, entries if are_tombstones else ()))

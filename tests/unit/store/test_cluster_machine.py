@@ -1,4 +1,4 @@
-"""Test a small simulated cluster under random faults and writes, which hypothesis shrinks to the few that matter."""
+"""A small simulated cluster under random faults and writes, which Hypothesis shrinks."""
 
 import gc
 from collections.abc import Sequence
@@ -52,7 +52,7 @@ preconditions = st.sampled_from(["nothing", "nothing", "current", "current", "an
 
 
 class Life(RuleBasedStateMachine):
-    """All that may happen to a cluster, its hosts and its clients. Each rule but the first ends with a pause."""
+    """The possible events of a cluster, its hosts and its clients. Each rule but the first ends with a pause."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -79,7 +79,6 @@ class Life(RuleBasedStateMachine):
         calm_s: float,
         newcomer: bool,
     ) -> None:
-        """Start a cluster: a new one, one that has a value, or one that has had it for long."""
         self.game = Game(seed, size, join, link, Settings(swim=replace(swim, compression=False)))
         globalLogPublisher.addObserver(self.game.look)
         *others, last = self.game.cluster.hosts
@@ -103,7 +102,6 @@ class Life(RuleBasedStateMachine):
         return self.game
 
     def _is_done(self, pause: float) -> None:
-        """End a rule that made a fault: from now on nodes may be called failed."""
         self._now.checker.fault_free = False
         self._now.pass_time(pause)
 
@@ -111,13 +109,11 @@ class Life(RuleBasedStateMachine):
 
     @rule(where=st.lists(hosts, min_size=1, max_size=4), precondition=preconditions, pause=pauses)
     def write(self, where: list[int], precondition: str, pause: float) -> None:
-        """Write on some nodes at the same moment."""
         self._ask([self._host(index) for index in where], precondition)
         self._now.pass_time(pause)
 
     @rule(pause=pauses)
     def all_write(self, pause: float) -> None:
-        """Write on each node, with a condition on the state that it shows."""
         self._ask(self._now.cluster.hosts, "current")
         self._now.pass_time(pause)
 
@@ -128,7 +124,6 @@ class Life(RuleBasedStateMachine):
 
     @rule(index=hosts, ahead=st.sampled_from([0, 1, 2, GENERATION_LEAP_MAX, GENERATION_LEAP_MAX + 1]), pause=pauses)
     def leap(self, index: int, ahead: int, pause: float) -> None:
-        """Push a state as the original program does, perhaps one that must not be admitted."""
         node = self._host(index).node
         if node is not None and not node.parts.replicator.learning:
             self._now.clients.push(node, ahead)
@@ -136,14 +131,12 @@ class Life(RuleBasedStateMachine):
 
     @rule(hundredths=st.integers(1, 500))
     def time_passes(self, hundredths: int) -> None:
-        """Let up to 5 s pass."""
         self._now.pass_time(hundredths / 100)
 
     # What happens to nodes and hosts
 
     @rule(index=hosts, power=st.booleans(), back=st.booleans(), pause=pauses)
     def crash(self, index: int, power: bool, back: bool, pause: float) -> None:
-        """End a node, or its host with it, and perhaps start the node again at once."""
         host = self._host(index)
         self._now.cluster.crash(host, power=power)
         if back:
@@ -167,7 +160,6 @@ class Life(RuleBasedStateMachine):
 
     @rule(index=hosts, precondition=preconditions, pause=pauses)
     def lose_power_when_in_doubt(self, index: int, precondition: str, pause: float) -> None:
-        """Make two writes whose commit fails at its end, and cut the power of the host."""
         host = self._host(index)
         if host.node is not None and not host.node.parts.replicator.learning:
             host.disk.repair()
@@ -181,7 +173,6 @@ class Life(RuleBasedStateMachine):
 
     @rule(index=hosts, pause=pauses)
     def lose_disk(self, index: int, pause: float) -> None:
-        """End a node, and start it again with an empty disk."""
         host = self._host(index)
         self._now.cluster.crash(host)
         host.disk.wipe()
@@ -191,7 +182,6 @@ class Life(RuleBasedStateMachine):
         self._begin_anew(host, pause)
 
     def _begin_anew(self, host: Host, pause: float) -> None:
-        """Start a node that knows nothing, and write there until it takes writes."""
         self._now.start(host)
         for _ in range(3):
             self._ask([host], "nothing")
@@ -199,7 +189,6 @@ class Life(RuleBasedStateMachine):
 
     @rule(index=hosts, pause=pauses)
     def stop(self, index: int, pause: float) -> None:
-        """Stop a node in good order, which takes some seconds."""
         host = self._host(index)
         if host.node is not None and host.node.service.running:
             self._now.cluster.stop(host)
@@ -207,7 +196,6 @@ class Life(RuleBasedStateMachine):
 
     @rule(group=groups, seconds=st.sampled_from([0.3, 1.0, 12.0]), pause=pauses)
     def stall(self, group: int, seconds: float, pause: float) -> None:
-        """Let some nodes do nothing for a while."""
         until = self._now.cluster.clock.now + seconds
         for host in self._now.cluster.hosts:
             if host.node is not None and group >> host.index & 1:
@@ -218,7 +206,6 @@ class Life(RuleBasedStateMachine):
         index=hosts, how=st.sampled_from(["breaks", "hangs", "does not sync"]), precondition=preconditions, pause=pauses
     )
     def disk(self, index: int, how: str, precondition: str, pause: float) -> None:
-        """Make a disk refuse all, hang, or fail at the end of each commit; then write there twice."""
         host = self._host(index)
         if how == "breaks":
             host.disk.broken = "database or disk is full"
@@ -233,7 +220,6 @@ class Life(RuleBasedStateMachine):
 
     @rule(group=groups, both_ways=st.booleans(), writes=st.booleans(), pause=pauses)
     def cut(self, group: int, both_ways: bool, writes: bool, pause: float) -> None:
-        """Cut the network between some hosts and the others, one way or both, and perhaps write on each side."""
         cluster = self._now.cluster
         left = [host for host in cluster.hosts if group >> host.index & 1]
         right = [host for host in cluster.hosts if host not in left]
@@ -245,14 +231,12 @@ class Life(RuleBasedStateMachine):
 
     @rule(loss=st.sampled_from([0.0, 0.05, 0.3, 0.6]), pause=pauses)
     def lose(self, loss: float, pause: float) -> None:
-        """Set the share of packets that the network loses."""
         network = self._now.cluster.network
         network.link = replace(network.link, loss=loss)
         self._is_done(pause)
 
     @rule(what=st.sampled_from(["nodes", "disks", "cuts"]), pause=pauses)
     def remedy(self, what: str, pause: float) -> None:
-        """Start all nodes, repair all disks, or remove all cuts."""
         if what == "cuts":
             self._now.cluster.network.cuts.clear()
         for host in self._now.cluster.hosts:
@@ -266,12 +250,10 @@ class Life(RuleBasedStateMachine):
 
     @invariant()
     def nobody_complains(self) -> None:
-        """Check that neither the referee, nor a client, nor the log has a complaint."""
         if self.game is not None:
             self.game.check()
 
     def teardown(self) -> None:
-        """Stop the faults, and wait until all nodes agree."""
         game = self.game
         if game is None:
             return
@@ -285,10 +267,7 @@ class Life(RuleBasedStateMachine):
 
 @takes_long
 class ClusterMachineTests(SynchronousTestCase):
-    """A simulated cluster keeps its promises."""
-
     def test_random_cluster_histories(self) -> None:
-        """Run random lives, and find no unhandled error in a Deferred."""
         self.check_lives(12)
 
     @pytest.mark.extended
@@ -301,14 +280,12 @@ class ClusterMachineTests(SynchronousTestCase):
         self.flushLoggedErrors(TimeoutError)
 
     def test_runs_are_deterministic(self) -> None:
-        """Send the same packets at the same times for the same seed and faults."""
         one, same, other = _played(7), _played(7), _played(8)
         assert one == same
         assert one != other
 
 
 def _played(seed: int) -> tuple[int, int, list[State]]:
-    """Play a life with a bit of everything; return what came of it."""
     life = Life()
     link = Link(LATENCIES["lan"], loss=0.05, copies=0.3)
     life.begin(seed=seed, size=4, join=2, swim=LOCAL, link=link, disk_s=0.01, calm_s=3.0, newcomer=True)

@@ -18,15 +18,12 @@ STATE = apply_write(BASE, State(Generation(1), {"debug": True}, "w", WRITTEN_AT)
 
 
 class Host:
-    """A countdown with its own clocks."""
-
     def __init__(self, state=STATE, saved="{}", wall=WRITTEN_AT):
         self.now, self.wall, self.store = 50.0, wall, Store(state, "h")
         self.countdown = Countdown(self.store, lambda: self.now, lambda: self.wall, saved)
 
     @property
     def remaining_s(self):
-        """Of the one timer."""
         return self.countdown.remaining_s(TIMER)
 
 
@@ -78,7 +75,6 @@ class CountdownTests(SynchronousTestCase):
         assert host.countdown.due == {TIMER: 650}
 
     def test_malformed_fields_are_refused(self):
-        """Nothing of such a message is used."""
         start = b'{"name": "h", "learning": false, "tag": "1-0123456789abcdef", '
         for field in (b'"remainders": []', b'"remainders": {"a": -1}', b'"remainders": {"a": "1"}', b'"clock": null'):
             with pytest.raises(RemoteProtocolError):

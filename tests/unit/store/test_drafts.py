@@ -1,4 +1,4 @@
-"""Test which values are too large to be written, whatever the way."""
+"""Size limits apply to every kind of write."""
 
 from collections.abc import Callable
 from typing import Any
@@ -23,8 +23,6 @@ ABOVE = "x" * (VALUE_SIZE_DEFAULT - 1)  # and two quotes
 
 
 class DraftTests(SynchronousTestCase):
-    """Drafts where a value has at most 10 bytes."""
-
     drafts = Drafts(10, lambda: state(0, 0))
 
     def test_the_canonical_json_counts(self) -> None:
@@ -34,7 +32,6 @@ class DraftTests(SynchronousTestCase):
                 self.drafts.read(text)
 
     def test_grossly_oversized_input_is_not_parsed(self) -> None:
-        """Parsed, it would be refused as no JSON."""
         with pytest.raises(TooLargeError):
             self.drafts.read(b"{" * 21)
         with pytest.raises(RemoteProtocolError, match="not JSON"):
@@ -53,8 +50,6 @@ class DraftTests(SynchronousTestCase):
 
 
 class OversizedWriteTests(WriterRig):
-    """No way to write goes past the limit."""
-
     def test_each_is_refused_and_changes_nothing(self) -> None:
         stage = Stage(("web-1",), {"a": ABOVE})
         ways: list[Callable[[], Any]] = [
@@ -73,7 +68,7 @@ class OversizedWriteTests(WriterRig):
 
 
 class SerializationTests(SynchronousTestCase):
-    """To write the JSON of 64 KiB takes a millisecond, in which nobody is answered."""
+    """Serializing 64 KiB blocks the reactor for a millisecond."""
 
     def test_the_canonical_json_of_a_new_value_is_made_once(self) -> None:
         node, value = WebNode(), {"a": "é"}

@@ -16,22 +16,18 @@ from tests.support import writes
 
 
 def write(base, host, keys, time=1.0):
-    """Return the state after `host` has set these keys."""
     return apply_write(base, State(Generation(base.generation + 1), {**base.value, **keys}, host, time), host)
 
 
 def numbered(count, value, prefix="k"):
-    """Return so many keys with one value."""
     return {f"{prefix}{number}": value for number in range(count)}
 
 
 def dismissed(state):
-    """Return the state after a dismissal of everything."""
     return write(state.changed(context=context_of(state).dismissed(())), "admin", {})
 
 
 def after_many_writers(state):
-    """Return a state whose version vector has been pruned."""
     for number in range(WRITERS_MAX + 5):
         state = write(state, f"pod{number}", {"busy": number})
     return state
@@ -42,8 +38,6 @@ FIRST = write(EMPTY, "n0", {"a": 0, "b": 0})
 
 
 class ReportedTests(SynchronousTestCase):
-    """Each limit of merging."""
-
     def test_more_conflicts_than_are_listed(self):
         for count, reported in ((CONFLICTS_MAX, False), (40, True)):
             context = context_of(merge(write(FIRST, "n1", numbered(count, 1)), write(FIRST, "n2", numbered(count, 2))))
@@ -71,7 +65,6 @@ class QuietTests(SynchronousTestCase):
     """Ordinary traffic raises no alarm, also where the context is pruned."""
 
     def assert_quiet(self, base):
-        """Check a lagging node, and concurrent writes of different keys."""
         one, other = write(base, "n1", {"a": 1, "k1": 1}), write(base, "n2", {"b": 1, "k2": 1})
         both = merge(one, other)
         for merged in (merge(base, one), both, merge(base, both), merge(both, write(both, "n3", {"a": 2}))):
@@ -100,8 +93,6 @@ class QuietTests(SynchronousTestCase):
 
 
 class DismissalTests(SynchronousTestCase):
-    """What a dismissal survives."""
-
     def setUp(self):
         self.sides = write(FIRST, "n1", numbered(40, 1)), write(FIRST, "n2", numbered(40, 2))
         self.merged = merge(*self.sides)

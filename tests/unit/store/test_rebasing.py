@@ -47,7 +47,6 @@ class MergeTests(SynchronousTestCase):
         return self.write(base, host, staged(base.value, replace(base.stage, on=(*base.stage.on, host))))
 
     def merged(self, one: State, other: State) -> State:
-        """Merge, and check that both sides come to rest in the result."""
         result = merge(one, other)
         for each in (merge(other, one), merge(result, one), merge(other, result)):
             assert (each.tag, each.digest) == (result.tag, result.digest)

@@ -1,4 +1,4 @@
-"""Test what a schema refuses, and in which words."""
+"""Which values a schema refuses, and with which message."""
 
 import hashlib
 import json
@@ -24,12 +24,10 @@ RULE = {"$ref": "#/$defs/rule"}
 
 
 def schema(document: object) -> Schema:
-    """Return a schema."""
     return Schema(json.dumps(document).encode(), "/etc/schema.json")
 
 
 def fault(document: object, value: Value) -> str:
-    """Return what a schema finds wrong in a value, without the advice behind it."""
     refusal = schema(document).refusal(value)
     assert refusal is not None
     assert refusal.endswith(SUFFIX)
@@ -37,8 +35,6 @@ def fault(document: object, value: Value) -> str:
 
 
 class RefusalTests(SynchronousTestCase):
-    """`Schema.refusal`."""
-
     def test_a_refusal_names_the_key_and_the_requirement(self) -> None:
         cases: list[tuple[Value, Value, str]] = [
             ({"maximum": 100}, 250, ".percent must be at most 100, not 250"),
@@ -86,7 +82,6 @@ class RefusalTests(SynchronousTestCase):
         assert fault({"properties": {"shop": closed}}, {"shop": {"a": 1, "b": 1}}) == ".shop.b is unknown"
 
     def test_a_violation_without_a_location_is_still_refused(self) -> None:
-        """There are schemas in which the place cannot be found."""
         subschema = {"properties": {"b": {"$ref": "#/properties/c/anyOf/0"}, "c": {"anyOf": [{"type": "null"}]}}}
         check_wording(fault(subschema, {"b": 1}))
         assert schema(subschema).refusal({}) is None
@@ -112,7 +107,7 @@ class RefusalTests(SynchronousTestCase):
             assert limit.refusal(staged({"percent": old}, Stage(("web-1",), {"percent": new}))) == expected
 
     def test_no_pattern_can_stall_a_node(self) -> None:
-        """An engine that tries all ways to match needs longer than the world exists."""
+        """A backtracking engine would not finish."""
         evil = {"pattern": "^(a|aa|a*)+(a+)+$"}
         assert "must match" in fault(evil, "a" * (VALUE_SIZE_DEFAULT - 3) + "!")
         for pattern in ("^(?=a)(a+)+$", r"^(a+)+\1$"):
@@ -122,8 +117,6 @@ class RefusalTests(SynchronousTestCase):
 
 
 class SchemaTests(SynchronousTestCase):
-    """Invalid and unsupported schemas."""
-
     def test_schema_errors_are_described(self) -> None:
         for text, expected in [
             (b"{", "JSON"),
@@ -161,7 +154,6 @@ class SchemaTests(SynchronousTestCase):
             check_wording(error.value)
 
     def test_an_unknown_keyword_gets_a_suggestion(self) -> None:
-        """Without it, the schema lets pass what its writer wants to refuse."""
         idle = " is ignored, because it is not a JSON Schema keyword. "
         for document, expected in [
             ({"maxium": 3, "type": "integer"}, f".maxium{idle}Use maximum"),
@@ -187,7 +179,6 @@ class SchemaTests(SynchronousTestCase):
             assert schema(document).warnings == []
 
     def test_an_external_reference_is_refused(self) -> None:
-        """Fetch nothing."""
         for place in (
             "http://127.0.0.1:9/a",
             "https://shop.example/a",
@@ -214,14 +205,11 @@ class SchemaTests(SynchronousTestCase):
 
 
 class ReferenceTests(SynchronousTestCase):
-    """References to files beside the schema."""
-
     def setUp(self) -> None:
         self.directory = Path(self.enterContext(TemporaryDirectory())) / "schemas"
         (self.directory / "parts").mkdir(parents=True)
 
     def load(self, root: object, files: dict[str, str]) -> Schema:
-        """Write a schema and the files that it references, and read it as a node does."""
         for name, text in {"root.json": json.dumps(root), **files}.items():
             (self.directory / name).write_text(text)
         return SchemaFile(self.directory / "root.json").read()

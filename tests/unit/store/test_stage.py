@@ -19,13 +19,10 @@ STAGE = Stage(("web-1", "web-9"), {"release": "v1.3", "checkout": True})
 
 
 def state(value: Value, generation: int = 5) -> State:
-    """Return a state of this value."""
     return State(Generation(generation), value, "n1", 12.5, "ann", "INC-412")
 
 
 class VisibilityTests(SynchronousTestCase):
-    """`State.on`, `stage_of` and `plain`."""
-
     def test_only_hosts_in_the_stage_read_the_new_value(self) -> None:
         found = state(staged(OLD, STAGE))
         assert found.on("web-1").value == STAGE.next
@@ -48,7 +45,7 @@ class VisibilityTests(SynchronousTestCase):
             assert seen.tag not in {found.tag, state(OLD, 4).tag}
 
     def test_a_change_beside_the_rollout_ends_it(self) -> None:
-        """A node of an older version keeps `$rollout` in a PATCH. The change must hold on all hosts."""
+        """A node of an older release keeps `$rollout` in a PATCH, but the change must apply to all hosts."""
         value = staged(OLD, STAGE)
         assert isinstance(value, dict)
         found = state({**value, "checkout": False})
@@ -56,7 +53,6 @@ class VisibilityTests(SynchronousTestCase):
         assert found.on("web-1").value == {"release": "v1.2", "checkout": False}
 
     def test_a_malformed_reserved_key_is_not_a_rollout(self) -> None:
-        """Programs still read the value without that member."""
         whole: list[Value] = [7, {}, {"on": "web-1", "next": {}, "from": ""}, {"on": ["web-1"], "next": 7, "from": "x"}]
         for nonsense in whole:
             found = state({"release": "v1.2", ROLLOUT: nonsense})
@@ -64,8 +60,6 @@ class VisibilityTests(SynchronousTestCase):
 
 
 class StepTests(SynchronousTestCase):
-    """`State.newest` and `step_between`."""
-
     def test_each_rollout_step_is_described(self) -> None:
         first, second, new = staged(OLD, Stage(("web-1",), STAGE.next)), staged(OLD, STAGE), dict(STAGE.next)
         steps: list[tuple[Value, Value, str]] = [
@@ -86,12 +80,10 @@ class StepTests(SynchronousTestCase):
 
 
 class StagedTests(SynchronousTestCase):
-    """`staged`."""
-
     @LAW
     @given(st.dictionaries(strings | st.sampled_from(["$", "$rollouts", "$s", "!"]), values, max_size=4))
     def test_within_a_generation_the_state_without_the_rollout_wins(self, old: dict[str, Value]) -> None:
-        """So a return is never lost to a stage that was written at the same moment."""
+        """So a rollback never loses against a concurrent stage."""
         try:
             value = staged(old, STAGE)
         except UnfitRolloutError:
@@ -117,8 +109,6 @@ class StagedTests(SynchronousTestCase):
 
 
 class StoreTests(SynchronousTestCase):
-    """`Store.here`."""
-
     def test_programs_read_the_value_for_this_host(self) -> None:
         store = Store(state(OLD), "web-9")
         assert store.here is store.current
@@ -129,8 +119,6 @@ class StoreTests(SynchronousTestCase):
 
 
 class ReportTests(SynchronousTestCase):
-    """`fails_on` and `report_from_json`."""
-
     def test_only_a_failure_with_the_current_value_counts(self) -> None:
         found = state(staged(OLD, STAGE))
         new, old = STAGE.next_tag, state(OLD).value_tag
@@ -140,7 +128,6 @@ class ReportTests(SynchronousTestCase):
         assert not fails_on(found, "web-1", None)
 
     def test_report_round_trip(self) -> None:
-        """Ignore all else, which anybody may send."""
         report = Report("0" * 16, ok=False, reason="it has no database")
         assert report_from_json(report.to_json()) == report
         for malformed in (None, 7, {}, {"etag": 7, "ok": True, "reason": ""}, {"etag": "x", "ok": 1, "reason": ""}):

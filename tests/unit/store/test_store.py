@@ -19,15 +19,12 @@ from tests.support.strategies import LAW, any_states, states, values
 
 
 def state(generation: int, value: Value = 0) -> State:
-    """Make a state without origin and time."""
     return State(Generation(generation), value)
 
 
 class OrderTests(SynchronousTestCase):
-    """States are totally ordered, and named by their tags."""
-
     def test_the_order_of_all_kinds_of_values(self) -> None:
-        """Order by generation; then integers by size, below all else; then by canonical JSON, bytewise."""
+        """By generation; then integers by size, below everything else; then by canonical JSON, bytewise."""
         ascending = [
             state(0, {"z": 1}),
             state(1, -(2**80)),
@@ -66,18 +63,15 @@ class OrderTests(SynchronousTestCase):
         assert [s.tag for s in sorted(shuffled)] == [s.tag for s in ascending]
 
     def test_a_boolean_is_not_an_integer(self) -> None:
-        """Keep True apart from 1 and 1.0, in order, equality and tag."""
         for one, other in ((True, 1), (False, 0), (True, 1.0), (1, 1.0)):
             assert state(1, one) != state(1, other)
             assert state(1, one).tag != state(1, other).tag
 
     def test_the_canonical_text(self) -> None:
-        """Sort keys, and write no white space, UTF-8, and only the escapes that JSON demands."""
         value: Value = {"b": [1, 2.5, None], "a": "\u00e9\n\U0001f600", "": True}
         assert canonical(value) == '{"":true,"a":"é\\n😀","b":[1,2.5,null]}'.encode()
 
     def test_origin_and_time_do_not_affect_the_order(self) -> None:
-        """Treat states that differ in these alone as equal: also their hashes and tags."""
         one, other = State(Generation(3), 7, "a", 1.0), State(Generation(3), 7, "b", 2.0)
         assert one == other
         assert hash(one) == hash(other)
@@ -86,14 +80,12 @@ class OrderTests(SynchronousTestCase):
         assert not other < one
 
     def test_a_tag_is_generation_and_hash(self) -> None:
-        """Write generation, dash, and 16 hex digits of SHA-256 of the canonical JSON."""
         assert state(12, 42).tag == "12-" + hashlib.sha256(b"42").hexdigest()[:16]
         assert state(0, {"a": "é"}).tag == "0-" + hashlib.sha256(b'{"a":"\xc3\xa9"}').hexdigest()[:16]
 
     @LAW
     @given(any_states, any_states, any_states)
     def test_the_order_is_total(self, one: State, other: State, third: State) -> None:
-        """Find exactly one of less, equal and greater for any two states; less is transitive."""
         assert [one < other, one == other, other < one].count(True) == 1
         lowest, middle, highest = sorted([one, other, third])
         assert lowest <= middle <= highest
@@ -102,23 +94,18 @@ class OrderTests(SynchronousTestCase):
     @LAW
     @given(any_states, any_states)
     def test_equal_states_have_equal_tags_and_others_have_others(self, one: State, other: State) -> None:
-        """Name each state by one tag."""
         assert (one == other) == (one.tag == other.tag)
 
     @LAW
     @given(values)
     def test_canonical_json_parses_back_to_the_value(self, value: Value) -> None:
-        """Read canonical JSON, and write the same text again."""
         assert canonical(json.loads(canonical(value))) == canonical(value)
 
 
 class MergeTests(SynchronousTestCase):
-    """Merging is commutative, associative and idempotent."""
-
     @LAW
     @given(st.lists(any_states, min_size=1, max_size=6), st.randoms(use_true_random=False))
     def test_merge_is_commutative_and_idempotent(self, seen: list[State], chance: random.Random) -> None:
-        """Hold the same value on nodes that saw the same states, repeated and in any order."""
         again = seen + chance.choices(seen, k=5)
         chance.shuffle(again)
         for order in (seen, again):
@@ -130,8 +117,6 @@ class MergeTests(SynchronousTestCase):
     @LAW
     @given(any_states, any_states, any_states)
     def test_merge_is_associative(self, one: State, other: State, third: State) -> None:
-        """Merge (a with b) with c to the same as a with (b with c)."""
-
         def joined(left: State, right: State) -> State:
             store = Store(left)
             store.merge(right, Source.NOTIFY)
@@ -140,7 +125,6 @@ class MergeTests(SynchronousTestCase):
         assert joined(joined(one, other), third) == joined(one, joined(other, third))
 
     def test_merge_returns_whether_it_changed_anything(self) -> None:
-        """Return True for a larger state only; of equal states keep the first with its origin and time."""
         store = Store(State(Generation(3), 5, "here", 1.0))
         for other, changed in ((state(2, 9), False), (state(3, 4), False), (state(3, 5), False), (state(3, 6), True)):
             assert store.merge(other, Source.NOTIFY) is changed
@@ -150,12 +134,9 @@ class MergeTests(SynchronousTestCase):
 
 
 class JsonTests(SynchronousTestCase):
-    """States from other nodes are read strictly."""
-
     @LAW
     @given(states)
     def test_a_round_trip_keeps_all_fields(self, one: State) -> None:
-        """Write a state as JSON text, and read back all four fields."""
         back = state_from_json(json.loads(canonical(one.to_json())))
         assert (back.generation, back.value, back.origin, back.time) == (
             one.generation,
@@ -165,7 +146,6 @@ class JsonTests(SynchronousTestCase):
         )
 
     def test_boundary_values_are_accepted(self) -> None:
-        """Accept the smallest and the largest of each field, missing origin and time, and unknown fields."""
         for obj in (
             {"generation": 0, "value": VALUE_MIN},
             {"generation": GENERATION_MAX, "value": VALUE_MAX, "origin": "x" * ORIGIN_LENGTH_MAX, "time": 2**53 - 1},
@@ -178,7 +158,6 @@ class JsonTests(SynchronousTestCase):
             assert (read.origin, read.time) == (obj.get("origin", ""), obj.get("time", 0.0))
 
     def test_malformed_states_are_refused(self) -> None:
-        """Refuse missing fields, wrong types, numbers out of range, and text that UTF-8 cannot express."""
         good: dict[str, object] = {"generation": 1, "value": 1, "origin": "a", "time": 1.0}
         bad: dict[str, list[object]] = {
             "generation": [True, -1, GENERATION_MAX + 1, 10**400, 1.0, "1", None, [1]],
@@ -195,10 +174,7 @@ class JsonTests(SynchronousTestCase):
 
 
 class ObserverTests(SynchronousTestCase):
-    """Observers are called once per change, in order."""
-
     def test_observers_get_each_change_once_in_order_with_its_source(self) -> None:
-        """Report no merge that changes nothing. Whoever is told sees the new state."""
         store, calls = Store(state(5, 50)), []
         store.observe(lambda change: calls.append((change, store.current)))
         for one, source in ((state(6, 60), Source.EVENT), (state(6, 60), Source.NOTIFY), (state(8, 2), Source.SET)):
@@ -209,7 +185,6 @@ class ObserverTests(SynchronousTestCase):
         ]
 
     def test_an_unsubscribed_observer_is_not_called(self) -> None:
-        """Do not call an observer that has ended, also if it did so during a change."""
         store, calls = Store(state(0)), []
 
         def once(_: Change) -> None:
@@ -223,7 +198,6 @@ class ObserverTests(SynchronousTestCase):
         assert calls == ["first", "second", "second"]
 
     def test_an_equal_state_fills_in_author_and_message(self) -> None:
-        """Tell only those who ask for it, since the value has not changed."""
         store, changes, explained = Store(state(5)), [], []
         store.observe(changes.append)
         store.observe_explanations(explained.append)
@@ -234,10 +208,7 @@ class ObserverTests(SynchronousTestCase):
 
 
 class ConditionTests(SynchronousTestCase):
-    """What a writer may demand of the state that it replaces."""
-
     def test_if_match_and_if_none_match(self) -> None:
-        """Demand one of some states, none of some, or both; or no state, which is always refused."""
         here, other, more = state(5, 50).tag, state(5, 51).tag, state(6, 50).tag
         for condition, made in (
             (Condition(), True),

@@ -1,4 +1,4 @@
-"""Test what clients may rely on (docs/guarantees.md) while they write, other nodes write too, and the disk fails."""
+"""The guarantees of docs/guarantees.md under local writes, remote writes and disk failures."""
 
 import sqlite3
 from dataclasses import dataclass
@@ -32,7 +32,7 @@ FAULTS = {"failed": sqlite3.OperationalError("the disk is full"), "in doubt": In
 
 @dataclass(eq=False)
 class Ask:
-    """What a client asked for: its own number as the value, or as the last element of the list that stood there."""
+    """A client's write: its own number as the value, or appended to the current list."""
 
     number: int
     upon: State | None
@@ -40,7 +40,7 @@ class Ask:
 
 
 class Life(RuleBasedStateMachine):
-    """A node whose clients write while other nodes write too, and whose disk fails at times."""
+    """A node with local and remote writes, and a disk that sometimes fails."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -54,7 +54,6 @@ class Life(RuleBasedStateMachine):
 
     @initialize(near_the_end=st.booleans())
     def begin(self, *, near_the_end: bool) -> None:
-        """Start at a low generation, or near the largest."""
         if near_the_end:
             self._merge(State(Generation(GENERATION_MAX - 6), 0))
 
@@ -70,7 +69,6 @@ class Life(RuleBasedStateMachine):
         kind=st.sampled_from(["PUT", "PATCH"]),
     )
     def write(self, precondition: str, kind: str) -> None:
-        """Write a value, or change the present one, perhaps with a condition."""
         current = self.rig.store.current
         upon = {"nothing": None, "current": current, "another": State(current.generation, "of nobody")}[precondition]
         ask = Ask(len(self.asks) + 1, upon)
@@ -101,7 +99,6 @@ class Life(RuleBasedStateMachine):
     @precondition(lambda self: self.rig.disk.is_busy)
     @rule(how=st.sampled_from(["well", "well", "well", "failed", "in doubt", "not yet"]))
     def disk(self, how: str) -> None:
-        """End the commit, well or with an error; or let it hang, so that the writes behind it are given up."""
         if how == "not yet":
             self.rig.clock.advance(STALL_S)
             return
@@ -113,7 +110,6 @@ class Life(RuleBasedStateMachine):
 
     @rule(ahead=st.integers(-1, 3), value=st.integers(0, 3))
     def merge(self, ahead: int, value: int) -> None:
-        """Merge a state from another node, near ours: also one with the generation of a write under way."""
         self._merge(State(Generation(min(GENERATION_MAX, max(0, self.rig.store.current.generation + ahead))), value))
 
     def _merge(self, state: State) -> None:
@@ -125,18 +121,16 @@ class Life(RuleBasedStateMachine):
 
     @invariant()
     def current_is_the_largest_of_all(self) -> None:
-        """Of what came from others and what was made here."""
         assert self.rig.store.current == max([*self.merged, *self.on_disk])
 
     @invariant()
     def what_was_refused_is_nowhere(self) -> None:
-        """Not on the disk, nor was it ever visible (G9)."""
+        """Neither on disk nor ever visible (G9)."""
         there = [state.value for state in (*self.on_disk, *(change.new for change in self.changes))]
         written = {value[-1] for value in there if isinstance(value, list)}
         assert not [ask for ask in self.asks if isinstance(ask.outcome, Exception) and ask.number in written]
 
     def teardown(self) -> None:
-        """Let the disk answer: every client is told, and no two writes have one generation."""
         while self.rig.disk.is_busy:
             self.disk("well")
         assert all(ask.outcome is not None for ask in self.asks), "a write was never resolved"
@@ -146,8 +140,5 @@ class Life(RuleBasedStateMachine):
 
 @takes_long
 class WriterMachineTests(SynchronousTestCase):
-    """The writer keeps its promises."""
-
     def test_random_write_sequences(self) -> None:
-        """Run random courses."""
         run_state_machine_as_test(Life, settings=LONG_LAW)

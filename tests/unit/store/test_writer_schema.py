@@ -23,14 +23,11 @@ BAD: dict[str, Value] = {"percent": 250}
 
 
 class SchemaTests(WriterRig):
-    """A writer with a schema."""
-
     def setUp(self) -> None:
         self.make(MemoryStorage(100))
         self.writer.schema = SCHEMA
 
     def made(self, done: "Deferred[State] | Coroutine[Any, Any, State]") -> State:
-        """Return the state of a write that must succeed."""
         found: State = self.successResultOf(done)
         return found
 

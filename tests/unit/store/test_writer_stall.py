@@ -13,14 +13,10 @@ from tests.support.writer_rig import WriterRig
 
 
 class StallTests(WriterRig):
-    """The writer, with a disk that hangs."""
-
     def reason(self, done: Deferred[State]) -> str:
-        """Return why the write was not durable."""
         return str(self.refused(done, NotDurableError))
 
     def test_writes_queued_behind_a_stalled_commit_are_refused(self) -> None:
-        """Give the reason after STALL_S; the write in the commit waits for the disk."""
         first, second = self.writer.write(60), self.writer.write(70)
         self.clock.advance(STALL_S)
         assert self.reason(second) == self.journal.problem
@@ -29,7 +25,6 @@ class StallTests(WriterRig):
         assert self.successResultOf(first) == state(6, 60)
 
     def test_writes_during_a_stall_are_refused(self) -> None:
-        """Take writes again when the disk has answered."""
         first = self.writer.write(60)
         self.clock.advance(STALL_S)
         assert "has not responded" in self.reason(self.writer.write(70))
@@ -41,7 +36,6 @@ class StallTests(WriterRig):
         assert self.disk.commits == [[state(6, 60)], [state(7, 80)]]
 
     def test_writes_behind_another_transaction_that_stalls_are_refused(self) -> None:
-        """Refuse all writes: the disk has seen none of them."""
         self.journal.learn(state(5, 60), Source.EVENT)
         waiting = [self.writer.write(60), self.writer.write(70)]
         self.clock.advance(STALL_S)
@@ -51,7 +45,6 @@ class StallTests(WriterRig):
         self.successResultOf(self.writer.when_idle())
 
     def test_a_node_stops_although_the_disk_hangs(self) -> None:
-        """Give up waiting for the writer after a deadline, and stop the next part."""
         clock, closed = Clock(), []
         self.writer.write(60)
         node = node_of(clock, [], [self.writer.when_idle, lambda: closed.append(True)])

@@ -1,4 +1,4 @@
-"""Which token each route needs, how a request without it is refused, and what the node says that it leaves open."""
+"""Which token each route needs, how requests without it are refused, and the exposure warnings."""
 
 import re
 from typing import cast
@@ -28,19 +28,16 @@ ANY_METHOD = ("GET", "HEAD", "POST", "PUT", "DELETE", "PATCH", "OPTIONS", "BREW"
 
 
 def with_tokens(tokens: Tokens | None) -> WebNode:
-    """Return a node with these tokens."""
     node = WebNode()
     node.context.access.tokens = tokens
     return node
 
 
 def path_of(rule: str) -> str:
-    """Return a path that fits the rule."""
     return re.sub(r"<[^>]*>", "7", rule.replace("<action>", "use"))
 
 
 def ask(node: WebNode, method: str, path: str, *authorization: str) -> Response:
-    """Send a request with these headers, and return the response."""
     wire = node.start_request(method, path, headers=dict(zip(["Authorization"], authorization, strict=False)))
     if path == "/v1/rollout/hosts" and node.membership.queries:
         node.membership.query_result.callback(QueryResult((), []))
@@ -51,8 +48,6 @@ def ask(node: WebNode, method: str, path: str, *authorization: str) -> Response:
 
 
 class RouteTests(SynchronousTestCase):
-    """Every route, by the token that it needs."""
-
     def test_access_is_as_recorded(self) -> None:
         """Record every exception to: readers may GET, and only administrators may use other methods."""
         routes = WebNode(options=("--ofrep", "--task-voters=n2")).router.routes.values()
@@ -78,7 +73,6 @@ class RouteTests(SynchronousTestCase):
                 Router([Route("GET /a", Level.READ, path_of), second])
 
     def test_each_route_asks_for_what_it_needs(self) -> None:
-        """Answer 401 with a challenge without a token, and 403 if a token that only reads is used to write."""
         for (method, rule), need in ROUTES.items():
             for each in ANY_METHOD if method == "any" else ((method, "HEAD") if method == "GET" else (method,)):
                 statuses, node = [], with_tokens(BOTH)
@@ -99,7 +93,6 @@ class RouteTests(SynchronousTestCase):
                 assert statuses == expected, (each, rule)
 
     def test_reads_are_open_where_no_token_is_to_read(self) -> None:
-        """Let everybody read if no token is for reading, even with a wrong token. Refuse writes."""
         for (method, rule), need in ROUTES.items():
             node = with_tokens(WRITE_ONLY)
             for authorization in ((), (f"Bearer {WRONG}",)):
@@ -107,14 +100,12 @@ class RouteTests(SynchronousTestCase):
                 assert (response.status == 401) == (need > Level.READ), rule
 
     def test_without_tokens_all_is_open(self) -> None:
-        """Let every request pass if the node has no tokens."""
         for method, rule in ROUTES:
             response = ask(with_tokens(None), "GET" if method == "any" else method, path_of(rule))
             assert response.status not in {401, 421}, rule
             assert response.status != 403 or "/v1/keys" in rule, rule
 
     def test_an_unlisted_route_requires_a_write_token(self) -> None:
-        """Ask for a token that may write on unknown paths, and for one that may read below /v1."""
         level_of = WebNode().router.level_of
         for method in ANY_METHOD:
             for path in (
@@ -139,7 +130,6 @@ class RouteTests(SynchronousTestCase):
             assert level_of(method.encode(), b"/v1/keys/new\n") is Level.ADMIN
 
     def test_no_spelling_of_a_path_gets_around_it(self) -> None:
-        """Recognise a path that writes however it is escaped."""
         for path in ("/%73et/7", "/%2Fset/7", "/set%2F7", "/%2f%2fset/7", "/set/7?x=/healthz", "/healthz%2F..%2Fset/7"):
             node = with_tokens(WRITE_ONLY)
             assert ask(node, "GET", path).status == 401, path
@@ -153,10 +143,7 @@ class RouteTests(SynchronousTestCase):
 
 
 class ChallengeTests(SynchronousTestCase):
-    """Refusals of requests without a token, or with a wrong one (RFC 6750, 3)."""
-
     def test_a_token_is_sent_as_bearer(self) -> None:
-        """Take the scheme in any case, and spaces around the token. Refuse other schemes."""
         for sent in ("Bearer {}", "bearer {}", "BEARER   {}  "):
             assert ask(with_tokens(BOTH), "GET", "/get", sent.format(READ)).status == 200, sent
         for sent in ("{}", "Basic {}", "Bearer{}", "Bearer {} {}", 'Bearer "{}"', "Token {}", "Bearer {},", "Bearer"):
@@ -181,7 +168,6 @@ class ChallengeTests(SynchronousTestCase):
         assert (response.status, node.store.current.value) == (401, 42)
 
     def test_the_answer_has_the_form_of_its_path(self) -> None:
-        """Answer with a problem document under /v1, else with a line of text, and without a body to HEAD."""
         problem = ask(with_tokens(BOTH), "PUT", "/v1/value")
         assert problem.headers["content-type"] == "application/problem+json"
         assert (problem.json["status"], problem.json["title"]) == (401, "Unauthorized")
@@ -193,7 +179,6 @@ class ChallengeTests(SynchronousTestCase):
         assert "read-only" in ask(with_tokens(BOTH), "PUT", "/v1/value", f"Bearer {READ}").json["detail"]
 
     def test_the_token_is_shown_nowhere(self) -> None:
-        """Keep the token out of answers, headers and the log. Log and count the refusal."""
         lines: list[str] = []
         node = with_tokens(BOTH)
         guard = cast("Guard", node.site.resource)
@@ -209,9 +194,7 @@ class ChallengeTests(SynchronousTestCase):
         assert lines[1] == "GET /set/7 from 10.0.0.9 was refused: this token is read-only; use a write token"
         assert len(lines) == node.site.traffic.requests_denied == 3
 
-    def test_a_check_that_fails_closes(self) -> None:
-        """Answer 500 if a check raises an unexpected error. Do not let the request pass."""
-
+    def test_an_error_in_the_check_denies_access(self) -> None:
         class Broken:
             def count(self, *_: object) -> int:
                 raise ZeroDivisionError
@@ -225,10 +208,7 @@ class ChallengeTests(SynchronousTestCase):
 
 
 class AuthorTests(SynchronousTestCase):
-    """Who wrote a value, where there are tokens."""
-
     def authors(self, comment: str) -> list[str]:
-        """Return the authors of three writes that name "eve", by each route, with a token of this comment."""
         node = with_tokens(parse_tokens(f"write {WRITE} {comment}"))
         named = {"Authorization": f"Bearer {WRITE}"}
         found = []
@@ -238,20 +218,15 @@ class AuthorTests(SynchronousTestCase):
         return found
 
     def test_the_comment_of_the_token_is_the_author(self) -> None:
-        """Ignore the author that the client gives, unless the token has no comment."""
         assert self.authors("ann from the shop team") == ["ann from the shop team"] * 3
         assert self.authors("") == ["eve"] * 3
 
     def test_a_long_comment_is_truncated(self) -> None:
-        """Keep 64 bytes, and no half of a character."""
         assert self.authors("x" + "\u00e4" * 40) == ["x" + "\u00e4" * 31] * 3
 
 
 class ReloadTests(SynchronousTestCase):
-    """Tokens that change while a node runs."""
-
-    def test_the_tokens_of_the_moment_count(self) -> None:
-        """Use new tokens for the next request, even on an open connection."""
+    def test_reloaded_tokens_apply_to_the_next_request(self) -> None:
         node = with_tokens(WRITE_ONLY)
         request = f"GET /set/7 HTTP/1.1\r\nHost: n1\r\nAuthorization: Bearer {WRITE}\r\n\r\n".encode()
         wire = node.dial(request)
@@ -265,10 +240,7 @@ class ReloadTests(SynchronousTestCase):
 
 
 class CrossSiteTests(SynchronousTestCase):
-    """Requests of browsers, with tokens."""
-
     def test_a_page_of_another_site_may_not_write_with_a_token_either(self) -> None:
-        """Refuse the preflight request, so that the browser does not send the write."""
         origin = {"Origin": "https://evil.example", "Access-Control-Request-Method": "PUT"}
         preflight = with_tokens(BOTH).request("OPTIONS", "/v1/value", headers=origin)
         assert preflight.status == 401
@@ -279,10 +251,7 @@ class CrossSiteTests(SynchronousTestCase):
 
 
 class ExposureTests(SynchronousTestCase):
-    """Sentences about what is open."""
-
     def test_sentences(self) -> None:
-        """Return a sentence for each thing that is open: reading, writing, listening, pushing."""
         tls = HttpAddress("ssl:8443:privateKey=k:certKey=c", "https", "0.0.0.0", 8443)
         for http, tokens, nodes_sign, words in [
             (OPEN_HTTP, None, False, ["can read and write"]),

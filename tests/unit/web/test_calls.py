@@ -1,4 +1,4 @@
-"""Calls between nodes at the port of gossip: the real client and the real server, without a network."""
+"""Calls between nodes on the gossip port: the real client and server, without a network."""
 
 from random import Random
 from typing import Any
@@ -28,28 +28,22 @@ IT = Contact("n1", "10.0.0.1", 7946, "http", original=False, sealed=True)
 
 
 async def shout(body: bytes) -> bytes:
-    """Answer a call of a strict cluster in capitals."""
     return body.upper()
 
 
 class CallTests(SynchronousTestCase):
-    """The node n1 is called."""
-
     def build(self, theirs: Envelope, **more: Any) -> Any:
-        """Make the node, and return a client that reaches it."""
         self.node = WebNode(state=THEIRS, envelope=theirs, **more)
         self.node.site = make_call_site(self.node.clock, self.node.context, self.node.features, self.node.site)
         self.between = Between(self.node)
         return self.between
 
     def exchange(self, ours: Envelope, theirs: Envelope) -> Any:
-        """Exchange states, and return what is to come of it."""
         said = SyncMessage("me", learning=False, state=OURS)
         signer = Signer(ours, Random(3).randbytes)
         return exchange_states(self.build(theirs), signer, Exchange(IT, Source.ANTI_ENTROPY), said)
 
     def test_states_are_exchanged_in_the_envelope_of_the_cluster(self) -> None:
-        """With a key nobody else can read them."""
         for label in (b"", b"blue"):
             for keys in ((), (OLD,), (NEW, OLD)):
                 both = envelope(*keys, label=label), envelope(*reversed(keys), label=label)
@@ -60,7 +54,6 @@ class CallTests(SynchronousTestCase):
                 assert readable == [not keys, not keys]
 
     def test_another_cluster_is_refused(self) -> None:
-        """With the reason, and nothing has changed."""
         for ours, theirs in [
             (envelope(OLD), envelope(NEW)),
             (envelope(), envelope(OLD)),
@@ -75,15 +68,13 @@ class CallTests(SynchronousTestCase):
             assert self.node.store.current == THEIRS
 
     def test_voters_are_called_there_too(self) -> None:
-        """In the same envelope."""
         client = self.build(envelope(OLD), features=[Feature(calls={"/strict": shout})])
         signer = Signer(envelope(OLD), Random(3).randbytes)
         answer = self.successResultOf(call_member(client, client, signer, IT, b'{"vote"}', once=False))
         assert answer == b'{"VOTE"}'
         assert b"vote" not in self.between.requests[0][1]
 
-    def test_nothing_else_is_there(self) -> None:
-        """Programs cannot read or write the value here, and web pages can do nothing."""
+    def test_the_gossip_port_serves_no_client_routes(self) -> None:
         self.build(envelope())
         for method, path in [
             ("GET", "/v1/value"),
@@ -97,7 +88,6 @@ class CallTests(SynchronousTestCase):
         assert self.node.store.current == THEIRS
 
     def test_callers_have_a_bound_of_their_own(self) -> None:
-        """Close what comes beyond it. No host may take all."""
         self.build(envelope())
         taken = [self.node.connect(f"10.0.{n}.1") is not None for n in range(CALLERS_MAX + 1)]
         assert taken == [True] * CALLERS_MAX + [False]

@@ -22,14 +22,11 @@ FAR = "10.0.0.9"
 
 
 class ClusterTestCase(SynchronousTestCase):
-    """A node with two members."""
-
     def setUp(self) -> None:
         self.node = WebNode()
         self.node.membership.set_members(make_member("n1"), make_member("n2", "10.0.0.2"))
 
     def post(self, path: str, fields: object, peer: str = FAR, headers: dict[str, str] | None = None) -> Response:
-        """Send a JSON object by POST, and return the response."""
         body = json.dumps(fields).encode()
         lines = {"Host": "n1", "Content-Type": "application/json", "Content-Length": str(len(body)), **(headers or {})}
         head = f"POST {path} HTTP/1.1\r\n" + "".join(f"{name}: {value}\r\n" for name, value in lines.items())
@@ -37,7 +34,6 @@ class ClusterTestCase(SynchronousTestCase):
         return response
 
     def refused(self, path: str, fields: object, status: int, words: str, peer: str = THIS_HOST) -> None:
-        """Check that the request is refused with these words, and that no member is asked."""
         response = self.post(path, fields, peer)
         assert (response.status, words in response.json["detail"]) == (status, True), response.body
         asked = self.node.membership
@@ -45,10 +41,7 @@ class ClusterTestCase(SynchronousTestCase):
 
 
 class QueryTests(ClusterTestCase):
-    """POST /v1/query and /v1/event."""
-
     def test_a_query_is_asked_and_answered_when_it_has_ended(self) -> None:
-        """Return all replies. Give payloads as text if they are UTF-8, and always in base64."""
         fields = {
             "name": "which",
             "payload_base64": base64.b64encode(b"\xff\x00").decode(),
@@ -74,7 +67,6 @@ class QueryTests(ClusterTestCase):
         }
 
     def test_a_query_of_a_client_that_is_gone_is_given_up(self) -> None:
-        """Cancel the query when the client disconnects."""
         given_up: list[Deferred[QueryResult]] = []
         self.node.membership.query_result = Deferred(given_up.append)
         wire = self.node.start_request("POST", "/v1/query", b'{"name":"which"}')
@@ -82,13 +74,11 @@ class QueryTests(ClusterTestCase):
         assert len(given_up) == 1
 
     def test_an_invalid_query_is_rejected_with_the_reason(self) -> None:
-        """Answer 400 with the reason that the membership gives."""
         self.node.membership.query_result.errback(LocalProtocolError("too long"))
         response = self.post("/v1/query", {"name": "which"})
         assert (response.status, response.json["detail"]) == (400, "too long")
 
     def test_fields_of_a_wrong_kind_are_named(self) -> None:
-        """Refuse fields that are missing, unknown, of a wrong type, out of range or contradictory."""
         for fields, words in [
             ({}, "name is missing"),
             ({"name": 5}, "name must be str"),
@@ -107,7 +97,6 @@ class QueryTests(ClusterTestCase):
             self.refused("/v1/query", fields, 400, words)
 
     def test_an_event_is_sent(self) -> None:
-        """Send an event with its payload. Refuse the name of the value's own events."""
         response = self.post("/v1/event", {"name": "deploy", "payload": "7", "coalesce": True})
         assert (response.status, response.json) == (200, {"sent": "deploy"})
         assert self.node.membership.sent_events == [("deploy", b"7", True)]
@@ -115,7 +104,6 @@ class QueryTests(ClusterTestCase):
         self.refused("/v1/event", {"name": "onevalue"}, 400, "PUT /v1/value")
 
     def test_a_page_of_another_site_may_do_nothing(self) -> None:
-        """Refuse requests from pages of other sites, as for writes."""
         for path in ("/v1/query", "/v1/event", "/v1/force-leave", "/v1/keys/install"):
             response = self.post(path, {"name": "n2"}, THIS_HOST, {"Sec-Fetch-Site": "cross-site"})
             assert response.status == 403, path
@@ -124,31 +112,23 @@ class QueryTests(ClusterTestCase):
 
 
 class ForceLeaveTests(ClusterTestCase):
-    """POST /v1/force-leave."""
-
     def test_a_member_is_made_to_leave(self) -> None:
-        """Mark a failed member as left, and with `prune` forget it."""
         self.node.membership.set_members(make_member("n1"), make_member("n2", status=Status.FAILED))
         assert self.post("/v1/force-leave", {"name": "n2"}).json == {"name": "n2", "prune": False}
         assert self.post("/v1/force-leave", {"name": "n2", "prune": True}).status == 200
         assert self.node.membership.forced == [("n2", False), ("n2", True)]
 
-    def test_one_that_is_alive_is_not(self) -> None:
-        """Refuse to remove a member that is alive: it would contradict."""
+    def test_an_alive_member_cannot_be_forced_to_leave(self) -> None:
         self.node.membership.set_members(make_member("n1"), make_member("n2"))
         self.refused("/v1/force-leave", {"name": "n2"}, 409, "n2 is alive")
         assert self.node.membership.forced == []
 
-    def test_an_unknown_member_is_not(self) -> None:
-        """Refuse an unknown name: a typing error must not reach the whole cluster."""
+    def test_an_unknown_member_cannot_be_forced_to_leave(self) -> None:
         self.refused("/v1/force-leave", {"name": "n3"}, 404, "n3")
 
 
 class MembersTests(ClusterTestCase):
-    """GET /v1/members."""
-
     def test_round_trips_are_estimated_from_any_member(self) -> None:
-        """Give round trips from this node, or from another member that is named; null if not known."""
         self.node.membership.round_trips = {("n1", "n2"): 0.25}
         listed = self.node.get("/v1/members").json
         assert (listed["rtt_from"], [m["rtt_s"] for m in listed["members"]]) == ("n1", [0.0, 0.25])
@@ -158,10 +138,7 @@ class MembersTests(ClusterTestCase):
 
 
 class TargetTests(ClusterTestCase):
-    """GET /v1/targets."""
-
     def test_nodes_are_targets_of_prometheus(self) -> None:
-        """Failed nodes stay; those that have left, and members without our HTTP, are no targets."""
         members = [
             Member("n1", "10.0.0.1", 7946, Status.ALIVE, False, {"http": "https:8443", "data-center": "a"}),
             Member("n2", "fd00::2", 7946, Status.LEFT, False, {"http": "http:8080"}),
@@ -195,14 +172,10 @@ class TargetTests(ClusterTestCase):
 
 
 class KeyTests(ClusterTestCase):
-    """GET /v1/keys and POST /v1/keys/{action}."""
-
     def result(self, *, answers: int = 2, errors: int = 0, **more: dict[str, str]) -> KeyResult:
-        """Return the answers of two members."""
         return KeyResult(2, answers, errors, more.get("messages", {}), {fingerprint(KEY): 2}, {fingerprint(KEY): 2})
 
     def test_keys_are_listed_by_fingerprint(self) -> None:
-        """List each key by its fingerprint, with the number of members that have it."""
         self.node.membership.key_result.callback(self.result())
         head = b"GET /v1/keys HTTP/1.1\r\nHost: n1\r\n\r\n"
         [response] = self.node.dial(head, THIS_HOST).take_responses()
@@ -211,7 +184,6 @@ class KeyTests(ClusterTestCase):
         assert self.node.membership.key_changes == [("list", b"", 0)]
 
     def test_each_action_asks_all_members(self) -> None:
-        """Send the key to all members. Do not show it in the answer."""
         for action in ("install", "use", "remove"):
             self.node.membership.key_result = Deferred()
             self.node.membership.key_result.callback(self.result())
@@ -221,7 +193,6 @@ class KeyTests(ClusterTestCase):
             assert self.node.membership.key_changes.pop() == (action, KEY, 1)
 
     def test_a_refusal_and_a_silence_are_errors(self) -> None:
-        """Answer 409 if a member refuses, 504 if one does not reply, with all answers so far."""
         for result, status, words in [
             (self.result(errors=1, messages={"n2": "no"}), 409, "1 of 2 members refused"),
             (self.result(answers=1), 504, "only 1 of 2 members responded"),
@@ -233,12 +204,10 @@ class KeyTests(ClusterTestCase):
             assert response.json["messages"] == dict(result.messages)
 
     def test_fields_are_looked_at_whether_they_matter_or_not(self) -> None:
-        """Check `force` for all actions, though only `remove` uses it."""
         for action in KEY_ACTIONS:
             self.refused(f"/v1/keys/{action}", {"key": encode_key(KEY), "force": {}}, 400, "force must be bool")
 
     def test_no_key_is_removed_while_a_member_has_failed(self) -> None:
-        """Refuse to remove a key while a member has failed, unless `force` is given."""
         failed = make_member("n2", "10.0.0.2", status=Status.FAILED)
         for members, lost in [((make_member("n1"), failed), []), ((make_member("n1"),), [failed])]:
             self.node.membership.set_members(*members)
@@ -249,7 +218,6 @@ class KeyTests(ClusterTestCase):
         assert response.status == 200
 
     def test_a_busy_node_says_so(self) -> None:
-        """Answer 503 with Retry-After if the membership is busy."""
         for path, fields in [("query", {"name": "a"}), ("keys/use", {"key": encode_key(KEY)})]:
             waiting: Deferred[Any] = fail(BusyError("wait"))
             self.node.membership.query_result = self.node.membership.key_result = waiting

@@ -11,8 +11,6 @@ FASTER = {"pay": {"rps": 11}}
 
 
 class DryRunTests(SynchronousTestCase):
-    """A node with a schema and scoped tokens."""
-
     def setUp(self):
         self.node = SecuredNode(hosts=8)
         schema = {"properties": {"pay": {"properties": {"rps": {"maximum": 20}}}}}

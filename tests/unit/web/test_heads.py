@@ -1,4 +1,4 @@
-"""The heads of answers: what caches may keep, the date, the reason, and what pages of other sites may read."""
+"""Response headers: caching, the date, the reason phrase, and CORS."""
 
 from typing import Any
 
@@ -21,10 +21,7 @@ REFUSED = [
 
 
 class HeadTests(SynchronousTestCase):
-    """Heads of answers of all kinds."""
-
     def refusals(self, **more: Any) -> list[Response]:
-        """Return the answers of a node to `REFUSED`."""
         found = []
         for status, data in REFUSED:
             node = WebNode(**more)
@@ -68,20 +65,17 @@ class HeadTests(SynchronousTestCase):
             assert b"\r\nCache-Control: no-store\r\n" in node.start_request("GET", chunked).take_bytes()
 
     def test_refusals_before_a_route_have_a_date_too(self) -> None:
-        """Send the same headers as routes do (RFC 9110, 6.6.1)."""
         usual = WebNode().get("/get").headers
         for response in self.refusals():
             assert response.headers["cache-control"] == "no-store"
             assert set(response.headers) == {*usual, "connection"}
 
     def test_pages_of_named_sites_read_refusals_too(self) -> None:
-        """Let the page see why a request was refused, but only a page of a site that the node names."""
         for response in self.refusals(cors_origins=[SHOP]):
             assert response.headers["access-control-allow-origin"] == SHOP
         for response in self.refusals(cors_origins=["https://other.example"]):
             assert "access-control-allow-origin" not in response.headers
 
     def test_each_status_has_its_reason(self) -> None:
-        """Name statuses that Twisted does not know."""
         wire = WebNode().start_request("GET", "/get", headers={"Host": "evil.example", "Accept-Language": "en"})
         assert wire.take_bytes().startswith(b"HTTP/1.1 421 Misdirected Request\r\n")

@@ -1,4 +1,4 @@
-"""GET /v1/history: the states in the journal, in answers of bounded size, no faster than clients read."""
+"""GET /v1/history: responses of bounded size, with backpressure."""
 
 import json
 from collections.abc import Sequence
@@ -25,8 +25,6 @@ from tests.support.web_node import WebNode, Wire
 
 
 class ReadJournal(MemoryJournal):
-    """Has a history, the newest first. Readings end at once, or when the test says."""
-
     history_max = HISTORY_MAX_DEFAULT
 
     def __init__(self, entries: Sequence[HistoryEntry] = ()) -> None:
@@ -37,7 +35,6 @@ class ReadJournal(MemoryJournal):
         self.waiting: list[Deferred[list[HistoryEntry]]] = []
 
     def history(self, limit: int) -> Deferred[list[HistoryEntry]]:
-        """See Journal."""
         self.limits.append(limit)
         if not self.waits:
             return succeed(self.entries[:limit])
@@ -46,16 +43,12 @@ class ReadJournal(MemoryJournal):
 
 
 class SlowWire(Wire):
-    """A client whose socket takes only a few bytes at once."""
-
     def write(self, data: bytes) -> None:
-        """See ITransport."""
         super().write(data)
         if self.producer is not None and len(self.value()) > PIECE_SIZE:
             self.producer.pauseProducing()
 
     def read(self) -> bytes:
-        """Read what has been written, and make room for more."""
         data = self.take_bytes()
         if self.producer is not None:
             self.producer.resumeProducing()
@@ -63,12 +56,10 @@ class SlowWire(Wire):
 
 
 def entry(generation: int, value: Value = 7, source: Source = Source.SET) -> HistoryEntry:
-    """Return an accepted state."""
     return HistoryEntry(State(Generation(generation), value, "n2", 12.5), source)
 
 
 def body_of(data: bytes) -> Any:
-    """Return the JSON of a chunked response."""
     head, _, rest = data.partition(b"\r\n\r\n")
     assert b"Transfer-Encoding: chunked" in head, head
     body = b""
@@ -80,14 +71,10 @@ def body_of(data: bytes) -> Any:
 
 
 class HistoryTests(ProblemTestCase):
-    """Content and errors of the answer."""
-
     def read(self, journal: MemoryJournal, query: str = "") -> Any:
-        """Request the history, and return the JSON."""
         return body_of(WebNode(journal=journal).start_request("GET", f"/v1/history{query}").take_bytes())
 
     def test_accepted_states_come_newest_first(self) -> None:
-        """Return each state with its source, and the number of states that are kept."""
         newest, older = entry(3, 8, Source.ANTI_ENTROPY), entry(2)
         assert self.read(ReadJournal([newest, older])) == {
             "history": [
@@ -105,11 +92,9 @@ class HistoryTests(ProblemTestCase):
         }
 
     def test_a_new_node_has_none(self) -> None:
-        """Return an empty list, and the number of states that the journal will keep."""
         assert self.read(MemoryJournal()) == {"history": [], "history_max": HISTORY_MAX_DEFAULT}
 
     def test_the_limit_is_passed_on(self) -> None:
-        """Read as many entries as the client asks for, or the default."""
         for query, limit in [
             ("", HISTORY_LIMIT_DEFAULT),
             ("?limit=1", 1),
@@ -121,7 +106,6 @@ class HistoryTests(ProblemTestCase):
             assert journal.limits == [limit]
 
     def test_an_invalid_limit_is_400(self) -> None:
-        """Name the parameter and its bounds. Do not read the journal."""
         for text in ["0", "-1", "+1", "1.0", "ten", "", "%31%30%30%30%31", "9" * 5000, "%D9%A1", "1_0"]:
             journal = ReadJournal()
             response = WebNode(journal=journal).get(f"/v1/history?limit={text}")
@@ -130,38 +114,31 @@ class HistoryTests(ProblemTestCase):
         self.assert_problem(WebNode().get("/v1/history?limit=1&limit=1"), 400, "limit must not be repeated")
 
     def test_strange_names_do_not_break_the_answer(self) -> None:
-        """Encode an origin that is not UTF-8, and any text as the value."""
         strange = HistoryEntry(State(Generation(1), '"\0\u20ac', "x\udcff"), Source.EVENT)
         [shown] = self.read(ReadJournal([strange]))["history"]
         assert (shown["value"], shown["origin"]) == ('"\0\u20ac', "x\udcff")
 
     def test_head_is_get_without_the_body(self) -> None:
-        """Answer HEAD with the type and without a body."""
         response = WebNode(journal=ReadJournal([entry(1)])).request("HEAD", "/v1/history")
         assert (response.status, response.body) == (200, b"")
         assert response.headers["content-type"] == "application/json"
 
     def test_a_journal_that_cannot_be_read_is_503(self) -> None:
-        """Answer 503 with the reason."""
         self.assert_problem(WebNode(journal=FullJournal()).get("/v1/history"), 503, "has not answered")
 
 
 class LargeTests(ProblemTestCase):
-    """Answers of megabytes."""
-
     def setUp(self) -> None:
         self.journal = ReadJournal([entry(number, "x" * 200_000) for number in range(40, 0, -1)])
         self.node = WebNode(journal=self.journal)
 
     def ask(self) -> SlowWire:
-        """Request the history as a slow client."""
         wire = self.node.connect(kind=SlowWire)
         assert isinstance(wire, SlowWire)
         self.node.send(wire, b"GET /v1/history HTTP/1.1\r\nHost: n1\r\n\r\n")
         return wire
 
     def test_the_oldest_are_left_out_of_what_is_too_large(self) -> None:
-        """Send as many entries as fit, and say that there are more."""
         wire, data = self.ask(), b""
         while not data.endswith(b"\r\n0\r\n\r\n"):
             data += wire.read()
@@ -173,7 +150,6 @@ class LargeTests(ProblemTestCase):
         assert kept == HISTORY_RESPONSE_SIZE_MAX // size
 
     def test_an_answer_waits_for_its_reader(self) -> None:
-        """Send the next piece only after the client has read the one before."""
         wire = self.ask()
         size = len(self.journal.entries[0].state.value)
         for _ in range(3):
@@ -181,7 +157,6 @@ class LargeTests(ProblemTestCase):
         assert verifyObject(IPushProducer, wire.channel._requestProducer)
 
     def test_concurrent_responses_are_limited(self) -> None:
-        """Answer 503 with Retry-After until one of the clients has finished or disconnected."""
         wires = [self.ask() for _ in range(HISTORY_RESPONSES_MAX)]
         refused = self.node.get("/v1/history")
         self.assert_problem(refused, 503, "concurrent history requests")
@@ -194,7 +169,6 @@ class LargeTests(ProblemTestCase):
         assert self.ask().read()
 
     def test_a_client_that_disconnects_during_the_read_is_forgotten(self) -> None:
-        """Make room for the next client when one disconnects."""
         self.journal.waits = True
         for wire in [self.ask() for _ in range(HISTORY_RESPONSES_MAX)]:
             wire.lose()

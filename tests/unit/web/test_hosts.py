@@ -44,14 +44,10 @@ PROGRAMS = (
 
 
 class HostTests(SynchronousTestCase):
-    """The check on a node n1 of a host that is also called db.example."""
-
     def setUp(self) -> None:
-        """Make the node."""
         self.node = WebNode(host_names=["db.example"])
 
     def ask(self, host: str | None, at: IAddress, line: str = "GET /get HTTP/1.1", header: str = "") -> int:
-        """Send a request that names this host and arrives at this address, and return the status."""
         wire = Wire(self.node.clock, "127.0.0.1")
         wire.hostAddr = at
         channel = self.node.site.buildProtocol(wire.peer)
@@ -65,20 +61,17 @@ class HostTests(SynchronousTestCase):
         return response.status
 
     def test_the_names_of_this_host_pass(self) -> None:
-        """Accept addresses, localhost, the node's name and the names of --host-names, with or without a port."""
         for at in (IPv4Address("TCP", "127.0.0.1", 8080), IPv6Address("TCP", "::1", 8080)):
             for name in (*OURS, "db.example", "DB.example."):
                 for host in (name, f"{name}:8080"):
                     assert self.ask(host, at) == 200, host
 
     def test_the_name_in_an_absolute_target_counts(self) -> None:
-        """Ignore the Host header if the target names a host."""
         at = IPv4Address("TCP", "127.0.0.1", 8080)
         assert self.ask("n1", at, "GET http://evil.example/get HTTP/1.1") == 421
         assert self.ask("evil.example", at, "GET http://n1/get HTTP/1.1") == 200
 
     def test_other_names_are_misdirected(self) -> None:
-        """Answer 421 on every loopback address, say what to do, and write nothing."""
         for address in ("127.0.0.1", "127.3.2.1", "::1", "::ffff:127.0.0.1"):
             at = (IPv6Address if ":" in address else IPv4Address)("TCP", address, 8080)
             for name in (*REBOUND, ""):
@@ -89,13 +82,11 @@ class HostTests(SynchronousTestCase):
         assert self.node.site.traffic.requests_denied == 4 * 7 * 2
 
     def test_all_routes_are_guarded(self) -> None:
-        """Check reads and unknown paths too."""
         at = IPv4Address("TCP", "127.0.0.1", 8080)
         for line in ("GET /get", "GET /v1/status", "GET /healthz", "POST /notify", "GET /nothing", "GET /notify/1/2"):
             assert self.ask("evil.example", at, f"{line} HTTP/1.1") == 421
 
     def test_elsewhere_a_browser_must_name_this_host(self) -> None:
-        """Recognise a browser by any of its headers, and refuse its reads and writes."""
         for header in BROWSERS:
             for host in REBOUND:
                 assert self.ask(f"{host}:8080", LAN, "GET /set/7 HTTP/1.1", header) == 421, (header, host)
@@ -105,7 +96,6 @@ class HostTests(SynchronousTestCase):
         assert self.node.store.current.value == 42
 
     def test_elsewhere_programs_use_any_name(self) -> None:
-        """Accept the names of Kubernetes services and load balancers from programs."""
         for header in PROGRAMS:
             assert self.ask("onevalue.default.svc:8080", LAN, header=header) == 200, header
 
@@ -115,7 +105,6 @@ class HostTests(SynchronousTestCase):
             assert self.ask("db.example.org", UNIXAddress(b"/run/x"), header=header) == 200
 
     def test_a_page_gets_no_answer_that_is_remembered_for_a_program(self) -> None:
-        """Refuse a page though the cache has an answer for a program with the same name."""
         twins = Twins()
         number = twins.connect()
         for header in (*PROGRAMS, *BROWSERS) * 2:
@@ -124,18 +113,14 @@ class HostTests(SynchronousTestCase):
         assert twins.sent.count(b"HTTP/1.1 421 ") == 2 * len(BROWSERS)
         assert twins.remembering.site.traffic.requests_remembered == len(PROGRAMS)
 
-    def test_no_browser_leaves_the_host_out(self) -> None:
-        """Accept HTTP/1.0 without a Host header. Check the header if there is one."""
+    def test_http_1_0_needs_no_host_header(self) -> None:
         at = IPv4Address("TCP", "127.0.0.1", 8080)
         assert self.ask(None, at, "GET /get HTTP/1.0") == 200
         assert self.ask("evil.example", at, "GET /get HTTP/1.0") == 421
 
 
 class OwnNameTests(SynchronousTestCase):
-    """The names of this host."""
-
     def test_names_in_a_line_with_ours_are_ours(self) -> None:
-        """Find the names beside the host name in /etc/hosts, and ignore other lines."""
         text = (
             "127.0.0.1 localhost\n127.0.1.1\tdb.example DB # evil.example\n127.0.0.1 ads.example\n\n# 1 db x\n::1 db d6"
         )
@@ -143,7 +128,6 @@ class OwnNameTests(SynchronousTestCase):
         assert names_beside("other", text) == []
 
     def test_the_host_name_is_ours(self) -> None:
-        """Return the host name even if /etc/hosts is missing or malformed."""
         for path in (Path("/nowhere/hosts"), Path("/dev/null"), Path("/"), Path("/etc/hosts")):
             self.patch(hosts, "HOSTS_FILE", path)
             assert names_of_this_host()[0] == socket.gethostname()

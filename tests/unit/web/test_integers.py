@@ -10,10 +10,7 @@ LOW, HIGH = -(2**63), 2**63 - 1
 
 
 class IntegerTests(SynchronousTestCase):
-    """parse_integer."""
-
     def test_sign_and_digits_are_an_integer(self) -> None:
-        """Take an optional sign, ASCII digits and leading zeros."""
         for text, number in [
             ("0", 0),
             ("-0", 0),
@@ -27,14 +24,12 @@ class IntegerTests(SynchronousTestCase):
             assert parse_integer(text, "the value", LOW, HIGH) == number, text[:40]
 
     def test_anything_else_is_none(self) -> None:
-        """Refuse spaces, underscores, digits of other scripts, other bases, fractions and the empty text."""
         for text in ["", "+", "-", "--1", "abc", " 5", "5 ", "5\n", "1_000", "٤٢", "²", "0x10", "1.0", "1e3", "+-1"]:
             with pytest.raises(RemoteProtocolError) as caught:
                 parse_integer(text, "the value", LOW, HIGH)
             assert "is not an integer" in str(caught.value), text
 
     def test_an_integer_out_of_range_is_refused_with_the_range(self) -> None:
-        """Name the integer and its bounds in a short message, however many digits there are."""
         for text in [str(HIGH + 1), str(LOW - 1), "9" * 9000]:
             with pytest.raises(RemoteProtocolError) as caught:
                 parse_integer(text, "the value", LOW, HIGH)

@@ -10,14 +10,11 @@ from onevalue.web.last_change import LastChange
 
 
 class LastChangeTests(SynchronousTestCase):
-    """The tag of the last change."""
-
     def setUp(self) -> None:
         self.store = Store(State(Generation(1), "a"), "n1")
         self.last = LastChange(self.store)
 
     def counts(self, generation: int, value: Value) -> bool:
-        """Return whether this state counts as a change."""
         before = self.last.tag
         self.store.merge(State(Generation(generation), value), Source.EVENT)
         assert self.last.tag in {before, self.store.here.tag}

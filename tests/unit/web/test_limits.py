@@ -38,10 +38,7 @@ GET = b"GET /get HTTP/1.1\r\nHost: n1\r\n\r\n"
 
 
 class FormTests(SynchronousTestCase):
-    """Requests that HTTP/1.1 does not allow, or that no route should get."""
-
     def refuse(self, data: bytes, status: int) -> bytes:
-        """Check that `data` gets one answer and the connection closes. Return the body."""
         node = WebNode()
         wire = node.dial(data)
         [response] = wire.take_responses(head=data.startswith(b"HEAD"))
@@ -56,7 +53,6 @@ class FormTests(SynchronousTestCase):
         return response.body
 
     def test_a_malformed_request_is_400(self) -> None:
-        """Answer 400 once, and close the connection."""
         for data in [
             b"nonsense\r\n\r\n",
             b"\x16\x03\x01\x02\x00\x01\x00\r\n",  # the beginning of TLS
@@ -78,7 +74,6 @@ class FormTests(SynchronousTestCase):
             self.refuse(data, 400)
 
     def test_a_request_has_one_host(self) -> None:
-        """Refuse HTTP/1.1 without a Host header, with two, or with a malformed one. HTTP/1.0 needs none."""
         for host in [b"", b"Host: a\r\nHost: a\r\n", b"Host: a b\r\n", b"Host: \xff\r\n", b"Host: a/b\r\n"]:
             assert b"Host" in self.refuse(b"GET /set/1 HTTP/1.1\r\n" + host + b"\r\n", 400)
         [response] = WebNode().dial(b"GET /get HTTP/1.0\r\n\r\n").take_responses()
@@ -94,7 +89,6 @@ class FormTests(SynchronousTestCase):
             assert page.headers["content-type"].startswith("text/html")
 
     def test_options_of_the_whole_server(self) -> None:
-        """Answer that the server is there, before and after another request."""
         options = b"OPTIONS * HTTP/1.1\r\nHost: n1\r\n\r\n"
         first, second, third = WebNode().dial(options + GET + options).take_responses()
         assert (first.status, first.body, first) == (200, b"", third)
@@ -109,13 +103,11 @@ class FormTests(SynchronousTestCase):
         assert (response.status, response.body) == (200, b"42")
 
     def test_unusual_host_headers_are_accepted(self) -> None:
-        """Take names that IDNA refuses, addresses with ports, and an empty name."""
         for host in [b"", b"a..b", b"x" * 300, b"[::1]:8080", b"127.0.0.1:8080", b"xn--\x61"]:
             [response] = WebNode().dial(b"GET /get HTTP/1.1\r\nHost: " + host + b"\r\n\r\n").take_responses()
             assert response.body == b"42", host
 
     def test_a_path_that_is_not_utf8_is_400(self) -> None:
-        """Answer 400 without a traceback, whether the path is escaped or not."""
         for path in [b"/get%FF", b"/\xb0", b"/%C3%28", b"/v1/%ff"]:
             assert b"UTF-8" in self.refuse(b"GET " + path + b" HTTP/1.1\r\nHost: n1\r\n\r\n", 400)
 
@@ -125,28 +117,22 @@ class FormTests(SynchronousTestCase):
             self.refuse(b"GET " + path + b" HTTP/1.1\r\nHost: n1\r\n\r\n", 400)
 
     def test_the_answer_to_head_has_no_body(self) -> None:
-        """Send no body, even with an error."""
         assert self.refuse(b"HEAD / HTTP/1.1\r\n\r\n", 400) == b""
 
 
 class SizeTests(FormTests):
-    """Requests that are too large."""
-
     def test_a_body_over_the_limit_is_413_at_its_length(self) -> None:
-        """Refuse the body by its Content-Length before it comes, and instead of 100 Continue."""
         head = b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nExpect: 100-continue\r\nContent-Length: "
         for length in [b"%d" % (BODY_SIZE_MAX + 1), b"9" * 18, b"9" * 5000]:
             content = self.refuse(head + length + b"\r\n\r\n", 413)
             assert f"and a value {VALUE_SIZE_MAX} bytes" in json.loads(content)["detail"]
 
     def test_a_chunked_body_over_the_limit_is_413_while_it_comes(self) -> None:
-        """Refuse the body as soon as it exceeds the limit, in one chunk or in many."""
         head = b"POST /notify HTTP/1.1\r\nHost: n1\r\nTransfer-Encoding: chunked\r\n\r\n"
         self.refuse(head + b"%x\r\n" % 10**9 + b"1" * (BODY_SIZE_MAX + 1), 413)
         self.refuse(head + b"a\r\n1234567890\r\n" * (BODY_SIZE_MAX // 10 + 9) + b"0\r\n\r\n" + GET, 413)
 
     def test_a_body_at_the_limit_is_read(self) -> None:
-        """Read a body of the largest size, with its length or in chunks."""
         body = b" " * (BODY_SIZE_MAX - 2) + b"43"
         assert WebNode(value_size_max=BODY_SIZE_MAX).put(body).json["value"] == 43
         node = WebNode(value_size_max=BODY_SIZE_MAX)
@@ -155,7 +141,6 @@ class SizeTests(FormTests):
         assert response.json["value"] == 43
 
     def test_all_bodies_together_have_a_bound(self) -> None:
-        """Answer 503 beyond the bound. Count no body whose request is answered, refused or lost."""
         self.patch(limited_request, "BODIES_SIZE_MAX", 100_000)
         node = WebNode(SlowJournal())
         head = b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nContent-Length: 60000\r\n\r\n"
@@ -173,7 +158,6 @@ class SizeTests(FormTests):
         assert node.site.bodies_size == 0
 
     def test_large_requests_that_take_long_are_handled_one_a_turn(self) -> None:
-        """Handle large requests in their order. Skip one whose client has disconnected."""
         clock = TurnClock()
         node = WebNode(clock=clock)
         node.store.observe(lambda _: setattr(clock, "rightNow", clock.rightNow + 0.03))
@@ -189,7 +173,6 @@ class SizeTests(FormTests):
         assert (node.store.current.value, node.site.bodies_size) == (3, 0)
 
     def test_after_a_large_request_others_have_as_much_time_as_it_took(self) -> None:
-        """Wait as long as the last large request took before the next one begins."""
         clock = TurnClock()
         node = WebNode(clock=clock)
         node.store.observe(lambda _: setattr(clock, "rightNow", clock.rightNow + 0.03))
@@ -203,7 +186,6 @@ class SizeTests(FormTests):
             assert [each.status for each in wire.take_responses()] == [200]
 
     def test_a_client_that_asks_may_send_its_body(self) -> None:
-        """Send 100 Continue before the answer."""
         node = WebNode()
         wire = node.dial(b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n")
         assert wire.take_bytes() == b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -211,7 +193,6 @@ class SizeTests(FormTests):
         assert [r.status for r in wire.take_responses()] == [200]
 
     def test_headers_over_the_limit_are_431_and_a_path_414(self) -> None:
-        """Refuse too many headers, too many bytes of them, and one that is too long, complete or not."""
         first = b"GET /get HTTP/1.1\r\nHost: n1\r\n"
         self.refuse(first + b"A: b\r\n" * HEADERS_MAX + b"\r\n", 431)
         self.refuse(first + (b"A: " + b"b" * 1000 + b"\r\n") * (HEADERS_SIZE_MAX // 1000 + 1) + b"\r\n", 431)
@@ -220,7 +201,6 @@ class SizeTests(FormTests):
             self.refuse(b"GET /" + b"b" * HEADER_LINE_SIZE_MAX + end, 414)
 
     def test_under_v1_a_refusal_is_a_problem_document(self) -> None:
-        """Answer with a problem document under /v1."""
         length = b"Content-Length: %d\r\n\r\n" % (BODY_SIZE_MAX + 1)
         [response] = WebNode().dial(b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\n" + length).take_responses()
         assert response.headers["content-type"] == "application/problem+json"
@@ -228,14 +208,10 @@ class SizeTests(FormTests):
 
 
 class TimeTests(SynchronousTestCase):
-    """Deadlines, which further bytes do not extend."""
-
     def wait(self, node: WebNode, seconds: float) -> None:
-        """Let time pass, in steps of the sweep."""
         node.clock.pump([SWEEP_INTERVAL_S] * int(seconds / SWEEP_INTERVAL_S))
 
     def test_half_sent_requests_are_closed_while_others_are_answered(self) -> None:
-        """Answer 408 to 200 half-sent requests at the deadline, and disconnect their clients soon after."""
         node = WebNode()
         halves = [b"G", b"GET /get HTTP/1.1\r\n", b"GET /get HTTP/1.1\r\nHost: n1\r\n", GET[:-2]]
         halves.append(b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nContent-Length: 2\r\n\r\n4")
@@ -250,7 +226,6 @@ class TimeTests(SynchronousTestCase):
         assert node.site.traffic.requests_expired == 200
 
     def test_a_slow_drip_does_not_put_the_deadline_off(self) -> None:
-        """Answer 408 though a byte comes each second, for the first request and for a later one."""
         for before in [b"", GET]:
             node = WebNode()
             wire = node.dial(before)
@@ -261,7 +236,6 @@ class TimeTests(SynchronousTestCase):
             assert [r.status for r in wire.take_responses()] == [408]
 
     def test_half_of_a_pipelined_request_has_the_same_deadline(self) -> None:
-        """Start the deadline when the first byte comes together with the request before."""
         node = WebNode()
         wire = node.dial(GET + GET[:9])
         assert [r.status for r in wire.take_responses()] == [200]
@@ -269,7 +243,6 @@ class TimeTests(SynchronousTestCase):
         assert [r.status for r in wire.take_responses()] == [408]
 
     def test_an_idle_connection_is_closed_in_time(self) -> None:
-        """Close an idle connection without an answer. Restart the idle time after each request."""
         node = WebNode()
         silent, used = node.dial(), node.dial(GET)
         used.take_bytes()
@@ -291,7 +264,6 @@ class TimeTests(SynchronousTestCase):
         assert [r.status for r in wire.take_responses()] == [200]
 
     def test_a_request_that_is_never_answered_is_closed(self) -> None:
-        """Close the connection if the journal never completes a write."""
         node = WebNode(SlowJournal())
         wire = node.start_request("GET", "/set/7")
         self.wait(node, RESPONSE_TIME_MAX_S - 1)
@@ -300,7 +272,6 @@ class TimeTests(SynchronousTestCase):
         assert (wire.lost, logged_errors(self)) == (True, [])
 
     def test_a_client_that_never_reads_the_last_answer_is_closed(self) -> None:
-        """Close the connection at a deadline, even while an answer is unread."""
         node = WebNode()
         wire = node.dial()
         wire.reads = False
@@ -311,7 +282,6 @@ class TimeTests(SynchronousTestCase):
         assert wire.lost
 
     def test_no_timer_remains_without_connections(self) -> None:
-        """Stop the sweep after the last connection, and start it with the next one."""
         node = WebNode()
         assert not node.clock.getDelayedCalls()
         for _ in range(2):
@@ -322,10 +292,7 @@ class TimeTests(SynchronousTestCase):
 
 
 class PipelineTests(SynchronousTestCase):
-    """Requests that come before the answer to the one before."""
-
     def test_pipelined_requests_are_answered_in_order(self) -> None:
-        """Answer in order, whether the requests come in one packet or byte by byte."""
         put = b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nContent-Length: 2\r\n\r\n43"
         data = GET + put + GET + b"GET /none HTTP/1.1\r\nHost: n1\r\n\r\n" + GET
         for step in [1, 7, len(data)]:
@@ -338,7 +305,6 @@ class PipelineTests(SynchronousTestCase):
             assert [responses[i].body for i in (0, 2, 4)] == [b"42", b"43", b"43"]
 
     def test_a_request_waits_for_the_write_before_it(self) -> None:
-        """Answer the second request only when the write of the first is on disk."""
         journal = SlowJournal()
         node = WebNode(journal)
         wire = node.dial(b"GET /set/7 HTTP/1.1\r\nHost: n1\r\n\r\n" + GET)
@@ -347,7 +313,6 @@ class PipelineTests(SynchronousTestCase):
         assert [r.body for r in wire.take_responses()] == [b"7", b"7"]
 
     def test_an_answer_may_come_after_its_client_has_gone(self) -> None:
-        """Write nothing then: routes need not look whether somebody still listens."""
         wire = WebNode(SlowJournal()).dial(b"GET /set/7 HTTP/1.1\r\nHost: n1\r\n\r\n")
         assert wire.channel is not None
         [request] = wire.channel.requests
@@ -356,7 +321,6 @@ class PipelineTests(SynchronousTestCase):
         assert wire.take_bytes() == b""
 
     def test_a_client_that_does_not_read_gets_no_more_answers(self) -> None:
-        """Answer one request, and the next ones only when the client reads again."""
         node = WebNode()
         wire = node.connect(kind=PausingWire)
         assert wire is not None
@@ -372,16 +336,12 @@ class PipelineTests(SynchronousTestCase):
 
 
 class HalfClosedTests(SynchronousTestCase):
-    """Clients that close their side of the connection, and still read."""
-
     def half_close(self, wire: Wire) -> None:
-        """Close the client's side of the connection."""
         assert wire.channel is not None
         wire.channel.readConnectionLost()
         wire.channel.site.reactor.advance(0)
 
     def test_a_write_in_progress_gets_its_response(self) -> None:
-        """Answer the write and the request after it, then close the connection."""
         journal = SlowJournal()
         wire = WebNode(journal).dial(b"GET /set/7 HTTP/1.1\r\nHost: n1\r\n\r\n" + GET)
         self.half_close(wire)
@@ -391,14 +351,12 @@ class HalfClosedTests(SynchronousTestCase):
         assert wire.disconnecting
 
     def test_a_connection_without_a_whole_request_closes(self) -> None:
-        """Close the connection at once if there is no complete request."""
         for data in [b"", GET, GET[:9], GET + GET[:9]]:
             wire = WebNode().dial(data)
             self.half_close(wire)
             assert wire.lost, data
 
     def test_a_watcher_that_half_closes_is_dropped(self) -> None:
-        """End streams and waiting reads at once."""
         for path in [b"/v1/watch", b"/v1/live", b"/v1/value?wait=20&min_generation=9"]:
             wire = WebNode().dial(b"GET " + path + b" HTTP/1.1\r\nHost: n1\r\n\r\n")
             assert not wire.lost
@@ -407,10 +365,7 @@ class HalfClosedTests(SynchronousTestCase):
 
 
 class ConnectionTests(SynchronousTestCase):
-    """Bounds on the number of connections."""
-
     def test_more_connections_than_the_limit_are_closed_at_once(self) -> None:
-        """Count the refused connections. Accept a new one when another has closed."""
         node = WebNode(connections_max=300)
         wires = [node.dial(peer=f"10.0.{n // 250}.{n % 250}") for n in range(300)]
         assert node.connect("10.9.9.9") is None
@@ -421,7 +376,6 @@ class ConnectionTests(SynchronousTestCase):
         assert node.site.traffic.connections == 300
 
     def test_one_address_cannot_hold_all(self) -> None:
-        """Refuse connections from one address beyond its share, but not from loopback."""
         share = 100 * CONNECTIONS_PER_ADDRESS_PERCENT_MAX // 100
         node = WebNode(connections_max=100)
         wires = [node.dial(peer="10.0.0.1") for _ in range(share)]
@@ -435,7 +389,6 @@ class ConnectionTests(SynchronousTestCase):
             assert local.connect(f"127.0.0.{n % 2 + 1}") is not None
 
     def test_the_limit_follows_from_the_files_that_may_be_open(self) -> None:
-        """Leave files for everything else, and allow at least one connection."""
         enough = CONNECTIONS_MAX + CALLERS_MAX + FILES_RESERVED
         admitted = [connections_admitted(files) for files in (1024, enough, 10**9, 64)]
         assert admitted == [700, CONNECTIONS_MAX, CONNECTIONS_MAX, 1]
@@ -443,14 +396,11 @@ class ConnectionTests(SynchronousTestCase):
         assert [spare_files(files) for files in (1024, enough, enough + 5, 10**9)] == [0, 0, 5, 18_000]
 
     def test_the_limits_are_shown(self) -> None:
-        """Show the limits in /v1/status, under http."""
         shown = WebNode(connections_max=200).get("/v1/status").json["http"]
         assert (shown["connections_max"], shown["watchers_max"]) == (200, 160)
 
 
 class AnyBytesTests(SynchronousTestCase):
-    """Random bytes."""
-
     pieces = st.sampled_from(
         b"GET |PUT |POST |/get|/v1/value|/v1/status|/notify| HTTP/1.1\r\n| HTTP/1.0\r\n|\r\n|\r|\n|:|%|?|#|{".split(
             b"|"
@@ -465,7 +415,6 @@ class AnyBytesTests(SynchronousTestCase):
     @settings(max_examples=200, deadline=None)
     @given(st.lists(st.lists(st.one_of(pieces, st.binary(max_size=20)), max_size=12).map(b"".join), max_size=5))
     def test_any_bytes_leave_the_node_running_and_its_state_unchanged(self, packets: list[bytes]) -> None:
-        """Raise and log no error, answer other clients, and close all connections in the end."""
         node = WebNode()
         before = node.store.current
         wire = node.dial()

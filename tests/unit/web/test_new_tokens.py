@@ -1,4 +1,4 @@
-"""What new tokens end: the streams, and the reads that wait, of clients whose own token is gone or has changed."""
+"""Reloading tokens ends the streams and long polls of tokens that were removed or changed."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -11,21 +11,16 @@ BOTH = f"write {ANN}\nread {BOB}"
 
 
 class NewTokenTests(SynchronousTestCase):
-    """A node that serves, and a file of tokens that changes."""
-
     def serve(self, tokens: str) -> None:
-        """Start a node with these tokens."""
         self.node = WebNode(access=Access(parse_tokens(tokens)))
         self.service = start_service(self.node)
 
     def watch(self, token: str = "", path: str = "/v1/watch") -> Wire:
-        """Return the connection of a client that waits for news."""
         wire = self.node.start_request("GET", path, headers={"Authorization": f"Bearer {token}"} if token else {})
         wire.take_bytes()
         return wire
 
     def change(self, tokens: str) -> None:
-        """Have the node take new tokens."""
         self.node.context.access.tokens = parse_tokens(tokens)
 
     def test_only_those_of_a_token_that_is_gone_or_has_changed_end(self) -> None:

@@ -1,4 +1,4 @@
-"""The description at /v1/openapi.json: it is valid, has each route, and fits the answers of a node."""
+"""/v1/openapi.json is valid, lists every route, and matches a node's responses."""
 
 import re
 from collections.abc import Iterator
@@ -34,19 +34,16 @@ ELSEWHERE = {"Origin": "http://elsewhere.example"}
 
 
 def operations() -> Iterator[tuple[str, str, dict[str, Any]]]:
-    """Yield method, path and description of each operation."""
     for path, methods in DOCUMENT["paths"].items():
         for method, operation in methods.items():
             yield method.upper(), path, operation
 
 
 def operation(method: str, path: str) -> dict[str, Any]:
-    """Return the description of an operation."""
     return cast("dict[str, Any]", DOCUMENT["paths"][path][method.lower()])
 
 
 def resolved(part: dict[str, Any]) -> dict[str, Any]:
-    """Return a part of the description, or the component that it refers to."""
     if "$ref" not in part:
         return part
     _, kind, name = part["$ref"].removeprefix("#/").split("/")
@@ -54,7 +51,6 @@ def resolved(part: dict[str, Any]) -> dict[str, Any]:
 
 
 def refs(part: object) -> Iterator[str]:
-    """Yield the references in a part of the description."""
     if isinstance(part, dict):
         yield from ([part["$ref"]] if "$ref" in part else [])
         part = list(part.values())
@@ -64,7 +60,6 @@ def refs(part: object) -> Iterator[str]:
 
 
 def ask(node: WebNode, method: str, url: str, body: bytes = b"", headers: dict[str, str] | None = None) -> Response:
-    """Send a request from this host, and return the response."""
     lines = {**HERE, **({"Content-Length": str(len(body))} if body else {}), **(headers or {})}
     head = f"{method} {url} HTTP/1.1\r\n" + "".join(f"{name}: {value}\r\n" for name, value in lines.items())
     [response] = node.dial(head.encode() + b"\r\n" + body, "127.0.0.1").take_responses()
@@ -72,10 +67,7 @@ def ask(node: WebNode, method: str, url: str, body: bytes = b"", headers: dict[s
 
 
 class DocumentTests(SynchronousTestCase):
-    """The form of the description."""
-
     def test_it_is_openapi(self) -> None:
-        """Validate the description by the schema of OpenAPI 3.1, and its schemas by that of JSON Schema."""
         schemathesis.openapi.from_dict(DOCUMENT).validate()
         for name, schema in DOCUMENT["components"]["schemas"].items():
             assert jsonschema_rs.meta.is_valid({"$schema": "https://json-schema.org/draft/2020-12/schema", **schema}), (
@@ -83,7 +75,6 @@ class DocumentTests(SynchronousTestCase):
             )
 
     def test_each_component_is_there_and_is_used(self) -> None:
-        """Find each component that is referred to, and a reference to each but errors."""
         there = [f"#/components/{kind}/{name}" for kind, found in DOCUMENT["components"].items() for name in found]
         named = list(dict.fromkeys(refs(DOCUMENT)))
         assert [name for name in named if name not in there] == []
@@ -91,19 +82,16 @@ class DocumentTests(SynchronousTestCase):
         assert [name for name in unused if not re.search(r"/responses/|/securitySchemes/", name)] == []
 
     def test_each_operation_has_a_name_of_its_own_and_a_summary(self) -> None:
-        """Find a unique name for each operation: generated clients use it for a function."""
         names = [each["operationId"] for _, _, each in operations()]
         assert len(names) == len(dict.fromkeys(names))
         assert [each["operationId"] for _, _, each in operations() if not each["summary"]] == []
 
     def test_parameters_of_paths_are_described(self) -> None:
-        """Find each parameter of a path, and no other."""
         for _, path, each in operations():
             named = [found["name"] for found in each.get("parameters", []) if found["in"] == "path"]
             assert named == re.findall(r"\{([^}]*)\}", path)
 
     def test_bounds_are_imported(self) -> None:
-        """Find no number in these modules that another module defines."""
         paths = [*WEB.glob("openapi/*.py"), WEB / "api.py", *WEB.parent.glob("features/*/api.py")]
         sources = [path.read_text(encoding="utf-8") for path in paths]
         assert sources
@@ -112,14 +100,11 @@ class DocumentTests(SynchronousTestCase):
 
 
 class RouteTests(SynchronousTestCase):
-    """The description against the routes."""
-
     def test_each_route_is_described(self) -> None:
         described = [f"{method} {path}" for method, path, each in operations() if each["responses"]["200"]]
         assert sorted(WebNode().router.routes) == sorted(described), "give the Route a name, summary and response"
 
     def test_each_error_that_is_raised_has_its_reason(self) -> None:
-        """Find a description for each status in the source of the routes."""
         sources = "".join(path.read_text(encoding="utf-8") for path in WEB.parent.rglob("*.py"))
         raised = [int(status) for status in re.findall(r"(?:ProblemError|refuse)\(\s*(\d{3})\b", sources)]
         raised += [int(status) for status in re.findall(r"return (\d{3}), ", sources)]
@@ -127,7 +112,6 @@ class RouteTests(SynchronousTestCase):
         assert [status for status in raised if status >= 400 and status not in {*REASONS, 405}] == []
 
     def test_a_write_has_all_errors_of_writing(self) -> None:
-        """Find each status that an error of the store or the writer becomes."""
         for method, path in [("PUT", "/v1/value"), ("PATCH", "/v1/value"), ("GET", "/set/{newVal}")]:
             declared = operation(method, path)["responses"]
             assert [status for status in [*_STATUS.values(), 403] if str(status) not in declared] == [], path
@@ -135,10 +119,7 @@ class RouteTests(SynchronousTestCase):
 
 
 class ServedTests(SynchronousTestCase):
-    """GET /v1/openapi.json."""
-
     def test_it_is_served(self) -> None:
-        """Answer with JSON that has the version of the node and its largest value."""
         response = WebNode(value_size_max=1000).get("/v1/openapi.json")
         assert (response.status, response.headers["content-type"]) == (200, "application/json")
         served = response.json
@@ -149,7 +130,6 @@ class ServedTests(SynchronousTestCase):
         assert served == DOCUMENT, "nothing else depends on the node"
 
     def test_a_client_with_the_current_etag_gets_304(self) -> None:
-        """Answer 304 to a client that has the description."""
         node = WebNode()
         tag = node.get("/v1/openapi.json").headers["etag"]
         response = node.get("/v1/openapi.json", If_None_Match=tag)
@@ -158,10 +138,7 @@ class ServedTests(SynchronousTestCase):
 
 
 class AnswerTests(SynchronousTestCase):
-    """Answers of a node against the description."""
-
     def described(self, status: int, method: str, path: str, response: Response) -> None:
-        """Check status, headers, type and body of a response against the description."""
         assert response.status == status, response
         found = resolved(operation(method, path)["responses"][str(status)])
         for name, header in found.get("headers", {}).items():
@@ -183,7 +160,6 @@ class AnswerTests(SynchronousTestCase):
             jsonschema_rs.validate({**schema, "components": components}, status)
 
     def test_answers_to_readers(self) -> None:
-        """Read from a node with two members."""
         node = WebNode(state=State(Generation(3), {"a": [1, None]}, "n2", 12.5))
         node.membership.set_members(make_member("n1", http="http:8080"), make_member("n2", "10.0.0.2"))
         node.membership.contact_s = 0.25
@@ -216,7 +192,6 @@ class AnswerTests(SynchronousTestCase):
             self.described(status, "GET", path, ask(node, "GET", path + url, b"", headers))
 
     def test_answers_to_writers(self) -> None:
-        """Write to a node that is alone, that has no generation left, or that learns."""
         node, last, learner = (
             WebNode(value_size_max=100),
             WebNode(state=State(Generation(GENERATION_MAX), 1)),
@@ -260,7 +235,6 @@ class AnswerTests(SynchronousTestCase):
         self.described(503, "GET", "/readyz", ask(learner, "GET", "/readyz"))
 
     def test_answers_to_writers_who_wait_for_others(self) -> None:
-        """Write while other nodes hold the write, do not hold it, or have another value."""
         held, above, missing, lost = Cluster("n2"), Cluster("n2"), Cluster("n2"), Cluster("n2")
         wires = [each.put("?ack=2&timeout=2") for each in (held, above, missing, lost)]
         held.say()
@@ -273,7 +247,6 @@ class AnswerTests(SynchronousTestCase):
             self.described(status, "PUT", "/v1/value", response)
 
     def test_answers_to_nodes(self) -> None:
-        """Send statements with a state or a tag, and a push of an original program."""
         node, sealed = WebNode(), WebNode(envelope=Envelope(keyring=Keyring([bytes(16)], bytes)))
         small = encode_sync_message(SyncMessage("n2", learning=False, state=State(Generation(3), 30, "n2")))
         named = encode_sync_message(SyncMessage("n2", learning=False, state=None, named="3-0123456789abcdef"))
@@ -291,7 +264,6 @@ class AnswerTests(SynchronousTestCase):
             self.described(status, "GET", path, ask(asked, "GET", url))
 
     def test_answers_about_the_cluster(self) -> None:
-        """Send queries, events and force-leave."""
         node, busy = WebNode(), WebNode()
         node.membership.set_members(make_member("n1"), make_member("n2"))
         node.membership.query_result = succeed(QueryResult(("n1",), (("n1", b"x"), ("n2", b"\xff"))))
@@ -310,7 +282,6 @@ class AnswerTests(SynchronousTestCase):
             self.described(status, "POST", path, ask(asked, "POST", path, body, headers))
 
     def test_answers_about_keys(self) -> None:
-        """Change keys while members agree, refuse, do not reply or have failed, and from another host."""
         for status, result in [
             (200, KeyResult(2, 2, 0, {}, {"0123456789abcdef": 2}, {"0123456789abcdef": 2})),
             (409, KeyResult(2, 2, 1, {"n2": "no"}, {}, {})),
@@ -327,7 +298,6 @@ class AnswerTests(SynchronousTestCase):
         self.described(403, "GET", "/v1/keys", node.get("/v1/keys"))
 
     def test_answers_to_what_goes_wrong(self) -> None:
-        """Cause an unexpected error, and send a request too slowly."""
         node = WebNode()
         slow = [node.dial(f"GET {path} HTTP/1.1\r\nX: ".encode()) for path in ("/v1/value", "/get")]
         node.clock.advance(REQUEST_TIME_MAX_S + 1)

@@ -32,10 +32,7 @@ BAD_PATHS = [
 
 
 class ReadAndWriteTests(SynchronousTestCase):
-    """/get and /set/{newVal}."""
-
     def test_get_answers_the_value_as_text_to_every_method(self) -> None:
-        """Answer with the value alone and its length, as Go's fmt.Fprintf writes it."""
         node = WebNode()
         for method in ["GET", "POST", "PUT", "DELETE", "PATCH", "OPTIONS", "BREW"]:
             response = node.request(method, "/get")
@@ -45,12 +42,10 @@ class ReadAndWriteTests(SynchronousTestCase):
             assert "transfer-encoding" not in response.headers
 
     def test_head_answers_the_headers_alone(self) -> None:
-        """Send the length of the body to HEAD, but no body."""
         response = WebNode().request("HEAD", "/get")
         assert (response.status, response.body, response.headers["content-length"]) == (200, b"", "2")
 
     def test_set_writes_and_echoes(self) -> None:
-        """Write the value at the next generation, with any method."""
         node = WebNode()
         for n, method in enumerate(["GET", "POST", "PUT"], start=1):
             response = node.request(method, f"/set/+{n}")
@@ -58,7 +53,6 @@ class ReadAndWriteTests(SynchronousTestCase):
             assert (node.store.current.value, node.store.current.generation) == (n, n)
 
     def test_set_echoes_only_when_durable(self) -> None:
-        """Answer when the journal has the value. Until then show others the old value."""
         journal = SlowJournal()
         node = WebNode(journal)
         wire = node.start_request("GET", "/set/7")
@@ -68,7 +62,6 @@ class ReadAndWriteTests(SynchronousTestCase):
         assert node.get("/get").body == b"7"
 
     def test_a_failing_journal_is_503(self) -> None:
-        """Answer 503 with the reason, and write nothing."""
         journal = SlowJournal()
         node = WebNode(journal)
         wire = node.start_request("GET", "/set/7")
@@ -79,7 +72,6 @@ class ReadAndWriteTests(SynchronousTestCase):
         assert node.store.current.value == 42
 
     def test_a_learning_node_is_503_with_retry_after(self) -> None:
-        """Refuse writes, and say when to try again. Go on answering reads."""
         node = WebNode()
         node.replicator.start(node.clock.seconds(), has_peers=True)
         response = node.get("/set/7")
@@ -87,12 +79,10 @@ class ReadAndWriteTests(SynchronousTestCase):
         assert node.get("/get").body == b"42"
 
     def test_the_last_generation_is_409(self) -> None:
-        """Refuse a write if there is no higher generation."""
         node = WebNode(state=State(Generation(2**63 - 1), 1))
         assert node.get("/set/7").status == 409
 
     def test_a_client_that_leaves_does_not_undo_its_write(self) -> None:
-        """Finish the write, and log no error."""
         journal = SlowJournal()
         node = WebNode(journal)
         wire = node.start_request("GET", "/set/7")
@@ -103,10 +93,7 @@ class ReadAndWriteTests(SynchronousTestCase):
 
 
 class BadInputTests(SynchronousTestCase):
-    """Malformed input, which changes nothing."""
-
     def test_bad_input_is_400_with_the_reason_as_text(self) -> None:
-        """Answer 400 to GET and POST, keep value and generation, and log no error."""
         node = WebNode()
         before = node.store.current
         for path, reason in BAD_PATHS:
@@ -124,7 +111,6 @@ class BadInputTests(SynchronousTestCase):
         assert node.store.current.value == 123
 
     def test_an_unknown_path_is_404_as_text(self) -> None:
-        """Answer 404 to a trailing slash, another case, and an escaped slash too."""
         for path in ["/page", "/nothing", "/get/", "/set/", "/set/1/2", "/notify/1", "/Get", "/set/1%2F2"]:
             response = WebNode().get(path)
             assert response.status == 404, path
@@ -132,10 +118,7 @@ class BadInputTests(SynchronousTestCase):
 
 
 class NotifyTests(SynchronousTestCase):
-    """/notify in both forms."""
-
     def test_a_larger_state_from_an_original_is_merged_and_logged(self) -> None:
-        """Log the line of the original program. Do not let a name in the request forge one."""
         lines: list[str] = []
 
         @provider(ILogObserver)
@@ -153,14 +136,12 @@ class NotifyTests(SynchronousTestCase):
         assert r"NewVal: 7 Gen: 3 Notifier: old\none" in lines
 
     def test_a_smaller_state_is_answered_with_ours(self) -> None:
-        """Answer 200 with this node's state, whatever the method."""
         node = WebNode(state=State(Generation(9), 5))
         for method in ["GET", "POST", "PUT"]:
             answer = node.request(method, "/notify/7/3").json
             assert (answer["value"], answer["generation"], answer["changed"]) == (5, 9, False)
 
     def test_a_state_far_ahead_does_not_freeze_the_value(self) -> None:
-        """Refuse a generation that is far too high, and go on taking writes."""
         node = WebNode()
         answer = node.get("/notify/666/9223372036854775806").json
         assert (answer["value"], answer["changed"]) == (42, False)
@@ -168,7 +149,6 @@ class NotifyTests(SynchronousTestCase):
         assert node.get("/set/1").body == b"1"
 
     def test_our_nodes_exchange_statements(self) -> None:
-        """Merge the pushed state, and answer with this node's statement."""
         node = WebNode()
         sync_message = SyncMessage("n2", False, State(Generation(4), 8, "n2", 12.0))
         response = node.request("POST", "/notify?notifier=n2", encode_sync_message(sync_message))
@@ -178,7 +158,6 @@ class NotifyTests(SynchronousTestCase):
         assert (node.store.current.value, node.store.current.origin) == (8, "n2")
 
     def test_a_malformed_statement_is_400(self) -> None:
-        """Answer 400 with the reason, and change nothing. Do not read the body as a form."""
         node = WebNode()
         for body in [b"", b"{", b"[]", b'{"name":"n2"}', b"\xff", b"[" * 60000, b" " * 500_000]:
             headers = {"Content-Type": "application/x-www-form-urlencoded"}
@@ -188,14 +167,11 @@ class NotifyTests(SynchronousTestCase):
         assert node.store.current.generation == 0
 
     def test_notify_without_segments_takes_post_alone(self) -> None:
-        """Answer 405 to other methods."""
         response = WebNode().get("/notify")
         assert (response.status, response.headers["allow"]) == (405, "POST")
 
 
 class CrossSiteTests(SynchronousTestCase):
-    """Requests that a browser sends for a page, and requests of programs."""
-
     ROUTES = (
         ("GET", "/set/7", b""),
         ("PUT", "/v1/value", b"7"),
@@ -223,7 +199,6 @@ class CrossSiteTests(SynchronousTestCase):
     )
 
     def test_a_write_from_another_site_is_403_on_every_writing_route(self) -> None:
-        """Answer 403, and change nothing."""
         node = WebNode()
         for method, path, body in self.ROUTES:
             for headers in self.REFUSED:
@@ -231,7 +206,6 @@ class CrossSiteTests(SynchronousTestCase):
         assert node.store.current.generation == 0
 
     def test_a_write_from_here_or_from_a_program_is_made(self) -> None:
-        """Change the value on each route that writes."""
         for method, path, body in self.ROUTES:
             for headers in self.ALLOWED:
                 node = WebNode()
@@ -239,15 +213,11 @@ class CrossSiteTests(SynchronousTestCase):
                 assert node.store.current.value == 7
 
     def test_a_cross_site_read_is_allowed(self) -> None:
-        """Answer reads: the browser keeps the answer from the page."""
         assert WebNode().get("/get", Sec_Fetch_Site="cross-site").status == 200
 
 
 class UnexpectedErrorTests(SynchronousTestCase):
-    """Errors that nobody raised on purpose."""
-
     def test_an_unexpected_error_is_500_with_an_id_that_the_log_has(self) -> None:
-        """Show the client only the id. Log a bounded number of errors."""
         node = WebNode()
         self.patch(node.membership, "members", lambda: 1 / 0)
         bodies = [node.get("/v1/members").json for _ in range(30)]
@@ -261,7 +231,6 @@ class UnexpectedErrorTests(SynchronousTestCase):
         assert len(logged_errors(self, ZeroDivisionError)) == 1
 
     def test_an_unexpected_error_of_a_write_is_500_too(self) -> None:
-        """Answer 500 if a Deferred fails."""
         node = WebNode()
         self.patch(Writer, "write", lambda *_, **__: 1 / 0)
         response = node.get("/set/1")

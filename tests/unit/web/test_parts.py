@@ -1,4 +1,4 @@
-"""Test the routes that change, read and take back parts of the value, and who wrote them."""
+"""The routes that change, read and undo single keys, and their authors."""
 
 import json
 from dataclasses import replace
@@ -19,30 +19,23 @@ MERGE = {"Content-Type": "application/merge-patch+json"}
 
 
 class KeysTestCase(SynchronousTestCase):
-    """A node whose value is an object."""
-
     def setUp(self) -> None:
         self.node = WebNode(state=State(Generation(0), {"flags": {"a/b": True, "pay": [1, 2]}, "percent": 5}))
 
     def change(self, patch: Any, path: str = "/v1/value", **headers: str) -> Response:
-        """Send a merge patch."""
         named = {name.replace("_", "-"): value for name, value in headers.items()}
         return self.node.request("PATCH", path, json.dumps(patch).encode(), MERGE | named)
 
     def value(self) -> Any:
-        """Return the value of the node."""
         return self.node.store.current.value
 
     def learn(self, value: Any, origin: str = "n2") -> State:
-        """Let the node learn the next state from another one."""
         state = State(Generation(self.node.store.current.generation + 1), value, origin)
         assert self.node.store.merge(state, Source.EVENT)
         return state
 
 
 class PatchTests(KeysTestCase):
-    """PATCH /v1/value."""
-
     def test_parameters_that_would_be_ignored_with_harm_are_refused(self) -> None:
         before = self.node.store.current
         for method in ("PUT", "PATCH"):
@@ -60,14 +53,12 @@ class PatchTests(KeysTestCase):
         assert "warnings" not in self.node.put(b'[{"op": "add"}]').json
 
     def test_a_patch_changes_only_what_it_names(self) -> None:
-        """Answer as PUT does."""
         answer = self.change({"percent": 25, "flags": {"pay": None}})
         assert answer.status == 200, answer.body
         assert answer.json["value"] == self.value() == {"flags": {"a/b": True}, "percent": 25}
         assert answer.headers["etag"] == f'"{self.node.store.current.tag}"'
 
     def test_only_objects_can_be_patched(self) -> None:
-        """Answer 409 with the present state."""
         for patch in (7, [1], None, "a"):
             answer = self.change(patch)
             assert (answer.status, answer.json["current"]["generation"]) == (409, 0)
@@ -78,14 +69,12 @@ class PatchTests(KeysTestCase):
         assert "the value is not a JSON object; use PUT" in answer.json["detail"]
 
     def test_the_result_has_the_bound_of_a_value(self) -> None:
-        """Answer 413, and leave the value as it is."""
         self.node = WebNode(state=State(Generation(0), {"a": "x" * 50}), value_size_max=100)
         assert self.change({"b": "x" * 50}).status == 413
         assert self.change({"b": "x" * 200}).status == 413
         assert self.change({"a": "y" * 50}).status == 200
 
     def test_conditions_and_acks_are_those_of_put(self) -> None:
-        """Answer 412 with the present state; 504 with the written one if too few nodes have it."""
         tag = self.node.store.current.tag
         assert self.change({"percent": 6}, If_Match=f'"{tag}"').status == 200
         answer = self.change({"percent": 7}, If_Match=f'"{tag}"')
@@ -99,7 +88,6 @@ class PatchTests(KeysTestCase):
         assert (answer.status, answer.json["written"]["value"]) == (504, {"a": 1})
 
     def test_patches_at_the_same_moment_are_both_kept(self) -> None:
-        """Compute each from the newest write, also while that is not on the disk."""
         journal = SlowJournal()
         self.node = WebNode(journal, State(Generation(0), {}))
         wires = [self.node.start_request("PATCH", "/v1/value", body) for body in (b'{"a":1}', b'{"b":2}')]
@@ -110,17 +98,13 @@ class PatchTests(KeysTestCase):
 
 
 class PointerTests(KeysTestCase):
-    """GET /v1/value.json?pointer=."""
-
     def test_a_pointer_selects_one_key(self) -> None:
-        """Answer with its JSON; an empty pointer is the whole value."""
         for pointer, body in (("/flags/a~1b", b"true"), ("/flags/pay/1", b"2"), ("/flags/pay", b"[1,2]")):
             assert self.node.get(f"/v1/value.json?pointer={pointer}").body == body
         whole = self.node.get("/v1/value.json")
         assert self.node.get("/v1/value.json?pointer=").body == whole.body
 
     def test_its_etag_changes_only_with_the_key(self) -> None:
-        """Answer 304 while the part is the same, whatever else changes."""
         path = "/v1/value.json?pointer=/flags/pay"
         tag = self.node.get(path).headers["etag"]
         self.change({"percent": 6})
@@ -129,7 +113,6 @@ class PointerTests(KeysTestCase):
         assert self.node.get(path, If_None_Match=tag).status == 200
 
     def test_a_missing_key_is_named(self) -> None:
-        """Answer 404 with the first step that fails, and 400 for what is no pointer."""
         answer = self.node.get("/v1/value.json?pointer=/flags/new/deep")
         assert (answer.status, answer.json["detail"]) == (404, "the value has no .flags.new")
         for pointer in ("flags", "/a~2", "/a&pointer=/b"):
@@ -137,16 +120,12 @@ class PointerTests(KeysTestCase):
 
 
 class UndoTests(KeysTestCase):
-    """GET /v1/undo."""
-
     def undo(self, tag: str = "", status: int = 200) -> Any:
-        """Return the answer."""
         answer = self.node.get(f"/v1/undo?tag={tag}" if tag else "/v1/undo")
         assert answer.status == status, answer.body
         return answer.json
 
     def test_an_undo_names_what_it_takes_back(self) -> None:
-        """Keep later changes of other members, and write nothing."""
         self.change({"percent": 6})
         wrong = self.change({"percent": 7}).json["tag"]
         self.change({"new": 1})
@@ -156,7 +135,6 @@ class UndoTests(KeysTestCase):
         assert self.node.store.current.generation == 3
 
     def test_writing_the_preview_undoes_and_can_itself_be_undone(self) -> None:
-        """Take back the last change, then the undo."""
         for value in (b"1", b"2"):
             self.node.put(value)
         for expected in (1, 2, 1):
@@ -165,7 +143,6 @@ class UndoTests(KeysTestCase):
             assert (answer.status, self.value()) == (200, expected)
 
     def test_the_node_that_made_the_write_is_asked(self) -> None:
-        """Use its answer: here a state is missing."""
         self.learn(1)
         self.node.store.merge(State(Generation(5), 5, "n2"), Source.EVENT)
         assert "the state before 5-" in self.undo(status=409)["detail"]
@@ -175,7 +152,6 @@ class UndoTests(KeysTestCase):
         assert (self.undo()["value"], self.undo()["before"]["author"]) == (4, "ann")
 
     def test_an_undo_that_is_not_possible_offers_earlier_states(self) -> None:
-        """Name the part that was changed again; answer 404 for an unknown tag."""
         first = self.change({"percent": 6}).json["tag"]
         self.change({"percent": 7})
         answer = self.undo(first, 409)
@@ -184,25 +160,19 @@ class UndoTests(KeysTestCase):
         assert "no state 9-x" in self.undo("9-x", 404)["detail"]
 
     def test_nothing_to_undo(self) -> None:
-        """Answer 409 where nobody has written."""
         answer = self.undo(status=409)
         assert ("nothing to undo" in answer["detail"], answer["candidates"]) == (True, [])
 
     def test_a_journal_that_cannot_be_read_is_503(self) -> None:
-        """Say why."""
         self.node = WebNode(FullJournal())
         assert "has not answered" in self.undo(status=503)["detail"]
 
 
 class CreditTests(KeysTestCase):
-    """Who wrote a value, and why."""
-
     def content(self, path: str) -> bytes:
-        """Return what an answer in chunks has so far."""
         return unchunked(self.node.start_request("GET", path).take_bytes().partition(b"\r\n\r\n")[2])
 
     def test_every_response_with_a_state_has_author_and_message(self) -> None:
-        """Leave out what nobody said."""
         credit = {"author": "ann", "message": "INC-412 \u2713"}
         for method, path in (("PUT", "/v1/value"), ("PATCH", "/v1/value"), ("GET", "/set/7")):
             url = f"{path}?author=ann&message=INC-412%20%E2%9C%93"
@@ -218,7 +188,6 @@ class CreditTests(KeysTestCase):
         assert not {"author", "message"} & set(self.node.get("/v1/value").json)
 
     def test_overlong_or_multi_line_text_is_rejected(self) -> None:
-        """Answer 400, which names the limit in bytes of UTF-8, and write nothing."""
         for name, size_max in (("author", AUTHOR_SIZE_MAX), ("message", MESSAGE_SIZE_MAX)):
             assert self.node.request("PUT", f"/v1/value?{name}={'%C3%A4' * (size_max // 2)}", b"1").status == 200
             answer = self.node.request("PUT", f"/v1/value?{name}={'%C3%A4' * (size_max // 2)}x", b"2")
@@ -228,7 +197,6 @@ class CreditTests(KeysTestCase):
         assert self.value() == 1
 
     def test_metadata_that_arrives_later_is_served(self) -> None:
-        """Forget the cached answer, which lacked it."""
         state = self.learn(7)
         assert "message" not in self.node.get("/v1/value").json
         self.node.store.merge(state.changed(message="INC-412"), Source.ANTI_ENTROPY)

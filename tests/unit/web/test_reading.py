@@ -20,42 +20,32 @@ from tests.support.web_node import Response, WebNode, Wire, logged_errors
 
 
 class ReadTestCase(SynchronousTestCase):
-    """Sends reads, and waits."""
-
     def setUp(self) -> None:
         self.node = WebNode()
 
     @property
     def tag(self) -> str:
-        """Return the tag of the current state."""
         return f'"{self.node.store.current.tag}"'
 
     def ask(self, query: str, *, known: str | None = None) -> Wire:
-        """Send a read, with `known` in If-None-Match, and return the connection."""
         headers = {} if known is None else {"If-None-Match": known}
         return self.node.start_request("GET", f"/v1/value?{query}", headers=headers, peer="127.0.0.1")
 
     def read(self, query: str, *, known: str | None = None) -> Response:
-        """Return the response to a read that is answered at once."""
         [response] = self.ask(query, known=known).take_responses()
         return response
 
     def change(self, value: int) -> None:
-        """Have the node learn a new value, and reads that wait notice."""
         state = State(Generation(self.node.store.current.generation + 1), value, "n2", 12.5)
         assert self.node.store.merge(state, Source.EVENT)
         self.node.clock.pump([0.0] * 3)
 
     def wait(self, seconds: float) -> None:
-        """Let time pass, in steps of the sweep."""
         self.node.clock.pump([SWEEP_INTERVAL_S] * int(seconds / SWEEP_INTERVAL_S))
 
 
 class LongPollTests(ReadTestCase):
-    """If-None-Match and `wait`."""
-
     def test_it_is_answered_when_the_state_differs(self) -> None:
-        """Answer with the new state and its tag in the next turn."""
         wire = self.ask("wait=30", known=self.tag)
         self.wait(10)
         assert wire.take_bytes() == b""
@@ -65,7 +55,6 @@ class LongPollTests(ReadTestCase):
         assert self.node.site.traffic.watchers == 0
 
     def test_it_is_304_when_the_time_is_up(self) -> None:
-        """Answer 304 with the tag when time is up, and keep the connection."""
         wire = self.ask("wait=2.5", known=self.tag)
         self.node.clock.advance(2.4)
         assert wire.take_bytes() == b""
@@ -76,7 +65,6 @@ class LongPollTests(ReadTestCase):
         assert [r.body for r in wire.take_responses()] == [b"42"]
 
     def test_it_may_last_longer_than_other_requests(self) -> None:
-        """Answer after the longest wait, beyond the usual deadline."""
         assert WAIT_MAX_S > RESPONSE_TIME_MAX_S
         wire = self.ask(f"wait={WAIT_MAX_S:.0f}", known=self.tag)
         self.wait(WAIT_MAX_S + 1)
@@ -84,18 +72,15 @@ class LongPollTests(ReadTestCase):
         assert not wire.lost
 
     def test_another_state_is_answered_at_once(self) -> None:
-        """Answer at once if the client has another state."""
         assert self.read("wait=30", known='"0-0000000000000000"').json["value"] == 42
 
     def test_without_a_condition_nothing_is_waited_for(self) -> None:
-        """Answer at once without a condition, with one that always holds, or with wait=0."""
         assert self.read("wait=30").status == 200
         assert self.read("wait=30", known="*").status == 304
         assert self.read("wait=0", known=self.tag).status == 304
         assert self.node.site.traffic.watchers == 0
 
     def test_a_no_op_does_not_end_the_long_poll(self) -> None:
-        """Go on waiting after an older state, or the same one."""
         wire = self.ask("wait=30", known=self.tag)
         for state in (self.node.store.current, State(Generation(0), 41)):
             self.node.store.merge(state, Source.NOTIFY)
@@ -103,7 +88,6 @@ class LongPollTests(ReadTestCase):
         assert wire.take_bytes() == b""
 
     def test_a_client_that_goes_leaves_nothing_behind(self) -> None:
-        """Free the place at once, and leave no timer."""
         wire = self.ask("wait=30", known=self.tag)
         assert self.node.site.traffic.watchers == 1
         wire.lose()
@@ -112,7 +96,6 @@ class LongPollTests(ReadTestCase):
         assert logged_errors(self) == []
 
     def test_many_are_answered_in_several_turns(self) -> None:
-        """Answer some reads in each turn, with the state that is current then."""
         clock = TurnClock()
         self.node = WebNode(clock=clock)
         wires = [self.ask("wait=30", known=self.tag) for _ in range(DONE_PER_TURN + 10)]
@@ -124,7 +107,6 @@ class LongPollTests(ReadTestCase):
         assert (values.count(1), values.count(2)) == (DONE_PER_TURN, 10)
 
     def test_more_than_the_bound_are_refused(self) -> None:
-        """Answer 503 to further reads with `wait`, but not to others."""
         self.node = WebNode(connections_max=10)
         for _ in range(10 * WATCHERS_PERCENT_MAX // 100):
             self.ask("wait=30", known=self.tag)
@@ -134,15 +116,11 @@ class LongPollTests(ReadTestCase):
 
 
 class GenerationTests(ReadTestCase):
-    """`min_generation`, with which a client reads its own write from another node."""
-
     def test_a_generation_that_is_there_is_answered_at_once(self) -> None:
-        """Answer at once if the generation is the same or higher."""
         self.change(43)
         assert [self.read(f"min_generation={n}&wait=5").json["generation"] for n in (0, 1)] == [1, 1]
 
     def test_it_is_answered_when_the_generation_has_come(self) -> None:
-        """Wait until the generation is high enough."""
         wire = self.ask("min_generation=2&wait=5")
         self.change(1)
         self.node.clock.advance(1.0)
@@ -151,7 +129,6 @@ class GenerationTests(ReadTestCase):
         assert [r.json["value"] for r in wire.take_responses()] == [2]
 
     def test_one_that_does_not_come_is_504(self) -> None:
-        """Answer 504 with the current state when time is up, or at once without `wait`."""
         wire = self.ask("min_generation=2&wait=5")
         self.change(1)
         self.node.clock.advance(5)
@@ -160,7 +137,6 @@ class GenerationTests(ReadTestCase):
             assert (response.json["current"]["generation"], response.json["current"]["value"]) == (1, 1)
 
     def test_both_conditions_are_waited_for(self) -> None:
-        """Wait until both the generation and the tag fit."""
         wire = self.ask("min_generation=0&wait=5", known=self.tag)
         assert wire.take_bytes() == b""
         self.change(7)
@@ -168,23 +144,18 @@ class GenerationTests(ReadTestCase):
 
 
 class StaleTests(ReadTestCase):
-    """`max_stale`, with which a client refuses answers of a node that is cut off."""
-
     def test_a_node_with_recent_contact_responds(self) -> None:
-        """Answer up to the bound, inclusive."""
         self.node.membership.contact_s = 2.0
         self.node.membership.set_members(make_member("n1"), make_member("n2"))
         assert [self.read(f"max_stale={s}").status for s in ("2", "2.5", "1.9", "0")] == [200, 200, 503, 503]
         assert self.read("max_stale=1").json["last_contact_s"] == 2.0
 
     def test_a_node_without_contact_is_stale(self) -> None:
-        """Answer 503 if the node was started to join others."""
         self.node = WebNode(expects_others=True)
         response = self.read("max_stale=1000")
         assert (response.status, response.json["last_contact_s"]) == (503, None)
 
     def test_a_node_that_is_alone_is_never_stale(self) -> None:
-        """Answer if all others have left, or there never were any."""
         assert self.read("max_stale=0").status == 200
         self.node.membership.contact_s = 100.0
         for status, expected in [(Status.LEFT, 200), (Status.FAILED, 503), (Status.ALIVE, 503)]:
@@ -192,12 +163,10 @@ class StaleTests(ReadTestCase):
             assert self.read("max_stale=10").status == expected, status
 
     def test_a_node_that_cannot_know_whether_it_is_alone_is_stale(self) -> None:
-        """Answer 503 while the Serf agent is away: it may know other members."""
         self.node.membership.reported_problem = "The Serf agent is away."
         assert self.read("max_stale=10").status == 503
 
     def test_a_node_that_knows_of_a_newer_value_and_cannot_get_it_is_stale(self) -> None:
-        """Answer 503 while the member that has the value is there."""
         clock, holder = self.node.clock, make_member("n2", http="http:8080")
         event = UserEvent(EVENT_NAME, encode_event(State(Generation(9), "x" * 5000, "n2")), b"", relay_wanted=False)
         for members, status in (([holder], 503), ([], 200)):
@@ -209,8 +178,7 @@ class StaleTests(ReadTestCase):
             assert response.status == status
         assert self.read("").status == 200
 
-    def test_it_holds_when_the_answer_is_given(self) -> None:
-        """Check again after the wait."""
+    def test_staleness_is_checked_again_after_the_wait(self) -> None:
         self.node = WebNode(expects_others=True)
         self.node.membership.contact_s = 1.0
         wire = self.ask("max_stale=5&wait=10", known=self.tag)
@@ -220,10 +188,7 @@ class StaleTests(ReadTestCase):
 
 
 class FormTests(ReadTestCase):
-    """Malformed parameters."""
-
     def test_a_parameter_out_of_range_is_400(self) -> None:
-        """Name the parameter in the answer."""
         bad = {
             "wait": [
                 "",
@@ -251,19 +216,14 @@ class FormTests(ReadTestCase):
                 assert (response.status, name in response.json["detail"]) == (400, True), (name, text)
 
     def test_a_parameter_must_not_be_repeated(self) -> None:
-        """Refuse a parameter that is given twice."""
         assert "wait" in self.read("wait=1&wait=2", known=self.tag).json["detail"]
 
-    def test_others_are_not_looked_at(self) -> None:
-        """Ignore unknown parameters."""
+    def test_unknown_parameters_are_ignored(self) -> None:
         assert self.read("pretty&x=1&x=2").json["value"] == 42
 
 
 class StopTests(ReadTestCase):
-    """Reads that wait while the service stops."""
-
     def test_reads_that_wait_are_answered_at_once(self) -> None:
-        """Answer 304, or 503 if the generation has not come, and close the connections."""
         reactor = MemoryReactorClock()
         self.node.clock = reactor
         service = WebService(reactor, TCP4ServerEndpoint(reactor, 8080, interface="127.0.0.1"), self.node.context)
@@ -282,5 +242,4 @@ class StopTests(ReadTestCase):
 
 
 def _escaped(text: str) -> str:
-    """Return the text as it stands in a URL."""
     return "".join(f"%{byte:02x}" for byte in text.encode())

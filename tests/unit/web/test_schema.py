@@ -1,4 +1,4 @@
-"""Test what clients of HTTP hear from a node with a schema."""
+"""HTTP responses of a node with a schema."""
 
 import json
 
@@ -14,8 +14,6 @@ WAYS: list[tuple[str, str, dict[str, object]]] = [
 
 
 class SchemaTests(RolloutTestCase):
-    """A node with `--schema`."""
-
     def setUp(self) -> None:
         super().setUp()
         self.node.context.writer.schema = SCHEMA

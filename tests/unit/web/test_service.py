@@ -14,29 +14,21 @@ from tests.support.web_node import WebNode, start_service
 
 
 class TakenReactor(MemoryReactorClock):
-    """A reactor whose ports are all taken."""
-
     def listenTCP(self, port: int, factory: object, backlog: int = 50, interface: str = "") -> IListeningPort:  # noqa: ARG002  # as its interface says
-        """See IReactorTCP."""
         raise CannotListenError(interface, port, OSError("Address already in use"))
 
 
 class ServiceTests(SynchronousTestCase):
-    """WebService on a reactor in memory."""
-
     def make(self, journal: SlowJournal | None = None) -> tuple[WebService, WebNode]:
-        """Return a service that has started, and a node whose `site` is that of the service."""
         node = WebNode(journal)
         return start_service(node), node
 
     def test_it_listens_once_and_answers(self) -> None:
-        """Know the port, and answer requests."""
         service, node = self.make()
         assert service.url == "http://127.0.0.1:8080/"
         assert node.get("/get").body == b"42"
 
     def test_a_port_has_a_url_for_browsers_of_this_host(self) -> None:
-        """Use loopback for a port on all interfaces, and the path for a socket file."""
         for address, words in [
             (IPv4Address("TCP", "0.0.0.0", 80), "https://127.0.0.1:80/"),
             (IPv6Address("TCP", "::", 80), "https://[::1]:80/"),
@@ -46,7 +38,6 @@ class ServiceTests(SynchronousTestCase):
         assert self.make()[0].url == "http://127.0.0.1:8080/"
 
     def test_a_port_that_is_taken_surfaces_at_start(self) -> None:
-        """Raise the error at start, and allow to stop the service all the same."""
         reactor = TakenReactor()
         service = WebService(reactor, TCP4ServerEndpoint(reactor, 8080), WebNode().context)
         with pytest.raises(CannotListenError):
@@ -56,7 +47,6 @@ class ServiceTests(SynchronousTestCase):
         assert not service.running
 
     def test_it_stops_at_once_when_idle(self) -> None:
-        """Close idle connections, and leave no delayed call."""
         service, node = self.make()
         wire = node.dial(b"GET /get HTTP/1.1\r\nHost: n1\r\n\r\n")
         stopped = service.stopService()
@@ -66,7 +56,6 @@ class ServiceTests(SynchronousTestCase):
         assert not node.clock.getDelayedCalls()
 
     def test_a_request_in_progress_may_finish(self) -> None:
-        """Answer the request, then stop. Accept no new connection."""
         journal = SlowJournal()
         service, node = self.make(journal)
         wire = node.start_request("GET", "/set/7")
@@ -81,7 +70,6 @@ class ServiceTests(SynchronousTestCase):
         assert not node.clock.getDelayedCalls()
 
     def test_a_request_that_is_complete_in_time_is_the_last_of_its_connection(self) -> None:
-        """Answer a request that was half sent when the service stopped, with Connection: close."""
         for sent in [4, 25]:
             service, node = self.make()
             request = b"GET /get HTTP/1.1\r\nHost: n1\r\n\r\n"
@@ -93,7 +81,6 @@ class ServiceTests(SynchronousTestCase):
             self.successResultOf(stopped)
 
     def test_a_request_that_does_not_finish_is_aborted(self) -> None:
-        """Close all connections after the grace: half-sent, unanswered and unread."""
         service, node = self.make(SlowJournal())
         wires = [node.dial(b"GET /"), node.start_request("GET", "/set/7"), node.dial()]
         wires[2].reads = False
@@ -104,7 +91,6 @@ class ServiceTests(SynchronousTestCase):
         assert not node.clock.getDelayedCalls()
 
     def test_stopping_twice_does_no_harm(self) -> None:
-        """Complete both stops, whether the second one comes during the first or after it."""
         service, node = self.make(SlowJournal())
         node.start_request("GET", "/set/7")
         stops = [service.stopService(), service.stopService()]
@@ -114,7 +100,6 @@ class ServiceTests(SynchronousTestCase):
         assert not node.clock.getDelayedCalls()
 
     def test_it_can_start_again(self) -> None:
-        """Accept connections again after a stop."""
         service, node = self.make()
         self.successResultOf(service.stopService())
         service.startService()

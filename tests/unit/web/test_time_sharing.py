@@ -12,15 +12,11 @@ TICK_S = TURN_TIME_S / 50
 
 
 class BusyClock(Clock):
-    """A clock that advances with each look at it, and whose reactor turns when the test says."""
-
     def seconds(self) -> float:
-        """See IReactorTime."""
         self.rightNow += TICK_S
         return self.rightNow
 
     def turn(self) -> None:
-        """Make the calls that are due, but not those that they add."""
         for call in [call for call in self.calls if call.getTime() <= self.rightNow]:
             self.calls.remove(call)
             call.called = 1
@@ -28,15 +24,11 @@ class BusyClock(Clock):
 
 
 class TurnTests(SynchronousTestCase):
-    """Many requests in one read."""
-
     def setUp(self) -> None:
-        """Make a node whose requests take time."""
         self.clock = BusyClock()
         self.node = WebNode(clock=self.clock)
 
     def send(self, data: bytes, wire: Wire | None = None) -> Wire:
-        """Send bytes without a turn of the reactor."""
         wire = wire or self.node.connect()
         assert wire is not None
         assert wire.channel is not None
@@ -44,7 +36,6 @@ class TurnTests(SynchronousTestCase):
         return wire
 
     def test_a_turn_answers_some_requests_of_a_read_and_later_turns_the_others(self) -> None:
-        """Answer in order, cached or not, and read no more meanwhile."""
         put = b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nContent-Length: 2\r\n\r\n43"
         for requests, statuses in [([NONE], [404]), ([GET], [200]), ([NONE, GET, put], [404, 200, 200])]:
             count = 3000 // len(requests)
@@ -62,7 +53,6 @@ class TurnTests(SynchronousTestCase):
             assert wire.producerState == "producing"
 
     def test_a_new_client_is_served_before_those_who_sent_much(self) -> None:
-        """Answer a new client within one turn, however many requests wait."""
         floods = [self.send(NONE * 1000) for _ in range(20)]
         self.clock.turn()
         client = self.send(NONE)
@@ -71,7 +61,6 @@ class TurnTests(SynchronousTestCase):
         assert all(len(wire.take_responses()) < 500 for wire in floods)
 
     def test_connections_that_wait_are_served_by_turns(self) -> None:
-        """Answer one request of each connection in turn."""
         floods = [self.send(NONE * 500) for _ in range(5)]
         for wire in floods:
             wire.take_responses()
@@ -82,6 +71,5 @@ class TurnTests(SynchronousTestCase):
         assert max(served) - min(served) <= 1
 
     def test_nothing_waits_for_a_client_that_is_gone(self) -> None:
-        """Drop the requests, and leave no delayed call."""
         self.send(NONE * 1000).lose()
         assert self.clock.getDelayedCalls() == []

@@ -20,18 +20,12 @@ from tests.support.web_node import WALL_TIME_S, WebNode
 
 
 class ContractTests(SynchronousTestCase):
-    """The fakes of these tests."""
-
     def test_the_stand_ins_provide_what_they_stand_in_for(self) -> None:
-        """Check that the fakes have all methods of their interfaces, with the right arguments."""
         verifyObject(IMembership, FakeMembership())
 
 
 class ReadTests(ProblemTestCase):
-    """GET /v1/value."""
-
     def test_the_value_comes_with_its_state_and_tag(self) -> None:
-        """Return the state, the name of the node, the last contact, and the tag as ETag."""
         state = State(Generation(3), 7, "n2", 12.5)
         node = WebNode(state=state)
         node.membership.contact_s = 0.25
@@ -48,7 +42,6 @@ class ReadTests(ProblemTestCase):
         assert response.headers["etag"] == f'"{state.tag}"'
 
     def test_a_node_that_is_alone_has_no_last_contact(self) -> None:
-        """Return null, so that an isolated node does not seem fresh."""
         assert WebNode().get("/v1/value").json["last_contact_s"] is None
 
     def test_if_none_match_of_the_state_is_304(self) -> None:
@@ -63,7 +56,6 @@ class ReadTests(ProblemTestCase):
             assert (response.status, response.headers["etag"]) == (200 if known == '"x"' else 304, tag), known
 
     def test_a_malformed_condition_is_400(self) -> None:
-        """Refuse tags without quotes, and a list without any tag."""
         for known in ("3-abc", '"x" "y"', ",", ""):
             self.assert_problem(WebNode().get("/v1/value", If_None_Match=known), 400, "If-None-Match")
 
@@ -78,23 +70,18 @@ class ReadTests(ProblemTestCase):
         assert node.get("/page/main.js", If_Match='"x"').status == 412
 
     def test_head_is_get_without_the_body(self) -> None:
-        """Send the tag, but no body."""
         response = WebNode().request("HEAD", "/v1/value")
         assert (response.status, response.body) == (200, b"")
         assert "etag" in response.headers
 
 
 class BareValueTests(ProblemTestCase):
-    """GET /v1/value.json."""
-
     def test_the_answer_is_the_value_and_nothing_else(self) -> None:
-        """Return the value alone, for programs that read a document of their own format."""
         response = WebNode(state=State(Generation(3), {"b": [1], "a": None})).get("/v1/value.json")
         assert (response.status, response.body) == (200, b'{"a":null,"b":[1]}')
         assert response.headers["content-type"] == "application/json"
 
     def test_the_tag_names_the_value_and_not_the_state(self) -> None:
-        """Keep the tag when the same value is written again, so that programs do not reload it."""
         node = WebNode(state=State(Generation(3), 7))
         tag = node.get("/v1/value.json").headers["etag"]
         node.store.merge(State(Generation(4), 7), Source.EVENT)
@@ -106,16 +93,12 @@ class BareValueTests(ProblemTestCase):
         assert response.headers["etag"] != tag
 
     def test_head_is_get_without_the_body(self) -> None:
-        """Send the same headers, but no body."""
         response = WebNode().request("HEAD", "/v1/value.json")
         assert (response.status, response.body, response.headers["content-length"]) == (200, b"", "2")
 
 
 class WriteTests(ProblemTestCase):
-    """PUT /v1/value."""
-
     def test_a_write_answers_with_its_state(self) -> None:
-        """Return the state that was written, with its tag."""
         node = WebNode()
         response = node.put(b" 43\n")
         assert response.status == 200
@@ -137,7 +120,6 @@ class WriteTests(ProblemTestCase):
         assert node.store.current.generation == 0
 
     def test_any_json_value_is_written(self) -> None:
-        """Read any JSON value back as it was, as JSON and as text."""
         node = WebNode()
         for body in [b"43.5", b"true", b"null", b'"v1.2"', b'[1,{"a":[]}]', b'{"a":1,"b":"\xc3\xa9"}']:
             assert node.put(b" " + body + b"\n").status == 200
@@ -145,7 +127,6 @@ class WriteTests(ProblemTestCase):
             assert node.get("/get").body == body
 
     def test_invalid_json_is_400(self) -> None:
-        """Say what is wrong, and change nothing."""
         node = WebNode()
         bodies = [b"", b"abc", b"NaN", b"+1", b"01", b"1_000", b"9223372036854775808", b"9" * 6000, b"[" * 60000]
         bodies += [b"\xff", "٤٢".encode(), b'{"a":1,"a":2}', b'"\\ud800"', b"1e999"]
@@ -158,7 +139,6 @@ class WriteTests(ProblemTestCase):
         assert node.store.current.generation == 0
 
     def test_a_value_that_is_too_large_is_413_with_the_limit(self) -> None:
-        """Refuse a value that is too large as it is stored, and change nothing. Blanks and escapes do not count."""
         node = WebNode(value_size_max=12)
         for body in [b'"0123456789"', b" " * 12 + b'"\\u0030123456789"']:
             assert node.put(body).json["value"] == "0123456789"
@@ -182,7 +162,6 @@ class WriteTests(ProblemTestCase):
         assert forced.json["value"] == large
 
     def test_if_none_match_of_another_state_writes(self) -> None:
-        """Write if the current state has another tag; else answer 412."""
         node = WebNode()
         tag = node.store.current.tag
         for known in [f'"{tag}"', f'W/"{tag}"', f'"x", "{tag}"', "*"]:
@@ -190,13 +169,11 @@ class WriteTests(ProblemTestCase):
         assert node.put(b"43", If_None_Match='"x"').status == 200
 
     def test_if_match_of_the_state_writes_upon_it(self) -> None:
-        """Write if the tag is given alone, in a list, or as *."""
         for form in ['"{}"', '"x", "{}"', "*"]:
             node = WebNode()
             assert node.put(b"43", If_Match=form.format(node.store.current.tag)).status == 200, form
 
     def test_if_match_of_another_state_is_412_with_the_current_one(self) -> None:
-        """Change nothing. A weak tag never matches a write."""
         node = WebNode()
         tag = node.store.current.tag
         for condition in ['"0-0000000000000000"', f'W/"{tag}"', '"x", "y"']:
@@ -207,7 +184,6 @@ class WriteTests(ProblemTestCase):
         self.assert_problem(node.put(b"43", If_Match="3-abc"), 400, "If-Match")
 
     def test_if_match_is_evaluated_against_pending_writes(self) -> None:
-        """Refuse the second of two conditional writes when readers see the first."""
         journal = SlowJournal()
         node = WebNode(journal)
         condition = {"If-Match": f'"{node.store.current.tag}"'}
@@ -218,7 +194,6 @@ class WriteTests(ProblemTestCase):
         assert [r.status for wire in (first, second) for r in wire.take_responses()] == [200, 412]
 
     def test_a_write_during_whose_commit_a_larger_state_came_names_that(self) -> None:
-        """Answer 200: the write was made, and is superseded at once."""
         journal = SlowJournal()
         node = WebNode(journal)
         wire = node.start_request("PUT", "/v1/value", b"1", {"If-Match": f'"{node.store.current.tag}"'})
@@ -233,7 +208,6 @@ class WriteTests(ProblemTestCase):
         )
 
     def test_another_content_type_is_415(self) -> None:
-        """Take a body without a type, with parameters of the type, or with the type that curl -d sends."""
         node = WebNode()
         self.assert_problem(node.put(b"43", Content_Type="text/plain"), 415, "application/json")
         assert node.put(b"43", Content_Type="Application/JSON; charset=utf-8").status == 200
@@ -241,7 +215,6 @@ class WriteTests(ProblemTestCase):
         assert node.put(b"45", Content_Type="application/x-www-form-urlencoded").status == 200
 
     def test_a_learning_node_is_503(self) -> None:
-        """Answer 503 with Retry-After."""
         node = WebNode()
         node.replicator.start(node.clock.seconds(), has_peers=True)
         response = node.put(b"43")
@@ -250,15 +223,11 @@ class WriteTests(ProblemTestCase):
 
 
 class NoSuchRouteTests(ProblemTestCase):
-    """Unknown paths and methods."""
-
     def test_an_unknown_path_is_404(self) -> None:
-        """Answer in JSON under /v1."""
         for path in ["/v1", "/v1/", "/v1/nothing", "/v1/value/"]:
             self.assert_problem(WebNode().get(path), 404)
 
     def test_a_wrong_method_is_405_with_allow(self) -> None:
-        """Name all methods of the path."""
         for path, allow in [
             ("/v1/value", "GET, HEAD, PATCH, PUT"),
             ("/v1/members", "GET, HEAD"),
@@ -270,10 +239,7 @@ class NoSuchRouteTests(ProblemTestCase):
 
 
 class MembersAndStatusTests(SynchronousTestCase):
-    """What the node says about its cluster and itself."""
-
     def test_many_members_are_written_over_some_turns(self) -> None:
-        """Encode some members in each turn, and return all of them."""
         node = WebNode()
         names = [f"m{index:05}" for index in range(2 * MEMBERS_PER_TURN + 1)]
         node.membership.set_members(make_member("n1"), *(make_member(name) for name in names))
@@ -283,7 +249,6 @@ class MembersAndStatusTests(SynchronousTestCase):
         assert [member["name"] for member in response.json["members"]] == [*names, "n1"]
 
     def test_members_are_listed_in_serfs_words(self) -> None:
-        """Return the URL of each member's HTTP service; null if it has none."""
         node = WebNode()
         node.membership.set_members(
             make_member("n1", http="http:8080", role="web", is_old=True),
@@ -307,7 +272,6 @@ class MembersAndStatusTests(SynchronousTestCase):
         assert [m["suspect"] for m in members] == [False, True, False, False]
 
     def test_status_has_the_essential_fields(self) -> None:
-        """Return name, version, uptime, readiness, members, state, journal and exposure."""
         node = WebNode()
         node.membership.set_members(make_member("n1"), make_member("n2", status=Status.FAILED))
         status = node.get("/v1/status").json
@@ -322,7 +286,6 @@ class MembersAndStatusTests(SynchronousTestCase):
         assert status["spread"] == node.replicator.counters
 
     def test_health_is_always_ok_and_readiness_is_whether_it_takes_writes(self) -> None:
-        """Be unready while learning or stopping, but not while only the journal is in trouble."""
         node = WebNode()
         assert [node.get(path).status for path in ("/healthz", "/readyz")] == [200, 200]
         node.journal.problem = "the disk is full"

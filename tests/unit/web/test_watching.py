@@ -1,4 +1,4 @@
-"""GET /v1/watch: the events of a stream, and when they come."""
+"""GET /v1/watch: the events of a stream, and their timing."""
 
 import json
 
@@ -19,10 +19,7 @@ from tests.support.web_node import WATCH, WatchTestCase, WebNode, events, logged
 
 
 class StreamTests(WatchTestCase):
-    """The events of one stream."""
-
     def test_the_current_state_comes_first(self) -> None:
-        """Send the head, the retry time, a comment and the current state at once."""
         data = self.watch(taken=False).take_bytes()
         head, _, body = data.partition(b"\r\n\r\n")
         for line in [
@@ -38,7 +35,6 @@ class StreamTests(WatchTestCase):
         assert events(content) == [(self.node.store.current.tag, 42)]
 
     def test_an_event_is_the_state_on_one_line(self) -> None:
-        """Use the tag as id and the state as data."""
         wire = self.watch()
         state = self.change(43)
         self.settle()
@@ -54,7 +50,6 @@ class StreamTests(WatchTestCase):
         }
 
     def test_an_event_is_described(self) -> None:
-        """Check an event by its schema in the OpenAPI description."""
         wire = self.watch()
         self.change(43)
         self.settle()
@@ -65,7 +60,6 @@ class StreamTests(WatchTestCase):
         jsonschema_rs.validate(schema, json.loads(line))
 
     def test_each_change_follows_in_the_next_turn(self) -> None:
-        """Send each change in order."""
         wire = self.watch()
         for value in (1, 2, 3):
             self.change(value)
@@ -89,14 +83,12 @@ class StreamTests(WatchTestCase):
         assert events(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2]))[0][1] == 43
 
     def test_local_writes_are_streamed(self) -> None:
-        """Send writes of this node as other changes."""
         wire = self.watch()
         assert self.node.put(b"7").status == 200
         self.settle()
         assert self.heard(wire) == [7]
 
     def test_changes_of_one_turn_are_one_event(self) -> None:
-        """Send only the latest state."""
         wire = self.watch()
         for value in range(100):
             self.change(value)
@@ -104,7 +96,6 @@ class StreamTests(WatchTestCase):
         assert self.heard(wire) == [99]
 
     def test_a_no_op_wakes_no_watcher(self) -> None:
-        """Send nothing for an older state, or for the same one."""
         wire = self.watch()
         state = self.change(5)
         self.settle()
@@ -117,7 +108,6 @@ class StreamTests(WatchTestCase):
         assert wire.take_bytes() == b""
 
     def test_a_client_with_the_current_state_gets_only_the_next(self) -> None:
-        """Begin the stream with a comment if Last-Event-ID is the current tag."""
         tag = self.node.store.current.tag.encode()
         wire = self.watch(WATCH[:-2] + b"Last-Event-ID: " + tag + b"\r\n\r\n", taken=False)
         assert unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2]) == PREAMBLE + b"retry: %d\n\n" % RETRY_MS
@@ -126,19 +116,16 @@ class StreamTests(WatchTestCase):
         assert self.heard(wire) == [43]
 
     def test_a_client_with_another_state_gets_the_current_one(self) -> None:
-        """Send the current state for any other Last-Event-ID."""
         for last in (b"9-0123456789abcdef", b"", b"\xff", b"nonsense"):
             wire = self.watch(WATCH[:-2] + b"Last-Event-ID: " + last + b"\r\n\r\n", taken=False)
             assert events(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2])) == [(self.node.store.current.tag, 42)]
 
     def test_a_head_request_does_not_stream(self) -> None:
-        """Send the head of the stream only, and take no place."""
         [response] = self.node.dial(WATCH.replace(b"GET", b"HEAD")).take_responses(head=True)
         assert (response.status, response.headers["content-type"]) == (200, "text/event-stream")
         assert self.node.site.traffic.watchers == 0
 
     def test_http_1_0_has_no_chunks(self) -> None:
-        """Send the stream without chunks until the connection closes."""
         wire = self.watch(b"GET /v1/watch HTTP/1.0\r\n\r\n", taken=False)
         head, _, content = wire.take_bytes().partition(b"\r\n\r\n")
         assert b"chunked" not in head
@@ -148,7 +135,6 @@ class StreamTests(WatchTestCase):
         assert [value for _, value in events(wire.take_bytes())] == [43]
 
     def test_a_stream_has_no_end(self) -> None:
-        """Do not apply the deadline of answers to a stream."""
         wire = self.watch()
         self.node.clock.pump([SWEEP_INTERVAL_S] * int(10 * RESPONSE_TIME_MAX_S))
         assert not wire.lost
@@ -162,20 +148,16 @@ WATCH_AFTER_FILES = WATCH.replace(b"/v1/watch", b"/v1/watch?files=true")
 
 
 class FileStreamTests(WatchTestCase):
-    """Streams of programs that read the value file: what they hear of, they find there."""
-
     def setUp(self) -> None:
         super().setUp()
         self.written: list[Deferred[None]] = []
         self.node = WebNode(clock=self.clock, features=[Feature(written=self.write)])
 
     def write(self) -> Deferred[None]:
-        """Begin to write the file."""
         self.written.append(Deferred())
         return self.written[-1]
 
     def test_a_state_is_sent_once_the_file_has_it(self) -> None:
-        """The first one too; all other watchers hear at once."""
         wire, other = self.watch(WATCH_AFTER_FILES), self.watch()
         assert self.heard(wire) == []
         self.written.pop().callback(None)
@@ -187,7 +169,6 @@ class FileStreamTests(WatchTestCase):
         assert (self.heard(wire), self.written) == ([43], [])
 
     def test_a_later_state_waits_for_its_own_file(self) -> None:
-        """It waits for a file of its own, and what came in between is left out."""
         wire = self.watch(WATCH_AFTER_FILES)
         for value in (43, 44):
             self.change(value)
@@ -198,14 +179,12 @@ class FileStreamTests(WatchTestCase):
         assert (self.heard(wire), self.written) == ([44], [])
 
     def test_a_state_that_the_client_has_is_not_resent(self) -> None:
-        """As on every stream."""
         known = b"Last-Event-ID: " + self.node.store.current.tag.encode() + b"\r\n\r\n"
         wire = self.watch(WATCH_AFTER_FILES[:-2] + known)
         self.written.pop().callback(None)
         assert self.heard(wire) == []
 
     def test_a_disconnected_client_is_sent_nothing(self) -> None:
-        """The file may be written later."""
         wire = self.watch(WATCH_AFTER_FILES)
         wire.lose()
         self.change(43)
@@ -213,13 +192,11 @@ class FileStreamTests(WatchTestCase):
         assert (wire.take_bytes(), self.written, self.node.site.traffic.watchers) == (b"", [], 0)
 
     def test_without_files_there_is_no_delay(self) -> None:
-        """A node that writes none tells at once."""
         self.node = WebNode(clock=self.clock)
         wire = self.watch(WATCH_AFTER_FILES, taken=False)
         assert events(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2])) == [(self.node.store.current.tag, 42)]
 
     def test_an_error_is_logged_and_the_next_change_is_sent(self) -> None:
-        """The stream lives on."""
         wire = self.watch(WATCH_AFTER_FILES)
         self.written.pop().errback(ZeroDivisionError("x"))
         assert len(logged_errors(self, FirstError)) == 1
@@ -229,15 +206,11 @@ class FileStreamTests(WatchTestCase):
         assert self.heard(wire) == [43]
 
     def test_another_word_than_true_or_false_is_refused(self) -> None:
-        """Rather than taken for one of them."""
         assert self.node.get("/v1/watch?files=yes").status == 400
 
 
 class SliceTests(WatchTestCase):
-    """Many streams, which get a change over several turns."""
-
     def test_only_some_watchers_are_notified_per_turn(self) -> None:
-        """Answer other requests between the turns."""
         wires = [self.watch() for _ in range(2 * DONE_PER_TURN + 10)]
         self.change(43)
         notified_counts = []
@@ -248,7 +221,6 @@ class SliceTests(WatchTestCase):
         assert notified_counts == [0, DONE_PER_TURN, DONE_PER_TURN, 10]
 
     def test_watchers_notified_later_get_the_latest_state(self) -> None:
-        """Send a second change to the streams that come later, and then to the first ones. Never go back."""
         wires = [self.watch() for _ in range(DONE_PER_TURN + 10)]
         self.change(1)
         self.clock.turn()
@@ -259,7 +231,6 @@ class SliceTests(WatchTestCase):
         assert heard.count([2]) == 10
 
     def test_there_is_a_pause_between_two_rounds(self) -> None:
-        """Pause after all streams have a change, and send later changes as one."""
         wires = [self.watch() for _ in range(DONE_PER_TURN)]
         self.change(1)
         self.clock.turn(5)
@@ -272,7 +243,6 @@ class SliceTests(WatchTestCase):
         assert {tuple(self.heard(wire)) for wire in wires} == {(3,)}
 
     def test_watchers_that_disconnect_meanwhile_are_skipped(self) -> None:
-        """Skip streams that have ended, and go on with the others."""
         wires = [self.watch() for _ in range(DONE_PER_TURN + 10)]
         self.change(1)
         for wire in wires[:-1]:
@@ -283,10 +253,7 @@ class SliceTests(WatchTestCase):
 
 
 class HeartbeatTests(WatchTestCase):
-    """Comments that keep a silent stream open."""
-
     def test_a_comment_comes_regularly(self) -> None:
-        """Send a comment on each stream, over several turns."""
         wires = [self.watch() for _ in range(DONE_PER_TURN + 1)]
         for _ in range(2):
             self.clock.advance(HEARTBEAT_INTERVAL_S)
@@ -298,7 +265,6 @@ class HeartbeatTests(WatchTestCase):
         assert HEARTBEAT.startswith(b":")
 
     def test_a_client_that_does_not_read_gets_none(self) -> None:
-        """Send no comments to a client that does not read."""
         wire = self.stall()
         for value in range(10):
             self.change(value)
@@ -309,7 +275,6 @@ class HeartbeatTests(WatchTestCase):
         assert wire.unsent() == before
 
     def test_no_timer_remains_when_the_last_has_gone(self) -> None:
-        """Leave no delayed call, whatever was under way."""
         for turns in range(4):
             wires = [self.watch() for _ in range(DONE_PER_TURN + 10)]
             self.change(self.node.store.current.generation)

@@ -27,10 +27,7 @@ from tests.support.web_node import (
 
 
 class SlowTests(WatchTestCase):
-    """Clients that do not read."""
-
     def test_a_slow_client_costs_little_and_gets_the_latest(self) -> None:
-        """Keep about one event for the client, then send the latest."""
         wire, quick = self.stall(), self.watch()
         for value in range(5000):
             self.change(value)
@@ -43,7 +40,6 @@ class SlowTests(WatchTestCase):
         assert wire.drain() == b""
 
     def test_a_large_event_waits_alone(self) -> None:
-        """Send an event above the bound if nothing else waits."""
         wire = self.stall()
         states = [State(Generation(n), "x" * 4096) for n in (1, 2, 3)]
         for state in states:
@@ -54,7 +50,6 @@ class SlowTests(WatchTestCase):
         assert states[2].tag.encode() in wire.drain()
 
     def test_a_client_that_stays_behind_is_disconnected(self) -> None:
-        """Disconnect a client that does not read in time, but not one that does."""
         stuck, slow = self.stall(), self.stall()
         for value in range(20):
             self.change(value)
@@ -70,8 +65,7 @@ class SlowTests(WatchTestCase):
         assert not slow.lost
         assert logged_errors(self) == []
 
-    def test_the_system_holds_little_too(self) -> None:
-        """Shrink the buffer of the system, and disconnect a host that acknowledges nothing."""
+    def test_the_kernel_send_buffer_is_small_too(self) -> None:
         with socket.socket() as handle:
 
             class SocketWire(Wire):
@@ -86,7 +80,6 @@ class SlowTests(WatchTestCase):
                 assert time_ms == 1000 * UNACKNOWLEDGED_TIME_MAX_S
 
     def test_a_client_that_only_sends_is_not_read_for_ever(self) -> None:
-        """Keep little of what the client sends, and disconnect it in time."""
         wire = self.stall()
         for value in range(10):
             self.change(value)
@@ -100,7 +93,6 @@ class SlowTests(WatchTestCase):
         assert wire.lost
 
     def test_input_from_a_watcher_is_ignored(self) -> None:
-        """Do not answer a request that comes after the one for the stream."""
         wire = self.watch(WATCH + b"GET /set/7 HTTP/1.1\r\nHost: n1\r\n\r\n")
         self.settle()
         assert self.node.store.current.generation == 0
@@ -110,14 +102,11 @@ class SlowTests(WatchTestCase):
 
 
 class BoundTests(WatchTestCase):
-    """The number of streams."""
-
     def setUp(self) -> None:
         self.clock = TurnClock()
         self.node = WebNode(connections_max=10, clock=self.clock)
 
     def test_more_watchers_than_the_bound_are_refused(self) -> None:
-        """Answer 503 to further watchers, and count them. Go on answering reads."""
         watchers_max = 10 * WATCHERS_PERCENT_MAX // 100
         for _ in range(watchers_max):
             self.watch()
@@ -128,10 +117,7 @@ class BoundTests(WatchTestCase):
         assert (traffic["watchers"], traffic["watchers_max"], traffic["watchers_refused"]) == (8, 8, 1)
 
     def test_an_event_source_comes_back(self) -> None:
-        """Answer 200 with a pause and the end of the stream: any other status would end an EventSource for good.
-
-        Programs of this project, also of earlier releases, send the same `Accept`, and read the reason in the 503.
-        """
+        """Any status but 200 would end an EventSource permanently. Our own clients read the reason from a 503."""
         for _ in range(10 * WATCHERS_PERCENT_MAX // 100):
             self.watch()
         headers = {"Accept": "text/event-stream", "User-Agent": "Mozilla/5.0"}
@@ -147,7 +133,6 @@ class BoundTests(WatchTestCase):
         assert self.node.site.traffic.watchers_refused == 3
 
     def test_a_client_that_goes_makes_room_at_once(self) -> None:
-        """Free the place of a client that disconnects."""
         for _ in range(30):
             wire = self.watch()
             assert self.node.site.traffic.watchers == 1
@@ -157,14 +142,11 @@ class BoundTests(WatchTestCase):
 
 
 class StopTests(SynchronousTestCase):
-    """Streams while the service stops."""
-
     def setUp(self) -> None:
         self.node = WebNode()
         self.service = start_service(self.node)
 
     def test_streams_are_complete_at_once(self) -> None:
-        """Send the last chunk, close the connection, and stop without waiting."""
         wires = [self.node.dial(WATCH) for _ in range(3)]
         stopped = self.service.stopService()
         self.node.clock.advance(0)
@@ -174,7 +156,6 @@ class StopTests(SynchronousTestCase):
         assert logged_errors(self) == []
 
     def test_a_client_that_does_not_read_does_not_hold_up_the_stop(self) -> None:
-        """Disconnect the client."""
         wire = self.node.connect(kind=StalledWire)
         assert isinstance(wire, StalledWire)
         self.node.send(wire, WATCH)
@@ -189,7 +170,6 @@ class StopTests(SynchronousTestCase):
         assert logged_errors(self) == []
 
     def test_no_stream_begins_while_it_stops(self) -> None:
-        """Answer 503 to a request for a stream that becomes complete during the stop."""
         wire = self.node.dial(WATCH[:20])
         self.service.stopService()
         self.node.send(wire, WATCH[20:])

@@ -1,4 +1,4 @@
-"""PUT /v1/value with `ack`: the answer waits until other nodes hold the write."""
+"""PUT /v1/value with `ack`: the response waits until other nodes hold the write."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -13,16 +13,12 @@ from tests.support.web_node import Response, WebNode, Wire
 
 
 def only(wire: Wire) -> Response:
-    """Return the one response."""
     [response] = wire.take_responses()
     return response
 
 
 class AckTests(SynchronousTestCase):
-    """Answers to writes with `ack`."""
-
     def test_one_is_this_node_alone(self) -> None:
-        """Answer as without `ack`."""
         for query in ("", "?ack=1", "?ack=1&timeout=3"):
             cluster = Cluster("n2")
             response = only(cluster.put(query))
@@ -30,7 +26,6 @@ class AckTests(SynchronousTestCase):
             assert cluster.say() == 0
 
     def test_a_number_of_nodes(self) -> None:
-        """Answer 200 when that number of nodes hold the write."""
         cluster = Cluster("n2", "n3")
         wire = cluster.put("?ack=2")
         assert wire.take_responses() == []
@@ -42,7 +37,6 @@ class AckTests(SynchronousTestCase):
         assert (response.json["value"], "superseded_by" in response.json) == (7, False)
 
     def test_all_and_the_majority(self) -> None:
-        """Count the members now for `all`, and --cluster-size, which must be given, for `majority`."""
         cluster = Cluster("n2", "n3")
         wire = cluster.put("?ack=all")
         cluster.say()
@@ -55,7 +49,6 @@ class AckTests(SynchronousTestCase):
         assert (response.status, "--cluster-size" in response.json["detail"]) == (400, True)
 
     def test_too_few_acks_is_504_and_the_write_is_committed(self) -> None:
-        """Return the state that was written, and how many nodes hold it."""
         cluster = Cluster("n2")
         wire = cluster.put("?ack=3&timeout=2")
         cluster.say()
@@ -68,7 +61,6 @@ class AckTests(SynchronousTestCase):
         assert cluster.node.store.current.value == 7
 
     def test_a_superseding_state_is_reported(self) -> None:
-        """Return the newer state that the others hold."""
         cluster = Cluster("n2")
         wire = cluster.put("?ack=2")
         cluster.say(State(Generation(9), 90, "n2"))
@@ -77,7 +69,6 @@ class AckTests(SynchronousTestCase):
         assert (response.json["superseded_by"]["generation"], response.json["superseded_by"]["value"]) == (9, 90)
 
     def test_a_write_that_lost_is_409_with_the_winner(self) -> None:
-        """Return the value that won the generation."""
         cluster = Cluster("n2")
         wire = cluster.put("?ack=2")
         cluster.node.store.merge(State(Generation(1), 8, "n2"), Source.EVENT)
@@ -86,7 +77,6 @@ class AckTests(SynchronousTestCase):
         assert (response.status, response.json["winner"]["value"], response.json["written"]["value"]) == (409, 8, 7)
 
     def test_an_invalid_ack_is_400_and_nothing_is_written(self) -> None:
-        """Refuse a wrong `ack`, a timeout out of range, and a parameter that is given twice."""
         cluster = Cluster("n2")
         for query in ("ack=0", "ack=-1", "ack=two", "ack=", "ack=10001", "ack=2&ack=3", "ack=%D9%A2"):
             response = only(cluster.put(f"?{query}"))
@@ -105,7 +95,6 @@ class AckTests(SynchronousTestCase):
         assert cluster.node.store.current.generation == 0
 
     def test_a_node_that_keeps_nothing_does_not_count(self) -> None:
-        """Count neither a writer nor a member without a journal."""
         cluster = Cluster("n2", "n3", journal=MemoryJournal())
         wire = cluster.put("?ack=2&timeout=1")
         cluster.say()
@@ -114,8 +103,7 @@ class AckTests(SynchronousTestCase):
         body = encode_sync_message(SyncMessage("n2", learning=False, state=State(Generation(3), 30), confirm=True))
         assert not decode_sync_message(node.request("POST", "/notify", body).body).durable
 
-    def test_when_the_node_stops_who_waits_hears_how_far_it_is(self) -> None:
-        """Answer at once that the write stands, and how many nodes hold it."""
+    def test_shutdown_reports_partial_acknowledgements(self) -> None:
         cluster = Cluster("n2")
         wire = cluster.put("?ack=2")
         cluster.node.replicator.give_up_confirming()
@@ -123,8 +111,7 @@ class AckTests(SynchronousTestCase):
         response = only(wire)
         assert (response.status, response.json["acks"]["held"], response.json["written"]["value"]) == (504, 1, 7)
 
-    def test_where_too_many_wait_nothing_is_written(self) -> None:
-        """Answer 503 at once. Take a write without `ack`."""
+    def test_too_many_pending_acknowledgements_refuse_the_write(self) -> None:
         cluster = Cluster("n2")
         for _ in range(CONFIRMATIONS_MAX):
             cluster.node.replicator.confirm(
@@ -137,10 +124,7 @@ class AckTests(SynchronousTestCase):
 
 
 class ConfirmingTests(SynchronousTestCase):
-    """POST /notify with `confirm`, which asks when the state is on disk."""
-
-    def test_it_is_answered_when_what_is_held_is_durable(self) -> None:
-        """Answer once the current state is on disk, and say so."""
+    def test_confirm_responds_once_the_state_is_durable(self) -> None:
         journal = SlowJournal()
         node = WebNode(journal)
         pushed = State(Generation(3), 30, "n2")
@@ -153,8 +137,7 @@ class ConfirmingTests(SynchronousTestCase):
         heard = decode_sync_message(only(wire).body)
         assert (heard.durable, heard.state) == (True, pushed)
 
-    def test_where_the_disk_does_not_take_it_the_answer_does_not_say_so(self) -> None:
-        """Answer that the state is held, but not that it is on disk."""
+    def test_confirm_reports_a_state_that_is_not_durable(self) -> None:
         journal = SlowJournal()
         node = WebNode(journal)
         body = encode_sync_message(SyncMessage("n2", learning=False, state=State(Generation(3), 30), confirm=True))
@@ -164,7 +147,6 @@ class ConfirmingTests(SynchronousTestCase):
         assert (heard.durable, heard.generation) == (False, 3)
 
     def test_a_failing_disk_is_not_waited_for(self) -> None:
-        """Answer at once if the disk has failed, or the state was refused."""
         journal = SlowJournal()
         node = WebNode(journal)
         far = SyncMessage("n2", learning=False, state=State(Generation(2**40), 30), confirm=True)
@@ -174,7 +156,6 @@ class ConfirmingTests(SynchronousTestCase):
         assert not decode_sync_message(node.request("POST", "/notify", encode_sync_message(near)).body).durable
 
     def test_a_write_without_ack_is_answered_at_once(self) -> None:
-        """Answer at once without `confirm`."""
         node = WebNode(SlowJournal())
         response = node.request(
             "POST", "/notify", encode_sync_message(SyncMessage("n2", False, State(Generation(3), 30)))

@@ -1,4 +1,4 @@
-"""Test the routes of staged rollouts, and what each way to read answers while one is under way."""
+"""The routes of staged rollouts, and what each kind of read returns during one."""
 
 import json
 from typing import Any
@@ -21,8 +21,6 @@ from tests.support.web_node import WebNode
 
 
 class StageTests(RolloutTestCase):
-    """PUT and DELETE /v1/rollout."""
-
     def test_a_stage_is_stored_in_the_value(self) -> None:
         written = self.begin("n1", "n7")
         assert (written.status, written.json["generation"]) == (200, 6)
@@ -35,7 +33,6 @@ class StageTests(RolloutTestCase):
         assert self.node.get("/v1/value.json?pointer=/release").json == "v1.3"
 
     def test_programs_on_other_hosts_notice_nothing(self) -> None:
-        """Keep the ETag, too."""
         before = self.node.get("/v1/value.json")
         self.begin("n2")
         after = self.node.get("/v1/value.json")
@@ -55,7 +52,7 @@ class StageTests(RolloutTestCase):
             assert (self.value == before) == (status == 409)
 
     def test_a_node_that_is_not_ready_says_so(self) -> None:
-        """It may not know the members yet, and a client tries again only after 503."""
+        """It may not know the members yet, and clients retry only after 503."""
         self.node.context.writer.close()
         assert self.begin("n7").status == 503
 
@@ -88,7 +85,7 @@ class StageTests(RolloutTestCase):
 
 
 class OtherWriteTests(RolloutTestCase):
-    """Every other write ends the rollout, and holds on all hosts at once."""
+    """Every other write ends the rollout, and applies to all hosts at once."""
 
     def test_a_patch_changes_the_old_value(self) -> None:
         self.begin("n1")
@@ -96,7 +93,7 @@ class OtherWriteTests(RolloutTestCase):
         assert changed.json["value"] == self.value == {**OLD, "checkout": False}
 
     def test_nobody_can_write_a_stage_as_a_value(self) -> None:
-        """An old editor sends back the whole value that it has read."""
+        """An old editor sends back the whole value that it read."""
         self.begin("n1")
         whole = self.value
         self.node.put(json.dumps({**whole, "checkout": False}).encode())
@@ -105,7 +102,6 @@ class OtherWriteTests(RolloutTestCase):
         assert self.value == {**OLD, "checkout": False}
 
     def test_the_reserved_key_is_rejected_without_a_rollout(self) -> None:
-        """Write nothing: the user would miss it. A way back, which is forced, leaves it out."""
         for mine in (7, None, {}, {"on": "n1", "next": {}, "from": ""}):
             document = {"a": 1, ROLLOUT: mine}
             refused = self.node.put(json.dumps(document).encode())
@@ -115,7 +111,6 @@ class OtherWriteTests(RolloutTestCase):
         assert self.send("PUT", "/v1/value?force=true", {"a": 1, ROLLOUT: 7}).json["value"] == {"a": 1}
 
     def test_a_program_cannot_give_the_new_value_to_all_hosts(self) -> None:
-        """Refuse a write under the tag that a program makes of what it has read."""
         self.begin("n1")
         assert self.node.put(b"{}", If_Match=f'"{self.node.store.here.tag}"').status == 412
 
@@ -126,7 +121,6 @@ class OtherWriteTests(RolloutTestCase):
         assert (found["value"], found["undoes"]["tag"]) == (OLD, self.node.store.current.tag)
 
     def test_an_undo_sorts_the_keys_of_its_value(self) -> None:
-        """The live page compares it by lines with the state, whose members are sorted."""
         self.node.put(b'{"b": 1, "a": 1}')
         self.node.put(b'{"b": 2, "a": 1}')
         found = self.node.get("/v1/undo").body
@@ -139,10 +133,8 @@ class OtherWriteTests(RolloutTestCase):
 
 
 class ReportTests(RolloutTestCase):
-    """POST /v1/applied."""
-
     def test_a_program_that_has_ended_is_forgotten(self) -> None:
-        """It has never reported a value that stood for long. Otherwise each rollout would wait for it in vain."""
+        """Otherwise every rollout would wait for its report."""
         for pause_s, forgotten in ((SILENT_S - 1, False), (SILENT_S, True)):
             self.report(self.value, ok=True)
             for value in (b"1", b"2"):
@@ -151,7 +143,6 @@ class ReportTests(RolloutTestCase):
             assert (self.node.applied.report is None) == forgotten
 
     def test_a_failure_with_the_new_value_rolls_back(self) -> None:
-        """Give host and reason as the message."""
         self.begin("n1")
         self.report(NEXT, ok=False, reason="./apply.sh failed with status 1")
         self.node.clock.advance(0)
@@ -218,7 +209,6 @@ class ReportTests(RolloutTestCase):
         assert self.value == OLD
 
     def test_a_rollback_waits_for_a_pending_write_that_ends_the_rollout(self) -> None:
-        """Look again after a pause, and not in each turn of the reactor. The other write may fail."""
         journal = SlowJournal()
         self.node = WebNode(
             journal, State(Generation(5), staged(dict(OLD), Stage(("n1",), NEXT)), "n2")

@@ -1,4 +1,4 @@
-"""Tests of one client of the agent RPC: what it may do when, and when its connection is closed."""
+"""The states of an RPC connection, and when it is closed."""
 
 import msgpack
 from hypothesis import HealthCheck, given, settings
@@ -34,15 +34,11 @@ BODIES = {
 
 
 def headers(objects: list[object]) -> list[tuple[str, int]]:
-    """Return error and seq of each header among these objects."""
     return [(each["Error"], each["Seq"]) for each in objects if isinstance(each, dict) and "Error" in each]
 
 
 class HandshakeTests(RpcTestCase):
-    """A node whose RPC has no key."""
-
     def test_every_command_needs_a_handshake(self) -> None:
-        """Refuse each command without it, and close the connection."""
         for command, struct in REQUESTS.items():
             if command != "handshake":
                 client = Client(self)
@@ -53,14 +49,12 @@ class HandshakeTests(RpcTestCase):
                 assert client.is_closed, command
 
     def test_another_version_is_refused_and_this_one_may_follow(self) -> None:
-        """Keep the connection open."""
         client = Client(self)
         sent = encode_request("handshake", 1, rpc.Handshake(2)) + encode_request("handshake", 2, rpc.Handshake())
         assert headers(client.send(sent)) == [(ErrorText.UNSUPPORTED_VERSION, 1), ("", 2)]
         assert not client.is_closed
 
     def test_a_second_handshake_is_refused(self) -> None:
-        """Refuse a second handshake of another version for its version."""
         client = self.client()
         assert headers(client.send(HELLO)) == [(ErrorText.DUPLICATE_HANDSHAKE, 0)]
         assert headers(client.send(encode_request("handshake", 1, rpc.Handshake(0)))) == [
@@ -69,7 +63,6 @@ class HandshakeTests(RpcTestCase):
         assert not client.is_closed
 
     def test_an_unknown_command_closes_the_connection(self) -> None:
-        """Ignore the requests that follow."""
         client = self.client()
         assert headers(client.send(msgpack.packb({"Command": "nix", "Seq": 3}) + NOBODY)) == [
             (ErrorText.UNSUPPORTED_COMMAND, 3)
@@ -77,14 +70,12 @@ class HandshakeTests(RpcTestCase):
         assert client.is_closed
 
     def test_where_there_is_no_key_only_the_empty_one_is_right(self) -> None:
-        """Treat `auth` as Serf does."""
         client = self.client()
         assert headers(client.ask("auth", 1, rpc.Auth("x"))) == [(ErrorText.INVALID_TOKEN, 1)]
         assert client.ask("auth", 2, rpc.Auth("")) == []
         assert not client.is_closed
 
     def test_the_handshake_times_out(self) -> None:
-        """Keep a client that has done its handshake."""
         silent, greeted = Client(self), self.client()
         self.wait(HANDSHAKE_TIME_MAX_S + 0.2)
         assert silent.is_cut_off
@@ -93,12 +84,9 @@ class HandshakeTests(RpcTestCase):
 
 
 class KeyTests(RpcTestCase):
-    """A node whose RPC has a key."""
-
     key = "sesame"
 
     def test_every_command_but_two_needs_the_key(self) -> None:
-        """Refuse each command once, skip its body, and understand the next request."""
         client = self.client()
         for command, struct in REQUESTS.items():
             if command not in {"handshake", "auth"}:
@@ -111,7 +99,6 @@ class KeyTests(RpcTestCase):
         assert headers(client.send(NOBODY)) == [("", 9)]
 
     def test_a_wrong_key_is_refused_and_the_right_one_may_follow(self) -> None:
-        """Keep a client admitted that sends a wrong key after the right one."""
         client = self.client()
         for wrong in ("", "sesam", "sesame ", "Sesame", "\udcff"):
             assert headers(client.ask("auth", 1, rpc.Auth(wrong))) == [(ErrorText.INVALID_TOKEN, 1)]
@@ -129,7 +116,6 @@ class KeyTests(RpcTestCase):
         assert not client.is_closed
 
     def test_the_handshake_comes_before_the_key(self) -> None:
-        """Close the connection of a client that begins with the key."""
         client = Client(self)
         assert headers(client.send(encode_request("auth", 1, rpc.Auth("sesame")))) == [
             (ErrorText.HANDSHAKE_REQUIRED, 1)
@@ -137,7 +123,6 @@ class KeyTests(RpcTestCase):
         assert client.is_closed
 
     def test_authentication_times_out(self) -> None:
-        """Cut off a client that has done its handshake only."""
         silent, known = self.client(), self.client()
         known.ask("auth", 1, rpc.Auth("sesame"))
         self.wait(HANDSHAKE_TIME_MAX_S + 0.2)
@@ -145,7 +130,6 @@ class KeyTests(RpcTestCase):
         assert not known.is_closed
 
     def test_changing_the_key_disconnects_clients(self) -> None:
-        """Keep all clients if the new key is the old one."""
         client = self.client()
         client.ask("auth", 1, rpc.Auth("sesame"))
         self.rpc.change_key("sesame")
@@ -158,10 +142,7 @@ class KeyTests(RpcTestCase):
 
 
 class RequestTests(RpcTestCase):
-    """Bytes that are no request."""
-
     def test_an_invalid_body_closes_the_connection_silently(self) -> None:
-        """Change nothing."""
         for body in (b"\x07", b"\xa1x", msgpack.packb({"Name": 7}), msgpack.packb({"Payload": {}}), b"\xc1"):
             client = self.client()
             assert client.send(msgpack.packb({"Command": "event", "Seq": 4}) + body + NOBODY) == []
@@ -175,21 +156,18 @@ class RequestTests(RpcTestCase):
             assert client.is_closed, data
 
     def test_a_request_that_is_too_large_closes_the_connection(self) -> None:
-        """Close it before all of the request has come, so that no client fills the node's memory."""
         client = self.client()
         data = encode_request("event", 4, rpc.Event("e", b"x" * (REQUEST_SIZE_MAX + 1), coalesce=False))
         assert client.send(data[: REQUEST_SIZE_MAX + 100]) == []
         assert client.is_closed
 
     def test_input_after_closing_is_ignored(self) -> None:
-        """Ignore further requests."""
         client = self.client()
         client.send(b"\xc1")
         assert client.send(EVENT) == []
         assert self.gossip.serf_side.stats()["event_time"] == "1"
 
     def test_an_internal_error_is_reported_and_logged(self) -> None:
-        """Answer with an error and a body of zeros, and keep the connection open."""
         client = self.client()
         self.rpc.commands._stats = None
         assert client.ask("stats", 4) == [{"Error": INTERNAL_ERROR, "Seq": 4}, {}]
@@ -199,7 +177,6 @@ class RequestTests(RpcTestCase):
     @settings(max_examples=200, deadline=None, suppress_health_check=list(HealthCheck))
     @given(st.lists(st.one_of(st.binary(max_size=60), st.sampled_from([HELLO, NOBODY, EVENT])), max_size=6))
     def test_any_bytes_do_no_harm(self, pieces: list[bytes]) -> None:
-        """Answer any bytes, or close the connection."""
         client = Client(self)
         for piece in pieces:
             client.send(piece)
@@ -235,13 +212,10 @@ REQUEST = st.tuples(st.sampled_from([each for each in REQUESTS if each != "leave
 
 
 class RequestFuzzTests(RpcTestCase):
-    """Requests whose bodies make more or less sense."""
-
     @takes_long
     @settings(max_examples=300, deadline=None, suppress_health_check=list(HealthCheck))
     @given(st.lists(REQUEST, max_size=5))
     def test_no_body_causes_an_internal_error(self, requests: list[tuple[str, int, object]]) -> None:
-        """Carry out or refuse each request, and leave nothing behind."""
         client = self.client()
         found = []
         for command, seq, body in requests:
@@ -257,10 +231,7 @@ class RequestFuzzTests(RpcTestCase):
 
 
 class OrderTests(RpcTestCase):
-    """Several requests of one client."""
-
     def test_pipelined_requests_are_answered_in_their_order(self) -> None:
-        """Send each header with its body, also if the requests come byte by byte."""
         data = b"".join(encode_request("get-coordinate", n, rpc.GetCoordinate("n1" * (n % 2))) for n in range(1, 6))
         client = self.client()
         found: list[object] = client.send(data)
@@ -272,7 +243,6 @@ class OrderTests(RpcTestCase):
         assert [each["Ok"] for each in found[1::2]] == [True, False, True, False, True] * 2
 
     def test_a_request_that_takes_its_time_holds_up_the_next(self) -> None:
-        """Stop reading from the client meanwhile."""
         client = self.client()
         assert client.send(encode_request("join", 1, rpc.Join(("somewhere",), replay=False)) + NOBODY) == []
         assert client.transport.producerState == "paused"
@@ -281,7 +251,6 @@ class OrderTests(RpcTestCase):
         assert client.transport.producerState == "producing"
 
     def test_a_client_that_goes_away_meanwhile_does_no_harm(self) -> None:
-        """Let a join end by itself."""
         client = self.client()
         client.send(encode_request("join", 1, rpc.Join(("somewhere",), replay=False)) + NOBODY)
         client.lose()
@@ -290,7 +259,6 @@ class OrderTests(RpcTestCase):
         assert not self.rpc.connections
 
     def test_a_client_that_does_not_read_gets_no_further_answer(self) -> None:
-        """Answer the waiting requests when the client has read."""
         client = self.client()
         client.protocol._outgoing.pauseProducing()
         assert client.send(NOBODY * 3) == []
@@ -300,12 +268,9 @@ class OrderTests(RpcTestCase):
 
 
 class BusyTests(RpcTestCase):
-    """A client that sends many requests."""
-
     key = "sesame"
 
     def test_each_response_is_scheduled(self) -> None:
-        """Answer in later turns, not while bytes come in."""
         client = Client(self)
         client.protocol.dataReceived(HELLO)
         assert not client.transport.value()
@@ -317,7 +282,6 @@ class BusyTests(RpcTestCase):
         assert client.transport.producerState == "producing"
 
     def test_a_client_that_sends_no_more_is_answered_to_the_end(self) -> None:
-        """Answer all requests, then close the connection and end its streams."""
         client = Client(self)
         client.protocol.dataReceived(HELLO + encode_request("auth", 1, rpc.Auth("sesame")) + NOBODY)
         client.protocol.dataReceived(encode_request("stream", 2, rpc.Stream("*")))
@@ -331,7 +295,6 @@ class BusyTests(RpcTestCase):
         assert greeted.is_closed
 
     def test_a_client_that_has_gone_is_not_answered(self) -> None:
-        """Drop its requests."""
         client = Client(self)
         client.protocol.dataReceived(HELLO + encode_request("members", 1))
         client.lose()
@@ -339,10 +302,7 @@ class BusyTests(RpcTestCase):
 
 
 class SlowTests(RpcTestCase):
-    """A client that does not read."""
-
     def test_a_stalled_client_is_disconnected(self) -> None:
-        """Keep a client that reads within BEHIND_TIME_MAX_S."""
         slow, fast = self.client(), self.client()
         for client in (slow, fast):
             client.protocol._outgoing.pauseProducing()
@@ -354,7 +314,7 @@ class SlowTests(RpcTestCase):
         check_wording(self.rpc._monitor._lines[-1][1].partition(": ")[2])
 
     def test_a_client_with_a_large_backlog_is_disconnected(self) -> None:
-        """Cut the client off instead of dropping records."""
+        """Records are never dropped instead."""
         client = self.client()
         client.ask("stream", 1, rpc.Stream("user"))
         client.protocol._outgoing.pauseProducing()
@@ -368,7 +328,6 @@ class SlowTests(RpcTestCase):
         assert self.rpc.commands._subscriptions._streams == {}
 
     def test_what_is_written_while_it_reads_does_not_count(self) -> None:
-        """Count only the records that are written while the client is behind."""
         client = self.client()
         client.ask("stream", 1, rpc.Stream("user"))
         for _ in range(2 * UNSENT_SIZE_MAX >> 20):
@@ -377,7 +336,6 @@ class SlowTests(RpcTestCase):
         assert not client.is_closed
 
     def test_the_number_of_clients_is_limited(self) -> None:
-        """Refuse one more than CONNECTIONS_MAX until another has gone."""
         clients = [self.client() for _ in range(CONNECTIONS_MAX)]
         assert self.rpc.buildProtocol(None) is None
         clients[0].lose()

@@ -18,20 +18,15 @@ from tests.support.rpc_node import RpcTestCase
 
 
 class ThreadReactor(MemoryReactorClock):
-    """A reactor that keeps the calls of other threads."""
-
     def __init__(self) -> None:
         super().__init__()
         self.wanted: list[tuple[Any, Any]] = []
 
     def callFromThread(self, call: Any, line: Any) -> None:
-        """See IReactorFromThreads."""
         self.wanted.append((call, line))
 
 
 class MonitorTests(SynchronousTestCase):
-    """The observer of the log."""
-
     def setUp(self) -> None:
         self.reactor = ThreadReactor()
         self.monitor = LogMonitor(self.reactor)
@@ -39,13 +34,11 @@ class MonitorTests(SynchronousTestCase):
         self.lines: list[str] = []
 
     def test_a_line_has_serfs_form(self) -> None:
-        """Write time, level, source and text on one line."""
         self.monitor.begin("info", self.lines.append)
         self.log.info("two\nlines of {who}", who="me")
         assert re.fullmatch(r"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d \[INFO\] onevalue.test: two lines of me", self.lines[0])
 
     def test_levels_are_serfs(self) -> None:
-        """Send the lines of a level and of all above it, whatever the case of its name."""
         for level, count in [("trace", 5), ("Debug", 5), ("INFO", 4), ("warn", 3), ("err", 2)]:
             lines: list[str] = []
             stop = self.monitor.begin(level, lines.append)
@@ -59,14 +52,12 @@ class MonitorTests(SynchronousTestCase):
                 self.monitor.begin(level, self.lines.append)
 
     def test_a_failure_is_one_line(self) -> None:
-        """Add the message of a failure, and leave out its traceback."""
         self.monitor.begin("err", self.lines.append)
         self.log.failure("it failed", Failure(ZeroDivisionError("by nothing")))
         [line] = self.lines
         assert line.endswith("[ERR] onevalue.test: it failed: by nothing")
 
     def test_the_backlog_is_sent_first(self) -> None:
-        """Begin with the remembered lines, and end when stopped."""
         for number in range(LINES_MAX + 10):
             self.log.info("line {number}", number=number)
         self.log.debug("not shown")
@@ -80,15 +71,12 @@ class MonitorTests(SynchronousTestCase):
         assert len(self.lines) == LINES_MAX
 
     def test_a_line_is_bounded(self) -> None:
-        """Cut long lines, and replace characters that do not print."""
         self.monitor.begin("info", self.lines.append)
         self.log.info("{text}", text="\x1b[31m" + "x" * 10_000)
         assert len(self.lines[0]) < LINE_LENGTH_MAX + 100
         assert "\x1b" not in self.lines[0]
 
     def test_a_watcher_that_logs_does_not_loop(self) -> None:
-        """Send at most LINES_MAX lines in one turn to a watcher that logs each of them."""
-
         def tell(line: str) -> None:
             self.lines.append(line)
             self.log.info("nested")
@@ -99,7 +87,6 @@ class MonitorTests(SynchronousTestCase):
         assert len(self.lines) == LINES_MAX
 
     def test_lines_from_other_threads_are_sent_in_the_reactor_thread(self) -> None:
-        """Call no watcher in the thread that logs."""
         self.monitor.begin("info", self.lines.append)
         thread = threading.Thread(target=self.log.info, args=("from afar",))
         thread.start()
@@ -111,12 +98,9 @@ class MonitorTests(SynchronousTestCase):
 
 
 class MonitorCommandTests(RpcTestCase):
-    """The commands `monitor` and `stop`."""
-
     log = Logger("onevalue.test")
 
     def test_a_client_receives_the_log(self) -> None:
-        """Send each line as a record until the client stops the monitor."""
         self.log.info("before")
         client = self.client()
         old = [each["Log"] for each in client.ask("monitor", 1, rpc.Monitor("info"))[1::2]]
@@ -129,7 +113,6 @@ class MonitorCommandTests(RpcTestCase):
         assert client.more() == []
 
     def test_a_connection_has_one_monitor(self) -> None:
-        """Refuse a second monitor, and an unknown level."""
         client = self.client()
         [header] = client.ask("monitor", 1, rpc.Monitor("nix"))
         assert header["Error"] == "Unknown log level: NIX"

@@ -16,14 +16,11 @@ LEAVE = encode_request("leave", 5)
 
 
 class ServiceTests(RpcTestCase):
-    """The service with and without clients."""
-
     def rpc_calls(self) -> int:
         """Return the number of the RPC's delayed calls. The engine always has one more."""
         return len(self.reactor.getDelayedCalls()) - 1
 
     def test_a_port_that_is_taken_keeps_it_from_starting(self) -> None:
-        """Do not observe the log either."""
         self.rpc.stopService()
         self.reactor.tcp_taken = True
         with pytest.raises(CannotListenError):
@@ -32,14 +29,12 @@ class ServiceTests(RpcTestCase):
         assert self.rpc._monitor not in globalLogPublisher._observers
 
     def test_shutdown_without_clients_is_immediate(self) -> None:
-        """Allow a second stop."""
         self.successResultOf(self.rpc.stopService())
         self.successResultOf(self.rpc.stopService())
         assert self.rpc._monitor not in globalLogPublisher._observers
         assert self.rpc_calls() == 0
 
-    def test_clients_that_do_not_go_are_cut_off(self) -> None:
-        """Admit no new client, and wait STOP_GRACE_S for the old ones."""
+    def test_shutdown_disconnects_remaining_clients_after_the_grace_period(self) -> None:
         client = self.client()
         client.ask("monitor", 1, rpc.Monitor("info"))
         stopped = self.rpc.stopService()
@@ -51,8 +46,7 @@ class ServiceTests(RpcTestCase):
         self.successResultOf(stopped)
         assert self.rpc_calls() == 0
 
-    def test_a_client_that_is_to_go_and_does_not_read_is_cut_off(self) -> None:
-        """Cut off a refused client that does not take the answer."""
+    def test_a_refused_client_that_does_not_read_is_disconnected(self) -> None:
         client = Client(self)
         client.send(LEAVE)
         assert (client.is_closed, client.is_cut_off) == (True, False)
@@ -62,7 +56,6 @@ class ServiceTests(RpcTestCase):
         assert self.rpc_calls() == 0
 
     def test_leave_times_out(self) -> None:
-        """Answer after LEAVE_TIME_MAX_S, and let the client ask again."""
         client = self.client()
         client.send(LEAVE)
         self.wait(LEAVE_TIME_MAX_S + 0.2)
@@ -72,7 +65,6 @@ class ServiceTests(RpcTestCase):
         assert self.leaves == 2
 
     def test_every_leave_request_gets_a_response(self) -> None:
-        """Answer each client once, but for one that has gone."""
         clients = [self.client() for _ in range(3)]
         for client in clients:
             client.send(LEAVE)
@@ -85,7 +77,6 @@ class ServiceTests(RpcTestCase):
         self.successResultOf(stopped)
 
     def test_it_may_start_again(self) -> None:
-        """Serve clients after a second start."""
         self.successResultOf(self.rpc.stopService())
         self.rpc.startService()
         assert self.client().ask("get-coordinate", 1, rpc.GetCoordinate("n1"))

@@ -9,12 +9,9 @@ from tests.support.rpc_node import Client, RpcTestCase
 
 
 class StatisticsTests(RpcTestCase):
-    """A node whose RPC has a key."""
-
     key = "sesame"
 
     def test_the_address_and_client_count_are_reported(self) -> None:
-        """Leave out a client that has gone."""
         clients = [self.client() for _ in range(3)]
         clients[0].lose()
         figures = self.rpc.figures()
@@ -22,7 +19,6 @@ class StatisticsTests(RpcTestCase):
         assert figures.address == "0.0.0.0:7373"
 
     def test_requests_count_by_command(self) -> None:
-        """Count an unknown command under no name."""
         client = self.client()
         client.ask("auth", 1, rpc.Auth("sesame"))
         client.ask("stats", 2)
@@ -32,8 +28,7 @@ class StatisticsTests(RpcTestCase):
         assert {name: count for name, count in requests.items() if count} == {"handshake": 1, "auth": 1, "stats": 2}
         assert self.rpc.figures().status["requests"] == 4
 
-    def test_what_is_refused_counts(self) -> None:
-        """Count a wrong key among the refused requests, and apart."""
+    def test_refused_requests_are_counted(self) -> None:
         client = self.client()
         client.ask("stats", 1)
         client.ask("auth", 2, rpc.Auth("guess"))
@@ -42,7 +37,6 @@ class StatisticsTests(RpcTestCase):
         assert (events["refused"], events["wrong_keys"]) == (2, 1)
 
     def test_rejected_and_disconnected_clients_are_counted(self) -> None:
-        """Count clients beyond CONNECTIONS_MAX, and clients that did not read."""
         clients = [self.client() for _ in range(CONNECTIONS_MAX)]
         assert self.rpc.buildProtocol(None) is None
         for client in clients:
@@ -53,7 +47,6 @@ class StatisticsTests(RpcTestCase):
         assert (events["clients_refused"], events["clients_too_slow"]) == (1, 1)
 
     def test_status_omits_only_the_command_counts(self) -> None:
-        """Show address, clients and counters."""
         Client(self)
         assert dict(self.rpc.figures().status) == {
             "address": "0.0.0.0:7373",

@@ -18,7 +18,6 @@ class AdmissionTests(SynchronousTestCase):
             self.staging.begin(name)
 
     def rebuild(self, *names: str, **options: bool) -> None:
-        """Replace voters of production by images of staging."""
         for name in names:
             self.prod.kill(name)
         for name in names:
@@ -69,7 +68,6 @@ class AdmissionTests(SynchronousTestCase):
         assert self.prod.listed("n2") == ["migrate"]
 
     def test_a_voter_can_stop_while_it_waits(self) -> None:
-        """It is not admitted afterwards."""
         self.prod.kill("n2")
         self.prod.kill("n3")
         self.prod.start("n1")
@@ -80,10 +78,7 @@ class AdmissionTests(SynchronousTestCase):
 
 
 class SoleVoterTests(SynchronousTestCase):
-    """`--task-voters` with one name."""
-
     def test_one_voter_decides_for_all_hosts(self) -> None:
-        """And remembers its tasks after a restart."""
         cluster = TaskCluster(voters=1)
         cluster.start("n2")
         first = cluster.begin("migrate", at="n2")

@@ -16,7 +16,6 @@ class TaskHealthTests(SynchronousTestCase):
         self.cluster.start("n4")
 
     def problems(self, name: str) -> list[bool]:
-        """Return `here` of each problem that a node reports."""
         return [each.here for each in self.cluster.nodes[name].problems()]
 
     def test_every_node_reports_a_missing_voter(self) -> None:
@@ -28,7 +27,6 @@ class TaskHealthTests(SynchronousTestCase):
         assert self.problems("n1") == [False, True]
 
     def test_a_member_that_does_not_vote_is_reported(self) -> None:
-        """It was restarted with other options."""
         self.cluster.disks["n3"].wipe()
         self.cluster.start("n3", ["n1"])
         self.cluster.wait(15)
@@ -36,7 +34,6 @@ class TaskHealthTests(SynchronousTestCase):
         assert (type(problem), problem.here) == (ObservedProblem, False)
 
     def test_a_nearly_full_list_is_reported_until_tasks_expire(self) -> None:
-        """Before any task is refused."""
         with (
             patch("onevalue.features.tasks.health.TASKS_MAX", 5),
             patch("onevalue.features.tasks.register.TASKS_MAX", 5),

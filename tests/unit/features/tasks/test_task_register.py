@@ -1,4 +1,4 @@
-"""Who may run a task."""
+"""Which host may run a task."""
 
 import contextlib
 from dataclasses import replace
@@ -23,7 +23,6 @@ BEGIN = TaskRequest("begin", "migrate", ONE)
 
 
 def played(*requests: TaskRequest, host: str = "web-1") -> Document:
-    """Return the document after some requests, one each second."""
     document: Document = {}
     for now, request in enumerate(requests, 100):
         document = decide(document, request, host, now)
@@ -31,24 +30,19 @@ def played(*requests: TaskRequest, host: str = "web-1") -> Document:
 
 
 def last(document: Document) -> Run:
-    """Return the last run of the task."""
     run = Run.of(document, "migrate")
     assert run is not None
     return run
 
 
 class RegisterTests(SynchronousTestCase):
-    """Each test plays some requests."""
-
     def test_the_first_one_runs_the_task(self) -> None:
-        """A later request changes nothing, and neither does the same one again."""
         document = played(BEGIN)
         assert last(document) == Run("web-1", ONE, 100, 100)
         for request in (BEGIN, replace(BEGIN, run=OTHER), TaskRequest("look", "migrate")):
             assert decide(document, request, "web-2", 101) is document
 
     def test_only_the_host_that_runs_a_task_reports_on_it(self) -> None:
-        """A report that comes too late changes nothing."""
         document = played(BEGIN, TaskRequest("live", "migrate", ONE), TaskRequest("end", "migrate", ONE, status=3))
         assert last(document) == Run("web-1", ONE, 100, 102, 3)
         for do in ("live", "end"):
@@ -60,7 +54,6 @@ class RegisterTests(SynchronousTestCase):
         assert last(decide(played(BEGIN), TaskRequest("live", "migrate", ONE), "web-1", 7)).heard == 101
 
     def test_replacing_a_run_needs_its_id(self) -> None:
-        """And never one that did its work."""
         for status, may in ((None, True), (3, True), (0, False)):
             document = played(BEGIN)
             if status is not None:
@@ -70,18 +63,15 @@ class RegisterTests(SynchronousTestCase):
             assert last(decide(document, replace(again, over="2" * 12), "web-2", 102)).run == ONE
 
     def test_only_one_replacement_of_a_run_succeeds(self) -> None:
-        """The others name a run that is gone."""
         document = decide(played(BEGIN), replace(BEGIN, run=OTHER, over=ONE), "web-2", 101)
         assert decide(document, replace(BEGIN, run="2" * 12, over=ONE), "web-3", 102) is document
 
     def test_forgetting_a_task_needs_the_id_of_its_last_run(self) -> None:
-        """Then it may run once more."""
         document = played(BEGIN)
         assert decide(document, TaskRequest("forget", "migrate", over=OTHER), "web-2", 101) is document
         assert decide(document, TaskRequest("forget", "migrate", over=ONE), "web-2", 101) == {}
 
     def test_a_new_task_is_refused_if_there_are_too_many(self) -> None:
-        """Those that are there go on. A thousand fit, if each is named by a commit."""
         document: Document = {}
         for number in range(TASKS_MAX):
             host = f"web-{number:04}.eu.example.com"
@@ -98,7 +88,6 @@ class RegisterTests(SynchronousTestCase):
         assert Run.of(decide(smaller, BEGIN, "web-1", 1_700_000_011), "migrate") is not None
 
     def test_long_names_are_refused_when_the_document_is_full(self) -> None:
-        """It never becomes larger than voters may send."""
         document: Document = {}
         size = 0
         with contextlib.suppress(RefusedTaskError):
@@ -111,10 +100,7 @@ class RegisterTests(SynchronousTestCase):
 
 
 class RetentionTests(SynchronousTestCase):
-    """Tasks that were begun with `keep`."""
-
     def test_a_task_runs_again_after_its_retention(self) -> None:
-        """It counts from the end of the run."""
         document = played(replace(BEGIN, keep=60), TaskRequest("end", "migrate", ONE))
         assert decide(document, replace(BEGIN, run=OTHER), "web-2", 161) is document
         assert last(decide(document, replace(BEGIN, run=OTHER), "web-2", 162)).run == OTHER

@@ -1,4 +1,4 @@
-"""The routes by which programs ask who runs a task."""
+"""The routes through which programs claim tasks."""
 
 import json
 from collections.abc import Mapping
@@ -17,41 +17,32 @@ RUN, OTHER = "0" * 12, "1" * 12
 
 
 class OneVoter:
-    """Decides alone, in place of `Tasks`."""
-
     def __init__(self) -> None:
         self.document: Document = {}
 
     async def ask(self, request: TaskRequest) -> Run | None:
-        """See Tasks."""
         self.document = decide(self.document, request, "web-1", 100 + len(self.document))
         return Run.of(self.document, request.name)
 
     async def all(self) -> Mapping[str, Run | None]:
-        """See Tasks."""
         return {name: Run.of(self.document, name) for name in self.document}
 
 
 class TaskRouteTests(SynchronousTestCase):
-    """GET and POST /v1/tasks."""
-
     def setUp(self) -> None:
         self.voter = OneVoter()
         handlers = TaskRoutes(cast("Tasks", self.voter))
         self.node = WebNode(features=[Feature(routes=lambda *_: routes(handlers))])
 
     def ask(self, **fields: object) -> Response:
-        """Post a request."""
         return self.node.request("POST", "/v1/tasks", json.dumps(fields).encode(), {"Content-Type": "application/json"})
 
     def refusal(self, **fields: object) -> str:
-        """Return why a request is refused as malformed."""
         response = self.ask(**fields)
         assert response.status == 400
         return str(response.json["detail"])
 
     def test_the_response_has_the_last_run(self) -> None:
-        """So the client sees whether the task is its own."""
         task: Any = {"name": "a", "host": "web-1", "run": RUN, "began": 100, "heard": 100, "status": None}
         task["keep"] = 60
         assert self.ask(do="begin", name="a", run=RUN, keep=60).json == {"task": task}
@@ -60,13 +51,11 @@ class TaskRouteTests(SynchronousTestCase):
         assert self.ask(do="look", name="b").json == {"task": None}
 
     def test_the_list_begins_with_the_latest(self) -> None:
-        """Of those that began in the same second, the names decide."""
         for name in ("b", "a"):
             self.ask(do="begin", name=name, run=RUN)
         assert [each["name"] for each in self.node.get("/v1/tasks").json["tasks"]] == ["a", "b"]
 
     def test_malformed_requests_are_refused(self) -> None:
-        """The answer says what would do."""
         assert "begin, live" in self.refusal(do="start", name="a")
         assert "at most 64 letters" in self.refusal(do="begin", name="a b", run=RUN)
         assert "hex digits" in self.refusal(do="begin", name="a")
@@ -76,7 +65,6 @@ class TaskRouteTests(SynchronousTestCase):
         assert self.voter.document == {}
 
     def test_a_task_for_which_there_is_no_room_is_refused(self) -> None:
-        """With the command that makes room."""
         self.voter.document = {str(number): ["web-1", RUN, 0, 0, 0] for number in range(TASKS_MAX)}
         response = self.ask(do="begin", name="a", run=RUN)
         assert (response.status, "--forget" in response.json["detail"]) == (409, True)

@@ -25,8 +25,6 @@ from tests.support.secured_node import ADMIN, READER, SecuredNode
 
 
 class TokenTestCase(CommandTestCase):
-    """An administrator at a single node."""
-
     def setUp(self):
         super().setUp()
         self.node = SecuredNode()
@@ -45,8 +43,6 @@ class TokenTestCase(CommandTestCase):
 
 
 class CommandTests(TokenTestCase):
-    """Create, list and revoke."""
-
     def test_the_life_of_a_token(self):
         token = self.create("support", "--write", ".shop.banner", "--write", ".pay", "--expires", "90d")
         self.create("ci", "--rollout", ".shop.release")
@@ -239,8 +235,6 @@ class CommandTests(TokenTestCase):
 
 
 class HealthTests(TokenTestCase):
-    """Hosts on which tokens work differently."""
-
     def test_they_are_named_once_a_token_exists(self):
         self.create("ann")
         [own] = (each() for each in self.node.health.digests)

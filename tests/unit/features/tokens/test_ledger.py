@@ -23,12 +23,10 @@ from tests.support.strategies import LAW
 
 
 def digest(number):
-    """Return the digest of a made-up token."""
     return sha256(b"%d" % number).hexdigest()
 
 
 def grants(numbers):
-    """Return an entry for each of these tokens."""
     return {digest(each): Grant(name=f"t{each}", write=(("shop", "a.b"),)).text for each in numbers}
 
 
@@ -36,8 +34,6 @@ batches = st.lists(st.dictionaries(st.integers(0, 5).map(digest), st.sampled_fro
 
 
 class LedgerTests(SynchronousTestCase):
-    """One replica."""
-
     @LAW
     @given(batches, st.randoms())
     def test_any_order_gives_the_same_ledger_and_revocations_win(self, merged, random):
@@ -64,14 +60,11 @@ class LedgerTests(SynchronousTestCase):
 
 
 class SyncTests(SynchronousTestCase):
-    """Two nodes."""
-
     def setUp(self):
         self.one, self.other = SecuredNode(hosts=2), SecuredNode(hosts=2)
         self.one.peers["n2"] = self.other
 
     def exchange(self, **changes):
-        """Deliver a sync message of the other node."""
         message = replace(self.other.replicator.sync_message(), name="n2", **changes)
         self.one.replicator.receive_sync_message(decode_sync_message(encode_sync_message(message)), 0.0)
 

@@ -38,18 +38,15 @@ GRANTS = {
 
 
 def start(patch, *hosts, rollout_id="r1"):
-    """Return the request that starts a rollout."""
     body = {"on": list(hosts or ["n1"]), "next": patched(VALUE, patch)}
     return "PUT /v1/rollout", body | ({"id": rollout_id} if rollout_id else {})
 
 
 def patch_of(patch, query=""):
-    """Return the request for a merge patch."""
     return f"PATCH /v1/value{query}", patch
 
 
 def put_of(patch, query=""):
-    """Return the request that writes the whole value with a patch applied."""
     return f"PUT /v1/value{query}", patched(VALUE, patch)
 
 
@@ -117,8 +114,6 @@ ADMIN_ONLY = (
 
 
 class ScopeTestCase(SynchronousTestCase):
-    """A node of eight hosts, with one token of each kind."""
-
     def setUp(self):
         self.node = node = SecuredNode(hosts=8, clock=TurnReactor())
         self.tokens = {name: node.create(name, **fields) for name, fields in GRANTS.items()}
@@ -140,8 +135,6 @@ class ScopeTestCase(SynchronousTestCase):
 
 
 class TableTests(ScopeTestCase):
-    """Who may do what."""
-
     def check_table(self, rows):
         refused = {"expired": 401, "revoked": 401, "nobody": 401}
         for first, request, allowed in rows:
@@ -249,8 +242,6 @@ class TableTests(ScopeTestCase):
 
 
 class SchemaTests(ScopeTestCase):
-    """A schema that allows only the empty banner."""
-
     def test_the_first_object_needs_an_administrator(self):
         assert self.status("admin", ("PUT /v1/value", 42)) == 200
         self.node.context.writer.schema = Schema(b'{"type": "object", "required": ["shop"]}', "schema.json")

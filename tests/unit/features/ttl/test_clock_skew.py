@@ -9,12 +9,10 @@ class ClockSkewTests(SynchronousTestCase):
     """Host `a`, whose wall clock shows 10,000."""
 
     def setUp(self):
-        """Make three hosts."""
         self.wall, self.hosts = 10_000.0, ["a", "b", "c"]
         self.skew = ClockSkew("a", lambda: 5.0, lambda: self.wall, lambda: self.hosts)
 
     def problems(self, **clocks):
-        """Return the problems after these readings."""
         for peer, clock in clocks.items():
             self.skew.sample(peer, clock)
         return [each.text for each in self.skew.problems()]
@@ -26,7 +24,6 @@ class ClockSkewTests(SynchronousTestCase):
         assert self.problems(c=2800.0) == ["the clock of a is 2 h ahead of the other hosts"]
 
     def test_a_jump_shows_without_new_readings(self):
-        """So does its correction."""
         assert self.problems(b=10_000.0, c=10_000.0) == []
         self.wall -= 600
         assert self.problems() == ["the clock of a is 10 min behind the other hosts"]
@@ -34,7 +31,6 @@ class ClockSkewTests(SynchronousTestCase):
         assert self.problems() == []
 
     def test_two_hosts_name_each_other(self):
-        """Readings of hosts that are gone do not count."""
         self.hosts = ["a", "b"]
         assert self.problems(c=0.0, d=0.0) == []
         assert self.problems(b=15_400.0) == ["the clock of a is 1.5 h behind that of b"]

@@ -19,7 +19,6 @@ class ScheduleTests(SynchronousTestCase):
         assert Schedule("web-3").next_turn(DUE, ["web-3"]) == 60 + GRACE_S, "all others are gone"
 
     def test_a_timer_that_remains_is_retried(self):
-        """The disk may have failed."""
         schedule = Schedule("web-2")
         assert schedule.take_due(DUE, HOSTS, 59.0) == []
         assert schedule.take_due(DUE, HOSTS, 61.0) == [TIMER]

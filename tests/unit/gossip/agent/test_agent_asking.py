@@ -1,4 +1,4 @@
-"""Tests of what the engine beside a Serf agent has the agent do."""
+"""The requests that the agent engine sends to its Serf agent."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -16,19 +16,15 @@ from tests.support.fake_serf_agent import KEY, EngineTestCase
 
 
 class AskingTests(EngineTestCase):
-    """Events, queries, keys and joins, by way of the agent."""
-
     def setUp(self) -> None:
         super().setUp()
         self.start()
 
     def failure_of(self, asked: "Deferred[Any]", kind: type[Exception]) -> str:
-        """Return the message of the error that a request has failed with."""
         self.turn()
         return str(self.failureResultOf(asked, kind).value)
 
     def test_a_value_event_is_sent(self) -> None:
-        """Send the event once, by the agent, and nothing straight to members."""
         self.engine.send_value_event(b"{}", self.engine.members())
         self.engine.relay_value_event(b"raw", self.engine.members())
         self.engine.copy_value_event(self.engine.members())
@@ -36,7 +32,6 @@ class AskingTests(EngineTestCase):
         assert self.agent.bodies("event") == [rpc.Event("onevalue", b"{}", coalesce=False)]
 
     def test_a_value_event_without_an_agent_is_left_to_anti_entropy(self) -> None:
-        """Raise nothing."""
         self.agent.up = False
         self.agent.wire.end()
         self.turn()
@@ -44,7 +39,6 @@ class AskingTests(EngineTestCase):
         assert self.flushLoggedErrors() == []
 
     def test_a_value_event_that_the_agent_refuses_is_logged(self) -> None:
-        """Log the refusal, and also the events beyond REQUESTS_MAX that are not even sent."""
         lines: list[str] = []
         self.patch(self.engine._lines, "info", lambda line, **_: lines.append(line))
         self.agent.errors["event"] = "user event exceeds configured limit"
@@ -58,7 +52,6 @@ class AskingTests(EngineTestCase):
         assert self.engine.problem() is None
 
     def test_a_user_event_is_sent_or_refused(self) -> None:
-        """Fail with the agent's own words."""
         sent = self.engine.send_event("deploy", b"v1", coalesce=True)
         self.turn()
         self.successResultOf(sent)
@@ -68,7 +61,6 @@ class AskingTests(EngineTestCase):
         assert "the agent rejected the request: user event exceeds" in why
 
     def test_every_request_fails_while_the_agent_is_unavailable(self) -> None:
-        """Fail at once, with an error that says to try again later."""
         self.agent.up = False
         self.agent.wire.end()
         self.turn()
@@ -82,7 +74,6 @@ class AskingTests(EngineTestCase):
             assert "the agent is unavailable" in self.failure_of(asked, AwayError)
 
     def test_a_query_collects_what_comes_until_it_is_done(self) -> None:
-        """Return acks and answers in their order."""
         request = QueryRequest("uptime", b"?", ["n2"], {"role": "web"}, ack=True, relay_factor=2, timeout_s=1.5)
         asked = self.engine.query(request)
         self.turn()
@@ -95,7 +86,6 @@ class AskingTests(EngineTestCase):
         assert (result.acks, result.answers) == (("n2",), (("n2", b"5 days"),))
 
     def test_a_query_ends_after_as_many_answers_as_are_expected(self) -> None:
-        """Ignore what the agent still sends; refuse a number that cannot be."""
         asked = self.engine.query(QueryRequest("uptime", ack=True, expected=2))
         self.turn()
         self.say(("n2", b"", rpc.ACK), ("n2", b"a", rpc.RESPONSE), ("n3", b"", rpc.ACK))
@@ -107,7 +97,7 @@ class AskingTests(EngineTestCase):
             self.engine.query(QueryRequest("uptime", expected=0))
 
     def test_a_missing_response_does_not_count(self) -> None:
-        """Ignore acks and answers without a sender, which an agent may send before the end of a query."""
+        """An agent may send acks and responses without a sender before a query ends."""
         asked = self.engine.query(QueryRequest("uptime", ack=True))
         self.turn()
         self.say(("n2", b"", rpc.ACK), *[("", b"", rpc.ACK), ("", b"", rpc.RESPONSE)] * 100, ("", b"", rpc.DONE))
@@ -115,20 +105,17 @@ class AskingTests(EngineTestCase):
         assert (result.acks, result.answers) == (("n2",), ())
 
     def say(self, *records: tuple[str, bytes, str]) -> None:
-        """Send these records of the query, each with sender, payload and kind."""
         for sender, payload, kind in records:
             self.agent.wire.record("query", rpc.QueryRecord(sender, payload, kind))
         self.turn()
 
     def test_a_query_fails_when_the_agent_goes(self) -> None:
-        """Fail rather than return the answers so far: others may have come."""
         asked = self.engine.query(QueryRequest("uptime"))
         self.turn()
         self.agent.wire.end()
         assert "unavailable" in self.failure_of(asked, AwayError)
 
     def test_a_query_that_is_cancelled_is_forgotten(self) -> None:
-        """Ignore answers that still come."""
         asked = self.engine.query(QueryRequest("uptime"))
         self.turn()
         asked.cancel()
@@ -137,7 +124,6 @@ class AskingTests(EngineTestCase):
         assert self.engine.problem() is None
 
     def test_queries_have_a_bound(self) -> None:
-        """Allow QUERIES_MAX queries at once."""
         asked = [self.engine.query(QueryRequest("uptime")) for _ in range(QUERIES_MAX)]
         with pytest.raises(LocalProtocolError):
             self.engine.query(QueryRequest("uptime"))
@@ -147,12 +133,10 @@ class AskingTests(EngineTestCase):
             each.addErrback(lambda failure: failure.trap(AwayError))
 
     def test_a_refused_query_says_why(self) -> None:
-        """Fail with the agent's own words."""
         self.agent.errors["query"] = "query exceeds limit"
         assert "query exceeds limit" in self.failure_of(self.engine.query(QueryRequest("x")), LocalProtocolError)
 
     def test_keys_are_shown_by_fingerprint(self) -> None:
-        """Return no key itself."""
         self.agent.replies["list-keys"] = rpc.KeyReply({"n2": "why"}, 3, 2, 1, {encode_key(KEY): 2})
         self.agent.errors["list-keys"] = "1/3 nodes reported failure"
         asked = self.engine.change_keys("list", b"", 0)
@@ -162,7 +146,7 @@ class AskingTests(EngineTestCase):
         assert (result.messages, result.keys) == ({"n2": "why"}, {fingerprint(KEY): 2})
 
     def test_a_key_is_changed_on_a_connection_of_its_own(self) -> None:
-        """Leave the main connection free: an agent does one thing after the other."""
+        """An agent handles the requests of one connection sequentially."""
         self.agent.replies["use-key"] = rpc.KeyReply({}, 3, 3, 0, None)
         asked = self.engine.change_keys("use", KEY, 0)
         self.turn()
@@ -170,8 +154,7 @@ class AskingTests(EngineTestCase):
         assert self.agent.bodies("use-key") == [rpc.Key(encode_key(KEY))]
         assert [wire.open for wire in self.agent.wires] == [True, False]
 
-    def test_such_connections_have_a_bound(self) -> None:
-        """Allow APART_MAX at once."""
+    def test_side_connections_are_bounded(self) -> None:
         self.agent.silent = ["list-keys"]
         asked = [self.engine.change_keys("list", b"", 0) for _ in range(APART_MAX)]
         assert "in progress" in self.failure_of(self.engine.change_keys("list", b"", 0), BusyError)
@@ -179,21 +162,18 @@ class AskingTests(EngineTestCase):
             each.addErrback(lambda failure: failure.trap(AwayError))
 
     def test_an_agent_without_keys_refuses(self) -> None:
-        """Fail, because no member was asked."""
         self.agent.replies["list-keys"] = rpc.KeyReply()
         self.agent.errors["list-keys"] = "No keyring available (encryption not enabled)"
         asked = self.engine.change_keys("list", b"", 0)
         assert "encryption not enabled" in self.failure_of(asked, LocalProtocolError)
 
     def test_join_returns_the_number_of_nodes_that_responded(self) -> None:
-        """Count the addresses that answered, even if others did not."""
         asked = self.engine.join(["10.0.0.9", "10.0.0.10"])
         self.turn()
         assert self.successResultOf(asked) == 1
         assert self.agent.bodies("join") == [rpc.Join(("10.0.0.9", "10.0.0.10"), replay=False)]
 
     def test_a_failed_member_is_forced_out_and_this_node_is_not(self) -> None:
-        """Refuse to force out this node, which leaves with its agent."""
         done = self.engine.force_leave("n3", prune=True)
         self.turn()
         self.successResultOf(done)
@@ -201,7 +181,6 @@ class AskingTests(EngineTestCase):
         self.failureResultOf(self.engine.force_leave("n1", prune=False), LocalProtocolError)
 
     def test_pending_requests_fail_when_the_node_stops(self) -> None:
-        """Fail all that waits for an answer."""
         asked: Sequence[Deferred[Any]] = [
             self.engine.query(QueryRequest("uptime")),
             self.engine.change_keys("list", b"", 0),

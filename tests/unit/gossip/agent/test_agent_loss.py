@@ -1,4 +1,4 @@
-"""Tests of the engine beside a Serf agent that goes away, hangs, sends nonsense, or comes back without its cluster."""
+"""The agent engine when its agent exits, hangs, sends garbage, or restarts without its cluster."""
 
 from onevalue.common.errors import AwayError
 from onevalue.common.members import QueryRequest, Status
@@ -12,10 +12,7 @@ from tests.support.fakes import make_member
 
 
 class LossTests(EngineTestCase):
-    """An engine whose agent does not always answer."""
-
     def test_an_agent_that_starts_later_is_found(self) -> None:
-        """Try again at most PAUSE_MAX_S after the last attempt."""
         self.agent.up = False
         self.engine.startService()
         self.wait(60)
@@ -25,7 +22,6 @@ class LossTests(EngineTestCase):
         assert self.engine.problem() is None
 
     def test_the_members_last_known_stay(self) -> None:
-        """Keep the members, so that anti-entropy goes on, and report the trouble."""
         self.start()
         self.agent.up = False
         self.agent.wire.end()
@@ -37,15 +33,13 @@ class LossTests(EngineTestCase):
         assert self.engine.figures().agent_connected is False
 
     def test_a_loss_is_noticed_at_once(self) -> None:
-        """Report the loss in the next turn, before the next look at the agent."""
         self.start()
         self.agent.up = False
         self.agent.wire.end()
         self.turn()
         assert self.engine.problem() is not None
 
-    def test_an_agent_that_comes_back_is_met_anew(self) -> None:
-        """List its members, set the tag and follow its events again."""
+    def test_a_restarted_agent_is_set_up_again(self) -> None:
         self.start()
         self.agent.wire.end()
         self.agent.members = [agent_member("n1", 1), agent_member("n5", 5)]
@@ -57,7 +51,6 @@ class LossTests(EngineTestCase):
         assert "n6" in self.statuses()
 
     def test_an_agent_that_hangs_counts_as_unavailable(self) -> None:
-        """Close the connection after REQUEST_TIME_MAX_S without an answer."""
         self.start()
         self.agent.silent = ["stats"]
         wire = self.agent.wire
@@ -69,7 +62,6 @@ class LossTests(EngineTestCase):
         assert self.engine.problem() is None
 
     def test_a_connection_that_is_never_made_is_given_up(self) -> None:
-        """Give up after CONNECT_TIME_MAX_S, and try again."""
         self.agent.hangs = True
         self.engine.startService()
         self.wait(CONNECT_TIME_MAX_S + 1)
@@ -79,7 +71,6 @@ class LossTests(EngineTestCase):
         assert self.engine.problem() is None
 
     def test_it_stops_while_a_connection_is_being_made(self) -> None:
-        """Stop cleanly, whatever error the endpoint raises."""
         self.agent.hangs = True
         self.engine.startService()
         self.turn()
@@ -88,7 +79,6 @@ class LossTests(EngineTestCase):
         assert self.reactor.getDelayedCalls() == []
 
     def test_nonsense_ends_the_connection(self) -> None:
-        """Report that this is no agent."""
         self.start()
         for nonsense in (b"HTTP/1.0 400 Bad Request\r\n\r\n", b"\xc1", b"\x82\xa5Error\xa0\xa3Seq\xcd\x03\xe8"):
             self.agent.up = False
@@ -99,7 +89,6 @@ class LossTests(EngineTestCase):
             self.wait(PAUSE_MAX_S + 1)
 
     def test_a_member_without_an_address_ends_the_connection(self) -> None:
-        """Keep the members from before."""
         self.start()
         self.agent.up = False
         bad = rpc.RpcMember("n9", b"xyz", 1, {}, "alive", 1, 5, 2, 2, 5, 5)
@@ -109,7 +98,6 @@ class LossTests(EngineTestCase):
         assert len(self.engine.members()) == 3
 
     def test_a_large_record_that_means_nothing_ends_the_connection_too(self) -> None:
-        """Close the connection also if a thread finds the nonsense."""
         self.start()
         self.agent.up = False
         bad = rpc.RpcMember("n9", b"xyz", 1, {"x": "y" * LARGE}, "alive", 1, 5, 2, 2, 5, 5)
@@ -121,7 +109,6 @@ class LossTests(EngineTestCase):
         assert len(self.engine.members()) == 3
 
     def test_a_query_ends_with_its_connection_whatever_the_reason_was_before(self) -> None:
-        """Fail the query also if the connection ends for the same reason as the one before."""
         self.start()
         self.agent.silent = ["members"]
         self.agent.wire.end()
@@ -134,7 +121,6 @@ class LossTests(EngineTestCase):
         self.failureResultOf(asked, AwayError)
 
     def test_logging_is_bounded_when_hundreds_of_members_join_at_once(self) -> None:
-        """Know all members, but describe only MEMBER_EVENTS_PER_TURN."""
         self.start()
         many = tuple(agent_member(f"m{n:04}", 9) for n in range(300))
         self.agent.wire.record("stream", rpc.StreamRecord("member-join", many))
@@ -145,7 +131,6 @@ class LossTests(EngineTestCase):
         assert len(self.lines("joined")) == MEMBER_EVENTS_PER_TURN
 
     def test_many_members_are_read_in_a_thread(self) -> None:
-        """Handle what comes after a large list only after the list."""
         self.agent.members += [agent_member(f"m{n:04}", 9, role="x" * 100) for n in range(LARGE // 100)]
         self.engine.startService()
         self.turn()
@@ -160,7 +145,6 @@ class LossTests(EngineTestCase):
         assert len(self.engine.members()) == 3 + LARGE // 100
 
     def test_an_agent_that_lost_its_cluster_is_asked_to_join_it_again(self) -> None:
-        """Ask after REJOIN_AFTER_S, then more rarely, and not at all once the agent knows another member."""
         self.agent.members = [agent_member("n1", 1), *(agent_member(f"n{n}", n) for n in range(2, 9))]
         self.start()
         self.agent.members = [agent_member("n1", 1)]
@@ -178,8 +162,7 @@ class LossTests(EngineTestCase):
         self.wait(60)
         assert len(self.agent.bodies("join")) <= 3
 
-    def test_whom_an_agent_has_lost_is_looked_for(self) -> None:
-        """List the lost members as failed until the agent knows any member again."""
+    def test_members_that_the_agent_has_lost_are_listed_as_failed(self) -> None:
         self.agent.members = [agent_member("n1", 1), agent_member("n2", 2), agent_member("n3", 3)]
         self.start()
         assert self.engine.lost() == []
@@ -194,7 +177,6 @@ class LossTests(EngineTestCase):
         assert self.engine.lost() == []
 
     def test_members_of_the_last_run_count_until_the_agent_is_there(self) -> None:
-        """Show the members of the last run, then those of the agent."""
         self.agent.up = False
         self.engine = self.make(peers=[make_member("n5", "10.0.0.5", http="http:8080"), make_member("n1", "10.9.9.9")])
         tried: list[bool] = []
@@ -209,7 +191,6 @@ class LossTests(EngineTestCase):
         assert tried == [False]
 
     def test_an_agent_that_comes_up_alone_is_asked_to_join_those_of_the_last_run(self) -> None:
-        """Help an agent that a reboot has left without its cluster."""
         self.agent.members = [agent_member("n1", 1)]
         self.engine = self.make(peers=[make_member("n5", "10.0.0.5", http="http:8080")])
         self.start()
@@ -218,7 +199,7 @@ class LossTests(EngineTestCase):
         assert [body.existing for body in self.agent.bodies("join")] == [("10.0.0.5:7946",)]
 
     def test_an_agent_whose_others_have_left_is_not_asked_to_join(self) -> None:
-        """Leave members alone that went on purpose, perhaps to another cluster."""
+        """They left deliberately, perhaps for another cluster."""
         self.agent.members = [agent_member("n1", 1), agent_member("n2", 2)]
         self.start()
         self.wait(POLL_S + 1)
@@ -230,8 +211,7 @@ class LossTests(EngineTestCase):
         self.wait(120)
         assert self.agent.bodies("join") == []
 
-    def test_not_always_the_same_are_joined(self) -> None:
-        """Choose others each time, because some may be gone."""
+    def test_rejoin_targets_vary(self) -> None:
         self.agent.members = [agent_member("n1", 1), *(agent_member(f"n{n}", n) for n in range(2, 30))]
         self.start()
         self.wait(POLL_S + 1)
@@ -241,7 +221,6 @@ class LossTests(EngineTestCase):
         assert len({address for body in self.agent.bodies("join") for address in body.existing}) > 2 * REJOIN_MAX
 
     def test_it_stops_while_the_agent_is_unavailable(self) -> None:
-        """Stop at once."""
         self.agent.up = False
         self.engine.startService()
         self.wait(1)
@@ -249,7 +228,6 @@ class LossTests(EngineTestCase):
         assert self.reactor.getDelayedCalls() == []
 
     def test_it_removes_its_tag_when_it_stops(self) -> None:
-        """Remove the tag, so that nobody asks a node that is gone."""
         self.start()
         stopped = self.engine.stopService()
         self.turn()
@@ -259,7 +237,6 @@ class LossTests(EngineTestCase):
         assert self.reactor.getDelayedCalls() == []
 
     def test_it_removes_its_tag_also_during_the_handshake(self) -> None:
-        """Leave no tag behind, however far the beginning of the connection has come."""
         for turns in range(12):
             self.agent.members[0] = agent_member("n1", 1, role="web")
             engine = self.make()
@@ -270,7 +247,6 @@ class LossTests(EngineTestCase):
             assert self.agent.members[0].tags == {"role": "web"}, turns
 
     def test_it_stops_though_the_agent_hangs(self) -> None:
-        """Stop within STOP_TIME_MAX_S."""
         self.start()
         self.agent.silent = ["tags"]
         stopped = self.engine.stopService()

@@ -35,23 +35,18 @@ def vectors() -> list[dict[str, Any]]:
 
 
 def objects(vector: dict[str, Any], size: int = SIZE_MAX) -> list[bytes]:
-    """Return the objects of a vector, which is fed in pieces of this size."""
     data, splitter = bytes.fromhex(vector["hex"]), Splitter(SIZE_MAX)
     return [each for start in range(0, len(data), size) for each in splitter.feed(data[start : start + size])]
 
 
 def requests(items: list[bytes]) -> Iterator[tuple[bytes, bytes | None]]:
-    """Yield header and body of each request."""
     left = iter(items)
     for header in left:
         yield header, None if rpc.REQUESTS[rpc.decode(rpc.RequestHeader, header).command] is None else next(left)
 
 
 class VectorTests(SynchronousTestCase):
-    """Every captured connection."""
-
     def test_a_stream_is_split_into_objects_whatever_the_chunks(self) -> None:
-        """Find as many objects as the vector says, also byte by byte."""
         assert len(vectors()) == 28
         for vector in vectors():
             whole = objects(vector)
@@ -59,7 +54,6 @@ class VectorTests(SynchronousTestCase):
             assert objects(vector, 1) == whole == objects(vector, 7), vector["name"]
 
     def test_requests_mean_what_they_say_and_come_out_the_same(self) -> None:
-        """Decode each request of a real client, and encode it to the same bytes."""
         count = 0
         for vector in vectors():
             if not vector["name"].endswith("client to agent"):
@@ -75,7 +69,6 @@ class VectorTests(SynchronousTestCase):
         assert count == 25
 
     def test_replies_mean_what_they_say_and_come_out_the_same(self) -> None:
-        """Decode each reply of a real agent, and encode it to the same bytes, apart from the order of maps."""
         kinds = []
         for vector in vectors():
             name = vector["name"].removeprefix("rpc ").partition(",")[0]
@@ -96,7 +89,6 @@ class VectorTests(SynchronousTestCase):
         ]
 
     def test_records_mean_what_they_say_and_come_out_the_same(self) -> None:
-        """Decode the records of queries, streams and monitors, and encode them to the same bytes."""
         found = []
         for vector in vectors():
             for item, meaning in zip(objects(vector), vector["decoded"]["objects"], strict=True):
@@ -112,7 +104,6 @@ class VectorTests(SynchronousTestCase):
         assert {each.event for each in found if isinstance(each, rpc.StreamRecord)} >= {"member-update", "query"}
 
     def test_a_member_has_all_its_fields(self) -> None:
-        """Put each value into its own field."""
         vector = next(each for each in vectors() if each["name"] == "rpc members-filtered, agent to client")
         members = rpc.decode(rpc.Members, objects(vector)[-1]).members
         assert rpc.encode_members(list(map(rpc.encode, members))) == rpc.encode(rpc.Members(members))
@@ -125,36 +116,28 @@ _RECORD_KEYS = {"Log": "monitor", "Event": "stream", "Type": "query"}
 
 
 class SplitterTests(SynchronousTestCase):
-    """The splitter cuts a connection into objects."""
-
     def test_an_object_that_is_too_large_is_refused(self) -> None:
-        """Refuse an object before all of it has come."""
         splitter = Splitter(100)
         with pytest.raises(RemoteProtocolError):
             list(splitter.feed(b"\xc5\xff\xff" + bytes(200)))
 
     def test_no_msgpack_is_refused(self) -> None:
-        """Refuse a byte that begins no object."""
         with pytest.raises(RemoteProtocolError):
             list(Splitter(100).feed(b"\xc1"))
 
     def test_many_objects_need_no_more_room_than_one(self) -> None:
-        """Apply the bound to each object, not to the connection."""
         splitter = Splitter(100)
         assert sum(len(list(splitter.feed(b"\xa3abc" * 20))) for _ in range(1000)) == 20_000
 
     def test_more_small_objects_than_the_bound_may_come_at_once(self) -> None:
-        """Apply the bound to each object, not to one read."""
         assert len(list(Splitter(1 << 16).feed(b"\xa3abc" * 100_000))) == 100_000
 
     @given(st.binary(max_size=300))
     def test_any_bytes_do_no_harm(self, data: bytes) -> None:
-        """Return objects, or raise RemoteProtocolError."""
         with contextlib.suppress(RemoteProtocolError):
             assert b"".join(Splitter(1000).feed(data)) == data[: sum(map(len, Splitter(1000).feed(data)))]
 
     def test_a_string_with_invalid_utf_8_survives(self) -> None:
-        """Return the bytes that came, and refuse a lone surrogate."""
         body = rpc.ForceLeave(b"\xff\xfe".decode("utf-8", "surrogateescape"), prune=False)
         data = rpc.encode_request("force-leave", 1, body)
         _, item = Splitter(1000).feed(data)
