@@ -55,8 +55,10 @@ def replaced_flags(before: Value, after: Value) -> Iterator[str]:
     for path, new in plain.items():
         if (old := flags.at(path)) is not None and old.kind in {Kind.AUDIENCE, Kind.FLAGD}:
             lost = "audience" if old.kind is Kind.AUDIENCE else "variants and rules"
-            command = f"onevalue flag {shlex.quote(path_text(path))} {'on' if new is True else 'off'}"
-            yield f"a plain {json_text(new)} drops the {lost} of {path_text(path)}, unlike `{command}`"
+            quoted = shlex.quote(path_text(path))
+            command = f"onevalue flag {quoted} {'on' if new is True else 'off'}"
+            undo = f". `onevalue undo {quoted}` reverts that"
+            yield f"a plain {json_text(new)} drops the {lost} of {path_text(path)}, unlike `{command}`{undo}"
             if old.kind is Kind.FLAGD and path[:-1] == ("flags",):
                 yield "flagd's providers reject a --value-file that has a plain flag. Give them --flags-file"
 

@@ -151,6 +151,7 @@ def _folded(text: str) -> str:
 def _closest(name: str, names: Collection[str]) -> str | None:
     folded = {each.lower(): each for each in sorted(names)}
     close = get_close_matches(name.lower(), folded, 1, SIMILARITY_MIN)
+    close += [each for each in folded if len(each) > 2 and sorted(each) == sorted(name.lower())]  # nva for nav
     return name if name in names else folded[close[0]] if close else None
 
 

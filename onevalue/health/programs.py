@@ -19,7 +19,7 @@ from onevalue.store.store import Store
 OVERDUE_AFTER_S = 5.0
 DISCONNECTED_SHOWN_S = 300.0
 SILENT_AFTER_S = 3 * INTERVAL_S
-FORGOTTEN_AFTER_S = 900.0  # a silent watcher may have been killed on purpose
+FORGOTTEN_AFTER_S = 900.0  # a silent watcher or a dropped program may have been killed on purpose
 
 PROGRAMS_MAX = 60_000
 """Twice a node's connections. One address may have half. Further streams are served, but not counted."""
@@ -90,6 +90,7 @@ class Programs:
         self._addresses: Counter[str] = Counter()
         self._watchers: dict[str, _Program] = {}
         self._departed: dict[str, tuple[int, float]] = {}  # by name and address: how many, and when the last left
+        self._dropped: dict[str, tuple[_Program, float]] = {}  # by name and address
         self._changed()
         store.observe(self._changed)
 
@@ -116,18 +117,22 @@ class Programs:
             return False
         if program.version is None:
             program.version = Version(self._seconds())
-            if (departed := self._departed.pop(label := _label(program), None)) and departed[0] > 1:
+            self._dropped.pop(label := _label(program), None)
+            if (departed := self._departed.pop(label, None)) and departed[0] > 1:
                 self._departed[label] = departed[0] - 1, departed[1]
         program.version = (self._versions.get(version) if isinstance(version, str) else version) or program.version
         return True
 
-    def disconnect(self, stream: object) -> None:
+    def disconnect(self, stream: object, *, is_dropped: bool = False) -> None:
+        """Unlist a stream. A program that this node dropped for not reading is still running, so it stays behind."""
         if (program := self._streams.pop(stream, None)) is None:
             return
         self._addresses[program.address] -= 1
         if not self._addresses[program.address]:
             del self._addresses[program.address]
-        if program.version is not None:
+        if is_dropped and program.version not in (None, self.version):
+            _put_last(self._dropped, _label(program), (program, self._seconds()), PROGRAMS_MAX)
+        elif program.version is not None:
             now, (count, left_s) = self._seconds(), self._departed.get(label := _label(program), (0, -inf))
             _put_last(self._departed, label, (count * (now - left_s < DISCONNECTED_SHOWN_S) + 1, now), PROGRAMS_MAX)
 
@@ -149,7 +154,9 @@ class Programs:
     def tally(self) -> Tally:
         now, current = self._seconds(), self.version
         have = [each.version for each in self._streams.values()].count(current)
-        behind = [(v.superseded_s, p) for p in self._streams.values() if (v := p.version) and v is not current]
+        dropped = [program for program, at_s in self._dropped.values() if now - at_s < FORGOTTEN_AFTER_S]
+        listed = [*self._streams.values(), *dropped]
+        behind = [(v.superseded_s, p) for p in listed if (v := p.version) and v is not current]
         overdue = sum(now - since_s >= OVERDUE_AFTER_S for since_s, _ in behind)
         left = sum(count for count, left_s in self._departed.values() if now - left_s < DISCONNECTED_SHOWN_S)
         since_s, slowest = min(behind, key=lambda each: each[0], default=(now, None))

@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 from urllib.parse import unquote
 
 from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.error import ConnectionAborted
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
@@ -188,7 +189,7 @@ class Watchers:
                 ended = self.stream(request, preamble, [newest], [newest.known_to(request)])
             if name is not None and isinstance(ended, Deferred):
                 self._programs.connect(stream_id, unquote(name), remote_host(request.getClientAddress()) or "")
-                request.notifyFinish().addBoth(lambda _: self._programs.disconnect(stream_id))
+                request.notifyFinish().addBoth(self._disconnected, stream_id)
             return ended
 
         if self._catch_up is not None and self._lacks_held(request):
@@ -202,6 +203,9 @@ class Watchers:
         """
         held, current = self._catch_up and request.getHeader("OneValue-Held"), self._store.current
         return isinstance(held, str) and held != current.tag and generation_of(held) >= current.generation
+
+    def _disconnected(self, why: Failure | None, stream_id: str) -> None:
+        self._programs.disconnect(stream_id, is_dropped=bool(why and why.check(ConnectionAborted)))
 
     def stream(
         self, request: LimitedRequest, preamble: bytes, topics: Sequence[Topic], known: Sequence[object]

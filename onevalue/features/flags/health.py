@@ -77,7 +77,7 @@ class FlagHealth:
             for name, flag in exported.named.items()  # every node reports a missing default variant
             if name == flag.name and flag.problems and not is_broken_flag(find(value, flag.path), flag.path)
         ]
-        yield from _bounded(wrong, "correct it, or revert the change: onevalue undo")
+        yield from _bounded(wrong, "correct it, or revert its last change: onevalue undo .PATH")
         collisions = [
             f"the flag name {shown(name)} means {_shown(winner.path)}, so programs cannot read {_shown(flag.path)}"
             for name, flag in exported.shadowed

@@ -94,7 +94,7 @@ class Server(Protocol):
     def may_read(self, authorization: Sequence[bytes]) -> bool:
         """Return whether a call with these `authorization` headers may read the flags."""
 
-    def report(self, event: str, peer: str, why: str) -> None:
+    def report(self, event: str, peer: str, why: str, status: Status | None = None) -> None:
         """Count and log a refusal."""
 
 
@@ -168,10 +168,10 @@ class SyncConnection:
             self._end(call, Status.UNAVAILABLE, "the node is closing this connection")
         self._go_away(ErrorCodes.NO_ERROR)
 
-    def connection_lost(self) -> None:
+    def connection_lost(self, *, is_dropped: bool = False) -> None:
         self.is_closed = True
         while self.calls:
-            self._server.programs.disconnect(self.calls.popitem()[1])
+            self._server.programs.disconnect(self.calls.popitem()[1], is_dropped=is_dropped)
 
     def _handle_events(self, received: Sequence[events.Event], now: float) -> None:
         # h2 has already processed all of these events, so nothing may be sent on a stream that a later one closes.
@@ -263,11 +263,11 @@ class SyncConnection:
         call.pinged, call.needs_ping = call.version, False
 
     def _refuse(self, call: Call, status: Status, why: str, event: str = "refused") -> None:
-        self._server.report(event, self._peer, why)
+        self._server.report(event, self._peer, why, status)
         self._end(call, status, why)
 
     def _end(self, call: Call, status: Status, why: str) -> None:
-        self._server.programs.disconnect(self.calls.pop(call.stream_id))
+        self._server.programs.disconnect(self.calls.pop(call.stream_id), is_dropped=status is Status.DEADLINE_EXCEEDED)
         if call.unsent:  # trailers must not follow half a message
             self._h2.reset_stream(call.stream_id, ErrorCodes.CANCEL)
         else:

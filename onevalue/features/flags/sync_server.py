@@ -1,6 +1,6 @@
 """`--flagd`: the port, sockets and timers of flagd's sync protocol (sync_protocol.py)."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import lru_cache
 from math import inf
 from typing import Final
@@ -12,13 +12,14 @@ from zope.interface import implementer
 
 from onevalue.common.early_ports import EarlyPorts
 from onevalue.common.host_counts import remote_host
+from onevalue.common.problems import Problem
 from onevalue.common.scheduler import FanOut, cancel
 from onevalue.common.services import ClientConnection, ClientsService, readable_address, share_of
 from onevalue.document.flag_export import Export
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.grpc_messages import encode_response
 from onevalue.features.flags.health import FlagHealth
-from onevalue.features.flags.sync_protocol import METHODS, READ_TIME_MAX_S, SyncConnection
+from onevalue.features.flags.sync_protocol import METHODS, READ_TIME_MAX_S, Status, SyncConnection
 from onevalue.node.config import NodeConfig
 from onevalue.node.http_endpoint import endpoint_of
 from onevalue.node.world import World
@@ -28,6 +29,8 @@ SELECTORS_MAX: Final = 256
 """Selectors whose documents are cached. Each holds a subtree of one export."""
 
 TICK_S: Final = 1.0
+
+REFUSAL_SHOWN_S: Final = 120.0  # providers may wait that long before they retry
 
 EVENTS: Final = ("refused", "withheld", "malformed", "clients_refused", "clients_too_slow")
 
@@ -48,6 +51,8 @@ class SyncService(ClientsService):
         self._export: Export | None = None  # the source of `_documents`
         self._next_tick: IDelayedCall | None = None
         self._fan_out: FanOut[Connection] = FanOut(world.reactor, self.connections.values, Connection.flush)
+        self._refused_s: dict[Status | None, float] = {}  # the last refusal with each status
+        parts.health.checks.append(self._problems)
         parts.store.observe(lambda _: self._fan_out.notify() if self.connections else None)
         gate.became_fresh.connect(self._fan_out.notify)
         world.access.changed.connect(self._tokens_changed)
@@ -63,9 +68,20 @@ class SyncService(ClientsService):
     def may_read(self, authorization: Sequence[bytes]) -> bool:
         return self._anonymous or self._access.may_read(authorization)
 
-    def report(self, event: str, peer: str, why: str) -> None:
+    def report(self, event: str, peer: str, why: str, status: Status | None = None) -> None:
         self.events[event] += 1
+        self._refused_s[status] = self.reactor.seconds()
         self.lines.info("refused the flagd client at {peer}: {why}", peer=peer, why=why)
+
+    def _problems(self) -> Iterator[Problem]:
+        """Report refused programs. They have no stream, so the receipts would look complete without them."""
+        recent = {status for status, at_s in self._refused_s.items() if self.reactor.seconds() < at_s + REFUSAL_SHOWN_S}
+        if Status.UNAUTHENTICATED in recent and not self.may_read(()):
+            remedy = "give them a read token, or add --flagd-anonymous; the log has their addresses"
+            yield Problem("flagd clients without a valid token get no flags", remedy, here=True)
+        if Status.UNAVAILABLE in recent and not self._freshness.is_fresh:
+            remedy = "after a loss of all data, run `onevalue restore` first: any other write replaces their flags"
+            yield Problem("flagd clients are waiting for this cluster's first value", remedy, here=True)
 
     def exposure(self) -> list[str]:
         where = f"the {self.meaning} on {self._address}"
@@ -153,6 +169,7 @@ class Connection(ClientConnection):
             self.cut_off()
         elif now >= self._blocked_s + READ_TIME_MAX_S:
             self._service.events["clients_too_slow"] += 1
+            self._sync.connection_lost(is_dropped=True)
             self.cut_off()
         else:
             self._sync.handle_timer(now)

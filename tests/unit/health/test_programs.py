@@ -4,6 +4,8 @@ import json
 from queue import SimpleQueue
 from unittest.mock import patch
 
+from twisted.internet.error import ConnectionAborted
+from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.cli.heartbeat import Heartbeat
@@ -61,6 +63,16 @@ class ReceiptTests(WatchTestCase):
         assert self.problems() == ["program api on 10.2.0.7 is 48 s behind"]
         self.confirm(*program)
         assert (self.tally(), self.problems()) == (Tally(1, 1), [])
+
+    def test_a_program_that_the_node_drops_stays_behind_until_it_is_forgotten(self):
+        stream, follower = self.connect()
+        self.confirm(stream, follower)
+        self.change(1)
+        stream.channel.connectionLost(Failure(ConnectionAborted()))
+        self.clock.advance(48)
+        assert self.problems() == ["program api on 10.2.0.7 is 48 s behind"]
+        self.clock.advance(FORGOTTEN_AFTER_S)
+        assert self.problems() == []
 
     def test_a_program_that_is_always_one_write_behind_is_not_overdue(self):
         stream, follower = self.connect()

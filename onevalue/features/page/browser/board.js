@@ -115,7 +115,11 @@ export class Board {
       receipt.expected = receipt.isSample ? hosts.asked : hosts.expected;
       if (hosts.generation < receipt.generation) continue;
       receipt.have = Math.max(receipt.have, hosts.have);
-      receipt.programs = hosts.programs;
+      // The report is about the newest state. A program that had any state since this change has the change.
+      const [now, before] = [hosts.programs ?? {}, receipt.programs ?? {}];
+      const { connected = 0, have = 0 } = now;
+      const gone = Math.max(0, (before.connected ?? 0) - connected);
+      receipt.programs = { connected, have: Math.max(have, (before.have ?? 0) - gone) };
     }
   }
 

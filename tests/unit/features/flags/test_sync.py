@@ -14,6 +14,7 @@ from onevalue.common.tokens import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.sync_protocol import CALLS_MAX, READ_TIME_MAX_S, WAIT_TIME_MAX_S, Status, SyncConnection
+from onevalue.features.flags.sync_server import REFUSAL_SHOWN_S
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
@@ -124,6 +125,9 @@ class SyncTestCase(SynchronousTestCase):
     def write(self, value, source=Source.EVENT):
         assert self.node.store.merge(state(self.node.store.current.generation + 1, value), source)
         self.reactor.pump([0.001] * 3)
+
+    def problems(self):
+        return [each.text for each in self.node.health.here().problems if "flagd" in each.text]
 
     def wait(self, time_s):
         self.reactor.pump([1.001] * int(time_s) + [0.001])
@@ -245,12 +249,22 @@ class SlowClientTests(SyncTestCase):
         self.client.receive()
         self.wait(READ_TIME_MAX_S + 1)
         assert (self.client.status(), self.other.status()) == ("reset", None)
+        assert self.service.programs.tally().disconnected == 0
 
     def test_a_client_that_never_reads_is_disconnected(self):
         self.client.open_windows()
         self.write_large_values()
         self.wait(READ_TIME_MAX_S + 1)
         assert (self.client.socket.lost, self.other.socket.lost) == (True, False)
+
+    def test_a_dropped_client_stays_overdue_until_it_reconnects(self):
+        self.client.open_windows()
+        self.write_large_values()
+        self.other.socket.lose()
+        self.wait(READ_TIME_MAX_S + 60)
+        assert (self.client.socket.lost, self.service.programs.tally().overdue) == (True, 1)
+        self.stream()
+        assert self.service.programs.tally().overdue == 0
 
 
 class InvalidInputTests(SyncTestCase):
@@ -359,6 +373,13 @@ class TokenTests(SyncTestCase):
             assert (client.documents(), client.status()) == ([], Status.UNAUTHENTICATED)
         assert self.stream(authorization=f"Bearer {READER}").documents() == [FLAGS]
 
+    def test_refused_clients_are_a_problem_until_they_stop(self):
+        self.start_with(f"read {READER}")
+        self.stream()
+        assert self.problems() == ["flagd clients without a valid token get no flags"]
+        self.wait(REFUSAL_SHOWN_S + 1)
+        assert self.problems() == []
+
     def test_the_operator_can_opt_out(self):
         self.start_with(f"read {READER}", "--flagd-anonymous")
         assert self.stream().documents() == [FLAGS]
@@ -397,9 +418,10 @@ class StartingNodeTests(SyncTestCase):
             self.wait(WAIT_TIME_MAX_S + 1)
         assert (client.documents(), client.status()) == ([], Status.UNAVAILABLE)
         assert self.feature.gauges()["onevalue_flags_withheld"][1]
+        assert self.problems() == ["flagd clients are waiting for this cluster's first value"]
         client = self.stream()
         self.write({"search": False}, Source.SET)
-        assert client.documents() == [{"search": False}]
+        assert (client.documents(), self.problems()) == ([{"search": False}], [])
 
     def test_a_member_that_never_sends_its_changes_delays_the_export_by_the_join_timeout(self):
         self.start("--join-timeout=2", has_peers=True, first=state(9))
