@@ -2,6 +2,7 @@
 
 import json
 import re
+import sys
 from itertools import count
 
 import pytest
@@ -10,6 +11,7 @@ from selenium.webdriver.common.keys import Keys
 from tests.support.browser import Browser
 from tests.support.harness import Sandbox
 from tests.support.page_actions import NEEDS_BROWSER, RECENTLY, patch, shop, value_of
+from tests.support.processes import Process
 from tests.support.switchboard import ON_OFF, RULES, SHOP, Switchboard, row, switch
 from tests.support.waiting import ensure_deferred, pause, started
 
@@ -60,6 +62,25 @@ async def test_a_switch_counts_the_hosts_and_can_be_undone(sandbox: Sandbox, bro
     await page.shows("#hosts", "down since", 20)
     await page.shows(row(".pay.refunds", ".receipt"), "Saved on 2 of 3 hosts")
     assert browser.console_errors() == []
+
+
+@ensure_deferred
+async def test_the_receipt_of_a_switch_ignores_later_writes(sandbox, browser):
+    (node,), page = await shop(sandbox, 1), Switchboard(browser)
+    command = [sys.executable, "-c", "import onevalue\nfor _ in onevalue.watch(): pass"]
+    program = Process("program", command, {"ONEVALUE_URL": node.url}, sandbox.folder)
+    try:
+        browser.open(node.url)
+        await page.shows("#programs", "1 of 1")
+        await page.click(switch(".shop.checkout"))
+        await page.confirm()
+        await page.shows(row(".shop.checkout", ".receipt"), "received by 1 of 1")
+        program.signal("STOP")
+        await patch(node, {"pay": {"retries": 9}})
+        await page.shows("#programs", "0 of 1")
+        assert "received by 1 of 1" in page.get(row(".shop.checkout", ".receipt"), "textContent")
+    finally:
+        await program.kill()
 
 
 @ensure_deferred
