@@ -7,6 +7,7 @@ from typing import TextIO
 from onevalue.cli.subcommand import json_text, printable, shortened, utc
 from onevalue.cli.terminal import Style, indented, styled
 from onevalue.client.responses import Reading
+from onevalue.document.diffs import writer_at
 from onevalue.document.paths import ABSENT, Path, changed_paths, find, path_of, path_text, text_at
 from onevalue.document.values import Value, is_same
 from onevalue.store.reports import step_between
@@ -25,13 +26,10 @@ def changes(old: Value, new: Value, others: Mapping[Path, str] | None = None) ->
     """
     if is_same(old, new):
         return []
-
-    def who(path: Path) -> str:
-        named = [name for prefix, name in (others or {}).items() if path[: len(prefix)] == prefix]
-        return f"  {named[-1]}" if named else ""
-
-    paths = changed_paths(old, new)
-    lines = [_change(path, _brief_at(path, old), _brief_at(path, new)) + who(path) for path in paths]
+    lines = []
+    for path in changed_paths(old, new):
+        who = writer_at(path, others or {})
+        lines.append(_change(path, _brief_at(path, old), _brief_at(path, new)) + (f"  {who}" if who else ""))
     more = len(lines) - CHANGES_SHOWN_MAX
     return lines if more <= 1 else [*lines[:CHANGES_SHOWN_MAX], f"and {more} more"]
 

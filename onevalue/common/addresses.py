@@ -16,7 +16,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from threading import Thread
 from typing import NamedTuple
 
-from onevalue.common.errors import ConfigError
+from onevalue.common.errors import ConfigError, OptionError
 from onevalue.common.members import UNREACHABLE
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, Address, host_port, port_number
 
@@ -105,12 +105,12 @@ def choose_addresses(bind: Address, advertise: Address, join: Sequence[str]) -> 
     route = None if host else _Route(None, _dual_stack_wildcard()) if named else _route_towards(join)
     if not host:
         if bind_host and route is None:
-            raise ConfigError(
-                "--bind: a wildcard address needs --advertise HOST, so that other nodes can reach this one"
+            raise OptionError(
+                "--bind", "a wildcard address needs --advertise HOST, so that other nodes can reach this one"
             )
         host = (route and route.source) or LOOPBACK
     if ip_address(host).is_unspecified:
-        raise ConfigError(f"--advertise: {host} is a wildcard address, which other nodes cannot connect to")
+        raise OptionError("--advertise", f"{host} is a wildcard address, which other nodes cannot connect to")
     bind_host = bind_host or (route and route.bind_host) or _default_bind(ip_address(host))
     bind_port = bind_port or port or GOSSIP_PORT_DEFAULT
     return GossipAddresses((bind_host, bind_port), (host, port or bind_port), is_found=route is not None)
@@ -202,7 +202,7 @@ def _route_towards(join: Sequence[str]) -> _Route | None:
             target = _resolved_soon(host)
         except ValueError as error:
             if not _is_transient(error):
-                wrong.append(ConfigError(f"--join: {text!r} {error}; correct the name"))
+                wrong.append(OptionError("--join", f"{text!r} {error}; correct the name"))
                 continue
             waits = waits or _Route(None, _dual_stack_wildcard())
             if getattr(error.__cause__, "errno", None) in _SERVER_FAILURES:
@@ -217,7 +217,7 @@ def _route_towards(join: Sequence[str]) -> _Route | None:
             if error.errno in _TRANSIENT:
                 waits = waits or _Route(None, bind_host)
             else:
-                wrong.append(ConfigError(f"--join: no route to {text}: {error}; set --advertise HOST"))
+                wrong.append(OptionError("--join", f"no route to {text}: {error}; set --advertise HOST"))
     if waits is None and wrong:
         raise wrong[0]
     return waits

@@ -12,6 +12,15 @@ class ConfigError(OneValueError):
     """An option, variable or file is invalid. The message names it and says what to do."""
 
 
+class OptionError(ConfigError):
+    """A node's `option`, such as `--bind`, is invalid."""
+
+    def __init__(self, option: str, problem: str) -> None:
+        super().__init__(f"{option}: {problem}")
+        self.option = option
+        self.problem = problem
+
+
 class JournalError(OneValueError):
     """The journal cannot be opened, read or written. The message names the file, which is unchanged.
 
@@ -87,6 +96,10 @@ class BusyError(LocalProtocolError):
 
 class AwayError(BusyError):
     """The Serf agent is not connected. The request had no effect, unless only its response was lost."""
+
+    def __init__(self, reason: str, prefix: str = "") -> None:
+        super().__init__(prefix + reason)
+        self.reason = reason
 
 
 class WriteRefusedError(OneValueError):

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final, Generic, TypeVar
 
 from onevalue.common.data_directory import FILE_MODE, make_directory, unusable
-from onevalue.common.errors import ConfigError, LocalProtocolError
+from onevalue.common.errors import ConfigError, LocalProtocolError, OptionError
 from onevalue.common.key_text import KEY_SIZES, KEYS_MAX, decode_key, encode_key, fingerprint
 from onevalue.common.logs import reason
 from onevalue.common.text_files import text_of
@@ -51,20 +51,19 @@ class SecretFile(Generic[T]):
 
     def read(self) -> T:
         """Read and parse the file. Raise ConfigError if it is unreadable, invalid or accessible to other users."""
-        with named(f"--{self.option}: {self.path}"):
+        with named(str(self.path), option=f"--{self.option}"):
             return self.parse(read_secrets(self.path, self.what, self.size_max))
 
 
 @contextmanager
-def named(subject: str, alternative: str = "") -> Iterator[None]:
+def named(subject: str, alternative: str = "", *, option: str = "") -> Iterator[None]:
     """Turn errors into a ConfigError whose message begins with `subject` and ends with what to do."""
     try:
         yield
-    except OSError as error:
-        problem = f"cannot be read: {reason(error)}. Check that it exists, and its permissions"
-        raise ConfigError(f"{subject} {problem}{alternative}") from None
-    except ValueError as error:
-        raise ConfigError(f"{subject} {error}{alternative}") from None
+    except (OSError, ValueError) as error:
+        unreadable = f"cannot be read: {reason(error)}. Check that it exists, and its permissions"
+        message = f"{subject} {unreadable if isinstance(error, OSError) else error}{alternative}"
+        raise (OptionError(option, message) if option else ConfigError(message)) from None
 
 
 def read_secrets(path: Path, what: str, size_max: int) -> str:

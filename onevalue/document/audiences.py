@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property
 from typing import TypeGuard
 
+from onevalue.common.escaping import first_few
 from onevalue.document.flag_rules import PERCENT, shown
 from onevalue.document.values import Value
 
@@ -172,8 +173,7 @@ class Audience:
         """Return a phrase such as "25% of users, and the user acme"."""
         parts = [f"{self.percent:g}% of users"] if self.percent else []
         for key, names in self._named():
-            listed = ", ".join(map(shown, sorted(names)[:NAMES_SHOWN_MAX]))
-            listed += f" and {len(names) - NAMES_SHOWN_MAX} more" if len(names) > NAMES_SHOWN_MAX else ""
+            listed = first_few([*map(shown, sorted(names))], NAMES_SHOWN_MAX)
             is_noun = key in {"users", "segments"}
             parts.append(f"the {_noun(key, len(names))} {listed}" if is_noun else f"users with {shown(key)} {listed}")
         return ", and ".join(parts) or "nobody"

@@ -13,7 +13,7 @@ from socket import inet_aton
 from typing import Any, Generic, TypeVar
 
 from onevalue.common.addresses import split_host_port
-from onevalue.common.errors import ConfigError, RemoteProtocolError
+from onevalue.common.errors import ConfigError, OptionError, RemoteProtocolError
 from onevalue.common.members import HTTP_TAG
 from onevalue.common.option_text import QUOTES, bare, in_units, items, variable_in, without_secrets
 from onevalue.common.secret_files import SecretFile, named
@@ -133,7 +133,7 @@ class Option:
             return self._value(text)
         parts = self._parts(text)
         if len(parts) > self.many:
-            raise ConfigError(f"--{self.name}: at most {self.many} values are allowed, not {len(parts)}")
+            raise OptionError(f"--{self.name}", f"at most {self.many} values are allowed, not {len(parts)}")
         return tuple(map(self._value, parts))
 
     def _value(self, text: str) -> object:
@@ -142,7 +142,7 @@ class Option:
         except ValueError as error:
             variable = variable_in(text)
             why = f"contains the unexpanded variable {variable}. Pass its value instead" if variable else error
-            raise ConfigError(f"--{self.name}: {without_secrets(text) if '://' in text else text!r} {why}") from None
+            raise OptionError(f"--{self.name}", f"{without_secrets(text) if '://' in text else text!r} {why}") from None
 
 
 def option(text: str, read: Callable[[str], T], default: T, *, words: str = "", also: str = "", **more: Any) -> T:
@@ -244,7 +244,7 @@ class SchemaFile:
 
     def read(self) -> Schema:
         """Read the schema. Raise ConfigError if it is missing or invalid."""
-        with named(f"--schema: {self.path}"):
+        with named(str(self.path), option="--schema"):
             return Schema(self._content(self.path.name), str(self.path), self._content)
 
     def _content(self, name: str) -> bytes:
@@ -303,7 +303,7 @@ def cluster_label(text: str) -> bytes:
     """Parse a cluster label."""
     found = text.encode("utf-8", "surrogateescape")
     if len(found) > LABEL_SIZE_MAX:
-        raise ConfigError(f"--label: must be at most {LABEL_SIZE_MAX} bytes, not {len(found)}")
+        raise OptionError("--label", f"must be at most {LABEL_SIZE_MAX} bytes, not {len(found)}")
     return found
 
 
@@ -312,7 +312,7 @@ def initial_value(text: str) -> Value:
     try:
         return parse_value(text.encode("utf-8", "surrogateescape"), VALUE_SIZE_MAX)
     except RemoteProtocolError as error:
-        raise ConfigError(f"--initial: {error}") from None
+        raise OptionError("--initial", str(error)) from None
 
 
 def member_tag(text: str) -> tuple[str, str]:

@@ -18,7 +18,7 @@ from twisted.python import usage
 import twisted
 from onevalue import __version__
 from onevalue.common.addresses import choose_addresses, http_at, is_numeric
-from onevalue.common.errors import ConfigError, LocalProtocolError
+from onevalue.common.errors import ConfigError, LocalProtocolError, OptionError
 from onevalue.common.members import CALLS_AT_GOSSIP, HTTP_TAG, MERGES_BY_KEY, VERSION_TAG
 from onevalue.common.types import GOSSIP_PORT_DEFAULT
 from onevalue.gossip.settings import SerfSettings, SwimSettings
@@ -86,10 +86,12 @@ class Options(usage.Options):
         """
         try:
             self["config"] = self._config()
+        except OptionError as error:
+            variable = self._variables.get(error.option.removeprefix("--"))
+            source = f" (from {variable})" if variable else ""
+            raise usage.UsageError(f"{error.option}{source}: {error.problem}") from None
         except ConfigError as error:
-            option, colon, what = str(error).partition(":")
-            variable = self._variables.get(option.removeprefix("--"))
-            raise usage.UsageError(f"{option}{f' (from {variable})' if variable else ''}{colon}{what}") from None
+            raise usage.UsageError(str(error)) from None
 
     def getUsage(self, width: int | None = None) -> str:
         """Return the help. After an error, return only a pointer to it, since 90 lines would bury the error."""
@@ -150,9 +152,9 @@ def _reject_ineffective(raw: Mapping[str, str]) -> None:
         if not option.beside_agent and "--engine agent " in stated:
             agent_help = "`serf agent -help` lists the agent's own options"
             why = "a strict cluster needs the built-in engine" if "voters" in option.name else agent_help
-            raise ConfigError(f"--{option.name}: cannot be used with --engine agent: {why}")
+            raise OptionError(f"--{option.name}", f"cannot be used with --engine agent: {why}")
         if option.only_with and not any(each.startswith(f"{option.only_with} ") for each in stated):
-            raise ConfigError(f"--{option.name}: requires {option.only_with}")
+            raise OptionError(f"--{option.name}", f"requires {option.only_with}")
 
 
 def _unknown_variables(variables: Iterable[str]) -> tuple[str, ...]:
@@ -169,7 +171,7 @@ def _completed(given: NodeConfig, environ: Mapping[str, str]) -> NodeConfig:
     check_copies({"value-file": given.value_file, "flags-file": given.flags_file}, given.value_dir, data_dir)
     tags = _with_own_tags(given.tags)
     if given.voters and given.forget_voters:
-        raise ConfigError("--forget-voters: cannot be used with --voters: start the node once without --voters")
+        raise OptionError("--forget-voters", "cannot be used with --voters: start the node once without --voters")
     _check_voters("--voters", given.voters, name, given)
     _check_voters("--task-voters", given.task_voters, name, given)
     swim, serf = _gossip_settings(given)
@@ -202,20 +204,18 @@ def _with_own_tags(tags: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], 
             problem = error
         else:
             return chosen
-    raise ConfigError(f"--tag: the tags are too large to gossip: {problem}")
+    raise OptionError("--tag", f"the tags are too large to gossip: {problem}")
 
 
 def _check_voters(option: str, voters: Sequence[str], name: str, given: NodeConfig) -> None:
     is_sole = option == "--task-voters" and len(voters) == 1  # for a laptop or a CI job
     if (0 < len(voters) < VOTERS_MIN and not is_sole) or len(set(voters)) < len(voters):
-        raise ConfigError(f"{option}: list at least {VOTERS_MIN} distinct nodes, or one failure would lose the quorum")
+        raise OptionError(option, f"list at least {VOTERS_MIN} distinct nodes, or one failure would lose the quorum")
     if voters and len(voters) % 2 == 0:
         fewer, more = len(voters) - 1, len(voters) + 1
-        raise ConfigError(
-            f"{option}: list {fewer} or {more} nodes: {len(voters)} tolerate no more failures than {fewer}"
-        )
+        raise OptionError(option, f"list {fewer} or {more} nodes: {len(voters)} tolerate no more failures than {fewer}")
     if name in voters and given.no_journal:
-        raise ConfigError("--no-journal: cannot be used on a voter, which must store its votes on disk")
+        raise OptionError("--no-journal", "cannot be used on a voter, which must store its votes on disk")
 
 
 def _gossip_settings(given: NodeConfig) -> tuple[SwimSettings, SerfSettings]:
@@ -226,7 +226,7 @@ def _gossip_settings(given: NodeConfig) -> tuple[SwimSettings, SerfSettings]:
     try:
         return replace(PROFILES[given.profile], **changes), SerfSettings(**serf_changes)  # type: ignore[arg-type]  # `gossip_setting` checked the types
     except ConfigError as error:
-        raise ConfigError(f"--setting: {error}") from None
+        raise OptionError("--setting", str(error)) from None
 
 
 def default_name(port: int) -> str:
@@ -241,5 +241,5 @@ def _default_data_dir(name: str, environ: Mapping[str, str]) -> Path:
         try:
             home = Path.home() / ".local" / "state"
         except RuntimeError as error:
-            raise ConfigError(f"--data-dir: {error}; specify a directory, or use --no-journal") from None
+            raise OptionError("--data-dir", f"{error}; specify a directory, or use --no-journal") from None
     return home / "onevalue" / name

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from itertools import product
 from pathlib import Path
 
-from onevalue.common.errors import ConfigError
+from onevalue.common.errors import OptionError
 from onevalue.common.logs import reason
 from onevalue.node.option import Option
 
@@ -74,13 +74,13 @@ def check_copies(files: Mapping[str, Path | None], directory: Path | None, data_
             continue
         target = path.resolve()
         if data_dir and data_dir.resolve() in {target, target.parent, path.parent.resolve()}:
-            raise ConfigError(
-                f"--{option}: {str(path)!r} is inside the data directory, which is reserved. Choose another path"
+            raise OptionError(
+                f"--{option}", f"{str(path)!r} is inside the data directory, which is reserved. Choose another path"
             )
         for root, other in taken.items():
             # A file may sit next to the per-key files, but names that start with two dots are reserved.
             if target == root or (root in target.parents and target.relative_to(root).parts[0].startswith("..")):
-                raise ConfigError(f"--{option}: {str(path)!r} collides with --{other}. Choose another path")
+                raise OptionError(f"--{option}", f"{str(path)!r} collides with --{other}. Choose another path")
         taken[target] = option
 
 
@@ -93,4 +93,4 @@ def refuse_overwriting(given: Mapping[str, str], options: Mapping[str, Option]) 
             named = [part.partition("=")[2] for part in text.split(":")]
         if target.exists() and any(path.exists() and path.samefile(target) for path in map(Path, named)):
             other = options[field].name
-            raise ConfigError(f"--{options[output].name}: {str(target)!r} would overwrite the file of --{other}")
+            raise OptionError(f"--{options[output].name}", f"{str(target)!r} would overwrite the file of --{other}")

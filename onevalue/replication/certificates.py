@@ -18,7 +18,7 @@ from twisted.internet.ssl import Certificate, CertificateOptions, platformTrust,
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from onevalue.common.errors import ConfigError, UndecipherableError
+from onevalue.common.errors import OptionError, UndecipherableError
 from onevalue.common.logs import reason
 from onevalue.common.text_files import certificates_in
 
@@ -42,18 +42,19 @@ def read_authorities(path: Path) -> Sequence[Certificate]:
         with path.open("rb") as file:
             data = file.read(CA_FILE_SIZE_MAX + 1)
     except OSError as error:
-        raise ConfigError(f"--ca-file: {path} cannot be read: {reason(error)}") from None
+        raise OptionError("--ca-file", f"{path} cannot be read: {reason(error)}") from None
     if len(data) > CA_FILE_SIZE_MAX:
-        raise ConfigError(
-            f"--ca-file: {path} is larger than {CA_FILE_SIZE_MAX} bytes. It should hold only certificates"
+        raise OptionError(
+            "--ca-file", f"{path} is larger than {CA_FILE_SIZE_MAX} bytes. It should hold only certificates"
         )
     try:
         found = load_pem_x509_certificates(certificates_in(data).encode())
         return [Certificate.loadPEM(each.public_bytes(Encoding.PEM)) for each in found]
     except ValueError:
-        raise ConfigError(
-            f"--ca-file: {path} contains no PEM certificate, or a malformed one. It needs the certificate of the CA"
-            " that signed the nodes' certificates, starting with -----BEGIN CERTIFICATE-----"
+        raise OptionError(
+            "--ca-file",
+            f"{path} contains no PEM certificate, or a malformed one. It needs the certificate of the CA"
+            " that signed the nodes' certificates, starting with -----BEGIN CERTIFICATE-----",
         ) from None
 
 

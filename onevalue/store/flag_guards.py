@@ -6,6 +6,7 @@ The checks visit only the keys that a write changes. None objects to flipping a 
 from collections.abc import Iterator
 from typing import Any
 
+from onevalue.common.escaping import first_few
 from onevalue.document.flag_definitions import faults_of, missing_variant
 from onevalue.document.flag_export import AUDIENCE, FLAGD, GROUP, entries_of_flags, kind_of, rules_of
 from onevalue.document.flag_rules import Rules, shown
@@ -106,9 +107,8 @@ def hidden_by_flags(base: State, state: State) -> str | None:
         if isinstance(old, dict) and isinstance(new, dict) and "flags" in new and "flags" not in old:
             kept = {"$evaluators", "metadata", *keys_in(new["flags"], ("flags",))}
             if hidden := sorted(old.keys() & new.keys() - kept):
-                names = ", ".join(_shown((name,)) for name in hidden[:KEYS_SHOWN_MAX])
-                more = f" and {len(hidden) - KEYS_SHOWN_MAX} more" if len(hidden) > KEYS_SHOWN_MAX else ""
-                return f"once .flags exists, OFREP serves nothing else, so programs would lose {names}{more}"
+                names = first_few([_shown((name,)) for name in hidden], KEYS_SHOWN_MAX)
+                return f"once .flags exists, OFREP serves nothing else, so programs would lose {names}"
     return None
 
 

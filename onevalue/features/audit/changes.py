@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
+from onevalue.document.diffs import first_difference, json_excerpt
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.features.audit.records import Event
@@ -160,19 +161,8 @@ def _change(path: Path, effect: _Effect, *, encloses: bool) -> Change:
     old, new = (None if each is ABSENT else canonical(each) for each in values)
     texts = {"old_size": old or b"", "new_size": new or b""}
     sizes = {name: len(text) for name, text in texts.items() if len(text) > TEXT_SIZE_MAX}
-    start = _excerpt_start(*texts.values()) if sizes else 0
+    start = max(0, first_difference(*texts.values()) - _CONTEXT_SIZE) if sizes else 0
     details = json.dumps(dict(effect.details) | sizes) if effect.details or sizes else ""
     encloses = encloses or any(isinstance(each, list) for each in values)
-    return Change(path_text(path), effect.event, _excerpt(old, start), _excerpt(new, start), details, encloses)
-
-
-def _excerpt_start(old: bytes, new: bytes) -> int:
-    same = next((at for at, (one, other) in enumerate(zip(old, new, strict=False)) if one != other), 0)
-    return max(0, same - _CONTEXT_SIZE)
-
-
-def _excerpt(text: bytes | None, start: int) -> str | None:
-    if text is None or len(text) <= TEXT_SIZE_MAX:
-        return None if text is None else text.decode()
-    end = start + TEXT_SIZE_MAX
-    return ("…" if start else "") + text[start:end].decode(errors="ignore") + ("…" if end < len(text) else "")
+    before, after = (None if text is None else json_excerpt(text, start, TEXT_SIZE_MAX) for text in (old, new))
+    return Change(path_text(path), effect.event, before, after, details, encloses)

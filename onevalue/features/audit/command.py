@@ -32,6 +32,7 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.option_text import SECONDS
+from onevalue.document.diffs import first_difference
 from onevalue.document.paths import ABSENT, Path, find, path_text, similar_path
 from onevalue.features.audit.cursor_file import CursorFile, split_id
 from onevalue.features.audit.records import LIMIT_MAX, POSITIONS_PER_S, TIME_MAX_S, Event, Query
@@ -250,8 +251,7 @@ def _token_cells(entry: Document) -> tuple[str, str, str]:
 
 def _abbreviated(old: str, new: str) -> list[str]:
     """Shorten two values to VALUE_SHOWN_MAX characters each, keeping the place where they first differ."""
-    same = next((at for at, (one, other) in enumerate(zip(old, new, strict=False)) if one != other), 0)
-    start = same - VALUE_SHOWN_MAX // 4
+    start = first_difference(old, new) - VALUE_SHOWN_MAX // 4
     skips = start > 0 and max(len(old), len(new)) > VALUE_SHOWN_MAX
     return [shortened(f"...{each[start:]}" if skips else each, VALUE_SHOWN_MAX) for each in (old, new)]
 

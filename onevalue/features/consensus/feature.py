@@ -1,5 +1,6 @@
 """The `--voters` feature: writes to the value go through consensus (docs/strict.md)."""
 
+from onevalue.common.escaping import first_few
 from onevalue.document.paths import changed_paths, command_for, path_text, text_at
 from onevalue.features.consensus.admission import LINEAGE_CALL, VoterAdmission
 from onevalue.features.consensus.decider import Decider
@@ -97,8 +98,7 @@ def override_warnings(first: State, current: State) -> list[str]:
     keys = [k for k in changed_paths(permanent, first.value) if text_at(k, first.value) == text_at(k, current.value)]
     if not keys:
         return []
-    more = f" and {len(keys) - OLD_SHOWN_MAX} more" if len(keys) > OLD_SHOWN_MAX else ""
     command = command_for({key: (text_at(key, permanent) or b"").decode() for key in keys})
     remedy = f"To revert: {command}" if len(command) <= COMMAND_SHOWN_MAX else "`onevalue audit` has the old values"
-    named = ", ".join(map(path_text, keys[:OLD_SHOWN_MAX])) + more
+    named = first_few([*map(path_text, keys)], OLD_SHOWN_MAX)
     return [f"the override of {named} will not expire: --voters makes it permanent. {remedy}"]

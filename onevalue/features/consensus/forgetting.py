@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from onevalue.common.addresses import split_host_port
-from onevalue.common.errors import ConfigError, JournalError
+from onevalue.common.errors import JournalError, OptionError
 from onevalue.common.types import GOSSIP_PORT_DEFAULT
 from onevalue.features.consensus.messages import decode_vote, encode_vote
 from onevalue.features.consensus.register import Epoch, Vote
@@ -49,4 +49,4 @@ def _check_alone(members: Sequence[str]) -> None:
     for member in members:
         with suppress(OSError):
             socket.create_connection(split_host_port(member, GOSSIP_PORT_DEFAULT), CONNECT_TIME_MAX_S).close()
-            raise ConfigError(f"--forget-voters: {member} is still running. Stop all other nodes first")
+            raise OptionError("--forget-voters", f"{member} is still running. Stop all other nodes first")

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from onevalue.document.diffs import first_difference, json_excerpt, writer_at
 from onevalue.document.paths import ABSENT, Path, differences, find, path_text
 from onevalue.document.values import Value, canonical
 from onevalue.store.crdt.stamps import Stamp
@@ -56,8 +57,8 @@ def _serialize_differences(
     found: list[tuple[Path, dict[str, Value]]], others: Mapping[Path, Stamp] | None = None
 ) -> dict[str, object]:
     def by(path: Path) -> dict[str, object]:
-        stamps = [stamp for part, stamp in (others or {}).items() if path[: len(part)] == part]
-        return {"by": stamps[-1].author or stamps[-1].host} if stamps else {}
+        stamp = writer_at(path, others or {})
+        return {} if stamp is None else {"by": stamp.author or stamp.host}
 
     fields = [{**_serialize_difference(path, sides), **by(path)} for path, sides in found[:DIFFERENCES_LISTED_MAX]]
     return {"differences": fields, "differences_count": len(found)}
@@ -66,13 +67,6 @@ def _serialize_differences(
 def _serialize_difference(path: Path, sides: Mapping[str, Value]) -> dict[str, object]:
     """Serialize a changed key: its path, and excerpts of the old and new value around the first differing byte."""
     encoded = {side: canonical(value) for side, value in sides.items()}
-    both = enumerate(zip(*encoded.values(), strict=False)) if len(encoded) > 1 else ()
-    start = max(0, next((at for at, (one, other) in both if one != other), 0) - DIFFERENCE_SIZE_MAX // 2)
-    return {"path": path_text(path), **{side: _excerpt(text, start) for side, text in encoded.items()}}
-
-
-def _excerpt(text: bytes, start: int) -> str:
-    if len(text) <= DIFFERENCE_SIZE_MAX:
-        return text.decode()
-    end = start + DIFFERENCE_SIZE_MAX
-    return ("…" if start else "") + text[start:end].decode(errors="ignore") + ("…" if end < len(text) else "")
+    start = max(0, first_difference(encoded.get("old", b""), encoded.get("new", b"")) - DIFFERENCE_SIZE_MAX // 2)
+    excerpts = {side: json_excerpt(text, start, DIFFERENCE_SIZE_MAX) for side, text in encoded.items()}
+    return {"path": path_text(path), **excerpts}

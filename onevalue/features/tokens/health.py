@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from hashlib import sha256
 
+from onevalue.common.escaping import first_few
 from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.common.tokens import Tokens
 from onevalue.features.tokens.registry import Registry
@@ -61,6 +62,4 @@ def _digest_of(tokens: Tokens | None) -> str:
 
 
 def listed_hosts(hosts: Sequence[str]) -> str:
-    """List the first few hosts, and count the rest."""
-    more = f" and {len(hosts) - NAMED_MAX} more" if len(hosts) > NAMED_MAX else ""
-    return ", ".join(sorted(hosts)[:NAMED_MAX]) + more
+    return first_few(sorted(hosts), NAMED_MAX)

@@ -144,7 +144,7 @@ class AgentLink:
         return self._apart.add(Deferred.fromCoroutine(self._request_apart(command, body, time_max_s)))
 
     def _away(self) -> AwayError:
-        return AwayError(f"{_AWAY}{self.why_away}")
+        return AwayError(self.why_away, _AWAY)
 
     async def _request_apart(self, command: str, body: object | None, time_max_s: float) -> Any:
         try:
@@ -154,7 +154,7 @@ class AgentLink:
             finally:
                 connection.close(_CLOSED)
         except CancelledError:
-            raise AwayError(f"{_AWAY}{_CLOSED}") from None
+            raise AwayError(_CLOSED, _AWAY) from None
 
     async def _open(self) -> "AgentConnection":
         """Return an authenticated connection. Raise AgentError or AwayError."""
@@ -207,7 +207,7 @@ class AgentLink:
 
     def _reason(self, error: Exception) -> str:
         if isinstance(error, OneValueError):
-            why = str(error).removeprefix(_AWAY)
+            why = error.reason if isinstance(error, AwayError) else str(error)
             of_key = why in {rpc.ErrorText.AUTHENTICATION_REQUIRED, rpc.ErrorText.INVALID_TOKEN}
             return f"{why}{_KEY_REMEDY}" if of_key else why
         self.log.failure("the link to the agent failed, and will reconnect")
@@ -277,7 +277,7 @@ class AgentConnection(Protocol):
             LocalProtocolError: the body cannot be encoded.
         """
         if self.why_lost is not None:
-            return fail(AwayError(f"{_AWAY}{self.why_lost}"))
+            return fail(AwayError(self.why_lost, _AWAY))
         if len(self._waiting) >= REQUESTS_MAX:
             return fail(BusyError(f"{REQUESTS_MAX} requests to the agent are pending; retry later"))
         self._seq += 1
@@ -308,7 +308,7 @@ class AgentConnection(Protocol):
         self.transport.abortConnection()
         for each in waiting:
             if not each.answered.called:
-                each.answered.errback(Failure(AwayError(f"{_AWAY}{why}")))
+                each.answered.errback(Failure(AwayError(why, _AWAY)))
         self.lost.callback(why)
 
     def connectionMade(self) -> None:
