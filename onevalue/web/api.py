@@ -3,9 +3,9 @@
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.web.context import Context
 from onevalue.web.extension import HttpParts
+from onevalue.web.openapi.builders import FLAG, OBJECT, SECONDS, TEXT, both, record, ref
 from onevalue.web.openapi.components import CREDIT, answer, text_answer
 from onevalue.web.openapi.document import OpenApiRoutes
-from onevalue.web.openapi.schemas import FLAG, OBJECT, SECONDS, TEXT, both, record, ref
 from onevalue.web.router import Level, Route
 from onevalue.web.routes.cluster import ClusterRoutes
 from onevalue.web.routes.conflicts import ConflictRoutes

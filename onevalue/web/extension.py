@@ -10,7 +10,7 @@ from onevalue.common.metrics import ClientFigures
 from onevalue.document.values import Value
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Served, Traffic
-from onevalue.web.openapi.schemas import Description
+from onevalue.web.openapi.builders import Description
 from onevalue.web.router import Level, Route
 from onevalue.web.views.stale_switches import StaleSwitches
 from onevalue.web.watch import Watchers

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from klein import Klein
 from twisted.web.iweb import IRequest
 
-from onevalue.web.openapi.schemas import Part
+from onevalue.web.openapi.builders import Part
 
 FLAGS_PREFIX = b"/ofrep/"  # evaluates feature flags by POST, and writes nothing
 READ_METHODS = (b"GET", b"HEAD")

@@ -6,8 +6,7 @@ from onevalue.features.audit.records import CURSOR, ID, LIMIT_DEFAULT, LIMIT_MAX
 from onevalue.features.audit.routes import AuditRoutes
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.web.extension import HttpParts
-from onevalue.web.openapi.components import PARAMETERS, answer
-from onevalue.web.openapi.schemas import (
+from onevalue.web.openapi.builders import (
     COUNT,
     OBJECT,
     SECONDS,
@@ -21,6 +20,7 @@ from onevalue.web.openapi.schemas import (
     ref,
     words,
 )
+from onevalue.web.openapi.components import PARAMETERS, answer
 from onevalue.web.router import Level, Route
 
 _TIME = number(0, TIME_MAX_S, "number")

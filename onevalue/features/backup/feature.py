@@ -19,8 +19,8 @@ from onevalue.store.crdt.causal import RULES
 from onevalue.store.state import State, context_of, state_from_json
 from onevalue.store.store import Condition
 from onevalue.store.write_options import WriteOptions
+from onevalue.web.openapi.builders import FLAG, OBJECT, TEXT, Description, fields, listed, mapped, record
 from onevalue.web.openapi.components import CREDIT, answer
-from onevalue.web.openapi.schemas import FLAG, OBJECT, TEXT, Description, fields, listed, mapped, record
 from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, respond_json
 from onevalue.web.router import Level, Route

@@ -8,7 +8,7 @@ from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
 from onevalue.node.value_file import HEALTHY_HELP, ValueFile
 from onevalue.node.world import World
-from onevalue.web.openapi.schemas import Description
+from onevalue.web.openapi.builders import Description
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:

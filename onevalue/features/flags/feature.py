@@ -3,14 +3,15 @@
 
 from dataclasses import replace
 
+from onevalue.document.flag_export import Export, export
 from onevalue.features.flags.export_gate import ExportGate
-from onevalue.features.flags.flags_file import FlagsFile
 from onevalue.features.flags.health import FlagHealth
 from onevalue.node.assembly import Parts, join_targets
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
-from onevalue.node.value_file import HEALTHY_HELP
+from onevalue.node.value_file import HEALTHY_HELP, ValueFile
 from onevalue.node.world import World
+from onevalue.store.state import State
 
 WITHHELD_HELP = "1 while the node exports no flags, because its value may be older than what programs have."
 
@@ -40,3 +41,17 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         built = replace(built, services=[server], clients=server.figures, exposure=server.exposure)
         built = replace(built, connections_max=server.connections_max - world.spare_files)
     return replace(built, copies=[gate], gauges=lambda: {name: read() for name, read in gauges.items()})
+
+
+class FlagsFile(ValueFile):
+    """`--flags-file`: the export as a file, for programs that must start while their node is down."""
+
+    name = "flags file"
+    _export: Export | None = None
+    _exported: tuple[State, bytes] | None = None
+
+    def content(self, state: State) -> bytes:
+        if self._exported is None or self._exported[0] is not state:
+            self._export = export(state.value, self._export)
+            self._exported = state, self._export.flagd_json()
+        return self._exported[1]

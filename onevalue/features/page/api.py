@@ -6,8 +6,7 @@ from onevalue.features.page.live_feed import LiveFeed
 from onevalue.features.page.topics import NOTHING_WRONG
 from onevalue.web.context import Context
 from onevalue.web.extension import HttpParts
-from onevalue.web.openapi.components import answer, text_answer
-from onevalue.web.openapi.schemas import (
+from onevalue.web.openapi.builders import (
     COUNT,
     FLAG,
     NAME,
@@ -17,19 +16,15 @@ from onevalue.web.openapi.schemas import (
     TEXT,
     Description,
     Part,
-    credit,
     fields,
-    hosts,
-    left_off,
     listed,
-    lost,
     number,
     record,
     ref,
-    shown,
-    temporary,
     words,
 )
+from onevalue.web.openapi.components import answer, text_answer
+from onevalue.web.openapi.schemas import credit, hosts, left_off, lost, shown, temporary
 from onevalue.web.router import Level, Route
 
 

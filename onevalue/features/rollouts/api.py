@@ -1,19 +1,8 @@
 """The rollout routes, with their access levels and OpenAPI description."""
 
 from onevalue.features.rollouts.routes import ETAG, ID, RolloutRoutes
+from onevalue.web.openapi.builders import FLAG, GENERATION, NAME, OBJECT, TEXT, Description, fields, listed, record, ref
 from onevalue.web.openapi.components import CREDIT, answer
-from onevalue.web.openapi.schemas import (
-    FLAG,
-    GENERATION,
-    NAME,
-    OBJECT,
-    TEXT,
-    Description,
-    fields,
-    listed,
-    record,
-    ref,
-)
 from onevalue.web.router import Level, Route
 
 

@@ -3,8 +3,8 @@
 from onevalue.common.voters import TASK_KEEP_MAX_S
 from onevalue.features.tasks.register import ACTIONS, NAME, RUN, STATUS_MAX
 from onevalue.features.tasks.routes import TaskRoutes
+from onevalue.web.openapi.builders import COUNT, TEXT, Description, Part, fields, listed, number, record, ref, words
 from onevalue.web.openapi.components import answer
-from onevalue.web.openapi.schemas import COUNT, TEXT, Description, Part, fields, listed, number, record, ref, words
 from onevalue.web.router import Level, Route
 
 

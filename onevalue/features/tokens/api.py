@@ -5,8 +5,8 @@ from onevalue.features.tokens.routes import TokenRoutes
 from onevalue.features.tokens.sync import PATH
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.web.extension import HttpParts
+from onevalue.web.openapi.builders import COUNT, FLAG, OBJECT, TEXT, Description, Part, fields, listed, number, record
 from onevalue.web.openapi.components import CREDIT, answer
-from onevalue.web.openapi.schemas import COUNT, FLAG, OBJECT, TEXT, Description, Part, fields, listed, number, record
 from onevalue.web.router import Level, Route
 
 _NAME: Part = {**TEXT, "pattern": f"^{NAME.pattern}$"}

@@ -24,7 +24,7 @@ from onevalue.common.metrics import Histogram
 from onevalue.common.scheduler import cancel
 from onevalue.common.signals import Signal
 from onevalue.common.types import Reactor
-from onevalue.store.journal import sqlite_file
+from onevalue.store.journal import sqlite_file, sqlite_tables
 from onevalue.store.journal.backlog import Backlog, attributed
 from onevalue.store.journal.durable_waiters import DurableWaiters
 from onevalue.store.journal.history_reads import HistoryReads
@@ -244,7 +244,9 @@ class Journal:
 
         Fail with JournalError if too many reads are waiting, the file is unreadable, or the disk stalls for STALL_S.
         """
-        return self.read(lambda connection: sqlite_file.read_history(connection, max(0, min(limit, self.history_max))))
+        return self.read(
+            lambda connection: sqlite_tables.read_history(connection, max(0, min(limit, self.history_max)))
+        )
 
     def read(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
         """Run a function on the SQLite connection in the journal's thread. The Deferred can fail as `history` does."""

@@ -6,7 +6,7 @@ from onevalue.common import limits
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.store.journal.records import HISTORY_MAX_LIMIT
 from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX
-from onevalue.web.openapi.schemas import COUNT, FLAG, GENERATION, INTEGER, TAG, TEXT, Part, number, ref, words
+from onevalue.web.openapi.builders import COUNT, FLAG, GENERATION, INTEGER, TAG, TEXT, Part, number, ref, words
 from onevalue.web.requests import TAGS_MAX
 from onevalue.web.routes.cluster import KEY_ACTIONS
 from onevalue.web.routes.fleet import SETTLE_TIME_MAX_S, SETTLE_TIME_S

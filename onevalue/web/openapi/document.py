@@ -13,13 +13,9 @@ from functools import cached_property
 from twisted.web.iweb import IRequest
 
 from onevalue.web.extension import Extension
+from onevalue.web.openapi.builders import Description, Part, ref
 from onevalue.web.openapi.components import ANYWHERE, PARAMETERS, errors
-from onevalue.web.openapi.schemas import (
-    Description,
-    Part,
-    ref,
-    schemas,
-)
+from onevalue.web.openapi.schemas import schemas
 from onevalue.web.requests import MERGE_PATCH, client_has
 from onevalue.web.responses import respond_json_bytes
 from onevalue.web.router import Level, Route

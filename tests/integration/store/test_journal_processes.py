@@ -27,7 +27,8 @@ from onevalue.common.types import Generation
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.opening import open_journal
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, Contents
-from onevalue.store.journal.sqlite_file import FILE_NAME, connect, open_file, read_history
+from onevalue.store.journal.sqlite_file import FILE_NAME, connect, open_file
+from onevalue.store.journal.sqlite_tables import read_history
 from onevalue.store.state import State
 from onevalue.store.store import Source
 

@@ -12,7 +12,7 @@ from onevalue.common.errors import ConflictError, TooLargeError
 from onevalue.common.types import Generation
 from onevalue.document.paths import path_text
 from onevalue.document.values import canonical
-from onevalue.health.merging import flag_problems
+from onevalue.health.document import flag_problems
 from onevalue.store.crdt.attribution import credits_between
 from onevalue.store.crdt.conflict_reports import conflict_reports
 from onevalue.store.crdt.conflicts import KEYS_LISTED_MAX

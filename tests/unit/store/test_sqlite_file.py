@@ -19,7 +19,7 @@ from onevalue.common.data_directory import close_to_writers, lock_directory
 from onevalue.common.errors import JournalError
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_MAX, VALUE_MIN, Value
-from onevalue.store.journal import sqlite_file
+from onevalue.store.journal import sqlite_file, sqlite_tables
 from onevalue.store.journal.records import (
     HISTORY_MAX_DEFAULT,
     HISTORY_READ_SIZE_MAX,
@@ -69,7 +69,7 @@ def read_generation(path: Path) -> int:
 def read_history(path: Path) -> list[HistoryEntry]:
     """Return the whole history, newest first."""
     with closing(sqlite_file.connect(path)) as connection:
-        return sqlite_file.read_history(connection, 2 * HISTORY_MAX_DEFAULT)
+        return sqlite_tables.read_history(connection, 2 * HISTORY_MAX_DEFAULT)
 
 
 class Folder(SynchronousTestCase):

@@ -20,7 +20,7 @@ from onevalue.simulation.clock import NodeClock
 from onevalue.simulation.cluster import Cluster, Settings, SimNode
 from onevalue.simulation.disk import Disk
 from onevalue.simulation.network import LATENCIES, Link
-from onevalue.store.journal import sqlite_file
+from onevalue.store.journal import sqlite_tables
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.storage import MemoryStorage
 from onevalue.web.extension import calls_of
@@ -40,7 +40,9 @@ class SqliteDisk(Disk):
             original.storage._connection.backup(self.storage._connection)
 
     def open(self, clock: NodeClock) -> Journal:
-        return Journal(self.storage, clock, path=Path("/disk"), contents=sqlite_file._read(self.storage._connection))
+        return Journal(
+            self.storage, clock, path=Path("/disk"), contents=sqlite_tables.read_contents(self.storage._connection)
+        )
 
 
 class ClusterTestCase(SynchronousTestCase):
