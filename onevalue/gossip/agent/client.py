@@ -144,7 +144,7 @@ class AgentLink:
         return self._apart.add(Deferred.fromCoroutine(self._request_apart(command, body, time_max_s)))
 
     def _away(self) -> AwayError:
-        return AwayError(self.why_away, _AWAY)
+        return AwayError(str(self.why_away), _AWAY)
 
     async def _request_apart(self, command: str, body: object | None, time_max_s: float) -> Any:
         try:
