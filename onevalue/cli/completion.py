@@ -54,7 +54,6 @@ def _add_run_options(parser: argparse.ArgumentParser, options: Any) -> None:
 
 
 def _first_sentence(text: str) -> str:
-    """Return the first sentence, with "%" escaped for argparse."""
     return text.partition(". ")[0].replace("%", "%%")
 
 

@@ -134,9 +134,7 @@ class OwnWrites:
     """Finds the writes that a node accepted and that have not been handled yet.
 
     Args:
-        nodes: a client for that node only.
         cursor: the last write handled. On the first start, all existing writes count as handled.
-        log: receives a notice on the first start.
     """
 
     def __init__(self, nodes: Nodes, cursor: Cursor, log: Callable[[str], None]) -> None:
@@ -218,7 +216,6 @@ class WriteNotifier:
     """Runs the user's program for each new write in turn. A stop signal takes effect only between runs.
 
     Args:
-        writes: finds the writes.
         log: receives failures. The failed step is retried at the next `catch_up`.
         all_writes: also run for writes that changed nothing.
     """
@@ -254,7 +251,6 @@ class WriteNotifier:
         signal.alarm(STOP_TIME_MAX_S)
 
     def kill(self, *_: object) -> None:
-        """Signal handler: kill the current run."""
         self._program.kill()
 
     def _find(self, received: Reading) -> bool:

@@ -60,10 +60,6 @@ class Program:
 
     Args:
         environ: the base environment, to which each run adds variables.
-        progress: records each run.
-
-    Attributes:
-        is_stopping: whether `stop` was called.
     """
 
     def __init__(self, command: Sequence[str], environ: Mapping[str, str], progress: Progress | None = None) -> None:

@@ -30,7 +30,6 @@ def value_from(
     """Read and parse a value.
 
     Args:
-        size_max: maximum size of the value as canonical JSON, in bytes.
         name: what to call the source in messages, if not its path.
         stored: returns the document whose types decide such literals.
         assumes_numbers: whether `0.10` is a number even if none is stored.

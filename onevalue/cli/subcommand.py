@@ -56,7 +56,6 @@ class Subcommand:
     """A subcommand, such as `get`.
 
     Attributes:
-        add_options: adds the description and the options to a parser.
         run: takes the options, stdout and stderr, and returns the exit status. May raise UsageError, CommandError,
             OSError (from stdout), ClientError, RemoteProtocolError and ConfigError.
     """
@@ -189,7 +188,6 @@ def _duration_text(duration_s: float) -> str:
 
 
 def tag(text: str) -> str:
-    """Parse a state's tag, which may be quoted as in an ETag header."""
     bare = text.strip().removeprefix("W/").strip('"').lower()  # compressing proxies weaken ETags
     if not TAG.fullmatch(bare):
         raise ArgumentTypeError(f"invalid tag {text!r}. Tags look like 12-0123456789abcdef; see `onevalue history`")

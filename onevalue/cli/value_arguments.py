@@ -23,7 +23,6 @@ _FORMS = {"a boolean": "true or false", "a number": "a number such as 25 or 0.5"
 
 
 def type_name(value: object) -> str:
-    """Return the JSON type of a value, with its article: "a boolean"."""
     return _TYPES.get(type(value), "null")
 
 

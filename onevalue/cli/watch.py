@@ -208,7 +208,6 @@ def states(
     Args:
         log: receives a message when the connection is lost or restored, and when a node's state stays ignored.
         connected: called with a node's URL on the first connection, and after each reconnection.
-        name: the program for which to send receipts.
 
     Raises:
         ClientError: every node rejected the request.
@@ -249,7 +248,6 @@ class Latest:
         self._ended = False
 
     def put(self, reading: Reading) -> None:
-        """Queue a state, replacing any that is already waiting."""
         with self._lock:
             wakes = self._waiting is None
             self._waiting = reading
@@ -313,10 +311,8 @@ class Runner:
     """Runs a program for each state in turn.
 
     Args:
-        log: receives a message for each failed run.
         environ: the base environment, to which the state's variables are added.
         report: called with each run's state, and its failure reason or None. Not called for runs ended by `stop`.
-        all_writes: also run when the value is unchanged.
     """
 
     def __init__(

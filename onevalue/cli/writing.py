@@ -74,7 +74,6 @@ class Write:
     """A write of the value. The other attributes are the arguments of `write_request`.
 
     Attributes:
-        sent: the value, or a merge patch.
         makes: the value that results from applying the write to the state that `if_match` names.
         method: the HTTP method: PUT, or PATCH for a merge patch. A path follows, unless the route is /v1/value.
     """
@@ -248,7 +247,6 @@ def _may_be_partitioned(written: Reading) -> bool:
 
 
 def _problems_suffix(nodes: Nodes) -> str:
-    """Return the fleet's problems as a suffix such as " (n2 is down)", or ""."""
     with suppress(ClientError, RemoteProtocolError):
         if problems := fleet_of(nodes, QUICK_SETTLE_TIME_S).problems:
             return f" ({'; '.join(problem.text for problem in problems)})"

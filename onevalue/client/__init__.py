@@ -41,7 +41,6 @@ __all__ = [
 
 
 def __getattr__(name: str) -> object:
-    """Import `Client` or `Watched` on first use."""
     if name not in {"Client", "Watched"}:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from onevalue.client import api  # noqa: PLC0415  # Twisted is slow to import

@@ -41,8 +41,6 @@ UNKNOWN_AUTHORITY = (18, 19, 20, 21)
 
 
 class Deadline:
-    """A deadline on the monotonic clock."""
-
     def __init__(self, seconds: float) -> None:
         self._end = time.monotonic() + seconds
 

@@ -93,13 +93,10 @@ class TaskAttempt:
     """One call of `onevalue once`.
 
     Args:
-        name: the task's name.
         seconds: a monotonic clock.
-        rng: jitters the polling of many hosts.
         again: whether to rerun the task if its last run failed or its host died.
         waits: whether to wait for a run on another host to finish.
         keep_s: how long the task is remembered after it ends; None for indefinitely.
-        date: formats a Unix time.
     """
 
     def __init__(
@@ -211,7 +208,6 @@ class TaskAttempt:
         return int(status)
 
     def _run_here(self) -> Generator[Step, Any, int]:
-        """Run the command here, send heartbeats, and record its exit status."""
         status: int | None = yield Start()
         if status is not None:
             if (yield from self._reporting_errors(self._release(PATIENCE_S))) == 0:

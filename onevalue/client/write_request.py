@@ -62,7 +62,6 @@ def plan_write(
 
 
 def wants_others(ack: int | str | None) -> bool:
-    """Return whether `ack` requires members other than the contacted node."""
     return ack not in {None, 1, "1"}
 
 

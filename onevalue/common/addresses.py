@@ -274,9 +274,7 @@ class HttpAddress:
     """Where a node serves HTTP.
 
     Attributes:
-        description: a Twisted server endpoint description.
         scheme: http or https; "" if it is not a TCP port.
-        host: a numeric address or a name.
         port: 0 for an ephemeral port.
         takes_ipv4: False for an IPv6-only socket on ::.
     """
@@ -309,7 +307,6 @@ class HttpAddress:
 
 
 def http_at(host: str, port: int) -> HttpAddress:
-    """Return the endpoint for plain HTTP at a numeric address."""
     kind = "tcp6" if ":" in host else "tcp"
     return HttpAddress(f"{kind}:{port}:interface={host.replace(':', chr(92) + ':')}", "http", host, port)
 

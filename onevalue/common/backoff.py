@@ -19,5 +19,4 @@ class Backoff:
         return self.delay_s
 
     def reset(self) -> None:
-        """Reset the delay after a success."""
         self.delay_s = 0.0

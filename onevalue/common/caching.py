@@ -11,8 +11,6 @@ T = TypeVar("T")
 
 
 class cached_property(Generic[T]):  # noqa: N801  # named after its model
-    """A property that is computed on first access and stored in the instance."""
-
     def __init__(self, compute: Callable[[Any], T]) -> None:
         self._compute = compute
         self.__doc__ = compute.__doc__

@@ -93,5 +93,4 @@ def close_to_writers(directory: Path) -> str | None:
 
 
 def unusable(directory: Path, error: OSError) -> str:
-    """Return the error message for an unusable data directory."""
     return f"{directory}: cannot use the data directory: {reason(error)}. {USABLE}"

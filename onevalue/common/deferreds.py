@@ -17,8 +17,6 @@ class InFlight:
         return len(self._pending)
 
     def add(self, deferred: Deferred[T]) -> Deferred[T]:
-        """Track a Deferred, and return it."""
-
         def drop(result: Any) -> Any:
             self._pending.pop(deferred, None)
             return result
@@ -27,7 +25,6 @@ class InFlight:
         return deferred.addBoth(drop)
 
     def cancel(self) -> list[Deferred[Any]]:
-        """Cancel all operations, and return their Deferreds."""
         pending = list(self._pending)
         for deferred in pending:
             deferred.cancel()
@@ -38,11 +35,9 @@ class Waiters(InFlight, Generic[T]):
     """Callers that wait for the same event. Each has its own Deferred, and may cancel it."""
 
     def wait(self) -> Deferred[T]:
-        """Return a Deferred that fires at the next call of `fire`."""
         return self.add(Deferred())
 
     def fire(self, result: T) -> None:
-        """Fire all current waiters."""
         waiters, self._pending = self._pending, {}
         for waiter in waiters:
             if not waiter.called:  # an earlier callback may have cancelled it

@@ -45,9 +45,7 @@ class NoJsonError(RemoteProtocolError):
     """The input is not valid JSON, or is JSON that nodes reject.
 
     Attributes:
-        what: the problem, and how to fix it.
         line: the line number of the error; None if the input has only one line.
-        excerpt: the offending line, with a caret below the error.
     """
 
     def __init__(self, what: str, line: int | None = None, excerpt: str = "") -> None:
@@ -75,11 +73,7 @@ class KeyChangeError(OneValueError):
 
 
 class AgentError(OneValueError):
-    """A Serf agent rejected a request. The message is the agent's.
-
-    Attributes:
-        reply: the body that the agent sent along with the error.
-    """
+    """A Serf agent rejected a request. The message is the agent's."""
 
     def __init__(self, message: str, reply: Any = None) -> None:
         super().__init__(message)
@@ -107,8 +101,6 @@ class WriteRefusedError(OneValueError):
 
 
 class NotReadyError(WriteRefusedError):
-    """The node is in its initial sync, or is stopping."""
-
     def __init__(self, message: str, retry_after_s: float) -> None:
         super().__init__(message)
         self.retry_after_s = retry_after_s

@@ -25,7 +25,6 @@ class QuietPool(HTTPConnectionPool):
     cachedConnectionTimeout = 5  # seconds; nodes close idle connections much later
 
     def getConnection(self, key: Hashable, endpoint: IStreamClientEndpoint) -> Deferred[Any]:
-        """See HTTPConnectionPool."""
         return super().getConnection(key, _QuietEndpoint(endpoint))
 
 

@@ -34,7 +34,6 @@ class LimitedLog:
         self._lines = 0
 
     def info(self, line: str, **fields: object) -> None:
-        """See twisted.logger.Logger."""
         self._emit(LogLevel.info, line, fields)
 
     def info_of(self, compute: Callable[[], tuple[str, dict[str, object]]]) -> None:
@@ -43,20 +42,16 @@ class LimitedLog:
             self._write(LogLevel.info, *compute())
 
     def warn(self, line: str, **fields: object) -> None:
-        """See twisted.logger.Logger."""
         self._emit(LogLevel.warn, line, fields)
 
     def error(self, line: str, **fields: object) -> None:
-        """See twisted.logger.Logger."""
         self._emit(LogLevel.error, line, fields)
 
     def failure(self, line: str, failure: Failure, **fields: str) -> None:
-        """See twisted.logger.Logger."""
         if self._passes():
             self._log.failure(line, failure, LogLevel.critical, **fields)
 
     def observer_failed(self, error: Exception) -> None:
-        """Log the exception of a `Signal`'s observer."""
         self.failure("an observer failed; the node continues", Failure(error))
 
     def _emit(self, level: Any, line: str, fields: dict[str, object]) -> None:
@@ -83,7 +78,6 @@ def shown(text: str) -> str:
 
 
 def reason(error: BaseException | None) -> str:
-    """Return the reason of an SQLite or OS error, as one line without a full stop."""
     name = getattr(error, "sqlite_errorname", None)
     text = (error.strerror if isinstance(error, OSError) else None) or str(error)
     return f"{text} ({name})" if name else text

@@ -54,8 +54,6 @@ class Member:
 
     Attributes:
         address: a numeric IPv4 or IPv6 host, without brackets.
-        port: the gossip port, UDP and TCP.
-        suspect: the member is alive, but suspected to have failed.
     """
 
     name: str
@@ -67,7 +65,6 @@ class Member:
 
     @property
     def gossip_address(self) -> Address:
-        """The host and port at which the member receives gossip."""
         return self.address, self.port
 
     @property
@@ -124,7 +121,6 @@ def all_merge_by_key(members: Iterable[Member], lost: Iterable[Member]) -> bool:
 
 
 def count_by_status(members: Iterable[Member]) -> dict[Status, int]:
-    """Return the number of members of each status."""
     statuses = [member.status for member in members]
     return {status: statuses.count(status) for status in Status}  # a Counter would hash thousands of enums, slowly
 
@@ -134,8 +130,6 @@ class MemberEvent:
     """A membership event, as the web page shows it.
 
     Attributes:
-        kind: one word, such as "failed".
-        text: a description of the event, as a sentence or clause.
         name: the member concerned; "" if none.
     """
 
@@ -172,7 +166,6 @@ class QueryResult:
     """The responses to a query, in order of arrival.
 
     Attributes:
-        answers: the member's name and the payload of each response.
         times: the reactor time at which each response arrived.
     """
 
@@ -187,9 +180,7 @@ class KeyResult:
 
     Attributes:
         nodes: how many members were alive when the request started.
-        errors: how many refused.
         keys: how many members have each key; empty unless keys were listed.
-        primary_keys: how many members encrypt with each key.
     """
 
     nodes: int

@@ -10,15 +10,7 @@ from twisted.application.service import IService
 from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
-from onevalue.common.members import (
-    KeyResult,
-    Member,
-    MemberEvent,
-    MemberFilter,
-    QueryRequest,
-    QueryResult,
-    UserEvent,
-)
+from onevalue.common.members import KeyResult, Member, MemberEvent, MemberFilter, QueryRequest, QueryResult, UserEvent
 from onevalue.common.metrics import Histogram
 
 

@@ -30,7 +30,6 @@ class Histogram:
 
     @property
     def count(self) -> int:
-        """Number of values."""
         return sum(self._counts)
 
     @property
@@ -41,13 +40,7 @@ class Histogram:
 
 @dataclass(frozen=True, slots=True)
 class LagFigures:
-    """The reactor's lag: how late it runs its timers.
-
-    Attributes:
-        lag_max_s: the largest lag in the last minute.
-        stalls: how many measurements counted as a stall.
-        lags: all measurements.
-    """
+    """The reactor's lag: how late it runs its timers."""
 
     lag_s: float
     lag_max_s: float
@@ -56,7 +49,6 @@ class LagFigures:
 
     @property
     def status(self) -> Mapping[str, float]:
-        """The fields for /v1/status."""
         return {"lag_s": round(self.lag_s, 6), "lag_max_s": round(self.lag_max_s, 6), "stalls": self.stalls}
 
 
@@ -65,7 +57,6 @@ class ClientFigures:
     """The counters of a non-HTTP server.
 
     Attributes:
-        server: its name in /v1/status and in metrics.
         meaning: its name in messages, such as "the agent RPC".
         events: other counts, keyed by the names in the server's EVENTS.
     """
@@ -80,7 +71,6 @@ class ClientFigures:
 
     @property
     def status(self) -> Mapping[str, object]:
-        """The fields for /v1/status."""
         return {
             "address": self.address,
             "clients": self.clients,

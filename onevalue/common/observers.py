@@ -54,24 +54,18 @@ class Observers:
 
 
 class Observable:
-    """Base class of engines: the `observe_...` methods of IMembership."""
-
     _observers: Observers
 
     def observe_members(self, observer: Callable[[], None]) -> None:
-        """See IMembership."""
         self._observers.members.connect(observer)
 
     def observe_events(self, observer: Callable[[Sequence[UserEvent]], None]) -> None:
-        """See IMembership."""
         self._observers.events.connect(observer)
 
     def observe_member_events(self, observer: Callable[[MemberEvent], None]) -> None:
-        """See IMembership."""
         self._observers.member_events.connect(observer)
 
     def observe_addresses_tried(self, observer: Callable[[bool], None]) -> None:
-        """See IMembership."""
         if self._observers.nobody_else is None:
             self._observers.addresses.connect(observer)
         else:
@@ -94,10 +88,8 @@ class MemberNotifier(FanOut[Callable[[], object]]):
         self._changed = changed
 
     def notify_soon(self) -> None:
-        """Call all observers in a later turn."""
         self.notify()
 
     def notify_now(self) -> None:
-        """Call all observers now."""
         self.stop()
         self._changed.send()

@@ -10,10 +10,7 @@ class Problem(NamedTuple):
     """A problem that `onevalue status`, the page and the metrics show.
 
     Attributes:
-        text: what is wrong, and where.
         remedy: what to do. Empty if the problem resolves itself, or if `text` already says what to do.
-        here: whether the problem concerns this host.
-        waits: whether the problem may be transient.
     """
 
     text: str

@@ -57,7 +57,6 @@ class FanOut(Generic[T]):
     state when it is called.
 
     Args:
-        items: returns the items when a round starts.
         call: called with each item, even one that was removed since the round began. An exception is logged by the
             reactor, and the round continues.
     """
@@ -85,7 +84,6 @@ class FanOut(Generic[T]):
             self._next = self._reactor.callLater(0, self._turn)
 
     def stop(self) -> None:
-        """Abandon the current round."""
         cancel(self._next)
         self._next, self._left, self._is_triggered = None, [], False
 
@@ -131,7 +129,6 @@ class Scheduler:
             self._next = self._reactor.callLater(max(0.0, self._taken_s - rested_s), self._turn)
 
     def stop(self) -> None:
-        """Forget all tasks."""
         self._waiting.clear()
         cancel(self._next)
         self._next = None
@@ -189,7 +186,6 @@ class RequestTime:
         return self.spent_s >= TURN_TIME_S
 
     def begin_work(self) -> None:
-        """Start measuring the time spent on requests."""
         self._measured_s = self._reactor.seconds()
 
     def count_work(self) -> None:
@@ -244,6 +240,5 @@ class Worker:
 
 
 def cancel(call: IDelayedCall | None) -> None:
-    """Cancel a delayed call if it exists and is still pending."""
     if call is not None and call.active():
         call.cancel()

@@ -37,7 +37,6 @@ class SecretFile(Generic[T]):
     """A secret file that an option names.
 
     Attributes:
-        option: the option's name, for errors.
         what: a word for the file's contents in error messages, such as "keys".
         parse: parses the content. The message of its ValueError is shown after the path.
         path: the file's path. It is absolute, because a daemon changes its working directory.

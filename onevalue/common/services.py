@@ -119,7 +119,6 @@ class ClientsService(ListeningService, ServerFactory):
 
     Attributes:
         connections: the open connections. Each has the methods `finish_up` (close gracefully) and `cut_off` (abort).
-        hosts: connections per remote host.
     """
 
     noisy = False
@@ -167,7 +166,6 @@ class ClientsService(ListeningService, ServerFactory):
         return ClientFigures(self.name, f"the {self.meaning}", self._at, *counts)
 
     def admits(self, peer: IAddress | None) -> bool:
-        """Return whether there is room for a connection from this peer, and count a refusal."""
         limit = self.connections_max
         has_room = len(self.connections) < limit and self.hosts.admit(peer, limit) and bool(self.running)
         self.events["clients_refused"] += not has_room

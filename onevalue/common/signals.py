@@ -45,6 +45,5 @@ class Signal(Generic[P]):
         return disconnect
 
     def send(self, *args: P.args, **kwargs: P.kwargs) -> None:
-        """Call every observer."""
         for observer in self.observers:
             observer(*args, **kwargs)

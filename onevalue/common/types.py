@@ -33,29 +33,20 @@ def port_number(text: str) -> int | None:
 
 
 def host_port(host: str, port: int) -> str:
-    """Format HOST:PORT, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 class Rng(Protocol):
     """The part of `random.Random` that this package uses. It is always passed in, so that a run can be repeated."""
 
-    def random(self) -> float:
-        """Return a float in [0, 1)."""
-        ...
+    def random(self) -> float: ...
 
-    def uniform(self, a: float, b: float) -> float:
-        """Return a float between a and b."""
-        ...
+    def uniform(self, a: float, b: float) -> float: ...
 
-    def randrange(self, stop: int, /) -> int:
-        """Return an integer in [0, stop)."""
-        ...
+    def randrange(self, stop: int, /) -> int: ...
 
     def sample(self, population: Sequence[_T], k: int) -> list[_T]:
         """Return k different elements in random order. k is at most the length."""
         ...
 
-    def shuffle(self, x: MutableSequence[_T]) -> None:
-        """Shuffle x in place."""
-        ...
+    def shuffle(self, x: MutableSequence[_T]) -> None: ...

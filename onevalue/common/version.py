@@ -28,7 +28,6 @@ RECORD = "VERSION"
 
 @cache
 def own_version() -> str:
-    """Return the version of the running code."""
     package = Path(__file__).parents[1]
     try:
         return (package / RECORD).read_text(encoding="ascii").strip()

@@ -34,7 +34,6 @@ _MASK = 0xFFFFFFFF
 
 
 def murmur3(data: bytes) -> int:
-    """Return the 32-bit MurmurHash3 of `data`, with seed 0."""
     state, blocks = 0, len(data) // 4
     for block in struct.unpack_from(f"<{blocks}I", data):
         mixed = block * 0xCC9E2D51 & _MASK
@@ -84,7 +83,6 @@ class Audience:
         ]
 
     def _add(self, key: str, given: Value, segments: Mapping[str, "Audience"] | None) -> Iterator[str]:
-        """Add an entry, and yield its problems."""
         if key == "percent":
             if isinstance(given, int | float) and not isinstance(given, bool) and 0 <= given <= PERCENT:
                 self.percent = given
@@ -123,7 +121,6 @@ class Audience:
         return bool(self.segments) and any(each.matches(user, attributes) for each in self.segments.values())
 
     def reason(self, user: object, attributes: Mapping[str, object]) -> str | None:
-        """Return why a user is in the audience, or None."""
         if key := self._listed_in(text_of(user), attributes):
             return "the user is listed" if key == "users" else f"the {shown(key)} is listed"
         for name, segment in self.segments.items():

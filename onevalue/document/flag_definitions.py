@@ -43,7 +43,6 @@ def _default_of(flag: Mapping[str, Value]) -> Value:
 
 
 def faults_of(flag: Mapping[str, Value], rules: Rules) -> Iterator[str]:
-    """Yield the errors for which a flag is left out."""
     if flag.get("state") not in _STATES:
         yield "state must be ENABLED or DISABLED"
     variants = flag.get("variants")

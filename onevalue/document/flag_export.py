@@ -55,7 +55,6 @@ class ExportedFlag:
     Attributes:
         name: the name that programs use. An entry of `flags` is served both with and without that prefix.
         value: what programs get for a PLAIN or GROUP flag. A group omits flags with an audience, and their segments.
-        fault: why a FLAGD flag is invalid, or "".
     """
 
     enabled = False
@@ -70,7 +69,6 @@ class ExportedFlag:
 
     @cached_property
     def definition(self) -> dict[str, Value]:
-        """The flag in flagd's format."""
         if self.kind is FLAGD:
             return definition_of(self.source, self.rules)
         if self.audience is None:  # null selects the program's default
@@ -230,7 +228,6 @@ class Export:
 
     @cached_property
     def _entries(self) -> dict[str, str]:
-        """The members of `flagd_json`, by name."""
         quoted = {name: _json(name) for name in self.flags}
         needs = [(flag.path, name, len(quoted[name]) + flag.size + 2) for name, flag in self.flags.items()]
         texts: dict[str, str] = {}
@@ -288,7 +285,6 @@ def entries_of_flags(flags: Value) -> Iterator[tuple[str, str, Value]]:
 
 
 def is_entry(path: Path) -> bool:
-    """Return whether a path is inside the top-level `flags`."""
     return len(path) > 1 and path[0] == "flags"
 
 

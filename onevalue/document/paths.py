@@ -230,7 +230,6 @@ def merged(base: Value, ours: Value, theirs: Value) -> Value:
 
 
 def text_at(path: Path, value: Value) -> bytes | None:
-    """Return the canonical JSON at `path`, or None if the key does not exist."""
     found = find(value, path)
     return None if found is ABSENT else canonical(found)
 

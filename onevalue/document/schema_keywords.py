@@ -94,7 +94,6 @@ def _suggestion(name: str) -> str:
 
 
 def explain_invalid_type(given: object) -> str:
-    """Return an error message for an invalid value of the schema keyword "type", suggesting a valid one."""
     names = given if isinstance(given, list) else [given]
     wrong = next((each for each in names if each not in _TYPES), None)
     if not isinstance(wrong, str):

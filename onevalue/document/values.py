@@ -66,7 +66,6 @@ def is_same(one: Value, other: Value) -> bool:
 
 
 def object_text(fields: Mapping[str, bytes]) -> bytes:
-    """Return the canonical JSON of an object, given the canonical JSON of each field."""
     return b"{" + b",".join(canonical(name) + b":" + fields[name] for name in sorted(fields)) + b"}"
 
 

@@ -22,14 +22,7 @@ from onevalue.common.early_ports import EarlyPorts
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.scheduler import Worker
 from onevalue.common.types import Address, Reactor
-from onevalue.gossip.streams import (
-    InboundStream,
-    MessageReader,
-    OutboundStream,
-    StreamContext,
-    StreamFactory,
-    TakeCall,
-)
+from onevalue.gossip.streams import InboundStream, MessageReader, OutboundStream, StreamContext, StreamFactory, TakeCall
 from onevalue.gossip.swim.stream_requests import StreamRequest
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import StreamMessage

@@ -25,13 +25,11 @@ class LocalHealth:
     """The health of this node.
 
     Attributes:
-        learning: the initial sync is not finished.
         not_ready: why the node rejects writes, apart from disk problems; None if it accepts writes.
         isolated: a sentence that says why the node has no contact with other members; None if it has contact.
         unreached: a clause that says which advertised address is unreachable, and for whom; None if there is none.
         missed: a clause that names a newer state that the node cannot fetch, and its source; None if there is none.
         disk: why the journal cannot write; None if it can.
-        problems: the findings of `HealthReport.checks`.
         up_s: the uptime after a recent restart; else None.
         voters: the voters of a strict cluster; empty in an open one.
     """
@@ -57,8 +55,6 @@ class Health(NamedTuple):
 
     Attributes:
         level: "good", "wait" or "bad".
-        text: the headline.
-        more: further sentences.
         problems: the problems found, the worst first; empty if the level is "good".
     """
 

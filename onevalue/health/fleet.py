@@ -56,9 +56,6 @@ class LastResponse:
 class Fleet:
     """Tracks the state and condition of each host.
 
-    Args:
-        report: returns the last report of a local program, if any.
-
     Attributes:
         sample: the subset of hosts that is queried in a large fleet.
     """

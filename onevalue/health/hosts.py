@@ -74,9 +74,7 @@ class Hosts:
     `ahead`, `suspect`, `failing`, `stuck` and `warnings` overlap with `have`, `behind` and `silent`.
 
     Attributes:
-        behind: hosts that are up and have an older value.
         silent: hosts that are up, and whose state is unknown.
-        ahead: hosts that have a newer value than this one.
         suspect: hosts that are not responding, and may soon be declared down.
         down: the seconds that each failed host has been down; None if unknown.
         left: the seconds since each host left. Such a host counts as missing only if it is also in `absent`.

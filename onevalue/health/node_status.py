@@ -28,8 +28,6 @@ class HostStatus:
     """A node's report about itself.
 
     Attributes:
-        tag: the tag of the node's state.
-        report: the last report of a program on its host, if any.
         problem: why the node cannot write to disk; "" if it reports no disk problem.
         warning: any other problem, worded to name the host; "" if there is none.
         held_s: how long the node has had its state; None if not reported.

@@ -31,7 +31,6 @@ class TurnedOff(NamedTuple):
 
     Attributes:
         paths: the keys that were true before the write.
-        message: the author's reason, if any.
     """
 
     paths: frozenset[Path] = frozenset()

@@ -69,7 +69,6 @@ _rpc_address = partial(split_host_port, default_port=RPC_PORT_DEFAULT)
 
 
 def _local_address(default_port: int, text: str) -> Address:
-    """Parse PORT (on loopback), HOST:PORT or HOST."""
     return split_host_port(f"{LOOPBACK}:{text}" if text.isdecimal() else everywhere(text), default_port)
 
 

@@ -61,7 +61,6 @@ def check(unit: str, directory: Path, unit_text: str, *, is_refreshed: bool) -> 
 
     Args:
         directory: the directory with systemd's copies of the credentials, as seen in the node's mount namespace.
-        unit_text: the unit and its drop-ins.
         is_refreshed: whether systemd should have refreshed the copies by now.
     """
     if not unit_text:

@@ -30,7 +30,6 @@ class Feature(Extension):
         reload: rereads the feature's files, after the tokens are reloaded. For an invalid file, it raises ConfigError
             and changes nothing.
         kept: the start of the log message for a failed reload. It says what stays in effect.
-        export_tokens: returns the tokens to back up, by digest.
         restore_tokens: given some of those, an author and message, and whether it is a dry run, returns its effects.
     """
 
@@ -45,7 +44,6 @@ class Feature(Extension):
 
 
 def feature_modules(config: NodeConfig) -> Iterator[ModuleType]:
-    """Import and yield the `feature` module of each enabled feature."""
     enabled = [each.feature for field, each in OPTIONS.items() if each.feature and getattr(config, field)]
     for directory in dict.fromkeys([*enabled, *EVERY_NODE]):
         yield import_module(f"onevalue.features.{directory}.feature")

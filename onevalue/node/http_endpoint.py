@@ -118,7 +118,6 @@ _POSITIONS = ("port", "privateKey", "certKey", "sslmethod", "interface", "backlo
 
 
 def _arguments(description: str) -> dict[str, str]:
-    """Return the arguments of a description by name."""
     _, *parts = re.split(r"(?<!\\):", description)
     named = dict(part.partition("=")[::2] for part in parts if "=" in part)
     named |= zip(_POSITIONS, (part for part in parts if "=" not in part), strict=False)

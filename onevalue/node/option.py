@@ -45,11 +45,7 @@ class Option:
 
     Attributes:
         usage: such as `--history-max N`, or `--no-journal` for a flag.
-        meaning: the description in docs/options.md, in Markdown.
-        default: the default and range, as shown in docs/options.md.
         many: the maximum number of values. Above 1, the option may be repeated or comma-separated.
-        also: an alternative environment variable, if any.
-        only_with: the option that this one requires, such as `--rpc`.
         beside_agent: False if the option has no effect with `--engine agent`.
         verbatim: advice on changing the value fleet-wide, set only for options that identify a node or cluster. Such
             values keep their quotes and whitespace, because a running cluster may depend on the exact text.
@@ -71,12 +67,10 @@ class Option:
 
     @property
     def name(self) -> str:
-        """The name on the command line: `history-max`."""
         return self.usage.split()[0].removeprefix("--")
 
     @property
     def variable(self) -> str:
-        """The name in the environment: `ONEVALUE_HISTORY_MAX`."""
         return f"ONEVALUE_{self.name.replace('-', '_').upper()}"
 
     def cleaned(self, text: str) -> str:
@@ -95,7 +89,6 @@ class Option:
         return f"--{self.name}: {text!r} is taken literally, including any quotes, spaces or ~. {self.verbatim}"
 
     def _normalized(self, text: str) -> str:
-        """Return the normalized form of a value."""
         if self.many > 1 and not self.verbatim:
             return ",".join(items(text))
         if self.many > 1:  # names and tags may contain spaces
@@ -151,7 +144,6 @@ def option(text: str, read: Callable[[str], T], default: T, *, words: str = "", 
     Args:
         text: usage and description, in Markdown: `--history-max N: the number of states kept`.
         words: a description of the default, if the value does not speak for itself.
-        also: an alternative environment variable.
     """
     usage, _, meaning = text.partition(": ")
     meaning += f". Also `{also}`" if also else ""
@@ -173,15 +165,12 @@ def _shown(default: object) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Within(Generic[Number]):
-    """A parser for numbers from `low` to `high`."""
-
     kind: type[Number]
     low: Number
     high: Number
     units: Mapping[str, float] = field(default_factory=dict)
 
     def __call__(self, text: str) -> Number:
-        """Parse the number."""
         with suppress(ValueError):
             number = self.kind(in_units(text, self.units))
             if "_" not in text and self.low <= number <= self.high:
@@ -193,8 +182,6 @@ class Within(Generic[Number]):
 
 
 def one_of(*words: str) -> Callable[[str], str]:
-    """Return a parser that accepts only these words."""
-
     def read(text: str) -> str:
         if text.lower() not in words:
             raise ValueError(f"is not one of {', '.join(words)}")
@@ -212,8 +199,6 @@ def yes_or_no(text: str) -> bool:
 
 
 def file_of(kind: Callable[[Path], SecretFile[T]]) -> Callable[[str], SecretFile[T]]:
-    """Return a parser for the path of a secret file, which also checks that the file is usable."""
-
     def read(text: str) -> SecretFile[T]:
         file = kind(Path(text))
         file.read()
@@ -277,14 +262,12 @@ def join_address(text: str) -> str:
 
 
 def node_name(text: str) -> str:
-    """Validate a node name."""
     if not 0 < len(text.encode()) <= NAME_LENGTH_MAX or not text.isprintable() or "/" in text or text in {".", ".."}:
         raise ValueError(f"is not a valid name: use 1 to {NAME_LENGTH_MAX} printable bytes, no slash, and not . or ..")
     return text
 
 
 def host_name(text: str) -> str:
-    """Validate a host name."""
     if not _HOST_NAME.fullmatch(text):
         raise ValueError("is not a valid host name: omit ports, and separate names with commas")
     return text
@@ -300,7 +283,6 @@ def web_origin(text: str) -> str:
 
 
 def cluster_label(text: str) -> bytes:
-    """Parse a cluster label."""
     found = text.encode("utf-8", "surrogateescape")
     if len(found) > LABEL_SIZE_MAX:
         raise OptionError("--label", f"must be at most {LABEL_SIZE_MAX} bytes, not {len(found)}")
@@ -308,7 +290,6 @@ def cluster_label(text: str) -> bytes:
 
 
 def initial_value(text: str) -> Value:
-    """Parse the initial value."""
     try:
         return parse_value(text.encode("utf-8", "surrogateescape"), VALUE_SIZE_MAX)
     except RemoteProtocolError as error:

@@ -125,7 +125,6 @@ class OwnAddress(RepeatingService):
             self._side.move(advertised, self._http.tag(advertised))
 
     def _found(self, hosts: Sequence[str]) -> None:
-        """Switch permanently to the address that the name in --advertise has resolved to."""
         found = next((host for host in hosts if self._speaks_ipv6 or ":" not in host), None)
         if found is None or not self._name or not self.running:
             return

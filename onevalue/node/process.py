@@ -42,7 +42,6 @@ def use_monotonic_clock(reactor: Reactor) -> None:
 
 
 def open_files_max() -> int:
-    """Return this process's limit of open files."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return sys.maxsize if soft == resource.RLIM_INFINITY else soft
 

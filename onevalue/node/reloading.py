@@ -24,12 +24,7 @@ _LOG = Logger(namespace="onevalue")
 
 
 class Reloader(Service):
-    """Runs the reload steps in order. A step that fails does not affect the others.
-
-    Attributes:
-        errors: a message for each file that the last reload rejected.
-        around: returns a context manager that wraps each reload.
-    """
+    """Runs the reload steps in order. A step that fails does not affect the others."""
 
     name = "reloader"
 
@@ -43,7 +38,6 @@ class Reloader(Service):
         self._steps.append((step, kept))
 
     def reload(self) -> None:
-        """Run all steps, and log their errors."""
         if not self.running:
             return
         _LOG.info("SIGHUP: reloading")
@@ -65,7 +59,6 @@ class Reloader(Service):
 
 
 def make_reloader(config: NodeConfig, world: World, parts: Parts) -> Reloader:
-    """Return a reloader with a step for each file that the options name."""
     reloader = Reloader()
     parts.health.checks.append(partial(reloader.problems, config.name))
     if config.token_file is not None:

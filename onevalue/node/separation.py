@@ -47,7 +47,6 @@ class Separation:
         engine.observe_members(lambda: self.name.members_changed(engine.members(), engine.lost()))
 
     def problems(self) -> Iterator[Problem]:
-        """Yield the current problems, for the health report."""
         refusals = [*self.name.problems()]
         # The report already names the hosts in --join that belong to another cluster.
         if refusals and not any(why.startswith(OTHER_CLUSTER) for why in self._engine.absent().values()):

@@ -120,7 +120,6 @@ class Node(MultiService):
 
 
 def _listen_error(error: CannotListenError | OSError) -> str:
-    """Explain in one line why the node cannot listen, and what to do."""
     if isinstance(error, OSError):  # from a non-TCP endpoint
         return f"cannot listen: {error.strerror or error}"
     remedy = REMEDIES.get(getattr(error.socketError, "errno", 0))

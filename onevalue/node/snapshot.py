@@ -40,7 +40,6 @@ class Snapshotter(RepeatingService):
         self._seen: dict[str, Member] = {}  # the members at the last change
 
     def startService(self) -> None:
-        """Start observing."""
         super().startService()
         self._store.observe(self._state_changed)
         self._store.observe_explanations(self._journal.explain)

@@ -41,6 +41,5 @@ class StoreService(Service):
         self.store = Store(saved or State(Generation(0), config.initial), config.name, run_id, on_error)
 
     def stopService(self) -> Deferred[None]:
-        """Flush and close the journal."""
         super().stopService()
         return self._journal.close()

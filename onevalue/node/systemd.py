@@ -36,18 +36,12 @@ WATCHDOG_S_MIN = 0.01
 
 @dataclass(frozen=True, slots=True)
 class NotifySocket:
-    """systemd's notification socket.
-
-    Attributes:
-        address: a path, or an abstract name that starts with @.
-        watchdog_s: the watchdog timeout, or None if there is no watchdog.
-    """
+    """systemd's notification socket."""
 
     address: str
     watchdog_s: float | None = None
 
     def send(self, *assignments: str) -> bool:
-        """Send the assignments in one datagram, and return whether that worked."""
         address = f"\0{self.address[1:]}" if self.address.startswith("@") else self.address
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
@@ -74,8 +68,6 @@ def take_notify_socket(environ: MutableMapping[str, str], pid: int | None = None
 
 
 class SystemdNotifier(RepeatingService):
-    """Reports the node's state to systemd, from startup to shutdown."""
-
     name = "systemd notifier"
 
     def __init__(
@@ -109,14 +101,12 @@ class SystemdNotifier(RepeatingService):
         self._notify("STOPPING=1", "STATUS=stopping: leaving the cluster")
 
     def stopService(self) -> None:
-        """Stop sending notifications."""
         super().stopService()
         if self._watchdog.running:
             self._watchdog.stop()
 
     @contextmanager
     def reloading(self) -> Iterator[None]:
-        """Report the start and end of a reload."""
         if self._is_ready and not self._is_stopping:
             self._notify("RELOADING=1", f"MONOTONIC_USEC={int(self._monotonic() * 1e6)}")
         try:
@@ -126,7 +116,6 @@ class SystemdNotifier(RepeatingService):
                 self._notify("READY=1")
 
     def _tick(self) -> None:
-        """Send readiness and status changes."""
         if self._is_stopping:
             return
         due = self._parts.writer.not_ready is None or self._reactor.seconds() >= self._ready_by
@@ -138,7 +127,6 @@ class SystemdNotifier(RepeatingService):
             self._last_status = status
 
     def _status(self) -> str:
-        """Return the status line for `systemctl status`."""
         current = self._parts.store.current
         value = shown(current.text[: 4 * VALUE_SHOWN_MAX].decode("utf-8", "replace"))
         value = value if len(value) <= VALUE_SHOWN_MAX else f"{value[: VALUE_SHOWN_MAX - 3]}..."

@@ -23,10 +23,8 @@ class World:
     Attributes:
         rng: randomness for choosing members and delays; never for keys or nonces.
         new_id: returns 16 random hex digits.
-        home: the identity that this node records in its data directory.
         transport: carries gossip. Unused with a Serf agent.
         save_keys: persists a changed keyring; None if it is not persisted.
-        host_names: the names by which browsers may reach this host.
         connections_max: the maximum number of client connections, across all protocols.
         spare_files: further connections that the file limit allows, for streams to programs.
     """

@@ -34,8 +34,6 @@ class Confirmed:
     """The outcome of waiting for confirmations.
 
     Attributes:
-        held: the number of nodes that have the write on disk.
-        needed: the number of nodes that the client required.
         superseded_by: a state in which a concurrent write overwrote some of the write's keys, if any.
         winner: a state of the same generation that beat the whole write, if any. The write then disappears everywhere.
     """
@@ -58,7 +56,6 @@ class PendingAcks:
 
     @property
     def full(self) -> bool:
-        """Whether the limit on writes awaiting confirmation has been reached."""
         return len(self._waiting) >= CONFIRMATIONS_MAX
 
     @property
@@ -80,7 +77,6 @@ class PendingAcks:
 
         Args:
             needed: how many nodes must acknowledge it, including this one; at least 1.
-            names: the members that count; None for all.
             done: called once with the result. It must not raise.
             here: 1 if this node has the state on disk, else 0.
 
@@ -96,13 +92,11 @@ class PendingAcks:
         self._finish()
 
     def state_changed(self, current: State) -> None:
-        """Record this node's new current state."""
         for waiting in self._waiting:
             waiting.update(current)
         self._finish()
 
     def choose_targets(self, idle: Sequence[Contact], announced: Generation, now: float) -> list[Contact]:
-        """Choose which `idle` members to ask for confirmation now. `announced` is the generation in the request."""
         self._not_before = {name: at for name, at in self._not_before.items() if at > now and self._waiting}
         wanted = max((waiting.missing() for waiting in self._waiting), default=0)
         room = min(PARALLEL_MAX, wanted + SPARE) - len(self._asked)
@@ -134,7 +128,6 @@ class PendingAcks:
             self._not_before[name] = now + PAUSE_S
 
     def expire(self, now: float) -> None:
-        """End the waits that have timed out, each with its partial result."""
         self._end([waiting for waiting in self._waiting if now >= waiting.until])
 
     def _finish(self) -> None:
@@ -188,7 +181,6 @@ class _Waiting:
         return message.tag == self.state.tag or (not message.digest and message.generation > self.state.generation)
 
     def update(self, current: State) -> None:
-        """Record this node's new current state."""
         if self.state < current and not stands(self.state, self.writer, current):
             if current.generation == self.state.generation:
                 self.winner = current

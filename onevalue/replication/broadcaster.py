@@ -80,7 +80,6 @@ class Broadcaster(Service):
         self._failing: dict[str, bool] = {}  # failing members; True if the logged failure was of authentication
 
     def startService(self) -> None:
-        """Start the initial sync and the anti-entropy rounds."""
         super().startService()
         self._stop_waking = self._replicator.wakeups.connect(self._wake)
         self._replicator.refusals.connect(self._log_refused)
@@ -96,7 +95,6 @@ class Broadcaster(Service):
         self._rounds.start(self._interval_s, now=False).addErrback(self._failed, "an anti-entropy round")
 
     def stopService(self) -> Deferred[object]:
-        """Cancel all exchanges and timers, and fire when the exchanges have ended."""
         super().stopService()
         self._stop_waking()
         self._replicator.give_up_confirming()
@@ -162,7 +160,6 @@ class Broadcaster(Service):
         self._arm(self._replicator.next_deadline() if faultless else now + FAULT_PAUSE_S)
 
     def _arm(self, deadline: float | None) -> None:
-        """Reset the timer to this deadline."""
         cancel(self._timer)
         if deadline is not None and self.running:
             wait_s = max(TIMER_PAUSE_MIN_S, deadline - self._reactor.seconds())

@@ -66,7 +66,6 @@ class Authorities:
         self._context: SSL.Context | None = None
 
     def connection_to(self, address: str) -> "Verified":
-        """Return a connection creator for this IPv4 or IPv6 address."""
         if self._context is None:  # lazily: loading the platform's CAs is slow, and few nodes need them
             known = self._authorities
             trusted = platformTrust() if known is None else trustRootFromCertificates(known)

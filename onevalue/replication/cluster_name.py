@@ -50,14 +50,12 @@ class ClusterName:
     """Decides which members, sync messages and events belong to this node's cluster.
 
     Args:
-        name: the cluster's name; "" if it has none.
         is_new: the node has never been part of this cluster. A new node becomes lenient if it joins a lenient cluster.
         is_lenient: the node was part of the cluster before names were enforced.
 
     Attributes:
         tag: the value of CLUSTER_TAG that this node advertises; "" for none.
         on_refused: called with a problem when a node is refused, unless the same node was refused recently.
-        on_mode: called when `is_lenient` has changed.
         on_mixed: called with the warning that `unenforced` returns, whenever that warning changes.
     """
 
@@ -94,7 +92,6 @@ class ClusterName:
         return self.token and _hash(_name_in(self.token)) + LENIENT * self.is_lenient
 
     def accepts_event(self, sender: str, token: str) -> bool:
-        """Return whether an event with this `event_token` belongs to this cluster."""
         return self._matches(sender, token, self.event_token)
 
     def refuse_message(self, sender: str, token: str) -> str | None:
@@ -102,7 +99,6 @@ class ClusterName:
         return None if self._matches(sender, token, self.token) else f"{sender} {self._refuse(sender, sender, token)}"
 
     def refuse_member(self, member: Candidate) -> str | None:
-        """See MemberFilter."""
         token = member.tags.get(CLUSTER_TAG, "")
         if not self._matches(member.name, token, self.token):
             return self._refuse(member.name, f"{member.name} ({member.address})", token)
@@ -158,7 +154,6 @@ class ClusterName:
             self._set_lenient(is_lenient=False)
 
     def problems(self) -> Iterator[Problem]:
-        """Yield the most recent refusals, for the health report."""
         return (problem for problem, _ in [*self._refused.values()][-NAMED_MAX:])
 
     def unenforced(self) -> list[str]:

@@ -25,16 +25,12 @@ ANSWER_SIZE_MAX = 3 * VALUE_SIZE_MAX
 
 
 class CallMember(Protocol):
-    """The type of `call_member`, with its clients and signer bound."""
-
     def __call__(self, contact: Contact, body: bytes, *, once: bool, path: str = "/strict") -> "Deferred[bytes]":
         """See `call_member`."""
 
 
 @dataclass(frozen=True, slots=True)
 class MemberCalls:
-    """Sends a feature's RPCs to members, which it looks up by name."""
-
     replicator: Replicator
     call_member: CallMember
 

@@ -60,9 +60,6 @@ class _Wanted:
     """A state to fetch.
 
     Attributes:
-        source: how the state was announced.
-        holders: the members to query first.
-        next_at: the time of the next query.
         value: the state without its causal context, if known.
         until: when to merge `value` without the context.
     """
@@ -87,7 +84,6 @@ class Missed:
     """A newer state that was announced but has not arrived.
 
     Attributes:
-        holder: a member that announced it.
         since_s: when this node first fell behind.
     """
 
@@ -138,7 +134,6 @@ class Fetcher:
         """Schedule a fetch of the state `tag`. Return False if it is already known, or superseded.
 
         Args:
-            source: how the state was announced.
             value: the state without its causal context, if only the context is missing.
             at_once: skip the jitter, because few nodes lack the state.
             has_patch: whether this node holds a patch that produces the state. If the patch's base arrives, no fetch is

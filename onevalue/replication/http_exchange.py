@@ -16,12 +16,7 @@ from twisted.internet.endpoints import TCP4ClientEndpoint, TCP6ClientEndpoint, w
 from twisted.internet.interfaces import IStreamClientEndpoint
 from twisted.internet.ssl import Certificate
 from twisted.python.failure import Failure
-from twisted.web.client import (
-    URI,
-    Agent,
-    RequestTransmissionFailed,
-    ResponseFailed,
-)
+from twisted.web.client import URI, Agent, RequestTransmissionFailed, ResponseFailed
 from twisted.web.http_headers import Headers
 from twisted.web.iweb import IAgentEndpointFactory, IResponse
 from zope.interface import implementer
@@ -76,7 +71,6 @@ class NumericEndpoints:
         self._authorities = Authorities(authorities)
 
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
-        """See IAgentEndpointFactory."""
         host = uri.host.decode("ascii")
         kind = TCP6ClientEndpoint if ":" in host else TCP4ClientEndpoint
         plain: IStreamClientEndpoint = kind(self._reactor, host, uri.port, self._connect_time_max_s)
@@ -86,8 +80,6 @@ class NumericEndpoints:
 
 
 class CallResponse(NamedTuple):
-    """A member's response: its status, body and signature header."""
-
     status: int
     body: bytes
     signature: str | None
@@ -112,8 +104,6 @@ def call(
 
     Args:
         envelope: wraps request and response on the gossip port.
-        body: JSON, if any.
-        signed: the signature headers.
         size_max: the largest response, in bytes.
     """
     content: dict[str, Any] = {}

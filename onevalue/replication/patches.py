@@ -33,7 +33,6 @@ class Patched:
     """A value event that carries a patch.
 
     Attributes:
-        tag: identifies the state that the patch produces.
         header: the resulting state without its value: generation, origin, time, author and message.
         patch: turns the value of the base (an earlier state) into the new value.
         basis: names the base, and determines the causal context. None in a strict cluster, which has no context.
@@ -48,7 +47,6 @@ class Patched:
 
     @property
     def generation(self) -> Generation:
-        """The generation of the state that the patch produces."""
         return self.header.generation
 
     @property
@@ -67,8 +65,6 @@ class Patched:
 
 
 class PatchResult(Enum):
-    """The outcome of receiving a patch."""
-
     NEWEST = auto()
     """The patch changed the store or produced its current state, and no later patch is known."""
 

@@ -89,7 +89,6 @@ class Contacts:
         self._in_flight: dict[str, Contact] = {}
 
     def update(self, members: Sequence[Member]) -> None:
-        """Replace the list of members."""
         seen, known = self._seen, self._known
         self._known = {
             m.name: known.get(m.name) if seen.get(m.name) is m else self._contact_of(m) if m.is_present else None
@@ -109,7 +108,6 @@ class Contacts:
         return list(self._own)
 
     def tagged_named(self, name: str) -> Contact | None:
-        """Return the member of this name if it runs OneValue and can be called."""
         contact = self._contacts.get(name)
         return None if contact is None or contact.original else contact
 
@@ -122,7 +120,6 @@ class Contacts:
         return [m.name for m in self._seen.values() if m.name != self._name and HTTP_TAG in m.tags and m.is_present]
 
     def knows(self, name: str) -> bool:
-        """Return whether this node can call the member with this name."""
         return name in self._contacts
 
     def reaches_us(self, contact: Contact) -> bool:
@@ -175,11 +172,9 @@ class Contacts:
         self._in_flight[contact.name] = contact
 
     def end(self, contact: Contact) -> None:
-        """Mark this member as idle."""
         self._in_flight.pop(contact.name, None)
 
     def busy(self, contact: Contact) -> bool:
-        """Return whether an exchange with this member is in progress."""
         return contact.name in self._in_flight
 
     def _contact_of(self, member: Member) -> Contact | None:
@@ -215,12 +210,10 @@ class PeerStates:
         return merged != newest
 
     def keep(self, names: Iterable[str]) -> None:
-        """Forget all members but these."""
         self._tags = {name: self._tags[name] for name in names if name in self._tags}
         self._older_digests = {name: each for name, each in self._older_digests.items() if name in self._tags}
 
     def has(self, name: str, current: State) -> bool:
-        """Return whether the member reported this node's current state."""
         return self._tags.get(name, ("", ""))[0] == current.tag
 
     def lacks(self, name: str, current: State) -> bool:

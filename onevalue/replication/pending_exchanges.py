@@ -9,11 +9,7 @@ from onevalue.store.store import Source
 
 
 class PendingExchanges:
-    """Tracks this node's scheduled and running exchanges of sync messages.
-
-    Attributes:
-        begun: the number of exchanges since the start.
-    """
+    """Tracks this node's scheduled and running exchanges of sync messages."""
 
     def __init__(self, contacts: Contacts) -> None:
         self.begun = 0
@@ -27,7 +23,6 @@ class PendingExchanges:
         return len(self._queries)
 
     def idle(self) -> list[Contact]:
-        """Return the OneValue members with which no exchange is scheduled or running."""
         return [contact for contact in self._contacts.tagged() if not self._contacts.busy(contact)]
 
     def want(self, contact: Contact, source: Source, *, confirm: bool = False) -> None:
@@ -42,12 +37,10 @@ class PendingExchanges:
         self._queries[contact.name] = None
 
     def end(self, exchange: Exchange) -> None:
-        """Record the end of an exchange."""
         self._contacts.end(exchange.contact)
         self._queries.pop(exchange.contact.name, None)
 
     def take_wanted(self, current: State) -> list[Exchange]:
-        """Return the exchanges to start now, given this node's state."""
         wanted, self._wanted = self._wanted, []
         if not current.is_integer:  # the original Go program accepts only integers
             for exchange in wanted:

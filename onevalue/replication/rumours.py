@@ -61,9 +61,7 @@ class Rumour:
     """A value event to send now. If `payload` and `raw` are both None, the newest event goes to `direct` only.
 
     Attributes:
-        payload: the payload of a new event from this node.
         raw: another node's event, to be relayed unchanged.
-        direct: the members that get an immediate copy.
         is_gossiped: False if `raw` goes to `direct` only, and does not replace the newest event.
     """
 
@@ -75,10 +73,6 @@ class Rumour:
 
 class OutgoingRumour:
     """The value events that this node has to send.
-
-    Args:
-        bases: supplies the delta base.
-        cluster: provides the token that marks the events of this cluster.
 
     Attributes:
         sent: the number of events that this node has created since its start.
@@ -125,7 +119,6 @@ class OutgoingRumour:
             self._newest = Rumour(None, raw, ())
 
     def to_send(self, current: State, members: Sequence[Member], now: float) -> list[Rumour]:
-        """Return the events to send now, given this node's `current` state."""
         self._originate(current, members, now)
         self._copies_wait = None
         return self._copy_patches(now) + self._copy(now)
@@ -201,7 +194,6 @@ class FullState:
 
     @property
     def generation(self) -> Generation:
-        """The generation of the state."""
         return self.state.generation
 
 
@@ -225,10 +217,8 @@ def encode_event(
     4. The announcement {"tag", "origin", "time"}.
 
     Args:
-        basis: determines the causal context.
         patch: canonical JSON of the patch from the base to `state`; empty if there is none.
         base_tag: names the base in a strict cluster, which has no `basis`.
-        cluster: the token that identifies this cluster (`ClusterName.event_token`).
     """
     named = {"cluster": canonical(cluster)} if cluster else {}
 

@@ -30,8 +30,6 @@ _SIGNATURE = re.compile(r"[0-9a-f]{64}")
 
 
 class Direction(Enum):
-    """The signed byte that distinguishes a request from a response."""
-
     REQUEST = b"\x01"
     ANSWER = b"\x02"
 
@@ -56,7 +54,6 @@ class Signer:
 
     @property
     def requires_signatures(self) -> bool:
-        """Whether unsigned requests and responses are rejected."""
         return self.envelope.requires_encryption
 
     def request(self, body: bytes) -> dict[str, str]:

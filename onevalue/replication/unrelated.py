@@ -16,11 +16,7 @@ from onevalue.store.store import Store
 
 
 class UnrelatedHistories:
-    """Detects a merge of two states with unrelated histories, and reports it as a problem until the next write.
-
-    Args:
-        warn: called with each new problem.
-    """
+    """Detects a merge of two states with unrelated histories, and reports it as a problem until the next write."""
 
     def __init__(self, store: Store, members: Callable[[], Sequence[Member]], warn: Callable[[Problem], None]) -> None:
         self._host = store.host
@@ -32,7 +28,6 @@ class UnrelatedHistories:
         store.observe_merges(self._merging)
 
     def problems(self) -> Iterator[Problem]:
-        """Yield the current problem, if any."""
         if self._problem is not None:
             yield self._problem
 

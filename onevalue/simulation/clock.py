@@ -29,15 +29,12 @@ class Call:
         self.is_timer = False
 
     def active(self) -> bool:
-        """See IDelayedCall."""
         return not self.is_over
 
     def getTime(self) -> float:
-        """See IDelayedCall."""
         return self.at
 
     def cancel(self) -> None:
-        """See IDelayedCall."""
         assert not self.is_over, "cannot cancel a call that has finished"
         self.is_over = True
 
@@ -100,8 +97,6 @@ class NodeClock:
     Attributes:
         is_dead: the process has exited, so its calls are dropped.
         stalled_until: the process is paused until then.
-        step_s: the virtual time that each call takes.
-        wall_offset_s: the skew of its wall clock.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -112,15 +107,12 @@ class NodeClock:
         self._clock = clock
 
     def seconds(self) -> float:
-        """See IReactorTime."""
         return self._clock.now
 
     def callLater(self, delay: float, callable: Callable[..., Any], *args: Any, **kw: Any) -> Call:  # noqa: A002  # IReactorTime's name
-        """See IReactorTime."""
         call = self._clock.call(delay, self, callable, *args, **kw)
         call.is_timer = True
         return call
 
     def wall_clock(self) -> float:
-        """Return this host's Unix time."""
         return WALL_CLOCK_START_S + self._clock.now + self.wall_offset_s

@@ -64,7 +64,6 @@ class Settings:
     """The options that all nodes of a cluster share.
 
     Attributes:
-        keys: the gossip keys; empty without encryption.
         voters: the nodes that decide writes; empty in an open cluster.
     """
 
@@ -91,19 +90,12 @@ class SimNode:
 
     @property
     def current(self) -> State:
-        """The node's current state."""
         return self.parts.store.current
 
 
 @dataclass(eq=False)
 class Host:
-    """A machine with a disk.
-
-    Attributes:
-        moves: how often its address has changed.
-        runs: how many node processes have run on it.
-        wall_offset_s: the skew of its wall clock.
-    """
+    """A machine with a disk."""
 
     index: int
     disk: Disk
@@ -114,12 +106,10 @@ class Host:
 
     @property
     def name(self) -> str:
-        """The node name that this host uses in every run."""
         return f"n{self.index:05}"
 
     @property
     def address(self) -> str:
-        """The host's current address."""
         number = self.index + 1 + self.moves * ADDRESSES_PER_HOST
         return f"10.{number >> 16 & 255}.{number >> 8 & 255}.{number & 255}"
 
@@ -129,7 +119,6 @@ class Cluster:
 
     Args:
         size: the number of hosts. No node is running at first.
-        on_start: called with each node that is about to start, and its host.
     """
 
     def __init__(
@@ -149,7 +138,6 @@ class Cluster:
 
     @property
     def nodes(self) -> list[SimNode]:
-        """The running nodes."""
         return [host.node for host in self.hosts if host.node is not None]
 
     def start(self, host: Host, join: Sequence[str] = (), known: Known | None = None) -> SimNode:
@@ -214,11 +202,9 @@ class Cluster:
         host.node = None
 
     def power_on(self, host: Host) -> None:
-        """Power a host on again, without starting a node."""
         self.network.gone.pop(host.address, None)
 
     def stop(self, host: Host) -> Deferred[None]:
-        """Stop a host's node gracefully, and fire when it has stopped."""
         node = host.node
         assert node is not None, "the host runs no node"
 

@@ -35,7 +35,6 @@ PROGRESS_S = 0.5
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
-    """Add the command's options."""
     parser.description = """\
 Simulate a cluster by running the real node code in virtual time. One node writes after 1/6 of the duration, and one \
 host crashes after 1/2. The same seed gives the same run.
@@ -60,7 +59,6 @@ host crashes after 1/2. The same seed gives the same run.
 
 
 def run(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Run the simulation, print the result, and return the exit status."""
     if options.document and (options.cold or options.plot):
         err.write("onevalue: --document cannot be combined with --cold or --plot\n")
         return 2
@@ -100,7 +98,6 @@ def run(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 
 
 def timed(plan: Plan, err: TextIO) -> SimulationResult:
-    """Run a plan and measure its real duration, reporting progress to `err`."""
     began = time.monotonic()
     with _running(err, f" of {plan.duration_s:g}") as progress:
         outcome = simulate(plan, progress)
@@ -150,7 +147,6 @@ def _running(err: TextIO, of_total: str = "") -> Iterator[Callable[[float], None
 
 
 def memory_bytes() -> int:
-    """Return the size of this machine's memory."""
     return os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
 
 
@@ -160,7 +156,6 @@ def quiet() -> None:
 
 
 def table(outcome: SimulationResult) -> str:
-    """Format the result as a table."""
     plan, figures = outcome.plan, outcome.to_json()
     spread, detect = figures["spread_s"], figures["detect_s"]
     assert isinstance(spread, dict)

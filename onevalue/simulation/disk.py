@@ -23,7 +23,6 @@ class Disk:
     Attributes:
         write_s: the usual maximum duration of a transaction.
         broken: the error with which all transactions fail; None while the disk works.
-        hangs: transactions block until `repair`.
         syncs: if False, every fsync fails. The last transaction whose fsync failed may or may not survive a power
             failure.
     """
@@ -40,16 +39,13 @@ class Disk:
 
     @property
     def state(self) -> State | None:
-        """Return the durable state."""
         return self.contents.state
 
     def open(self, clock: NodeClock) -> Journal:
-        """Return the journal for a newly started process."""
         self._held.clear()
         return Journal(_Thread(self, clock), clock, path=Path("/simulated"), contents=self.contents)
 
     def wipe(self) -> None:
-        """Erase the disk."""
         self.contents = EMPTY
         self._in_doubt = None
 

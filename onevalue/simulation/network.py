@@ -94,11 +94,8 @@ class Endpoint:
     """A node's attachment to the network, and its gossip Transport.
 
     Attributes:
-        envelope: encrypts and decrypts its streams.
-        http: serves HTTP calls to its host.
         packets, packet_bytes, stream_bytes, http_bytes: totals sent; packets include IP and UDP headers.
         buffered: the packets that have arrived since the process stalled.
-        on_packet: called with each packet that it sends.
     """
 
     network: "Network"
@@ -116,7 +113,6 @@ class Endpoint:
 
     @property
     def host(self) -> str:
-        """The IP address of this endpoint's host."""
         return self.address[0]
 
     @property
@@ -130,12 +126,10 @@ class Endpoint:
         return self.packet_bytes + self.stream_bytes + self.http_bytes
 
     def open(self, receiver: Receiver) -> None:
-        """See Transport."""
         self.receiver = receiver
         self.network.attach(self)
 
     def send(self, data: bytes, address: Address) -> None:
-        """See Transport."""
         self.packets += 1
         self.packet_bytes += len(data) + IP_AND_UDP_HEADERS
         if self.on_packet is not None:
@@ -143,16 +137,13 @@ class Endpoint:
         self.network.send(self, data, address)
 
     def ask(self, request: StreamRequest) -> None:
-        """See Transport."""
         self.network.ask(self, request)
 
     def close(self) -> Deferred[Any]:
-        """See Transport."""
         self.network.detach(self)
         return succeed(None)
 
     def stream_ended(self, request_id: int, result: StreamMessage | Failure) -> None:
-        """Report a stream's result to the engine."""
         if self.receiver is not None:
             self.receiver.stream_ended(request_id, result)
 
@@ -185,7 +176,6 @@ class Network:
         self._endpoints[endpoint.address] = self._by_host[endpoint.host] = endpoint
 
     def detach(self, endpoint: Endpoint) -> None:
-        """Unbind an endpoint, if it is bound."""
         if self._endpoints.get(endpoint.address) is endpoint:
             del self._endpoints[endpoint.address], self._by_host[endpoint.host]
 

@@ -41,12 +41,10 @@ class Plan:
     """What to simulate.
 
     Attributes:
-        latency: a name in LATENCIES.
         cold: all nodes start with empty member lists.
         plain: send the write as a plain user event, like a Serf agent, so that only gossip spreads it.
         power: whether the crashed node's host goes down too, and no longer refuses connections.
         stalling: the fraction of nodes that stall repeatedly, each time for up to `stall_s`.
-        writes_per_s: background writes during the whole run.
     """
 
     nodes: int
@@ -70,16 +68,12 @@ class SimulationResult:
     """The measurements of one run, in virtual seconds.
 
     Attributes:
-        written_at: when the write was acknowledged, if it was.
         got_at: the delay after `written_at` until each node received the value.
-        crashed_at: when the node crashed, if one did.
         detected: the delay after `crashed_at` until each node detected the crash.
-        false_failures: incidents in which a running node was declared failed.
         false_failures_healthy: the false failures in which the node had not stalled in the last HEALTHY_S.
         packets, bytes: the totals that all nodes sent during the measurement.
         traffic_s: the measured time, summed over all nodes.
         traffic: the mean bytes sent per node, for each second.
-        wall_s: the real duration of the simulation.
     """
 
     plan: Plan

@@ -28,7 +28,6 @@ class Countdown:
     """Tracks the deadline of each TTL timer in the store's current state.
 
     Args:
-        seconds: a monotonic clock.
         saved: the remaining times that were saved before the restart (see `encoded`); "" if the journal is new or from
             an earlier release.
 
@@ -54,7 +53,6 @@ class Countdown:
 
     @property
     def due(self) -> Mapping[Timer, float]:
-        """The deadline of each timer, on the monotonic clock."""
         return self._due
 
     def remaining_s(self, timer: Timer) -> float:
@@ -67,7 +65,6 @@ class Countdown:
         return self._wall_clock() + self.remaining_s(timer)
 
     def remainders(self) -> Remainders:
-        """Return the remaining seconds of the pending timers, to send to a peer."""
         return {timer_id(timer): self._rounded_up_s(due) for timer, due in self._due.items()}
 
     def encoded(self) -> str:

@@ -20,7 +20,6 @@ class Report:
 
     Attributes:
         etag: the value's tag, as in the ETag of /v1/value.json.
-        ok: whether the program has applied the value.
         reason: why applying the value failed; "" on success.
         is_anonymous: whether the caller presented no valid token although the node uses tokens. Not sent to peers.
         binds_later_rollouts: whether the report also counts for a rollout that reaches this host later. Not sent.

@@ -37,8 +37,6 @@ class Stage:
     """One stage of a rollout: the new value, and the hosts that read it so far.
 
     Attributes:
-        on: names of the hosts whose programs read `next`.
-        next: the new value, an object.
         id: identifies the rollout across its stages; "" for a stage that ends with any write.
         start: the stamp of the first write of a rollout with an id. The stamp is stored in the stage, so it is never
             pruned.

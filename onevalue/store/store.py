@@ -16,8 +16,6 @@ from onevalue.store.state import State, with_context
 
 
 class Source(Enum):
-    """How a state reached this node."""
-
     SET = "set"
     """A client wrote it here."""
 
@@ -65,8 +63,6 @@ class Condition:
     """A precondition on the state that a write replaces (RFC 9110, 13.1).
 
     Attributes:
-        match: the allowed tags (`If-Match`); None allows any.
-        none_match: the forbidden tags (`If-None-Match`).
         no_state: whether the write requires that no state exists (`If-None-Match: *`). A state always exists, so such a
             write is always rejected.
     """
@@ -77,7 +73,6 @@ class Condition:
 
     @classmethod
     def of(cls, tag: str) -> Self:
-        """Return a condition that only the state with this tag satisfies."""
         return cls((tag,))
 
     def refusal(self, state: State) -> str | None:
@@ -97,9 +92,7 @@ class Store:
 
     Args:
         initial: the journal's state, or the configured value at generation 0.
-        host: this node's name, as it appears in a rollout's host list.
         start: a short id of this run of the node, needed because a node that lost its disk may reuse a generation.
-        on_error: receives the exception of a failing observer.
 
     Attributes:
         writer: identifies this node and run in version vectors and stamps.

@@ -14,16 +14,7 @@ from itertools import pairwise
 
 from onevalue.common.errors import OneValueError
 from onevalue.common.types import Generation
-from onevalue.document.paths import (
-    MergeConflictError,
-    Path,
-    changed_paths,
-    find,
-    merged,
-    path_text,
-    text_at,
-    with_json,
-)
+from onevalue.document.paths import MergeConflictError, Path, changed_paths, find, merged, path_text, text_at, with_json
 from onevalue.document.values import Value, is_same
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.attribution import credited_to
@@ -53,8 +44,6 @@ class Reversal:
 
     Attributes:
         current: the current state, on which the write must be conditional (If-Match).
-        undoes: the write to revert.
-        before: the state that preceded that write.
         value: the current value without that write's changes. Later changes to other keys are kept.
         layers: what to write instead of `value` if the undo starts or ends temporary overrides.
     """
@@ -93,10 +82,7 @@ class Undo:
     """Proposes the write that reverts an earlier one.
 
     Args:
-        name: this node's name.
-        initial: the value at generation 0.
         ask: given a member and a tag, fetches the state that preceded that write, or None if the member lacks it.
-        countdown: knows the remaining time of overrides.
     """
 
     def __init__(

@@ -14,7 +14,6 @@ class WriteOptions:
     Attributes:
         force: skip the guards, the schema and the size limit. The state's message mentions a schema violation.
         for_s: the changed keys revert after this many seconds. Strict clusters do not support it.
-        authorizer: restricts the write; None if it is unrestricted.
     """
 
     condition: Condition | None = None

@@ -58,7 +58,6 @@ class WaitingWrite:
 
     Attributes:
         make: given the preceding state, returns a draft of the next state. Only the draft's value is used.
-        size: bytes that count towards WAITING_SIZE_MAX.
         intent: the keys that the write names, and its TTL.
         attempts: the number of retries left, in case a write on another node supersedes this write.
         dismisses: the path at or below which conflicts are dismissed; None for an ordinary write.

@@ -62,7 +62,6 @@ class Access:
         self.changed.send()
 
     def issue(self, issued: Mapping[bytes, IssuedToken]) -> None:
-        """Replace the issued tokens, which are keyed by digest."""
         self._issued = dict(issued)
         self.tokens = self._tokens
 
@@ -123,12 +122,10 @@ class Access:
         return ProblemError(403, detail, {"WWW-Authenticate": f'{REALM}, error="insufficient_scope"'})
 
     def may_read(self, authorization: Sequence[bytes]) -> bool:
-        """Return whether a client of another port may read, given its Authorization headers."""
         bearer, tokens = _bearer_in(authorization), self.tokens
         return tokens is None or tokens.permits(None if bearer is None else tokens.right_of(bearer), Right.READ)
 
     def may_write(self, request: IRequest) -> bool:
-        """Return whether the client that sent a request could also write."""
         bearer = _bearer_of(request)
         return self.tokens is None or (bearer is not None and self.tokens.right_of(bearer) is Right.WRITE)
 

@@ -66,7 +66,6 @@ class Context:
 
     @property
     def now(self) -> float:
-        """The reactor's time in seconds."""
         return self.clock.seconds()
 
     @property

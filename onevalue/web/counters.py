@@ -17,8 +17,6 @@ class Traffic:
         requests_refused: requests rejected before routing as malformed, too large or too slow.
         requests_expired: requests that did not arrive completely in time. They also count in `requests_refused`.
         requests_denied: requests rejected before routing with 401, 403 or 421.
-        requests_remembered: requests served from the response cache.
-        watchers: streams and long polls currently open.
         watchers_refused: streams and long polls rejected because there were too many.
     """
 
@@ -42,8 +40,6 @@ _METHODS: Final = frozenset([b"GET", b"HEAD", b"POST", b"PUT", b"DELETE", b"PATC
 
 
 class Served:
-    """Counts responses by method, route and status."""
-
     def __init__(self) -> None:
         self._counts: Counter[tuple[bytes, str, int]] = Counter()
 
@@ -52,7 +48,6 @@ class Served:
         self._counts[method if method in _METHODS else b"other", route, code] += 1
 
     def rows(self) -> list[tuple[str, str, int, int]]:
-        """Return method, route, status and count, sorted."""
         return sorted((method.decode(), route, code, count) for (method, route, code), count in self._counts.items())
 
 

@@ -67,7 +67,6 @@ class EventStream:
 
     Args:
         preamble: a comment line that describes the events to a human reader.
-        topics: the topics, in the order in which their events are sent.
         known: for each topic, the version that the client already has.
 
     Attributes:
@@ -124,7 +123,6 @@ class EventStream:
         self._request.channel.respond_within(BEHIND_TIME_MAX_S)
 
     def resumeProducing(self) -> None:
-        """Resume writing: the client has caught up."""
         self._full = False
         self._request.channel.respond_within(math.inf)
         self.notify()

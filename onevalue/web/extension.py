@@ -22,8 +22,6 @@ CallHandler = Callable[[bytes], Coroutine[Any, Any, bytes]]
 
 @dataclass(frozen=True, kw_only=True)
 class HttpParts:
-    """The parts of the HTTP service that the routes of a feature may use."""
-
     watchers: Watchers
     writes: Writes
     traffic: Traffic
@@ -41,11 +39,8 @@ class Extension:
     Attributes:
         reserved: see `Router`.
         warnings: returns the problems that a value would cause the feature's clients, without full stops. Never raises.
-        calls: the handlers of signed calls from other nodes, by path.
         newest: waits until this node has the cluster's newest write, or raises NotReadyError.
-        status: returns the feature's fields of /v1/status.
         gauges: returns the help text and the value of each of the feature's metrics, by name.
-        clients: returns the counters of the feature's own server.
         written: returns a Deferred that fires when the feature's exported files contain the newest state. If the files
             cannot be written, it still fires soon.
     """
@@ -63,5 +58,4 @@ class Extension:
 
 
 def calls_of(extensions: Iterable[Extension]) -> Mapping[str, CallHandler]:
-    """Return the handlers of signed calls from other nodes, by path."""
     return {path: handler for extension in extensions for path, handler in extension.calls.items()}

@@ -178,12 +178,7 @@ FIELDS_SIZE_MAX = VALUE_SIZE_MAX + 12 * 1024
 
 
 class Body:
-    """Reads the fields of a POST request's JSON object. Methods raise ProblemError (400) for an invalid field.
-
-    Args:
-        admitted: the allowed field names.
-        size_max: the largest object, in bytes of JSON.
-    """
+    """Reads the fields of a POST request's JSON object. Methods raise ProblemError (400) for an invalid field."""
 
     def __init__(self, request: IRequest, admitted: tuple[str, ...], size_max: int = FIELDS_SIZE_MAX) -> None:
         require_json(request)
@@ -198,7 +193,6 @@ class Body:
         self._fields = fields
 
     def has(self, name: str) -> bool:
-        """Return whether the field is present and not null."""
         return self._fields.get(name) is not None
 
     def optional(self, name: str, kinds: tuple[type, ...], default: _T) -> _T:
@@ -211,7 +205,6 @@ class Body:
         return value  # type: ignore[return-value]  # mypy cannot follow the check above
 
     def text(self, name: str) -> str:
-        """Return a required, non-empty string."""
         value = self.optional(name, (str,), "")
         if not value:
             raise ProblemError(400, f"{name} is missing")
@@ -261,7 +254,6 @@ def parse_integer(text: str, name: str, low: int, high: int) -> int:
     An optional sign and ASCII digits: no space, no underscore, no digits of other scripts.
 
     Args:
-        name: what the error message calls the integer.
         low: smallest value, at least -2**63.
         high: largest value, below 2**63.
 

@@ -48,19 +48,16 @@ _SORTED = json.JSONEncoder(
 
 
 def respond_text(request: IRequest, body: bytes) -> bytes:
-    """Respond with plain text."""
     request.setHeader(b"Content-Type", TEXT)
     request.setHeader(b"Content-Length", b"%d" % len(body))
     return body
 
 
 def respond_json(request: IRequest, obj: Mapping[str, object]) -> bytes:
-    """Respond with a JSON object."""
     return respond_json_bytes(request, json.dumps(obj, allow_nan=False).encode())
 
 
 def respond_json_bytes(request: IRequest, body: bytes) -> bytes:
-    """Respond with JSON that is already encoded."""
     request.setHeader(b"Content-Type", JSON)
     request.setHeader(b"Content-Length", b"%d" % len(body))
     return body
@@ -115,11 +112,7 @@ _STATUS: dict[type, int] = {
 
 
 class ProblemError(Exception):
-    """Raised to send an error response.
-
-    Args:
-        extras: additional fields of the problem document, for `object_text`.
-    """
+    """Raised to send an error response."""
 
     def __init__(
         self,
@@ -137,7 +130,6 @@ class ProblemError(Exception):
 
 
 def problem_body(path: bytes, problem: ProblemError) -> tuple[bytes, bytes]:
-    """Return the content type and body of an error response to a request for `path`."""
     if path != b"/v1" and not path.startswith(b"/v1/"):
         return TEXT, problem.detail.encode("utf-8", "replace") + b"\n"
     document = {"type": "about:blank", "title": problem.title, "status": problem.status, "detail": problem.detail}
@@ -145,7 +137,6 @@ def problem_body(path: bytes, problem: ProblemError) -> tuple[bytes, bytes]:
 
 
 def respond_problem(request: IRequest, problem: ProblemError) -> bytes:
-    """Respond with an error."""
     content_type, body = problem_body(request.path, problem)
     request.setResponseCode(problem.status, problem.title.encode())  # Twisted has no reason phrase for 421 or 422
     request.setHeader(b"Content-Type", content_type)

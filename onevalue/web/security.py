@@ -35,8 +35,6 @@ Check = Callable[[IRequest], None]
 
 
 class Guard(Resource):
-    """Runs all checks on a request, then passes it to the wrapped resource."""
-
     isLeaf = True
     _log = Logger(namespace="onevalue.web")
 
@@ -48,7 +46,6 @@ class Guard(Resource):
         self._refusals = LimitedLog(self._log, clock.seconds)
 
     def render(self, request: IRequest) -> bytes | int:
-        """See IResource."""
         try:
             for check in self._checks:
                 check(request)
@@ -60,7 +57,6 @@ class Guard(Resource):
 
 
 def log_refusal(log: LimitedLog, request: IRequest, detail: str) -> None:
-    """Log that a request was refused, and why."""
     log.info(
         "{method} {path} from {peer} was refused: {detail}",
         method=request.method.decode("ascii", "replace"),
@@ -138,7 +134,6 @@ def names_of_this_host() -> list[str]:
 
 
 def names_beside(name: str, hosts: str) -> list[str]:
-    """Return the aliases of `name` in `hosts`, the contents of an /etc/hosts file."""
     found: dict[str, None] = {}
     for line in hosts.splitlines():
         _, *names = line.partition("#")[0].split() or [""]
@@ -148,7 +143,6 @@ def names_beside(name: str, hosts: str) -> list[str]:
 
 
 def _host_of(header: str) -> str:
-    """Return the host of a Host header, without the port or the brackets of an IPv6 address."""
     if header.startswith("["):
         return header[1:].partition("]")[0]
     return header.partition(":")[0]
@@ -224,9 +218,6 @@ class CorsResource(Resource):
     """Allows the pages of the given sites to read responses (CORS: WHATWG Fetch, 3.3).
 
     It wraps `Guard`, so that those pages can also read its errors. `Guard` still rejects their writes.
-
-    Args:
-        origins: the sites, such as https://shop.example.
     """
 
     isLeaf = True
@@ -249,7 +240,6 @@ class CorsResource(Resource):
         }
 
     def render(self, request: IRequest) -> bytes | int:
-        """See IResource."""
         origin = request.getHeader(b"Origin")
         for name, value in self.headers_for(origin).items():
             request.setHeader(name, value)

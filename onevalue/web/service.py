@@ -43,7 +43,6 @@ class WebService(ListeningService):
 
     Attributes:
         url: the page's URL for a local browser, once the service is listening.
-        calls: the server for calls from other nodes, on the gossip port.
     """
 
     stop_time_s = STOP_GRACE_S
@@ -82,7 +81,6 @@ class WebService(ListeningService):
 def make_site(
     reactor: IReactorTime, context: Context, extensions: Sequence[Extension], connections_max: int = CONNECTIONS_MAX
 ) -> LimitedSite:
-    """Build the server, without its port."""
     # Cached responses depend on the value and on the last contact, so a change of either clears the cache.
     response_cache = ResponseCache(context.wall_clock)
     context.store.observe(lambda _: response_cache.clear())

@@ -51,7 +51,6 @@ class Waiter:
     time_up: IDelayedCall | None = None
 
     def notify(self) -> None:
-        """End the wait if the current state matches."""
         if not self.ended.called and self.wanted():
             self.end()
 
@@ -100,7 +99,6 @@ class FileStream(EventStream):
 
     Attributes:
         version: that of the newest exported state; initially that of the client's.
-        event: the event for that state.
     """
 
     _log = Logger()

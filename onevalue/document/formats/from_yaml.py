@@ -94,8 +94,6 @@ class _BlockScanner(Scanner):
 
 
 class _Builder:
-    """Builds the value of one document from the parser's events."""
-
     def __init__(self, text: str) -> None:
         self._text = text
         parser = YAML(typ="safe", pure=True)

@@ -39,8 +39,6 @@ class Ambiguous(str):
     """A placeholder for an unquoted literal whose meaning depends on the type of its key, such as `off` or `0.10`.
 
     Attributes:
-        at: its offset in the file.
-        advice: what is wrong with it, and what to write instead.
         number: its value as a number; None for a boolean of YAML 1.1.
     """
 

@@ -33,9 +33,7 @@ class Live:
     """A cluster's state.
 
     Attributes:
-        reading: the state, including a running rollout.
         overrides: the deadline of each key that has a TTL, in seconds since 1970.
-        rolling_out: the keys that a running rollout changes.
     """
 
     reading: Reading

@@ -212,7 +212,6 @@ def _is_before(gap: Document, position: int) -> bool:
 
 
 def _print(entries: Iterable[Document], out: TextIO, *, as_json: bool) -> int:
-    """Print entries as JSON lines or as a table, and return their number."""
     rows = []
     count = 0
     for count, entry in enumerate(entries, 1):  # noqa: B007  # it is returned

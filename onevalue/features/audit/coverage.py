@@ -22,8 +22,6 @@ _PRECISION_S = 0.01
 
 
 class Reason(StrEnum):
-    """Why an audit has a gap."""
-
     DOWN = "down"
     UNREACHABLE = "unreachable"
     LEFT = "left"
@@ -53,7 +51,6 @@ class Gap(NamedTuple):
 
     Attributes:
         until: the time of the last write that may be missing; None if it is unknown.
-        error: what went wrong, for Reason.UNREACHABLE.
     """
 
     host: str
@@ -117,7 +114,6 @@ def gaps_of(query: Query, pages: Mapping[str, Page], silent: Sequence[Gap], know
     """Return the gaps that may affect a query, sorted by host.
 
     Args:
-        pages: the responses, by host.
         silent: the hosts that are expected to have a log, but did not respond.
         known: the writes that were known before the hosts were queried.
     """

@@ -25,7 +25,6 @@ class CursorFile:
     """A cursor file, which need not exist yet. Entering it checks that it can be replaced, before anything is printed.
 
     Attributes:
-        positions: the last exported position of each host.
         logs: the id of the log to which each position refers, if the node reported one.
 
     Raises:

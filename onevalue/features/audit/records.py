@@ -49,7 +49,6 @@ class Entry(NamedTuple):
 
     Attributes:
         time: seconds since 1970 by the host's clock, rounded to microseconds.
-        host: the node that accepted the write.
         position: grows with each entry of that host.
         key: a path such as `.shop.banner`, or the subject of an action.
         old: the key's JSON before the write, or an excerpt of it; None if the key did not exist.
@@ -72,12 +71,10 @@ class Entry(NamedTuple):
 
     @property
     def order(self) -> tuple[float, str, int]:
-        """The key by which the entries of all hosts are sorted."""
         return self[:3]
 
     @property
     def id(self) -> str:
-        """The entry's unique id, in the format of ID."""
         return f"{self.position}@{self.host}"
 
     @property
@@ -111,14 +108,11 @@ class Query(NamedTuple):
     """Selects a page of entries.
 
     Attributes:
-        path: only entries that affect this key.
         author: only this author, on any host unless it includes `@host`; "" for all.
         since: the earliest time, inclusive.
         until: the latest time, exclusive.
-        actions: whether to include actions, such as the creation of tokens.
         before: only entries whose `order` is lower.
         after: a host and a position. Selects the later entries of that host, oldest first instead of newest first.
-        event: only entries with this event; "" for all.
     """
 
     path: Path = ()
@@ -159,7 +153,6 @@ class Page(NamedTuple):
         runs: the processes whose writes the log has, including pruned writes, oldest first.
         pruned_until: no pruned entry is newer than this time; 0 if none were pruned.
         newest: the last position of each host in the log. A copied data directory has entries of another host.
-        durable: whether the log is on disk.
     """
 
     entries: list[Entry]

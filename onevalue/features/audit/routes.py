@@ -15,8 +15,6 @@ AUDITS_MAX = 8
 
 
 class AuditRoutes:
-    """GET /v1/audit: a page of the cluster's audit trail."""
-
     def __init__(self, context: Context, trail: Trail) -> None:
         self._access = context.access
         self._trail = trail

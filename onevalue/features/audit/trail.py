@@ -34,7 +34,6 @@ class Audit(NamedTuple):
     """A page of the cluster's audit trail.
 
     Attributes:
-        newest: the last position of each host that has entries.
         logs: an id of the log of each such host that responded. Positions are comparable only within one log.
     """
 
@@ -178,6 +177,5 @@ def _entry_of(host: str, action: Action) -> Entry:
 
 
 def _history(connection: sqlite3.Connection) -> list[KnownWrite]:
-    """Return the writes in this node's history whose origin is known."""
     rows = connection.execute("SELECT origin, generation, time FROM history WHERE length(origin) AND generation")
     return [KnownWrite(from_blob(origin), "", generation, time or None) for origin, generation, time in rows]

@@ -37,11 +37,8 @@ class VoterAdmission(Service):
     A vote from another cluster is discarded, as if the disk had been lost.
 
     Args:
-        new_id: returns a new disk id.
-        copied: whether the data directory was last used elsewhere.
         admitted: called once, when the voter can take part. The argument says whether the stored vote was kept.
             `journal.contents` then has the vote to use.
-        can_discard: returns whether a foreign vote may be discarded yet.
 
     Attributes:
         pending: why this voter is not voting yet; None once it has been admitted.
@@ -87,7 +84,6 @@ class VoterAdmission(Service):
             self._checking.addErrback(lambda failure: failure.trap(CancelledError) and None)
 
     def stopService(self) -> None:
-        """Stop querying."""
         super().stopService()
         if self._checking is not None:
             self._checking.cancel()

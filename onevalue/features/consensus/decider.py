@@ -82,10 +82,6 @@ class Decider(Service):
 
     Args:
         new_id: returns 16 random hex digits.
-
-    Attributes:
-        voting: this node's acceptor, and its calls to the voters.
-        readiness: whether consensus is available.
     """
 
     name = "decider"
@@ -144,12 +140,10 @@ class Decider(Service):
 
     @property
     def votes(self) -> bool:
-        """Whether this node is one of the voters."""
         return self._name in self.voting.names
 
     @property
     def not_ready(self) -> str | None:
-        """Why consensus is unavailable on this node, or None."""
         return self.readiness.not_ready
 
     def _is_present(self, name: str) -> bool:
@@ -233,7 +227,6 @@ class Decider(Service):
         return state
 
     def startService(self) -> None:
-        """Start polling the voters."""
         super().startService()
         if self.votes:
             self._poll_call = self._reactor.callLater(0, self._poll_if_due)

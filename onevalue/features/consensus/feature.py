@@ -32,7 +32,6 @@ def prepare(config: NodeConfig, journal: Journal) -> None:
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
-    """Route this node's writes through consensus."""
     if config.forget_voters:
         return Feature()
     decider = Decider(

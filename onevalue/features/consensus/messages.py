@@ -29,14 +29,7 @@ from onevalue.features.consensus.rounds import OPERATIONS_MAX, Operation, Operat
 from onevalue.replication.feature_calls import ANSWER_SIZE_MAX
 from onevalue.replication.sync_messages import load_json
 from onevalue.store.crdt.registers import diff, overlay, patch_from_json, patch_to_json
-from onevalue.store.state import (
-    ERA_SIZE,
-    GENERATION_MAX,
-    ORIGIN_LENGTH_MAX,
-    State,
-    is_text,
-    state_from_json,
-)
+from onevalue.store.state import ERA_SIZE, GENERATION_MAX, ORIGIN_LENGTH_MAX, State, is_text, state_from_json
 from onevalue.store.store import Condition
 
 TAGS_MAX = 20
@@ -50,8 +43,6 @@ _Object: TypeAlias = dict[str, Value]
 
 @dataclass(frozen=True, slots=True)
 class IncomingCall:
-    """A call, with the name and epoch of the caller."""
-
     name: str
     era: int
     call: Call
@@ -70,7 +61,6 @@ class Forwarded:
 
 
 def encode_call(incoming: IncomingCall) -> bytes:
-    """Encode a call."""
     head: _Object = {"name": incoming.name, "era": incoming.era}
     match incoming.call:
         case Read():
@@ -85,7 +75,6 @@ def encode_call(incoming: IncomingCall) -> bytes:
 
 
 def decode_call(body: bytes) -> IncomingCall | Forwarded:
-    """Decode a call or a batch of forwarded operations."""
     obj = _object(load_json(body, "a call"), "a call")
     name, do = _string(obj, "name"), obj.get("do")
     if do == "hand":
@@ -138,7 +127,6 @@ def decode_reply(body: bytes, known: Epoch) -> VoterReply:
 
 
 def encode_forwarded(forwarded: Forwarded) -> bytes:
-    """Encode a batch of forwarded operations."""
     operations: list[Value] = [_operation_json(operation) for operation in forwarded.operations]
     return canonical({"name": forwarded.name, "do": "hand", "turn": forwarded.turn, "operations": operations})
 
@@ -206,7 +194,6 @@ def _result(obj: _Object, operation: Operation, current: State) -> OperationResu
 
 
 def size_of(operation: Operation) -> int:
-    """Return the encoded size of an operation in bytes."""
     return len(canonical(_operation_json(operation)))
 
 
@@ -252,13 +239,11 @@ def _tags(obj: Value) -> tuple[str, ...]:
 
 
 def encode_vote(disk: str, vote: Vote) -> str:
-    """Encode a vote and the disk id for the journal."""
     obj: _Object = {"disk": disk, "era": _era_json(vote.era), "promised": vote.promised, "ballot": vote.ballot}
     return canonical({**obj, "proposal": None if vote.proposal is None else _proposal_json(vote.proposal)}).decode()
 
 
 def decode_vote(text: str) -> tuple[str, Vote]:
-    """Decode the disk id and the vote."""
     obj = _object(load_json(text.encode(), "a vote", size_max=4 * VALUE_SIZE_MAX), "a vote")
     proposal = None if obj.get("proposal") is None else _proposal(obj["proposal"])
     return _string(obj, "disk"), Vote(_era(obj.get("era")), _number(obj, "promised"), _number(obj, "ballot"), proposal)

@@ -56,9 +56,6 @@ class Waiting:
 class Operations:
     """Tracks pending operations, enforces their deadlines, and delivers their results.
 
-    Args:
-        problem: returns the voters' current problems, for error messages.
-
     Attributes:
         timed_out: how many operations have reached their deadline without a majority.
     """
@@ -134,7 +131,6 @@ class Operations:
             self.end(waiting, NotReadyError(f"{why}{nothing}", RETRY_AFTER_S))
 
     def _withdraw(self, waiting: Waiting) -> None:
-        """Drop an operation that its client has cancelled."""
         waiting.operation.withdrawn = True
         self._remove(waiting)
 

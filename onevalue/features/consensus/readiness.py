@@ -37,11 +37,8 @@ class Readiness:
 
     Args:
         voting: this node's Paxos acceptor, which also makes the calls to the voters.
-        is_present: returns whether a node is alive according to gossip.
 
     Attributes:
-        emptied: the voters that had a new disk at the last poll.
-        never_voted: whether the last poll found that no voter has ever voted.
         unverified: returns why the stored vote might belong to another cluster, or None once the vote is verified.
     """
 
@@ -62,7 +59,6 @@ class Readiness:
 
     @property
     def not_ready(self) -> str | None:
-        """Why consensus is unavailable on this node, or None."""
         return self.unverified() or self._why_undecidable()
 
     def _why_undecidable(self) -> str | None:
@@ -107,7 +103,6 @@ class Readiness:
         }
 
     def log_change(self) -> None:
-        """Log when consensus becomes unavailable, and when it recovers."""
         why = self.not_ready
         if self._logged_ready != (why is None):
             self._logged_ready = why is None

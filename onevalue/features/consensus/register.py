@@ -17,8 +17,6 @@ from onevalue.store.state import State
 
 
 class Voter(NamedTuple):
-    """A voter's name and disk id."""
-
     name: str
     disk: str
 
@@ -37,12 +35,10 @@ class Epoch:
 
     @property
     def number(self) -> int:
-        """The epoch's sequence number."""
         return 0 if self.base is None else self.base.era
 
     @property
     def majority(self) -> int:
-        """The size of a quorum."""
         return len(self.voters) // 2 + 1
 
 
@@ -62,7 +58,6 @@ class Proposal:
 
     @property
     def next_era(self) -> Epoch:
-        """The epoch that starts once this proposal is chosen."""
         return Epoch(self.closes, self.state.in_next_strict_era())
 
 
@@ -72,8 +67,6 @@ class Vote:
 
     Attributes:
         era: the latest consensus epoch (*era* on the wire and on disk) that the voter knows.
-        promised: the highest ballot that the voter has promised.
-        ballot: the ballot of `proposal`.
         proposal: the last proposal that the voter accepted in this epoch, if any.
     """
 
@@ -110,8 +103,6 @@ class Accept:
 
 @dataclass(frozen=True, slots=True)
 class EnterEpoch:
-    """A notification that a new epoch has started."""
-
     era: Epoch
 
 
@@ -123,9 +114,7 @@ class VoterReply:
     """A voter's reply to a call.
 
     Attributes:
-        yes: whether the voter promised or accepted.
         state: the state in the voter's store; sent only in an epoch without voters.
-        why: the reason for a rejection.
     """
 
     yes: bool
@@ -138,12 +127,7 @@ class VoterReply:
 def handle_call(
     vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call
 ) -> tuple[Vote, VoterReply]:
-    """Return the vote after a call, and the reply to send once that vote is on disk.
-
-    Args:
-        held: the state in this node's store.
-        era: the caller's epoch number.
-    """
+    """Return the vote after a call, and the reply to send once that vote is on disk."""
     if isinstance(call, EnterEpoch):
         vote = Vote(call.era) if call.era.number > vote.era.number else vote
         return vote, VoterReply(True, me.disk, vote)
@@ -167,7 +151,6 @@ OTHER_VOTERS = "it was started with --voters "
 
 
 def _refusal(vote: Vote, me: Voter, names: tuple[str, ...], era: int, call: Call) -> str:
-    """Return the reason for rejecting a call, or "" to grant it."""
     why = ""
     if era != vote.era.number:
         why = f"it is in epoch {vote.era.number}, not {era}"

@@ -25,7 +25,6 @@ class Operation:
 
     Attributes:
         value: the value to write; unused if `reads`.
-        condition: a precondition on the state that the write replaces.
         sent: whether the write has been proposed. If so, it might be applied even if the round fails.
         withdrawn: whether the client has timed out or disconnected. If so, new proposals must omit the operation.
     """
@@ -41,7 +40,6 @@ class Operation:
     withdrawn: bool = field(default=False, repr=False)
 
     def state_at(self, generation: Generation) -> State:
-        """Return the state that this write produces."""
         return State(generation, self.value, self.origin, self.time, self.author, self.message)
 
 
@@ -51,7 +49,6 @@ class OperationResult:
 
     Attributes:
         state: the state that was written or read, or the state against which the condition failed.
-        refusal: why the write was rejected, or "".
         before: the state that a successful write replaced, without its metadata; None if the leader did not report it.
     """
 
@@ -90,11 +87,7 @@ class Chosen:
 
 
 class Proposer:
-    """Runs one voter's rounds within one epoch, one at a time.
-
-    Args:
-        ballot: the highest known ballot.
-    """
+    """Runs one voter's rounds within one epoch, one at a time."""
 
     def __init__(
         self, me: Voter, names: tuple[str, ...], era: Epoch, new_id: Callable[[], str], ballot: int = 0

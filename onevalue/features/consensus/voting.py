@@ -32,8 +32,6 @@ from onevalue.store.store import Source, Store
 
 
 class Calls(Protocol):
-    """The transport to other nodes."""
-
     def call(self, name: str, body: bytes, *, once: bool = False) -> "Deferred[bytes]":
         """Send a call to a member, and fire with its response.
 
@@ -49,12 +47,9 @@ class Voting:
     """Serves calls as an acceptor, and broadcasts calls to all voters.
 
     Args:
-        store: receives the base state of each epoch.
-        entered: called with each new epoch.
         accepted: called when this voter has accepted a proposal that is ahead of its store.
 
     Attributes:
-        vote: what this voter has promised and accepted.
         responding: for each voter called so far, whether the last call to it succeeded.
         mismatches: a message for each voter that cannot vote, because of a new disk or a different voter list.
     """
@@ -164,7 +159,6 @@ class Voting:
         return enough
 
     def _call(self, name: str, era: Epoch, call: Call) -> Deferred[VoterReply]:
-        """Call one voter, which may be this node."""
         if name == self.me.name:
             pending = self.handle(era.number, call)
         else:

@@ -47,7 +47,6 @@ class Flag:
     """One flag, prepared for evaluation. Serializing a response costs more than most rules, so that is memoized.
 
     Attributes:
-        static: the response for all users, if there is one.
         cost_s: the CPU time of the rule's last evaluation, or an estimate.
     """
 
@@ -147,7 +146,6 @@ def _is_interpreter_frame(frame: FrameType) -> bool:
 
 
 def error_response(error: OpenFeatureError, key: str | None = None) -> Response:
-    """Return the OFREP response for an error. `key` is the requested flag."""
     code = error.error_code if error.error_code in ERROR_CODES else ErrorCode.GENERAL
     text = {"errorCode": code, "errorDetails": error.error_message or "the flag cannot be evaluated"}
     status = 404 if code is ErrorCode.FLAG_NOT_FOUND else 400

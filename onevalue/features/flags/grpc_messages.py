@@ -11,7 +11,6 @@ _INVALID = "the request is not a valid protobuf message"
 
 
 def encode_response(flags: bytes) -> bytes:
-    """Return a response whose field 1, `flag_configuration`, is `flags`."""
     head, size = bytearray([1 << 3 | _LENGTH_DELIMITED]), len(flags)
     while size >> 7:
         head.append(size & 0x7F | 0x80)

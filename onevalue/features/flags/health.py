@@ -46,7 +46,6 @@ class FlagHealth:
 
     @property
     def export(self) -> Export:
-        """The flags of this host's value."""
         if (state := self._store.here) is not self._state:
             before = self._export
             # Parsing puts the keys in canonical order, so that all nodes serialize a response alike.
@@ -61,7 +60,6 @@ class FlagHealth:
         return flag_warnings(value, self._written)
 
     def requested(self, name: str) -> None:
-        """Note that OFREP did not find a name."""
         if self._is_hidden(name):
             self._hidden.pop(name, None)
             self._hidden = dict([*self._hidden.items(), (name, self._seconds())][-HIDDEN_MAX:])

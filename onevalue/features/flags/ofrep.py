@@ -52,7 +52,6 @@ class Refetch:
 
     @property
     def event(self) -> bytes:
-        """The change notification, in the format that OFREP specifies."""
         tag = self._last_change.tag
         return event(tag, json.dumps({"type": "refetchEvaluation", "etag": f'"{tag}"'}).encode())
 
@@ -79,7 +78,6 @@ class Ofrep:
         ]
 
     def evaluate(self, request: LimitedRequest, key: str) -> bytes:
-        """Evaluate one flag for the user in the request body."""
         try:
             flag = self._current().get(key)
             if flag is None:

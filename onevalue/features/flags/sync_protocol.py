@@ -49,8 +49,6 @@ _TOKEN_REQUIRED: Final = "a valid read token is required. For providers that can
 
 
 class Status(IntEnum):
-    """gRPC status codes."""
-
     OK = 0
     INVALID_ARGUMENT = 3
     DEADLINE_EXCEEDED = 4
@@ -103,11 +101,7 @@ class _H2Connection(H2Connection):
 
 
 class SyncConnection:
-    """The caller passes in data and the time, and calls `data_to_send` only while the socket accepts more.
-
-    Attributes:
-        is_closed: whether to close the socket after the remaining data.
-    """
+    """The caller passes in data and the time, and calls `data_to_send` only while the socket accepts more."""
 
     def __init__(self, server: Server, peer: str, now: float, host: str = "") -> None:
         self.calls: dict[int, Call] = {}

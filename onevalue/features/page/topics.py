@@ -143,7 +143,6 @@ class RecentEvents:
         self._ring: deque[dict[str, object]] = deque(maxlen=EVENTS_MAX)
 
     def add(self, kind: str, text: str, wall_time: float) -> None:
-        """Add an event, or count it again if it is the same as the last one."""
         times, what = 1, {"kind": kind, "text": text[:TEXT_SHOWN_MAX]}
         if self._ring and self._ring[-1].items() >= what.items():
             times += int(str(self._ring.pop()["times"]))

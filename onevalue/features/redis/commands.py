@@ -33,9 +33,6 @@ LARGE_VALUE_SIZE: Final = 16 * 1024
 class RedisSession(Listener):
     """One client's session.
 
-    Args:
-        on_reset: called when RESET drops the client's authentication.
-
     Attributes:
         token: the digest of the client's token, or b"".
     """
@@ -52,7 +49,6 @@ class RedisSession(Listener):
         self._id = database.sessions
 
     def may(self, needed: Right) -> bool:
-        """Return whether the client has this permission."""
         tokens = self._database.tokens()
         return tokens is None or tokens.permits(self._right, needed)
 
@@ -89,23 +85,18 @@ class RedisSession(Listener):
     # Reading
 
     def get(self, args: Sequence[bytes]) -> Reply:
-        """GET KEY."""
         return self._database.text if args[0] in KEYS else None
 
     def mget(self, args: Sequence[bytes]) -> Reply:
-        """MGET KEY..."""
         return [self.get([each]) for each in args]
 
     def strlen(self, args: Sequence[bytes]) -> Reply:
-        """STRLEN KEY."""
         return len(self._database.text) if args[0] in KEYS else 0
 
     def exists(self, args: Sequence[bytes]) -> Reply:
-        """EXISTS KEY..."""
         return sum(each in KEYS for each in args)
 
     def type_of(self, args: Sequence[bytes]) -> Reply:
-        """TYPE KEY."""
         return "string" if args[0] in KEYS else "none"
 
     def ttl(self, args: Sequence[bytes]) -> Reply:
@@ -113,7 +104,6 @@ class RedisSession(Listener):
         return -1 if args[0] in KEYS else -2
 
     def keys(self, args: Sequence[bytes]) -> Reply:
-        """KEYS PATTERN."""
         key = key_of(args[0])
         return [key] if key else []
 
@@ -136,15 +126,12 @@ class RedisSession(Listener):
         return [b"0", [key] if key and kind.lower() == b"string" else []]
 
     def dbsize(self, _args: Sequence[bytes]) -> Reply:
-        """DBSIZE."""
         return 1
 
     def hget(self, args: Sequence[bytes]) -> Reply:
-        """HGET KEY FIELD."""
         return self._database.fields.get(args[1]) if args[0] in KEYS else None
 
     def hgetall(self, args: Sequence[bytes]) -> Reply:
-        """HGETALL KEY."""
         return self._database.fields if args[0] in KEYS else {}
 
     # Writing
@@ -195,7 +182,6 @@ class RedisSession(Listener):
         return WriteOptions(author=self._author or self._name, authorizer=self._database.authorizer_for(self.token))
 
     def _equals(self, value: Value, text: bytes) -> bool:
-        """Return whether `text` denotes `value`, regardless of JSON formatting."""
         found = bare_text(value)
         if found == text:
             return True
@@ -205,17 +191,14 @@ class RedisSession(Listener):
             return False
 
     def delete(self, _args: Sequence[bytes]) -> Reply:
-        """DEL KEY..."""
         raise RefusalError(f"ERR the value cannot be deleted. Use SET {KEYS[0].decode()} null")
 
     def publish(self, _args: Sequence[bytes]) -> Reply:
-        """PUBLISH CHANNEL TEXT."""
         raise RefusalError("ERR the channel only reports changes of the value. Use SET")
 
     # Transactions
 
     def watch(self, _args: Sequence[bytes]) -> Reply:
-        """WATCH KEY..."""
         raise RefusalError("ERR transactions are not supported. For compare-and-set, use SET value NEW IFEQ OLD")
 
     def multi(self, _args: Sequence[bytes]) -> Reply:
@@ -224,14 +207,12 @@ class RedisSession(Listener):
         return "OK"
 
     def exec(self, _args: Sequence[bytes]) -> Reply:
-        """EXEC."""
         self._end_transaction("EXEC")
         if self._has_refused:
             raise RefusalError("EXECABORT Transaction discarded because of previous errors.")
         return []
 
     def discard(self, _args: Sequence[bytes]) -> Reply:
-        """DISCARD."""
         self._end_transaction("DISCARD")
         return "OK"
 
@@ -297,7 +278,6 @@ class RedisSession(Listener):
         return args[0] if args else "PONG"
 
     def echo(self, args: Sequence[bytes]) -> Reply:
-        """ECHO TEXT."""
         return args[0]
 
     def select(self, args: Sequence[bytes]) -> Reply:
@@ -329,7 +309,6 @@ class RedisSession(Listener):
         return "RESET"
 
     def quit(self, _args: Sequence[bytes]) -> Reply:
-        """QUIT."""
         self.ended = True
         return "OK"
 
@@ -339,7 +318,6 @@ class Command:
     """A supported command.
 
     Attributes:
-        label: its name in errors and metrics.
         needs: the required permission, or None if any client may send it.
     """
 

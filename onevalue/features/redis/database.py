@@ -30,10 +30,6 @@ class Database:
 
     Attributes:
         turns: limits the parsing of large values to half of the reactor's time.
-        tokens: returns the valid tokens, or None if access is unrestricted.
-        authorizer_for: returns the authorizer of the token with a given digest, if any.
-        listeners: the sessions that are notified of changes.
-        last_change: the last change of the value.
     """
 
     store: Store

@@ -15,8 +15,6 @@ _SYNTAX = "ERR syntax error: CLIENT TRACKING ON|OFF [NOLOOP] [OPTIN|OPTOUT|BCAST
 
 
 class Listener:
-    """The part of a session that handles change notifications."""
-
     def __init__(self, database: Database) -> None:
         self.resp3 = False
         self._database = database
@@ -29,13 +27,11 @@ class Listener:
     # Channels
 
     def subscribe(self, args: Sequence[bytes]) -> Reply:
-        """SUBSCRIBE CHANNEL..."""
         if not all(each in KEYS for each in args):
             raise RefusalError(f"ERR the only channel is '{KEYS[0].decode()}'")
         return self._enter(b"subscribe", b"message", args)
 
     def psubscribe(self, args: Sequence[bytes]) -> Reply:
-        """PSUBSCRIBE PATTERN..."""
         if not all(key_of(each) for each in args):
             raise RefusalError(f"ERR the pattern does not match the only channel, '{KEYS[0].decode()}'")
         return self._enter(b"psubscribe", b"pmessage", args)
@@ -147,5 +143,4 @@ class Listener:
         self.close()
 
     def close(self) -> None:
-        """Stop notifying the client."""
         self._database.listeners.pop(self, None)

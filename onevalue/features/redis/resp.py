@@ -43,7 +43,6 @@ class Several(list[Reply]):
 
 
 def encode(reply: Reply, *, resp3: bool) -> bytes:
-    """Encode a reply in RESP 3 or 2."""
     if isinstance(reply, bytes):
         return b"$%d\r\n%b\r\n" % (len(reply), reply)
     if isinstance(reply, str):
@@ -68,8 +67,6 @@ def encode_error(text: str) -> bytes:
 
 
 class Requests:
-    """An incremental parser for a client's requests."""
-
     def __init__(self) -> None:
         self._data, self._at = b"", 0  # bytes before `_at` have been consumed
         self._args: list[bytes] = []
@@ -81,7 +78,6 @@ class Requests:
         return len(self._data) - self._at + self._args_size
 
     def feed(self, data: bytes) -> None:
-        """Append received bytes."""
         self._data = data if self._at == len(self._data) else self._data[self._at :] + data
         self._at = 0
 
@@ -168,7 +164,6 @@ def _unescaped(code: bytes | None, character: bytes) -> bytes:
 
 
 def _number(line: bytes, number_max: int, what: str) -> int:
-    """Parse the number that follows a line's type byte."""
     digits = line[1:]
     if not digits.isdigit():
         raise RemoteProtocolError("expected a number after * or $")

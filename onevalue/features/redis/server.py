@@ -48,7 +48,6 @@ class RedisService(ClientsService):
 
     Attributes:
         turn: shares the reactor's time among clients.
-        incomplete_size: bytes of buffered requests across all clients.
     """
 
     name = "redis"
@@ -66,7 +65,6 @@ class RedisService(ClientsService):
         database.store.observe(lambda _: self._fan_out.notify() if database.listeners else None)
 
     def tokens_changed(self) -> None:
-        """Disconnect the clients whose token has been revoked or changed."""
         before, self._tokens = self._tokens, self.database.tokens()
         for session, connection in list(self.connections.items()):
             if not agree(before, self._tokens, session.token):
@@ -213,7 +211,6 @@ class Connection(ClientConnection):
         self._resume()
 
     def _resume(self) -> None:
-        """Handle buffered requests, then resume reading."""
         if self._ended or self._busy or self._waits or self._behind:
             return
         self._serve()
@@ -302,7 +299,6 @@ class Connection(ClientConnection):
         self.cut_off()
 
     def _close(self) -> None:
-        """Close the connection once pending output is flushed."""
         if not self._ended:
             self._end()
             self.transport.unregisterProducer()
@@ -310,7 +306,6 @@ class Connection(ClientConnection):
             self.transport.loseConnection()
 
     def _end(self) -> None:
-        """Stop handling requests and sending notifications."""
         self._ended = True
         self._session.close()
         self._count_size()

@@ -29,12 +29,10 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
 
 
 def hosts_of(store: Store) -> list[str] | None:
-    """Return the hosts that have the new value, or None if there is no rollout."""
     stage = store.current.stage
     return None if stage is None else [*stage.on]
 
 
 def status(store: Store) -> dict[str, object]:
-    """Return the `rollout` field of /v1/status, if a rollout is in progress."""
     stage = store.current.stage
     return {} if stage is None else {"rollout": {"on": [*stage.on], **stage.identity()}}

@@ -89,7 +89,6 @@ def stages_of(wanted: Sequence[str], hosts: Mapping[str, Mapping[str, str]], val
     Args:
         wanted: the hosts to select for each stage: a tag as `KEY=VALUE`, a percentage of all hosts such as `10%`
             (rounded up), or a host name.
-        hosts: each host's tags, by name.
         value: the new value as JSON. It seeds the choice of hosts for a percentage, so that the canaries vary.
 
     Raises:

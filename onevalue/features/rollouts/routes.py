@@ -44,7 +44,6 @@ class RolloutRoutes:
         return await self._respond(request, self._stage_write(request, self._context.writer), force=forced(request))
 
     async def dry_run_stage(self, request: IRequest) -> bytes:
-        """Validate a PUT of /v1/rollout, and write nothing."""
         write = self._stage_write(request, self._context.writer.dry_run())
         return await self._respond(request, write, force=forced(request), is_dry_run=True)
 

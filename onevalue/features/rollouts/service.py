@@ -44,7 +44,6 @@ class AutoRollback(Service):
         applied.observe(self._schedule)
 
     def stopService(self) -> None:
-        """Cancel any pending rollback."""
         super().stopService()
         cancel(self._next_check)
         self._next_check = None

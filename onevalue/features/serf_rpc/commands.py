@@ -57,11 +57,7 @@ class HangUpError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """The response to a command.
-
-    Attributes:
-        then: called after the response has been written.
-    """
+    """The response to a command."""
 
     error: str = ""
     body: bytes = b""

@@ -11,12 +11,7 @@ from typing import Any, Final
 
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectionDone
-from twisted.internet.interfaces import (
-    IAddress,
-    IDelayedCall,
-    IHalfCloseableProtocol,
-    ITCPTransport,
-)
+from twisted.internet.interfaces import IAddress, IDelayedCall, IHalfCloseableProtocol, ITCPTransport
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.internet.task import deferLater
 from twisted.logger import Logger, globalLogPublisher
@@ -67,11 +62,7 @@ class RpcService(ClientsService):
     """The agent RPC server.
 
     Args:
-        leave: leaves the cluster and stops the process.
         key: the auth key that clients must present, or "" for none.
-
-    Attributes:
-        key: the auth key, as bytes.
     """
 
     name = "rpc"
@@ -197,7 +188,6 @@ class RpcConnection(Protocol):
         cancel(self._deadline)
 
     def finish_up(self) -> None:
-        """Close the connection once pending output is flushed."""
         self.quiesce()
         self._outgoing.finish()
 
@@ -235,7 +225,6 @@ class RpcConnection(Protocol):
             self.finish_up()
 
     def _why_refused(self, command: str) -> str:
-        """Return why the client may not send this command now, or ""."""
         if not self._handshake_done and command != "handshake":
             return rpc.ErrorText.HANDSHAKE_REQUIRED
         if self._service.key and not self._authenticated and command not in {"handshake", "auth"}:

@@ -34,11 +34,7 @@ Stop = Callable[[], None]
 
 
 class RpcSession:
-    """One client's streams, monitor and queries.
-
-    Args:
-        send_record: sends an encoded record for the request with the given seq.
-    """
+    """One client's streams, monitor and queries."""
 
     def __init__(self, send_record: Callable[[int, bytes], None], seconds: Callable[[], float]) -> None:
         self.send_record = send_record
@@ -50,7 +46,6 @@ class RpcSession:
         self._received_ids = count(1)
 
     def close(self) -> None:
-        """End all streams, the monitor and all queries."""
         stops = [*self._streams.values(), *self._queries.values()]
         if self._monitor is not None:
             stops.append(self._monitor[1])
@@ -201,7 +196,6 @@ class EventFilter:
             self._wanted[kind, name] = None
 
     def matches(self, kind: str, name: str = "") -> bool:
-        """Return whether an event of this type and name matches."""
         return any(each in self._wanted for each in (("*", ""), (kind, ""), (kind, name)))
 
 
@@ -220,7 +214,6 @@ class MemberPatterns:
         self._name = Expression(wanted.name, whole=True) if wanted.name else None
 
     def matches(self, member: SerfMember) -> bool:
-        """Return whether all expressions match."""
         return (
             (self._status is None or self._status.found_in(member.status.name.lower()))
             and (self._name is None or self._name.found_in(member.name))

@@ -26,7 +26,6 @@ def voter_problems(decider: Decider, is_present: Callable[[str], bool], pending:
 
 
 def capacity_problems(decider: Decider, now: float) -> Iterator[Problem]:
-    """Yield a problem if the task list that this voter has accepted is nearly full."""
     vote = decider.voting.vote
     state = vote.era.base if vote.proposal is None else vote.proposal.state
     if state is None or not isinstance(state.value, dict):

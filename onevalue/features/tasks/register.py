@@ -47,7 +47,6 @@ class Run(NamedTuple):
     """The last run of a task.
 
     Attributes:
-        host: the node that owns the run.
         began: the Unix time at which the run began, by the owning node's clock.
         heard: time of the last heartbeat or of the end, by the same clock.
         status: the exit status, or None if no end was reported.
@@ -69,7 +68,6 @@ class Run(NamedTuple):
 
     @classmethod
     def of(cls, document: Document, name: str) -> Self | None:
-        """Return the last run of a task, or None if there is no such task."""
         entry = document.get(name)
         return cls(*entry[: len(cls._fields)]) if isinstance(entry, list) else None  # type: ignore[arg-type]  # written by `_with`
 
@@ -83,7 +81,6 @@ class TaskRequest:
             (`look`).
         run: the id of this host's run. With `look`, the id of the run that the host is waiting for.
         over: the id of a finished or abandoned run. `begin` and `forget` may replace only that run.
-        status: exit status, with `end`.
         keep: retention in seconds, with `begin`; None keeps the task indefinitely.
     """
 
@@ -124,7 +121,6 @@ def decide(document: Document, request: TaskRequest, host: str, now: int) -> Doc
 
 
 def unexpired(document: Document, now: float) -> Document:
-    """Return the task list without the tasks that have expired."""
     return {
         name: entry
         for name, entry in document.items()

@@ -12,13 +12,10 @@ from onevalue.web.responses import ProblemError, respond_json
 
 
 class TaskRoutes:
-    """GET and POST /v1/tasks."""
-
     def __init__(self, service: Tasks) -> None:
         self.service = service
 
     async def list_tasks(self, request: IRequest) -> bytes:
-        """Respond with the last run of each task, newest first."""
         runs = await self.service.all()
         latest = sorted(runs.items(), key=lambda each: (-each[1].began, each[0]))
         return respond_json(request, {"tasks": [_run_json(name, run) for name, run in latest]})

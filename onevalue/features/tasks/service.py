@@ -58,11 +58,9 @@ class _Prefixed:
     calls: Calls
 
     def call(self, name: str, body: bytes, *, once: bool = False) -> Deferred[bytes]:
-        """See Calls."""
         return self.calls.call(name, PREFIX + body, once=once)
 
     def is_present(self, name: str) -> bool:
-        """See Calls."""
         return self.calls.is_present(name)
 
 
@@ -72,9 +70,7 @@ class Tasks(Service):
     Args:
         new_id: returns 16 random hex digits.
         sleeps: whether to delay polling the other voters until the first task request in the cluster.
-        copied: whether the data directory was last used elsewhere.
         admitted: called when the stored vote has been verified or discarded.
-        peers: returns the other hosts that are up.
     """
 
     name = "tasks"
@@ -195,7 +191,6 @@ class Tasks(Service):
                 )
 
     def problems(self) -> list[Problem]:
-        """Return the problems of the task voters and the task list, for the health report."""
         voters = voter_problems(self.decider, self._calls.is_present, self._admission.pending)
         return [*voters, *capacity_problems(self.decider, self._wall_clock())]
 
@@ -215,7 +210,6 @@ class Tasks(Service):
             raise NotReadyError(why, RETRY_AFTER_S)
 
     async def _commit(self, request: TaskRequest) -> Document:
-        """Commit a request, and return the resulting task list."""
         self._require_voters()
 
         def change(base: State) -> State:

@@ -32,7 +32,6 @@ class Grant:
         rollout: the subtrees that it may change only in stages, even inside a `write` scope.
         expires: when it stops working, in seconds since 1970; None for never.
         created: when it was created, in seconds since 1970.
-        created_by: the administrator who created it.
     """
 
     name: str
@@ -52,7 +51,6 @@ class Grant:
         return " ".join(f"{option} {path_text(path)}" for option, paths in scopes for path in paths) or "read-only"
 
     def permissions(self) -> dict[str, Value]:
-        """Serialize the scopes and the expiry."""
         return {
             "write": [path_text(path) for path in self.write],
             "rollout": [path_text(path) for path in self.rollout],
@@ -64,7 +62,6 @@ class Grant:
 
     @property
     def text(self) -> str:
-        """The grant as it is stored and replicated."""
         return canonical(self.to_json()).decode()
 
 

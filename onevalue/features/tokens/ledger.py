@@ -50,7 +50,6 @@ class Ledger:
         return f"{self._hash:016x}" if self.entries else ""
 
     def merge(self, entries: Mapping[str, str]) -> Entries:
-        """Merge entries into the ledger, and return those that changed it."""
         changed: Entries = {}
         for digest, text in entries.items():
             old = self.entries.get(digest)
@@ -65,7 +64,6 @@ class Ledger:
         return changed
 
     def hashes(self) -> dict[str, str]:
-        """Return the hash of each bucket that has entries."""
         return {bucket: f"{number:016x}" for bucket, number in self._buckets.items()}
 
     def differing(self, theirs: Mapping[str, str], known: Collection[tuple[str, str]] = ()) -> Entries:

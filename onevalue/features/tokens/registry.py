@@ -35,11 +35,6 @@ class Registry(Service):
         wall_clock: seconds since 1970, by which tokens expire.
         is_enabled: whether calls between nodes are authenticated. If not, this node does not replicate the ledger, and
             honours no grant, since it would not learn of its revocation.
-        changed: called with the ledger's new hash.
-
-    Attributes:
-        grants: the grants of all tokens that are not revoked, by digest.
-        history: the recorded creations and revocations, each with its host.
     """
 
     name = FEATURE

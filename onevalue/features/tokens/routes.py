@@ -28,8 +28,6 @@ _PATTERN = re.compile("[*?,]")
 
 
 class TokenRoutes:
-    """GET and POST /v1/tokens, and DELETE /v1/tokens/NAME."""
-
     def __init__(self, context: Context, registry: Registry, sync: LedgerSync) -> None:
         self._context = context
         self._registry = registry

@@ -63,7 +63,6 @@ class LedgerSync(Service):
         return "this node is still learning the cluster's tokens" if any(self._reconciling.values()) else None
 
     def stopService(self) -> Deferred[Any]:
-        """Cancel all calls, and fire when they have ended."""
         super().stopService()
         return DeferredList(self._in_flight.cancel())
 

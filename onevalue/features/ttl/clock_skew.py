@@ -17,12 +17,7 @@ SAMPLES_MAX = 5
 
 
 class ClockSkew:
-    """The health check for one host's wall clock.
-
-    Args:
-        seconds: a monotonic clock.
-        hosts: returns the names of the hosts that are up.
-    """
+    """The health check for one host's wall clock."""
 
     def __init__(
         self,
@@ -39,7 +34,6 @@ class ClockSkew:
         self._epochs: dict[str, float] = {}
 
     def sample(self, peer: str, clock: float) -> None:
-        """Record what a peer's wall clock shows now."""
         self._epochs.pop(peer, None)
         self._epochs = dict([*self._epochs.items(), (peer, clock - self._seconds())][-SAMPLES_MAX:])
 

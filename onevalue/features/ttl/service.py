@@ -42,7 +42,6 @@ class Expirer(Service):
         countdown.on_change = self._tick_soon
 
     def startService(self) -> None:
-        """Resume the timers that were saved in the journal."""
         super().startService()
         self._tick_soon()
 

@@ -57,7 +57,6 @@ class ConflictReport(NamedTuple):
 
 
 def conflict_reports(state: State) -> list[ConflictReport]:
-    """Return the conflicts of a state, the newest first."""
     reports = []
     for lost in sorted(context_of(state).conflicts, key=lambda each: (each.stamp.key, each.path), reverse=True):
         hiding = hiding_overrides(state.view, lost)

@@ -28,16 +28,12 @@ class StampTable(dict[Path, Stamp]):
 
     An existing key without an entry inherits the stamp of its parent. A stamp without a writer stands for an unknown
     write at or before its generation.
-
-    Attributes:
-        removed: the paths whose entries are tombstones.
     """
 
     removed: frozenset[Path] = frozenset()
     _log: tuple[tuple[int, tuple[Path, ...]], ...] = ()  # for each update, the checksum before it and its paths
 
     def nearest(self, path: Path) -> Stamp:
-        """Return the entry of a key, or else that of its nearest ancestor, or NO_STAMP."""
         while (found := self.get(path)) is None and path:
             path = path[:-1]
         return found or NO_STAMP
@@ -56,7 +52,6 @@ class StampTable(dict[Path, Stamp]):
         return self.updated(changes, gone)
 
     def updated(self, changes: Mapping[Path, Stamp | None], tombstones: Collection[Path] = ()) -> "StampTable":
-        """Return the table with these entries replaced, or deleted if None."""
         if not changes:
             return self
         table = StampTable(self)

@@ -16,12 +16,7 @@ class Backlog:
     """The newest unsaved item of each kind. A field is None if there is nothing to write.
 
     Attributes:
-        learnt: the highest-sorting state received from other nodes.
-        peers: the known members.
         decided: all local writes that voters have decided, and `dropped` the number beyond DECIDED_MAX.
-        home: the data directory's identity, as JSON.
-        countdown: the remaining time of each TTL, as JSON.
-        enforced: the cluster name that the node enforces.
         rows: all changes of the features' rows, and `actions` their causes.
     """
 

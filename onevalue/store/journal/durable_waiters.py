@@ -18,7 +18,6 @@ class DurableWaiters:
 
     Args:
         timeout_s: the time after which a waiter fails, in case its state is never passed to the journal.
-        name: the journal's name, for errors.
     """
 
     def __init__(self, reactor: Reactor, timeout_s: float, name: str) -> None:

@@ -19,12 +19,7 @@ HISTORY_READS_MAX = 16
 
 
 class HistoryReads:
-    """The reads in progress.
-
-    Args:
-        name: the journal's name, for errors.
-        timeout_message: the error for a read that exceeds `timeout_s`.
-    """
+    """The reads in progress."""
 
     def __init__(self, storage: Storage, reactor: Reactor, timeout_s: float, name: str, timeout_message: str) -> None:
         self._storage = storage

@@ -14,14 +14,7 @@ _PHRASES = {
 
 @dataclass(frozen=True, slots=True)
 class DirectoryIdentity:
-    """What a node records in its data directory. A field that does not apply is "".
-
-    Attributes:
-        node: the node's name.
-        machine: a unique id of the machine.
-        cluster: the cluster's name.
-        label: the cluster's label.
-    """
+    """What a node records in its data directory. A field that does not apply is ""."""
 
     node: str
     machine: str = ""

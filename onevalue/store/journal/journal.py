@@ -73,18 +73,11 @@ class Journal:
     Use only in the reactor thread.
 
     Args:
-        storage: writes and reads the database.
-        reactor: time and delayed calls.
         path: the file, for messages; None for a journal in memory.
-        contents: what the database holds.
         release: called once, when nothing will be written any more.
 
     Attributes:
-        contents: what the journal held when it was opened.
-        history_max: number of accepted states that are kept.
         problem: why the last transaction failed, as a sentence; None after a successful transaction.
-        commit_times: seconds that each successful transaction took.
-        hooks: the features' additions to every transaction.
     """
 
     _log = Logger()
@@ -135,7 +128,6 @@ class Journal:
 
     @property
     def durable(self) -> State | None:
-        """The greatest state that is known to survive a restart, if any."""
         return None if self._path is None else self._written
 
     @property
@@ -253,7 +245,6 @@ class Journal:
         return self._reads.begin(reading) if self.refusal is None else fail(JournalError(self.refusal))
 
     def status(self) -> Mapping[str, object]:
-        """Return the journal's section of /v1/status."""
         return {
             "kind": "none" if self._path is None else "sqlite",
             "path": None if self._path is None else str(self._path),
@@ -405,7 +396,6 @@ class Journal:
         self._refuse_waiting(problem)
 
     def _set_problem(self, problem: str | None) -> None:
-        """If the problem has changed, log it and notify the observers."""
         if problem == self.problem:
             return
         self.problem = problem

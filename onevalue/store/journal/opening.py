@@ -8,9 +8,7 @@ from onevalue.common.data_directory import lock_directory
 from onevalue.common.types import Reactor
 from onevalue.store.journal import sqlite_file
 from onevalue.store.journal.journal import Journal
-from onevalue.store.journal.records import (
-    HISTORY_MAX_DEFAULT,
-)
+from onevalue.store.journal.records import HISTORY_MAX_DEFAULT
 from onevalue.store.journal.storage import FileStorage, MemoryStorage
 
 MEMORY_HISTORY_MAX = 100

@@ -32,8 +32,6 @@ class Peer:
     """A member that the node tries to rejoin after a restart.
 
     Attributes:
-        address: a numeric IP address.
-        port: its gossip port.
         http: its `http` tag, which says where it serves HTTP; "" if unknown.
     """
 
@@ -67,7 +65,6 @@ class Action(NamedTuple):
         time: seconds since 1970.
         subject: what has changed, such as `token support`. It does not start with a dot.
         old: a description of the subject before the change; None if it did not exist.
-        new: the same after the change.
     """
 
     time: float
@@ -109,7 +106,6 @@ class Contents:
         home: the data directory's identity (identity.py), as JSON; "" if unknown.
         countdown: the remaining time of each TTL (countdown.py), as JSON; "" if none were ever saved.
         enforced: the cluster name that the node last enforced; "" if none.
-        rows: the data of features.
     """
 
     state: State | None
@@ -141,7 +137,6 @@ class HistoryEntry:
     """A state that this node accepted.
 
     Attributes:
-        source: how the state arrived.
         changes: the keys that other writes changed since the previous state, each with the stamp of its write.
         layers: the state's overrides (`undo_layers.layers_only`); set only on entries that are read from the history.
     """
@@ -159,9 +154,7 @@ class Transaction:
     Attributes:
         entries: accepted states, in the order in which the store accepted them.
         replaces: whether the stored state is untrusted. If so, even lower-sorting entries replace it.
-        rows: the rows to add, replace or delete, in order.
         actions: what clients did to cause those changes of rows.
-        writes: the local writes among `entries`, in order.
         dropped: the number of earlier local writes that voters decided, but that never reached this disk.
         hooks: run at the end of the transaction. Storage without SQLite ignores them.
     """

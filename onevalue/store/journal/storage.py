@@ -30,11 +30,7 @@ _REMOVED = (0, 0)
 
 
 class Storage(Protocol):
-    """Serial access to a journal's database: a file, memory, or a simulated disk.
-
-    Attributes:
-        history_max: the number of accepted states to keep.
-    """
+    """Serial access to a journal's database: a file, memory, or a simulated disk."""
 
     history_max: int
 
@@ -63,7 +59,6 @@ class FileStorage:
     Args:
         path: a file that `sqlite_file.open_file` has accepted.
         reactor: provides IReactorCore and IReactorFromThreads.
-        history_max: number of accepted states to keep.
     """
 
     def __init__(self, path: Path, reactor: Reactor, history_max: int) -> None:

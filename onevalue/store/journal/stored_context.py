@@ -40,7 +40,6 @@ _LOG = (
 
 
 def write_context(connection: sqlite3.Connection, states: Sequence[State]) -> None:
-    """Write the causal context of the stored current state, if that state is among the given ones."""
     row = connection.execute("SELECT tag FROM current").fetchone()
     state = next((each for each in reversed(states) if each.context is not None and row == (each.tag,)), None)
     if state is None:

@@ -132,10 +132,8 @@ def errors() -> Part:
 
 
 def answer(text: str, schema: Part, media_type: str = "application/json") -> Part:
-    """Return the OpenAPI description of a response."""
     return {"description": text, "content": {media_type: {"schema": schema}}}
 
 
 def text_answer(text: str, media_type: str = "text/plain") -> Part:
-    """Return the OpenAPI description of a response that is not JSON."""
     return answer(text, TEXT, media_type)

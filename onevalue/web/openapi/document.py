@@ -28,8 +28,6 @@ one line of text elsewhere."""
 
 
 class OpenApiRoutes:
-    """GET /v1/openapi.json."""
-
     def __init__(
         self, version: str, value_size_max: int, extensions: Sequence[Extension], routes: Sequence[Route]
     ) -> None:
@@ -39,20 +37,17 @@ class OpenApiRoutes:
         self._routes = routes  # read on first use, when the list is complete
 
     def describe(self, request: IRequest) -> bytes:
-        """Respond with the description, or 304 if the ETag matches."""
         body, tag = self._description
         return b"" if client_has(request, tag) else respond_json_bytes(request, body)
 
     @cached_property
     def _description(self) -> tuple[bytes, str]:
-        """The body and its ETag, built on first use."""
         features = [extension.description() for extension in self._extensions]
         body = json.dumps(document(self._version, self._value_size_max, self._routes, features)).encode()
         return body, hashlib.sha256(body).hexdigest()[:16]
 
 
 def document(version: str, value_size_max: int, routes: Sequence[Route], features: Sequence[Description]) -> Part:
-    """Return the whole description for a node with this version and size limit."""
     paths: dict[str, Part] = {}
     for route in routes:
         if route.name:

@@ -72,7 +72,6 @@ def naming() -> Part:
 
 
 def credit() -> Part:
-    """Return the schema properties of a state's optional author and message."""
     return {
         "author": {**TEXT, "maxLength": AUTHOR_SIZE_MAX, "description": "who wrote it"},
         "message": {**TEXT, "maxLength": MESSAGE_SIZE_MAX, "description": "the reason for the change"},
@@ -80,7 +79,6 @@ def credit() -> Part:
 
 
 def _change() -> Part:
-    """Return the properties that say who changed a key."""
     return {
         "author": {**TEXT, "description": "empty if unknown"},
         "origin": {**TEXT, "description": "the node where it was written"},
@@ -399,7 +397,6 @@ def shown() -> Part:
 
 
 def hosts() -> Part:
-    """Return the properties that describe fleet health."""
     member: Part = {
         **dict.fromkeys(("name", "address"), TEXT),
         "http": {"type": ["string", "null"], "description": "URL of its page; null if the member announces none"},

@@ -88,7 +88,6 @@ class ClusterRoutes:
         return respond_json(request, {"acks": list(result.acks), "answers": answers})
 
     async def event(self, request: IRequest) -> bytes:
-        """Send a user event to all members."""
         body = Body(request, ("name", "payload", "payload_base64", "coalesce"))
         name = body.text("name")
         if name == EVENT_NAME:
@@ -115,14 +114,12 @@ class ClusterRoutes:
         return respond_json(request, {"name": name, "prune": prune})
 
     async def list_keys(self, request: IRequest) -> bytes:
-        """List the fingerprints of all keys, and how many members have each."""
         _require_local_client(request)
         with _membership_errors():
             result = await self._membership.change_keys("list", b"", 0)
         return _respond_keys(request, result)
 
     async def change_keys(self, request: IRequest, action: str) -> bytes:
-        """Install, use or remove a key on all members."""
         if action not in KEY_ACTIONS:
             raise ProblemError(404, f"no such path; the key actions are {', '.join(KEY_ACTIONS)}")
         _require_local_client(request)

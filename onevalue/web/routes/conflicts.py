@@ -17,8 +17,6 @@ from onevalue.web.write_request import with_client
 
 
 class ConflictRoutes:
-    """POST /v1/dismiss."""
-
     def __init__(self, store: Store, writer: Writer, access: Access) -> None:
         self._store = store
         self._writer = writer

@@ -17,11 +17,7 @@ from onevalue.web.server.request import LimitedRequest
 
 
 class FeatureCallRoutes:
-    """POST /strict, for consensus, and the other paths of `Extension.calls`.
-
-    Attributes:
-        paths: all of these paths.
-    """
+    """POST /strict, for consensus, and the other paths of `Extension.calls`."""
 
     _log = Logger(namespace="onevalue.web")
 

@@ -22,8 +22,6 @@ from onevalue.web.security import log_refusal
 
 
 class CallRoutes:
-    """POST /notify, and the paths of FeatureCallRoutes."""
-
     _log = Logger(namespace="onevalue.web")
 
     def __init__(
@@ -45,7 +43,6 @@ class CallRoutes:
         return await self._enveloped(request, self._notify)
 
     async def call_feature(self, request: IRequest) -> bytes:
-        """Handle a call from a feature on another node."""
         return await self._enveloped(request, self._features.receive)
 
     async def _enveloped(self, request: IRequest, handler: Callable[[Any], Awaitable[bytes]]) -> bytes:

@@ -26,8 +26,6 @@ PUSHED_GENERATION_MAX = GENERATION_MAX - 1
 
 
 class OriginalRoutes:
-    """/get, /set/VALUE, /notify/VALUE/GENERATION and POST /notify."""
-
     _log = Logger(namespace="onevalue.web")
 
     def __init__(self, context: Context) -> None:
@@ -35,7 +33,6 @@ class OriginalRoutes:
         self._refusals = LimitedLog(self._log, context.clock.seconds)
 
     def get_value(self, request: IRequest) -> bytes:
-        """Respond with the value as JSON."""
         mark_cacheable(request)
         return respond_text(request, self._context.store.here.text)
 

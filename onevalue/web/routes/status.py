@@ -25,8 +25,6 @@ NULL_WHEN_OFF = ("strict", "value_file", "rpc", "redis", "flagd")
 
 
 class StatusRoutes:
-    """GET /v1/status, /healthz and /readyz."""
-
     def __init__(
         self,
         context: Context,
@@ -44,7 +42,6 @@ class StatusRoutes:
         self._stale_switches = left_off
 
     async def status(self, request: IRequest) -> bytes:
-        """Respond with the node's full status."""
         left_off = await self._stale_switches.serialize()
         context, changed = self._context, self._last_change.state
         members = context.membership.members()
@@ -84,7 +81,6 @@ class StatusRoutes:
         return respond_json(request, document)
 
     def healthz(self, request: IRequest) -> bytes:
-        """Respond with 200: the process is alive."""
         return respond_text(request, b"ok\n")
 
     def readyz(self, request: IRequest) -> bytes:

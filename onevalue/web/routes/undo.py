@@ -22,8 +22,6 @@ from onevalue.web.writes import Writes
 
 
 class UndoRoutes:
-    """GET and POST /v1/undo."""
-
     def __init__(self, undo: Undo, store: Store, writer: Writer, countdown: Countdown, writes: Writes) -> None:
         self._undo = undo
         self._store = store
@@ -43,7 +41,6 @@ class UndoRoutes:
         return respond_json_bytes(request, object_text({**fields, "timers": timers}))
 
     async def undo(self, request: IRequest) -> bytes:
-        """Perform the undo, and send the usual response to a write."""
         tag, condition = Body(request, ("tag",)).optional("tag", (str,), None), condition_of(request)
         _require(condition, self._store.current)  # first, as after another write there may be nothing to undo
         found = await self._reversal(tag)

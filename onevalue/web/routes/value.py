@@ -9,10 +9,7 @@ from twisted.web.iweb import IRequest
 from zope.interface import implementer
 
 from onevalue.common.errors import ConflictError, JournalError
-from onevalue.common.limits import (
-    STALE_MAX_S,
-    WAIT_MAX_S,
-)
+from onevalue.common.limits import STALE_MAX_S, WAIT_MAX_S
 from onevalue.common.members import Status
 from onevalue.common.voters import NO_CONSISTENT_READS
 from onevalue.document.json_patch import NO_JSON_PATCH, is_json_patch
@@ -26,16 +23,7 @@ from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 from onevalue.web.context import Context
 from onevalue.web.extension import Extension
-from onevalue.web.requests import (
-    MERGE_PATCH,
-    client_has,
-    includes,
-    integer,
-    require_json,
-    seconds,
-    tags_of,
-    text,
-)
+from onevalue.web.requests import MERGE_PATCH, client_has, includes, integer, require_json, seconds, tags_of, text
 from onevalue.web.responses import JSON, ProblemError, respond_json_bytes, state_text
 from onevalue.web.server.connection import RESPONSE_TIME_MAX_S
 from onevalue.web.server.request import LimitedRequest
@@ -163,7 +151,6 @@ class ValueRoutes:
         return await self._writes.execute(request, *self._patch(request, self._context.writer))
 
     async def dry_run(self, request: IRequest) -> bytes:
-        """Validate a PUT or PATCH of /v1/value, and write nothing."""
         parse = self._put if request.method == b"PUT" else self._patch
         return await self._writes.dry_run(request, *parse(request, self._context.writer.dry_run()))
 
@@ -253,7 +240,6 @@ class HistoryRoutes:
         self._responses = 0
 
     async def history(self, request: IRequest) -> bytes:
-        """Send the newest accepted states, each with its source."""
         limit = integer(request.args, "limit", 1, HISTORY_MAX_LIMIT) or HISTORY_LIMIT_DEFAULT
         if self._responses >= HISTORY_RESPONSES_MAX:
             raise ProblemError(503, "too many concurrent history requests; retry", {"Retry-After": "1"})
@@ -286,16 +272,13 @@ class _ChunkProducer:
         self._write()
 
     def resumeProducing(self) -> None:
-        """Resume: the write buffer has drained."""
         self._reads = True
         self._write()
 
     def pauseProducing(self) -> None:
-        """Pause writing."""
         self._reads = False
 
     def stopProducing(self) -> None:
-        """Stop writing: the client has disconnected."""
         self._reads = False
 
     def _write(self) -> None:

@@ -66,8 +66,6 @@ _LATER_VERSIONS = tuple(b" HTTP/1.%d" % minor for minor in range(2, 10))
 
 
 class Phase(Enum):
-    """The state of a connection."""
-
     IDLE = "idle"
     RECEIVING = "receiving"
     HANDLING = "handling"
@@ -100,7 +98,6 @@ class LimitedChannel(HTTPChannel):
     # Lifecycle ------------------------------------------------------------------------------------------------------
 
     def connectionMade(self) -> None:
-        """Register the connection with the site."""
         super().connectionMade()
         self._address: IAddress = super().getHost()
         self._peer: IAddress = super().getPeer()
@@ -113,15 +110,12 @@ class LimitedChannel(HTTPChannel):
         return self._address
 
     def getPeer(self) -> IAddress:
-        """Return the address of the client."""
         return self._peer
 
     def isSecure(self) -> bool:
-        """Return whether the connection has TLS."""
         return self._is_secure
 
     def connectionLost(self, reason: Failure) -> None:  # type: ignore[override]  # Twisted's default is never used
-        """Release the request bodies, and unregister the connection."""
         for request in self.requests:
             if isinstance(request, LimitedRequest):
                 request.release()
@@ -130,7 +124,6 @@ class LimitedChannel(HTTPChannel):
         self.site.channel_closed(self)
 
     def dataReceived(self, data: bytes) -> None:
-        """Handle any number of requests, or part of one."""
         if self.phase is Phase.CLOSING:
             return
         turn = self.site.turn
@@ -151,7 +144,6 @@ class LimitedChannel(HTTPChannel):
             super().allContentReceived()
 
     def requestDone(self, request: Request) -> None:
-        """Prepare for the next request after a response has been written."""
         if isinstance(request, LimitedRequest):
             request.release()
             self.site.served.count(request.method, request.route, request.code)
@@ -193,7 +185,6 @@ class LimitedChannel(HTTPChannel):
         super().loseConnection()
 
     def expire(self) -> None:
-        """Handle a timeout in the connection's current phase."""
         if self.phase is Phase.RECEIVING:
             self.site.traffic.requests_expired += 1
             self.refuse(408, f"a request must be complete within {REQUEST_TIME_MAX_S:g} seconds")
@@ -214,7 +205,6 @@ class LimitedChannel(HTTPChannel):
             self._enter(Phase.HANDLING, limit_s)
 
     def finish_up(self) -> None:
-        """Close the connection for shutdown, after the current request if there is one."""
         if self.phase is Phase.IDLE:
             self.loseConnection()
         elif self.phase is Phase.HANDLING:
@@ -222,7 +212,6 @@ class LimitedChannel(HTTPChannel):
             self.requests[0].responseHeaders.setRawHeaders(b"Connection", [b"close"])
 
     def checkPersistence(self, request: Request, version: bytes) -> bool:
-        """Return True if another request may follow this one."""
         if self.site.stopping:
             request.responseHeaders.setRawHeaders(b"Connection", [b"close"])
             return False
@@ -253,21 +242,18 @@ class LimitedChannel(HTTPChannel):
         self.paused = self._is_backlogged = True
 
     def resumeProducing(self) -> None:
-        """Resume handling requests: the write buffer has drained."""
         self.paused, self._is_backlogged = self._waits, False  # first: a stream writes at once, and may pause again
         super().resumeProducing()
         if not self.paused:
             self._handle_buffered()
 
     def _handle_buffered(self) -> None:
-        """Handle the buffered requests."""
         self.paused = False
         if self._buffer:
             self.dataReceived(b"")
         self._close_if_done()
 
     def lineReceived(self, line: bytes) -> None:
-        """Read the request line, or a header."""
         if not self.requests and line.endswith(_LATER_VERSIONS):
             line = line[:-1] + b"1"  # RFC 9110, 2.5: treat it as the highest supported version
         super().lineReceived(line)
@@ -295,7 +281,6 @@ class LimitedChannel(HTTPChannel):
             return False
 
     def allHeadersReceived(self) -> None:
-        """Validate the headers before the body is read."""
         problem = self._check_headers()
         if problem is not None:
             self.refuse(*problem)
@@ -326,7 +311,6 @@ class LimitedChannel(HTTPChannel):
         return None
 
     def lineLengthExceeded(self, _line: bytes) -> None:
-        """Refuse a request with an overlong line."""
         if self.requests:
             self.refuse(431, f"a header may have at most {HEADER_LINE_SIZE_MAX} bytes")
         else:

@@ -57,13 +57,10 @@ class LimitedSite(Site):
 
     Args:
         wall_clock: seconds since the epoch, for the Date header.
-        response_cache: used by `CachingChannel`.
         end_waiting: ends streams and long polls on shutdown (`Watchers.end_all`).
-        headers_for_sites: returns the CORS headers for an `Origin`.
 
     Attributes:
         stopping: if true, new connections are refused, and each open connection is closed after its current request.
-        turn: shares the reactor's time among the connections.
         large_requests: limits large requests to half of the reactor's time.
         bodies_size: total bytes of the bodies of unanswered requests, at most `request.BODIES_SIZE_MAX`.
     """
@@ -116,7 +113,6 @@ class LimitedSite(Site):
         return cast("HTTPChannel", channel)
 
     def channel_opened(self, channel: Channel) -> None:
-        """Count the connection, and start checking its deadline."""
         self._channels[channel] = self._hosts.add(channel.getPeer())
         self.traffic.connections = len(self._channels)
         if self._sweep_call is None:

@@ -42,7 +42,6 @@ class LimitedRequest(Request):
         self.content = BytesIO()
 
     def handleContentChunk(self, data: bytes) -> None:
-        """Append to the body, or refuse the request if that exceeds a limit."""
         site = self.channel.site
         if self.content.tell() + len(data) > BODY_SIZE_MAX:
             self.channel.refuse(413, TOO_LARGE)
@@ -59,7 +58,6 @@ class LimitedRequest(Request):
         self.held_size = 0
 
     def requestReceived(self, command: bytes, path: bytes, version: bytes) -> None:
-        """Parse the query string and process the request."""
         self.content.seek(0)
         self.method, self.uri, self.clientproto = command, path, version
         self.path, _, query = path.partition(b"?")
@@ -76,7 +74,6 @@ class LimitedRequest(Request):
         return False
 
     def process(self) -> None:
-        """Render the site's resource."""
         site = self.channel.site
         self.site = site
         if self.path == ANY_PATH:  # a ping (RFC 9110, 9.3.7)
@@ -92,7 +89,6 @@ class LimitedRequest(Request):
             self.processingFailed(Failure())
 
     def processingFailed(self, reason: Failure) -> Failure:
-        """Respond with 500 to an error that escaped the routes' error handler."""
         body = respond_problem(self, self.channel.site.error_log.report(reason))
         self.write(body)
         self.finish()

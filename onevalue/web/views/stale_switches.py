@@ -34,7 +34,6 @@ class StaleSwitches:
         self._known: dict[Stamp, TurnedOff] = {}
 
     async def serialize(self) -> list[dict[str, object]]:
-        """Return the stale switches, most recently changed first."""
         wanted = long_false(self._store.current, self._wall_clock())
         self._known = {stamp: off for stamp, off in self._known.items() if stamp in wanted}
         unknown, end_s = (
