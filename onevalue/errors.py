@@ -20,6 +20,7 @@ from onevalue.common.errors import NoJsonError as NoJsonError
 from onevalue.common.errors import NotDurableError as NotDurableError
 from onevalue.common.errors import NotReadyError as NotReadyError
 from onevalue.common.errors import OneValueError as OneValueError
+from onevalue.common.errors import OptionError as OptionError
 from onevalue.common.errors import OutcomeOpenError as OutcomeOpenError
 from onevalue.common.errors import OvertakenError as OvertakenError
 from onevalue.common.errors import RefusedError as RefusedError

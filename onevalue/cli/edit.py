@@ -73,12 +73,12 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
             warn_of_types(base.value, value, "valid", err)
             write = replacement(value, base, options.message, force=options.force)
             warn_of_rollout(write, base, err)
-            answer = ask("Write this? [y]es, [n]o, [e]dit again:", err)
-            if answer == "n":
+            response = ask("Write this? [y]es, [n]o, [e]dit again:", err)
+            if response == "n":
                 raise CommandError("nothing was written")
-            if answer == "e":
+            if response == "e":
                 value = _edited(file, value, path, err)
-            if answer == "y":
+            if response == "y":
                 try:
                     send_confirmed(write, base, _rebased, nodes, out, err, as_json=options.json)
                 except ConditionFailedError as error:

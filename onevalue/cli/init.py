@@ -107,12 +107,12 @@ def _digest_entry(path: Path) -> str:
 
 def _create(path: Path, text: str) -> bool:
     """Create a file that only its owner can read. If it already exists, leave it and return False."""
-    from onevalue.common.data_directory import FILE_MODE, FOLDER_MODE  # noqa: PLC0415  # it loads Twisted
+    from onevalue.common.data_directory import DIRECTORY_MODE, FILE_MODE  # noqa: PLC0415  # it loads Twisted
 
     try:
         if path.exists():
             return False
-        path.parent.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
+        path.parent.mkdir(mode=DIRECTORY_MODE, parents=True, exist_ok=True)
         with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE), "w") as file:
             file.write(text)
     except OSError as error:

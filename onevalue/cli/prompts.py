@@ -10,10 +10,10 @@ def ask(question: str, err: TextIO) -> str:
     """Prompt on stderr, and return the reply's first letter in lower case, or "". Raise CommandError at EOF."""
     err.write(f"{question} ")
     err.flush()
-    answer = sys.stdin.readline()
-    if not answer:
+    response = sys.stdin.readline()
+    if not response:
         raise CommandError("no reply on standard input. Nothing was written")
-    return answer.strip()[:1].lower()
+    return response.strip()[:1].lower()
 
 
 def confirm(question: str, err: TextIO) -> None:

@@ -9,7 +9,7 @@ from onevalue.common.errors import JournalError
 from onevalue.common.logs import reason
 
 LOCK_NAME = "lock"
-FOLDER_MODE = 0o700
+DIRECTORY_MODE = 0o700
 FILE_MODE = 0o600
 
 OTHER_WRITERS = stat.S_IWGRP | stat.S_IWOTH
@@ -21,7 +21,7 @@ USABLE = "Nothing was changed. Check its permissions for the user running oneval
 def make_directory(directory: Path) -> None:
     """Create a directory and its missing parents, durably. Raise OSError if that fails."""
     new = [each for each in (directory, *directory.parents) if not each.exists()]
-    directory.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
+    directory.mkdir(mode=DIRECTORY_MODE, parents=True, exist_ok=True)
     for each in new:
         with suppress(PermissionError):  # a writable directory may be unreadable
             sync_directory(each.parent)

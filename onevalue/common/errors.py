@@ -91,7 +91,7 @@ class BusyError(LocalProtocolError):
 class AwayError(BusyError):
     """The Serf agent is not connected. The request had no effect, unless only its response was lost."""
 
-    def __init__(self, reason: str, prefix: str = "") -> None:
+    def __init__(self, reason: str = "", prefix: str = "") -> None:
         super().__init__(prefix + reason)
         self.reason = reason
 

@@ -109,7 +109,7 @@ class IMembership(Interface):
         An invalid request raises or fails with LocalProtocolError, and nothing is sent.
         """
 
-    def answer_query(name: str, answer: Callable[[bytes], bytes]) -> None:
+    def serve_query(name: str, answer: Callable[[bytes], bytes]) -> None:
         """Handle queries with this name.
 
         `answer` maps a payload to a response, or to b"" for none, and must not raise.

@@ -118,7 +118,7 @@ class ClientsService(ListeningService, ServerFactory):
     clients. Each connection adds itself to `connections`, and calls `forget` when it is lost.
 
     Attributes:
-        connections: the open connections. Each has the methods `finish_up` (close gracefully) and `cut_off` (abort).
+        connections: the open connections. Each has the methods `finish_up` (close gracefully) and `abort`.
     """
 
     noisy = False
@@ -177,16 +177,16 @@ class ClientsService(ListeningService, ServerFactory):
             emptied, self._emptied = self._emptied, None
             emptied.callback(None)
 
-    def cut_all_off(self) -> None:
+    def abort_all(self) -> None:
         for connection in list(self.connections.values()):
-            connection.cut_off()
+            connection.abort()
 
     async def _finish_up(self) -> None:
         """Close each connection once it is flushed, and abort the rest after STOP_GRACE_S."""
         for connection in list(self.connections.values()):
             connection.finish_up()
         if self.connections:
-            abort = self.reactor.callLater(STOP_GRACE_S, self.cut_all_off)
+            abort = self.reactor.callLater(STOP_GRACE_S, self.abort_all)
             self._emptied = Deferred()
             await self._emptied
             cancel(abort)

@@ -117,7 +117,7 @@ class QueryManager:
             self._serf.end_query(request_id)
             self._drain()
 
-    def answer_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
+    def serve_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
         self._answers[name] = answer
 
     def change_keys(self, action: str, key: bytes, relay_factor: int) -> Deferred[KeyResult]:
@@ -168,7 +168,7 @@ class QueryManager:
             case events.QueryReceived(received):
                 self._answer(received)
             case events.QueryAcked() | events.QueryAnswered() | events.QueryDone():
-                self._tell(event)
+                self._notify(event)
             case events.KeyringChange():
                 self._keep_keyring(event)
             case _:
@@ -176,11 +176,11 @@ class QueryManager:
         return True
 
     def _answer(self, received: ReceivedQuery) -> None:
-        answer = self._answers.get(received.name)
-        if answer is not None and (payload := answer(received.payload)):
+        response = self._answers.get(received.name)
+        if response is not None and (payload := response(received.payload)):
             self._serf.respond(received, payload, self._reactor.seconds())
 
-    def _tell(self, news: QueryNews) -> None:
+    def _notify(self, news: QueryNews) -> None:
         on_event = self._queries.get(news.request_id)
         if isinstance(news, events.QueryDone):
             self._queries.pop(news.request_id, None)

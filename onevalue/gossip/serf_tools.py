@@ -23,9 +23,9 @@ from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.serf.own_queries import OutgoingQuery
 from onevalue.gossip.wire.serf_messages import Coordinate, UserEventMessage, decode_serf
 
-__all__ = ["Heard", "JoinResult", "QueryNews", "SerfSide"]
+__all__ = ["JoinResult", "ObservedEvent", "QueryNews", "SerfSide"]
 
-Heard = UserEventMessage | events.SerfEvent
+ObservedEvent = UserEventMessage | events.SerfEvent
 """What observers receive: the message of each user event, including this node's own, and all other core events."""
 
 
@@ -60,7 +60,7 @@ class SerfSide:
         serf: Serf,
         drain: Callable[[], None],
         joiner: Joiner,
-        inquiries: QueryManager,
+        queries: QueryManager,
         on_error: OnError,
     ) -> None:
         self.name = serf.name
@@ -69,8 +69,8 @@ class SerfSide:
         self._serf = serf
         self._drain = drain
         self._joiner = joiner
-        self._inquiries = inquiries
-        self._observers: Signal[[Heard]] = Signal(on_error)
+        self._queries = queries
+        self._observers: Signal[[ObservedEvent]] = Signal(on_error)
         self._joins_without_replay = 0
 
     # Members --------------------------------------------------------------------------------------------------------
@@ -164,25 +164,25 @@ class SerfSide:
 
     def sent(self, raw: bytes) -> bytes:
         """Pass this node's own user event to observers, since the core reports only received ones. Return `raw`."""
-        self._tell_user_events([raw])
+        self._notify_user_events([raw])
         return raw
 
-    def observe(self, observer: Callable[[Heard], None]) -> Callable[[], None]:
+    def observe(self, observer: Callable[[ObservedEvent], None]) -> Callable[[], None]:
         """Call `observer` with every event, until the returned function is called."""
         return self._observers.connect(observer)
 
-    def hear(self, event: events.SerfEvent) -> None:
+    def handle_event(self, event: events.SerfEvent) -> None:
         """Pass an event of the core on to observers. Never raises."""
         if not self._observers:
             return
         match event:
             case events.UserEvents(received):
                 new = [each.raw for each in received if not (each.by_push_pull and self._joins_without_replay)]
-                self._tell_user_events(new)
+                self._notify_user_events(new)
             case _:
                 self._observers.send(event)
 
-    def _tell_user_events(self, raws: Sequence[bytes]) -> None:
+    def _notify_user_events(self, raws: Sequence[bytes]) -> None:
         for raw in raws if self._observers else ():
             message = decode_serf(raw)
             assert isinstance(message, UserEventMessage), "the core reports nothing else as a user event"
@@ -190,9 +190,9 @@ class SerfSide:
 
     # Queries and keys -----------------------------------------------------------------------------------------------
 
-    def ask(self, question: OutgoingQuery, tell: Callable[[QueryNews], None]) -> Callable[[], None]:
+    def ask(self, question: OutgoingQuery, notify: Callable[[QueryNews], None]) -> Callable[[], None]:
         """Send a query, see `QueryManager.ask`."""
-        return self._inquiries.ask(question, tell)
+        return self._queries.ask(question, notify)
 
     def respond(self, received: ReceivedQuery, payload: bytes) -> None:
         """Respond to a query, unless it has expired. Raise LocalProtocolError if the response is too long."""
@@ -205,7 +205,7 @@ class SerfSide:
         Raises:
             BusyError: too many key requests are in progress. Nothing was sent.
         """
-        return self._inquiries.ask_about_keys(action, key, 0)
+        return self._queries.ask_about_keys(action, key, 0)
 
     # Statistics ---------------------------------------------------------------------------------------------------
 

@@ -103,7 +103,7 @@ class GossipService(Observable, Service):
             begin=lambda address, name: serf.join(address, reactor.seconds(), name),
             changed=self._joining_changed,
         )
-        self._inquiries = QueryManager(
+        self._queries = QueryManager(
             reactor=reactor,
             serf=serf,
             lines=self._lines,
@@ -116,7 +116,7 @@ class GossipService(Observable, Service):
             serf=serf,
             drain=self._driver.drain,
             joiner=self._joiner,
-            inquiries=self._inquiries,
+            queries=self._queries,
             on_error=self._lines.observer_failed,
         )
         self._core_events: Signal[[events.SerfEvent]] = Signal(self._lines.observer_failed)
@@ -166,7 +166,7 @@ class GossipService(Observable, Service):
     def _close(self) -> Deferred[Any]:
         self._driver.stop()
         self._joiner.stop()
-        self._inquiries.stop()
+        self._queries.stop()
         closing = self._transport.close()
         self._notifier.stop()
         return closing
@@ -237,13 +237,13 @@ class GossipService(Observable, Service):
         return maybeDeferred(self.serf_side.send_event, name, payload, coalesce=coalesce)
 
     def query(self, request: QueryRequest) -> Deferred[QueryResult]:
-        return self._inquiries.query(request) if self._driver.is_open else fail(_not_running())
+        return self._queries.query(request) if self._driver.is_open else fail(_not_running())
 
-    def answer_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
-        self._inquiries.answer_query(name, answer)
+    def serve_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
+        self._queries.serve_query(name, answer)
 
     def change_keys(self, action: str, key: bytes, relay_factor: int) -> Deferred[KeyResult]:
-        return self._inquiries.change_keys(action, key, relay_factor) if self._driver.is_open else fail(_not_running())
+        return self._queries.change_keys(action, key, relay_factor) if self._driver.is_open else fail(_not_running())
 
     def force_leave(self, name: str, prune: bool) -> Deferred[None]:
         return maybeDeferred(self.serf_side.force_leave, name, prune=prune)
@@ -297,7 +297,7 @@ class GossipService(Observable, Service):
         return True
 
     def _handle_event(self, event: events.SerfEvent) -> None:
-        self.serf_side.hear(event)
+        self.serf_side.handle_event(event)
         self._core_events.send(event)
         match event:
             case events.UserEvents(received):  # first, since a value may be among them
@@ -310,7 +310,7 @@ class GossipService(Observable, Service):
             case NameConflict() | Refuted() | PacketRefused():  # no member has changed
                 self._report(event)
             case _:
-                if not self._inquiries.handle(event):  # then a member has changed
+                if not self._queries.handle(event):  # then a member has changed
                     if isinstance(event, events.MemberReap):
                         self._dialler.forget(event.member.gossip_address)
                     self._report(event)

@@ -1,7 +1,7 @@
 """Settings of gossip and replication, validated on construction.
 
 `SwimSettings` are memberlist's and `SerfSettings` are Serf's; each field's summary ends with its upstream name.
-`SpreadSettings` control replication. LAN, WAN and LOCAL are memberlist's three profiles.
+`ReplicationSettings` control replication. LAN, WAN and LOCAL are memberlist's three profiles.
 """
 
 from dataclasses import dataclass, fields
@@ -232,7 +232,7 @@ class SerfSettings:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class SpreadSettings:
+class ReplicationSettings:
     """Settings of replication (docs/internals.md, "Replication")."""
 
     members_to_notify: int = 2

@@ -17,7 +17,7 @@ from onevalue.store.state import State, shortened
 
 PROBLEM_QUERY_NAME = "onevalue-trouble"
 
-ANSWER_SIZE_MAX = 768
+RESPONSE_SIZE_MAX = 768
 """The maximum size of a status response, in bytes. With its envelope, it must fit in one packet even when relayed."""
 
 PROBLEM_SIZE_MAX = 120
@@ -60,7 +60,7 @@ def encode_host_status(  # noqa: PLR0913  # the fields of the response
     digests: Mapping[str, str] | None = None,
     programs: Tally | None = None,
 ) -> bytes:
-    """Return this node's status as JSON of at most ANSWER_SIZE_MAX bytes.
+    """Return this node's status as JSON of at most RESPONSE_SIZE_MAX bytes.
 
     A value or origin that does not fit is omitted. The tag is always present, so that responses can be compared.
     `applied` is the last report of a local program, or null.
@@ -84,10 +84,10 @@ def encode_host_status(  # noqa: PLR0913  # the fields of the response
         *counts, behind_s, slowest = astuple(programs)
         extras += [{"programs": [*counts, round(1000 * behind_s)]}, {"slowest": slowest}]
     extras.append({"origin": state.origin, "time": state.time})
-    if len(state.text) <= ANSWER_SIZE_MAX:
+    if len(state.text) <= RESPONSE_SIZE_MAX:
         extras.append({"value": state.whole})
     for more in extras:
-        if len(canonical({**response, **more})) <= ANSWER_SIZE_MAX:
+        if len(canonical({**response, **more})) <= RESPONSE_SIZE_MAX:
             response |= more
     return canonical(response)
 

@@ -19,7 +19,7 @@ from onevalue.health.fleet import ALL_ASKED_MAX, Fleet
 from onevalue.health.node_status import PROBLEM_QUERY_NAME, decode_host_status
 from onevalue.store.store import Store
 
-ANSWER_TIME_MAX_S = 1.0
+RESPONSE_TIME_MAX_S = 1.0
 
 PAUSE_MIN_S = 0.02
 """The first pause before lagging hosts are polled again, enough for a healthy fleet to converge. Each pause doubles."""
@@ -42,7 +42,7 @@ class FleetPoller:
         self._waiters: Waiters[None] = Waiters()
         self._polling: Deferred[Any] | None = None
 
-    def ask(self, time_max_s: float = ANSWER_TIME_MAX_S) -> Deferred[None]:
+    def ask(self, time_max_s: float = RESPONSE_TIME_MAX_S) -> Deferred[None]:
         """Query all hosts, or a sample of a large fleet. Fire when they have responded, or at the timeout."""
         waiter = self._waiters.wait().addErrback(self._cancelled)
         if self._polling is None:
@@ -55,7 +55,7 @@ class FleetPoller:
         until = self._clock.seconds() + time_max_s
         backoff = Backoff(PAUSE_MIN_S, time_max_s / 8 if programs else time_max_s)
         while True:
-            await self.ask(min(ANSWER_TIME_MAX_S, until - self._clock.seconds()))
+            await self.ask(min(RESPONSE_TIME_MAX_S, until - self._clock.seconds()))
             hosts, pause_s = self._fleet.hosts(), backoff.failed()
             waits = hosts.behind or hosts.silent or hosts.ahead or (programs and not self._fleet.programs().is_settled)
             if not waits or self._clock.seconds() + pause_s >= until:

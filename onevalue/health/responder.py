@@ -30,13 +30,13 @@ class StatusResponder:
     def __post_init__(self) -> None:
         self._since_s = self.seconds()
         self.store.observe(self._changed)
-        self.membership.answer_query(EVENT_NAME, self.answer)
-        self.membership.answer_query(PROBLEM_QUERY_NAME, self.answer_problem_query)
+        self.membership.serve_query(EVENT_NAME, self.respond)
+        self.membership.serve_query(PROBLEM_QUERY_NAME, self.serve_problem_query)
 
     def _changed(self, _change: Change) -> None:
         self._since_s = self.seconds()
 
-    def answer(self, _payload: bytes) -> bytes:
+    def respond(self, _payload: bytes) -> bytes:
         return encode_host_status(
             self.store.current,
             learning=self.replicator.learning,
@@ -50,11 +50,11 @@ class StatusResponder:
             programs=self.health.fleet.local_programs(),
         )
 
-    def answer_problem_query(self, payload: bytes) -> bytes:
+    def serve_problem_query(self, payload: bytes) -> bytes:
         """Return this node's status if it has a problem or its state's tag differs from `payload`; otherwise b""."""
         current, report = self.store.current, self.applied.report
         has_problem = self.journal.problem or self.health.warning() or fails_on(current, self.store.host, report)
-        return self.answer(payload) if has_problem or self._differs(payload.decode("ascii", "replace")) else b""
+        return self.respond(payload) if has_problem or self._differs(payload.decode("ascii", "replace")) else b""
 
     def _differs(self, tag: str) -> bool:
         current = self.store.current

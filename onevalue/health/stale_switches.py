@@ -19,10 +19,10 @@ from onevalue.store.journal.sqlite_rows import from_blob, has_table
 from onevalue.store.stage import plain
 from onevalue.store.state import State, context_of
 
-LEFT_OFF_S = 3 * 86400.0
+STALE_AGE_MIN_S = 3 * 86400.0
 """A switch that has been off this long may have been forgotten."""
 
-MEANT_S = 30 * 86400.0
+STALE_AGE_MAX_S = 30 * 86400.0
 """A switch that has been off this long is assumed to be off on purpose."""
 
 
@@ -38,7 +38,7 @@ class TurnedOff(NamedTuple):
 
 
 def long_false(state: State, now: float) -> dict[Stamp, list[Path]]:
-    """Return the keys that have been false for LEFT_OFF_S to MEANT_S seconds, grouped by the write that last set them.
+    """Return the keys that have been false for STALE_AGE_MIN_S to STALE_AGE_MAX_S, by the write that last set them.
 
     Two kinds of key are excluded: keys with an override, which expires anyway, and keys that a rollout is turning on.
     """
@@ -47,7 +47,7 @@ def long_false(state: State, now: float) -> dict[Stamp, list[Path]]:
     for path, value in leaves(state.newest):
         if value is False and not is_within(path, overridden):
             stamp = context.stamps.nearest(register_of(state.value, path))
-            if LEFT_OFF_S <= now - stamp.wall_time < MEANT_S:
+            if STALE_AGE_MIN_S <= now - stamp.wall_time < STALE_AGE_MAX_S:
                 found.setdefault(stamp, []).append(path)
     return found
 

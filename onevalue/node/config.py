@@ -20,7 +20,7 @@ from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT, Addres
 from onevalue.common.voters import VOTERS_MAX
 from onevalue.document.values import VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, Value
 from onevalue.gossip.serf.join_addresses import TARGETS_MAX
-from onevalue.gossip.settings import LAN, LOCAL, WAN, SerfSettings, SpreadSettings, SwimSettings
+from onevalue.gossip.settings import LAN, LOCAL, WAN, ReplicationSettings, SerfSettings, SwimSettings
 from onevalue.gossip.wire.schema import META_SIZE_MAX
 from onevalue.node.http_endpoint import everywhere, read_http, read_local_http
 from onevalue.node.option import (
@@ -64,7 +64,7 @@ FLAGD_PORT_DEFAULT = 8015
 
 AGENT_DEFAULT: Address = (LOOPBACK, RPC_PORT_DEFAULT)
 
-_SPREAD = SpreadSettings()
+_REPLICATION = ReplicationSettings()
 _rpc_address = partial(split_host_port, default_port=RPC_PORT_DEFAULT)
 
 
@@ -81,7 +81,7 @@ class NodeConfig:
             defaults.
         data_dir: the data directory; None if the node keeps no journal.
         agent: the Serf agent's address; None if the node uses the built-in engine.
-        spread: replication settings that no option changes.
+        replication: replication settings that no option changes.
         finds_address: whether the node tracks its host's address, because no address to advertise was given.
         advertised_name: the host name in --advertise, if that name did not resolve at startup; otherwise "".
         ignored: unknown ONEVALUE_ variables in the environment.
@@ -177,7 +177,7 @@ class NodeConfig:
     join_timeout_s: float = option(
         "--join-timeout S: seconds after which a node accepts writes even if no member has responded",
         Within(float, 0.01, 3600, SECONDS),
-        _SPREAD.join_timeout_s,
+        _REPLICATION.join_timeout_s,
     )
 
     # HTTP
@@ -336,7 +336,7 @@ class NodeConfig:
     members_to_notify: int = option(
         "--members-to-notify N: the number of members contacted in each anti-entropy round",
         Within(int, 0, 64),
-        _SPREAD.members_to_notify,
+        _REPLICATION.members_to_notify,
     )
     debug_interval_s: float = option(
         "--debug-interval S: seconds between log lines with the members and the state; 0 turns them off",
@@ -385,7 +385,7 @@ class NodeConfig:
     # Derived settings
     swim: SwimSettings = LAN
     serf: SerfSettings = SerfSettings()
-    spread: SpreadSettings = _SPREAD
+    replication: ReplicationSettings = _REPLICATION
     ignored: tuple[str, ...] = ()
     odd: tuple[str, ...] = ()
     finds_address: bool = False

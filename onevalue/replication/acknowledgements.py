@@ -13,7 +13,7 @@ from onevalue.common.types import Generation, Rng
 from onevalue.replication.peers import Contact
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.crdt.causal import RULES
-from onevalue.store.crdt.merging import contains, stands
+from onevalue.store.crdt.merging import contains, is_intact
 from onevalue.store.state import State
 
 CONFIRMATIONS_MAX = 256
@@ -181,7 +181,7 @@ class _Waiting:
         return message.tag == self.state.tag or (not message.digest and message.generation > self.state.generation)
 
     def update(self, current: State) -> None:
-        if self.state < current and not stands(self.state, self.writer, current):
+        if self.state < current and not is_intact(self.state, self.writer, current):
             if current.generation == self.state.generation:
                 self.winner = current
             else:

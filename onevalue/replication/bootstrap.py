@@ -14,7 +14,7 @@ Learning ends when one of these holds:
 
 from collections.abc import Callable, Sequence
 
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.peers import Contact
 
 PARALLEL_MAX = 3
@@ -33,7 +33,7 @@ A single lost response must not hide the member that has the value.
 class Learning:
     """Runs the initial sync ("learning"): decides which members to ask for the value, and when to stop."""
 
-    def __init__(self, settings: SpreadSettings, ended: Callable[[], None]) -> None:
+    def __init__(self, settings: ReplicationSettings, ended: Callable[[], None]) -> None:
         self._timeout_s = settings.join_timeout_s
         self._ended = ended
         self._until: float | None = None

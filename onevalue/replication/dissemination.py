@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import EVENT_NAME, Member, UserEvent
 from onevalue.common.types import Generation, Rng
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.admission import refuse_pushed
 from onevalue.replication.cluster_name import ClusterName
 from onevalue.replication.delta_bases import KnownBases
@@ -15,7 +15,7 @@ from onevalue.replication.peers import Contacts
 from onevalue.replication.pending_exchanges import PendingExchanges
 from onevalue.replication.rumours import Announced, FullState, OutgoingRumour, decode_event
 from onevalue.replication.sync_messages import PushOutcome
-from onevalue.store.state import ERA_SIZE, State, with_context
+from onevalue.store.state import EPOCH_SIZE, State, with_context
 from onevalue.store.store import Change, Source, Store
 
 PULLS_AFTER_REFUSAL = 2
@@ -39,7 +39,7 @@ class Dissemination:
         *,
         name: str,
         store: Store,
-        settings: SpreadSettings,
+        settings: ReplicationSettings,
         rng: Rng,
         cluster: ClusterName,
         contacts: Contacts,
@@ -161,8 +161,8 @@ class Dissemination:
         if refused is None:
             return None
         self._counters["states_refused"] += 1
-        era = self._store.current.era
-        if generation // ERA_SIZE != era + 1 + era % 2:  # the start of the next strict era is not an error
+        epoch = self._store.current.epoch
+        if generation // EPOCH_SIZE != epoch + 1 + epoch % 2:  # the start of the next strict era is not an error
             self._on_refused(sender, refused)
         if now >= self._next_pull:
             self._next_pull = now + PULL_PAUSE_S

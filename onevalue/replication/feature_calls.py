@@ -20,7 +20,7 @@ from onevalue.replication.signing import NONCE_HEADER, Signer
 CALL_TIME_MAX_S = 1.0
 """How long a member may take to respond."""
 
-ANSWER_SIZE_MAX = 3 * VALUE_SIZE_MAX
+RESPONSE_SIZE_MAX = 3 * VALUE_SIZE_MAX
 """The largest response, in bytes. It may contain two values."""
 
 
@@ -69,11 +69,11 @@ def call_member(
             if did_nothing(response.status):
                 raise NotReadyError(response.why, 1.0)
             raise RemoteProtocolError(f"the response has status {response.status}: {response.why}")
-        signer.check_answer(signed.get(NONCE_HEADER), response.signature, response.body)
+        signer.check_response(signed.get(NONCE_HEADER), response.signature, response.body)
         return response.body
 
     chosen = client if once else keeping
-    asked = call(chosen, signer.envelope, contact, path, body, signed, size_max=ANSWER_SIZE_MAX)
+    asked = call(chosen, signer.envelope, contact, path, body, signed, size_max=RESPONSE_SIZE_MAX)
     return asked.addCallback(check)
 
 

@@ -117,11 +117,11 @@ def call(
         room = size_max + ENVELOPE_SIZE_MAX if contact.sealed else size_max
         return read_body(response, room).addCallback(parse, response)
 
-    def parse(answer: bytes, response: IResponse) -> CallResponse:
+    def parse(content: bytes, response: IResponse) -> CallResponse:
         if contact.sealed and response.code == 200:  # errors are plaintext: the member may have another key
-            answer = envelope.open_reply(answer)
+            content = envelope.open_reply(content)
         signatures = response.headers.getRawHeaders(SIGNATURE_HEADER)
-        return CallResponse(response.code, answer, None if signatures is None else ",".join(signatures))
+        return CallResponse(response.code, content, None if signatures is None else ",".join(signatures))
 
     done: Deferred[CallResponse] = requested.addCallback(answered).addErrback(raise_reason)
     return done
@@ -149,12 +149,12 @@ def exchange_states(
         path = "/notify" if contact.sealed else f"/notify?notifier={notifier}"
         asked = call(client, signer.envelope, contact, path, body, signed)
 
-    def parse(answer: CallResponse) -> SyncMessage | None:
-        if answer.status != 200:
+    def parse(response: CallResponse) -> SyncMessage | None:
+        if response.status != 200:
             raise RemoteProtocolError(
-                f"the response has status {answer.status}" + (f": {answer.why}" if answer.why else "")
+                f"the response has status {response.status}" + (f": {response.why}" if response.why else "")
             )
-        return parse_sync_response(answer.body, signed, answer.signature, contact, signer)
+        return parse_sync_response(response.body, signed, response.signature, contact, signer)
 
     return asked.addCallback(parse)
 
@@ -204,20 +204,20 @@ def handle_sync_request(
     outcome = replicator.receive_sync_message(sync_message, now)
     held = replicator.held
 
-    def answer(before: State | None = None) -> tuple[bytes, dict[str, str]]:
+    def encode(before: State | None = None) -> tuple[bytes, dict[str, str]]:
         durable = sync_message.confirm and journal.durable is not None and held <= journal.durable
-        response_message = replicator.answer_to(sync_message, held, durable=durable)
+        response_message = replicator.response_to(sync_message, held, durable=durable)
         if before is not None:  # two large values would exceed the size limit
             response_message = replace(response_message, before=before, **state_fields(held, whole=False))
         encoded = encode_response(response_message, changed=outcome.changed, refused=outcome.refused)
-        return encoded, signer.answer(nonce, encoded)
+        return encoded, signer.sign_response(nonce, encoded)
 
     if isinstance(sync_message.before, str) and outcome.refused is None:
-        return journal.history(HISTORY_MAX_LIMIT).addBoth(_state_before, sync_message.before).addCallback(answer)
+        return journal.history(HISTORY_MAX_LIMIT).addBoth(_state_before, sync_message.before).addCallback(encode)
     if not sync_message.confirm or outcome.refused is not None or journal.problem is not None:
-        return succeed(answer())
+        return succeed(encode())
     # Respond after a failure too, but without `durable`.
-    return journal.when_durable(held).addBoth(lambda _: answer())
+    return journal.when_durable(held).addBoth(lambda _: encode())
 
 
 def _state_before(history: list[HistoryEntry] | Failure, write: str) -> State | None:
@@ -235,7 +235,7 @@ def parse_sync_response(
         UndecipherableError: the signature is missing or wrong, or another node made it.
         RemoteProtocolError: the body is not a valid sync message.
     """
-    signer.check_answer(signed.get(NONCE_HEADER), signature, body)
+    signer.check_response(signed.get(NONCE_HEADER), signature, body)
     if contact.original and not body:
         return None
     sync_message = decode_sync_message(body)

@@ -6,7 +6,7 @@ scheme and port, e.g. `http:8080`, or `-` if other hosts cannot reach it. The ho
 
 A *plain* member has no `http` tag. It is either a Serf agent or the original Go program on port 8080. The member list
 cannot distinguish the two, so this node calls the member once a minute until it responds like the Go program. With
-`SpreadSettings.encrypted`, every plain member is a Serf agent and is never called.
+`ReplicationSettings.encrypted`, every plain member is a Serf agent and is never called.
 """
 
 from collections.abc import Iterable, Sequence
@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from onevalue.common.members import CALLS_TAG, HTTP_TAG, Member
 from onevalue.common.types import HTTP_PORT_DEFAULT, Rng, port_number
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.store.state import State, generation_of
 
 PLAIN_TRIALS_PER_ROUND = 1
@@ -75,7 +75,7 @@ def http_url(member: Member) -> str | None:
 class Contacts:
     """Tracks the members that this node can call over HTTP, and which of them have an exchange in progress."""
 
-    def __init__(self, name: str, settings: SpreadSettings, rng: Rng) -> None:
+    def __init__(self, name: str, settings: ReplicationSettings, rng: Rng) -> None:
         self._name = name
         self._settings = settings
         self._rng = rng

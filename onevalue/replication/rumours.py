@@ -23,7 +23,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import OTHER_CLUSTER, Member
 from onevalue.common.types import Generation, Rng
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, is_deeper, object_text
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.cluster_name import ClusterName
 from onevalue.replication.delta_bases import DeltaBase, KnownBases, basis_fields, basis_from_json
 from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched, make_patch
@@ -78,7 +78,9 @@ class OutgoingRumour:
         sent: the number of events that this node has created since its start.
     """
 
-    def __init__(self, name: str, settings: SpreadSettings, rng: Rng, bases: KnownBases, cluster: ClusterName) -> None:
+    def __init__(
+        self, name: str, settings: ReplicationSettings, rng: Rng, bases: KnownBases, cluster: ClusterName
+    ) -> None:
         self.sent = 0
         self._bases = bases
         self._cluster = cluster

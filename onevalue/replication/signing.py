@@ -31,7 +31,7 @@ _SIGNATURE = re.compile(r"[0-9a-f]{64}")
 
 class Direction(Enum):
     REQUEST = b"\x01"
-    ANSWER = b"\x02"
+    RESPONSE = b"\x02"
 
 
 class Signer:
@@ -69,14 +69,14 @@ class Signer:
         nonce = raw.hex()
         return {NONCE_HEADER: nonce, **self._signed(Direction.REQUEST, nonce, body)}
 
-    def answer(self, nonce: str | None, body: bytes) -> dict[str, str]:
+    def sign_response(self, nonce: str | None, body: bytes) -> dict[str, str]:
         """Return the headers for the response to the request with this nonce: a signature, if this node signs.
 
         A request without a valid nonce comes from a node without keys, which could not verify a signature.
         """
         if nonce is None or not _NONCE.fullmatch(nonce):
             return {}
-        return self._signed(Direction.ANSWER, nonce, body)
+        return self._signed(Direction.RESPONSE, nonce, body)
 
     def check_request(self, nonce: str | None, signature: str | None, body: bytes) -> None:
         """Verify a request, if this node requires signatures.
@@ -86,9 +86,9 @@ class Signer:
         """
         self._check(Direction.REQUEST, "the request", nonce, signature, body)
 
-    def check_answer(self, nonce: str | None, signature: str | None, body: bytes) -> None:
+    def check_response(self, nonce: str | None, signature: str | None, body: bytes) -> None:
         """Verify the response to the request with this nonce. Raise UndecipherableError if its signature is invalid."""
-        self._check(Direction.ANSWER, "the response", nonce, signature, body)
+        self._check(Direction.RESPONSE, "the response", nonce, signature, body)
 
     def _check(self, direction: Direction, what: str, nonce: str | None, signature: str | None, body: bytes) -> None:
         if not self.requires_signatures:

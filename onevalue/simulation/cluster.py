@@ -18,7 +18,7 @@ from onevalue.common.members import CALLS_AT_GOSSIP, HTTP_TAG, MERGES_BY_KEY
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT, Incarnation, Reactor
 from onevalue.gossip.serf.core import VSN
 from onevalue.gossip.serf.members import Roster, SerfMember
-from onevalue.gossip.settings import LAN, SerfSettings, SpreadSettings, SwimSettings
+from onevalue.gossip.settings import LAN, ReplicationSettings, SerfSettings, SwimSettings
 from onevalue.gossip.swim.members import KnownMembers, MemberRecord, to_bytes
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.gossip.wire.memberlist_messages import NodeStatus
@@ -37,7 +37,7 @@ from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
 from onevalue.replication.sync_messages import Exchange, SyncMessage, encode_sync_message
 from onevalue.simulation.clock import Clock, NodeClock
 from onevalue.simulation.disk import Disk
-from onevalue.simulation.network import Endpoint, HttpAnswer, Link, Network
+from onevalue.simulation.network import Endpoint, HttpResponse, Link, Network
 from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.opening import memory_journal
@@ -69,7 +69,7 @@ class Settings:
 
     swim: SwimSettings = LAN
     serf: SerfSettings = field(default_factory=SerfSettings)
-    spread: SpreadSettings = field(default_factory=SpreadSettings)
+    replication: ReplicationSettings = field(default_factory=ReplicationSettings)
     keys: tuple[bytes, ...] = ()
     with_journal: bool = True
     broadcast_interval_s: float = 2.0
@@ -226,7 +226,7 @@ class Cluster:
             join=tuple(join),
             swim=settings.swim,
             serf=settings.serf,
-            spread=settings.spread,
+            replication=settings.replication,
             broadcast_interval_s=settings.broadcast_interval_s,
             voters=settings.voters,
         )
@@ -239,7 +239,7 @@ def _exchange_states(
     body = encode_sync_message(sync_message)
     signed = signer.request(body)
 
-    def answered(response: HttpAnswer) -> SyncMessage | None:
+    def answered(response: HttpResponse) -> SyncMessage | None:
         code, headers, response_body = response
         if code != 200:
             raise RemoteProtocolError(f"the response has status {code}")
@@ -259,7 +259,7 @@ def _call_member(
 ) -> Deferred[bytes]:
     """Implement `feature_calls.call_member` on the simulated network."""
 
-    def answered(response: HttpAnswer) -> bytes:
+    def answered(response: HttpResponse) -> bytes:
         if did_nothing(response[0]):
             raise NotReadyError(f"the response has status {response[0]}", 1.0)
         return response[2]
@@ -273,13 +273,13 @@ def _call_member(
 
 def _notify(
     parts: Parts, signer: Signer, journal: Journal, clock: NodeClock, headers: dict[str, str], body: bytes
-) -> Deferred[HttpAnswer]:
+) -> Deferred[HttpResponse]:
     """Serve `POST /notify` and features' calls, like the routes in `web`."""
     if PATH in headers:
-        answer_call = calls_of(parts.features).get(headers[PATH])
-        if answer_call is None:
+        handle_call = calls_of(parts.features).get(headers[PATH])
+        if handle_call is None:
             return succeed((404, {}, b""))
-        deciding = Deferred.fromCoroutine(answer_call(body))
+        deciding = Deferred.fromCoroutine(handle_call(body))
         return deciding.addCallbacks(lambda response: (200, {}, response), lambda _: (503, {}, b""))
     nonce, signature = headers.get(NONCE_HEADER), headers.get(SIGNATURE_HEADER)
     try:

@@ -78,14 +78,14 @@ class Link:
     spike_s: float = 0.5
 
 
-HttpAnswer = tuple[int, dict[str, str], bytes]
+HttpResponse = tuple[int, dict[str, str], bytes]
 """A simulated HTTP response: status, headers and body."""
 
 
 class HttpServer(Protocol):
     """A node's handler for `POST /notify`."""
 
-    def __call__(self, headers: dict[str, str], body: bytes) -> Deferred[HttpAnswer]:
+    def __call__(self, headers: dict[str, str], body: bytes) -> Deferred[HttpResponse]:
         """Handle a request, and fire with the response."""
 
 
@@ -252,13 +252,13 @@ class Network:
 
     def post(
         self, sender: Endpoint, host: str, headers: dict[str, str], body: bytes, time_max_s: float
-    ) -> Deferred[HttpAnswer]:
+    ) -> Deferred[HttpResponse]:
         """Make an HTTP call, and fire with its response. Fail if it is refused, and never fire if it is lost.
 
         Cancelling disconnects. The server then cancels its handler, as Klein does.
         """
         work: list[tuple[NodeClock, Deferred[None]]] = []
-        done: Deferred[HttpAnswer] = Deferred(lambda _: self._hang_up(sender.host, host, work))
+        done: Deferred[HttpResponse] = Deferred(lambda _: self._hang_up(sender.host, host, work))
         deadline = self._clock.now + time_max_s
         if sender.address not in self._endpoints:
             return fail(ConnectionRefusedError())
@@ -277,7 +277,7 @@ class Network:
             if done.called:  # a stalled node reads the request first, and then the disconnect
                 self._hang_up(sender.host, host, work)
 
-        def send(response: HttpAnswer, endpoint: Endpoint) -> None:
+        def send(response: HttpResponse, endpoint: Endpoint) -> None:
             endpoint.http_bytes += len(response[2])
             self._carry(host, sender.host, sender.clock, lambda: _fire(done, response), deadline, trips=1)
 
@@ -326,6 +326,6 @@ def _decoded(envelope: Envelope, response: bytes | None) -> StreamMessage | Fail
     return message
 
 
-def _fire(done: "Deferred[HttpAnswer]", result: Any) -> None:
+def _fire(done: "Deferred[HttpResponse]", result: Any) -> None:
     if not done.called:
         done.callback(result)

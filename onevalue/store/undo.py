@@ -25,7 +25,7 @@ from onevalue.store.crdt.undo_layers import before_newest, changes_overrides, un
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HistoryEntry
 from onevalue.store.stage import STAGE_PATH, is_same_stage
-from onevalue.store.state import ERA_SIZE, State, context_of, generation_of
+from onevalue.store.state import EPOCH_SIZE, State, context_of, generation_of
 from onevalue.store.store import Source, Store
 
 CANDIDATES_MAX = 10
@@ -223,7 +223,7 @@ def state_before(history: Sequence[State], write: str) -> State | None:
         for state in history
     ):
         return None
-    return _largest(history).get(generation % ERA_SIZE - 1)
+    return _largest(history).get(generation % EPOCH_SIZE - 1)
 
 
 def _means_rollout(tag: str | None, history: Sequence[State]) -> bool:

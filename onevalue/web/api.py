@@ -4,7 +4,7 @@ from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.web.context import Context
 from onevalue.web.extension import HttpParts
 from onevalue.web.openapi.builders import FLAG, OBJECT, SECONDS, TEXT, both, record, ref
-from onevalue.web.openapi.components import CREDIT, answer, text_answer
+from onevalue.web.openapi.components import CREDIT, response, text_response
 from onevalue.web.openapi.document import OpenApiRoutes
 from onevalue.web.router import Level, Route
 from onevalue.web.routes.cluster import ClusterRoutes
@@ -22,12 +22,12 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
     value = ValueRoutes(context, contact, http.watchers, http.writes, http.extensions)
     undo = UndoRoutes(context.undo, context.store, context.writer, context.countdown, http.writes)
     cluster = ClusterRoutes(context.clock, context.membership)
-    status = StatusRoutes(context, http.extensions, contact, http.traffic, http.last_change, http.left_off)
+    status = StatusRoutes(context, http.extensions, contact, http.traffic, http.last_change, http.stale_switches)
     refused, late = (
-        answer(why, ref("KeysProblem"), "application/problem+json")
+        response(why, ref("KeysProblem"), "application/problem+json")
         for why in ("a member refused, or has failed and would miss the change", "some members did not reply in time")
     )
-    keys, keys_failed = answer("the members' replies", ref("KeysResult")), {409: refused, 504: late}
+    keys, keys_failed = response("the members' replies", ref("KeysResult")), {409: refused, 504: late}
     return [
         Route(
             "GET /get",
@@ -35,7 +35,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             original.get_value,
             "getValue",
             "Read the value as JSON",
-            text_answer("the value"),
+            text_response("the value"),
             any_method=True,
         ),
         Route(
@@ -44,7 +44,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             original.set_value,
             "setValue",
             "Write an integer; the response echoes it once it is on disk",
-            text_answer("the value that was written"),
+            text_response("the value that was written"),
             (403, 404, 409, 413, 422, 503, 504),
             parameters=CREDIT,
             rule="/set/<new_value>",
@@ -56,7 +56,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             original.notify_original,
             "pushValue",
             "Push a state, as the original Go program does",
-            answer("this node's state, and whether the push changed it", ref("Pushed")),
+            response("this node's state, and whether the push changed it", ref("Pushed")),
             (403, 404),
             parameters=("notifier",),
             rule="/notify/<value>/<generation>",
@@ -68,7 +68,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             original.notify,
             "exchangeStates",
             "Exchange states with another node",
-            answer("the state of this node", ref("StatementAnswer")),
+            response("the state of this node", ref("StatementAnswer")),
             parameters=("notifier", NONCE_HEADER, SIGNATURE_HEADER),
             body="Statement",
         ),
@@ -78,7 +78,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             http.receive_call,
             "decide",
             "Run a consensus step of a strict cluster with another node",
-            answer("this node's vote", OBJECT),
+            response("this node's vote", OBJECT),
             (404, 503),
             parameters=(NONCE_HEADER, SIGNATURE_HEADER),
             body="StrictCall",
@@ -89,7 +89,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             value.read_value,
             "readValue",
             "Read the state: the value, its generation, where and when it was written",
-            answer("the state", ref("HeldState")),
+            response("the state", ref("HeldState")),
             (409, 503, 504),
             parameters=("If-Match", "If-None-Match", "wait", "min_generation", "max_stale", "consistent"),
         ),
@@ -99,7 +99,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             value.write_value,
             "writeValue",
             "Write the value; responds once it is on disk on this node, or on as many as `ack` requires",
-            answer("the state that was written", ref("WrittenState")),
+            response("the state that was written", ref("WrittenState")),
             (409, 412, 422, 503, 504),
             parameters=("If-Match", "If-None-Match", "ack", "timeout", "force", "for", *CREDIT),
             body="Value",
@@ -110,7 +110,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             value.patch_value,
             "patchValue",
             "Change keys with a JSON Merge Patch (RFC 7396); null removes a key",
-            answer("the state that was written", ref("WrittenState")),
+            response("the state that was written", ref("WrittenState")),
             (409, 412, 422, 503, 504),
             parameters=("If-Match", "If-None-Match", "ack", "timeout", "force", "for", *CREDIT),
             body="Patch",
@@ -122,7 +122,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
                 value.dry_run,
                 f"dryRun{body}",
                 f"Validate a {method} of /v1/value, and write nothing",
-                answer("the value that the write would produce", ref("DryRun")),
+                response("the value that the write would produce", ref("DryRun")),
                 (409, 412, 422),
                 parameters=("If-Match", "If-None-Match", "force", "for", *CREDIT),
                 body=body,
@@ -135,7 +135,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             value.read_bare_value,
             "readBareValue",
             "Read the bare value, or one key. The ETag depends only on the content, not on the generation",
-            answer("the value", ref("Value")),
+            response("the value", ref("Value")),
             (404,),
             parameters=("pointer", "If-Match", "If-None-Match"),
         ),
@@ -145,7 +145,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             undo.propose,
             "proposeUndo",
             "Preview the undo of a write",
-            answer("the value to write, and where it comes from", ref("Undo")),
+            response("the value to write, and where it comes from", ref("Undo")),
             (404, 409, 503),
             parameters=("tag",),
         ),
@@ -155,7 +155,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             undo.undo,
             "undo",
             "Undo a write, and recreate the TTLs that it ended. Send the tag of the preview's `current` in If-Match",
-            answer("the state that was written", ref("WrittenState")),
+            response("the state that was written", ref("WrittenState")),
             (404, 409, 412, 503, 504),
             parameters=("If-Match", "ack", "timeout", *CREDIT),
             body="UndoRequest",
@@ -166,7 +166,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             ConflictRoutes(context.store, context.writer, context.access).dismiss,
             "dismissConflicts",
             "Dismiss the conflicts of a key, or all of them, on every host",
-            answer("what was dismissed", ref("Dismissed")),
+            response("what was dismissed", ref("Dismissed")),
             (409, 503, 504),
             parameters=CREDIT,
             body="Dismissal",
@@ -177,7 +177,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             http.watchers.watch,
             "watchValue",
             "Watch the value: the state, then each change, as server-sent events",
-            answer(
+            response(
                 "events: `id` is the tag, `data` the state",
                 {**TEXT, "x-events": {"message": both(ref("NodeState"), {}, {"founded": SECONDS}), "rebuilt": OBJECT}},
                 "text/event-stream",
@@ -191,7 +191,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             HistoryRoutes(context.journal).history,
             "readHistory",
             "List the states that this node has accepted, newest first",
-            answer("the newest states", ref("History")),
+            response("the newest states", ref("History")),
             (503,),
             parameters=("limit",),
         ),
@@ -201,7 +201,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             cluster.members,
             "listMembers",
             "List the members, with round trips",
-            answer("the members, by name", ref("Members")),
+            response("the members, by name", ref("Members")),
             (404,),
             parameters=("rtt_from",),
         ),
@@ -211,7 +211,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             fleet.fleet,
             "tellFleet",
             "Poll all hosts, and report the fleet's health",
-            answer("the hosts, unhealthy ones first", ref("Fleet")),
+            response("the hosts, unhealthy ones first", ref("Fleet")),
             parameters=("within", "programs"),
         ),
         Route(
@@ -220,7 +220,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             fleet.heartbeat,
             "reportHeartbeat",
             "Confirm the state that a stream delivered (`tag`), or report a watcher's progress (`program`, `state`)",
-            answer("an object; after a receipt, `pause_s` is the time to wait before the next", OBJECT),
+            response("an object; after a receipt, `pause_s` is the time to wait before the next", OBJECT),
             (409,),
             body="Heartbeat",
         ),
@@ -230,7 +230,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             cluster.targets,
             "listTargets",
             "List the nodes as targets for Prometheus (http_sd_configs)",
-            answer("the nodes, also failed ones", ref("Targets")),
+            response("the nodes, also failed ones", ref("Targets")),
         ),
         Route(
             "POST /v1/query",
@@ -238,7 +238,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             cluster.query,
             "query",
             "Send a query to the members; responds when all have replied, or on timeout",
-            answer("the replies", ref("QueryResult")),
+            response("the replies", ref("QueryResult")),
             (503,),
             body="Query",
         ),
@@ -248,7 +248,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             cluster.event,
             "sendEvent",
             "Send a user event to all members",
-            answer("the event has been sent", record({"sent": TEXT})),
+            response("the event has been sent", record({"sent": TEXT})),
             body="Event",
         ),
         Route(
@@ -257,7 +257,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             cluster.force_leave,
             "forceLeave",
             "Mark a failed member as left; with `prune`, forget it",
-            answer("the members have been informed", record({"name": TEXT, "prune": FLAG})),
+            response("the members have been informed", record({"name": TEXT, "prune": FLAG})),
             (404, 409),
             body="ForceLeave",
         ),
@@ -288,7 +288,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             status.status,
             "readStatus",
             "Describe this node",
-            answer("its status", ref("Status")),
+            response("its status", ref("Status")),
         ),
         Route(
             "GET /v1/openapi.json",
@@ -296,7 +296,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             openapi.describe,
             "describe",
             "Read this description",
-            answer("OpenAPI 3.1", record({"openapi": {"const": "3.1.0"}})),
+            response("OpenAPI 3.1", record({"openapi": {"const": "3.1.0"}})),
             parameters=("If-None-Match",),
         ),
         Route(
@@ -305,7 +305,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             status.healthz,
             "checkHealth",
             "Check that the process is alive",
-            text_answer("ok"),
+            text_response("ok"),
         ),
         Route(
             "GET /readyz",
@@ -313,7 +313,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             status.readyz,
             "checkReadiness",
             "Check that this node is ready; the response mentions disk problems",
-            text_answer("ready"),
-            others={503: text_answer("catching up, or stopping")},
+            text_response("ready"),
+            others={503: text_response("catching up, or stopping")},
         ),
     ]

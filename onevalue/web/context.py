@@ -42,7 +42,7 @@ class Context:
     replicator: Replicator
     membership: IMembership
     fleet: Fleet
-    inquiry: FleetPoller
+    poller: FleetPoller
     health: HealthReport
     journal: Journal
     countdown: Countdown

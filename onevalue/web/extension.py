@@ -27,7 +27,7 @@ class HttpParts:
     traffic: Traffic
     served: Served
     last_change: LastChangingWrite
-    left_off: StaleSwitches
+    stale_switches: StaleSwitches
     receive_call: Callable[..., Any]  # the handler of a `Route` that describes one of `Extension.calls`
     extensions: "Sequence[Extension]"
 

@@ -100,7 +100,7 @@ def make_site(
     )
     writes = Writes(context)
     last_change = LastChangingWrite(context.store, context.journal.contents.changed)
-    left_off = StaleSwitches(context.clock, context.wall_clock, context.store, context.journal)
+    stale_switches = StaleSwitches(context.clock, context.wall_clock, context.store, context.journal)
     calls = FeatureCallRoutes(context.signer, context.clock, calls_of(extensions))
     http = HttpParts(
         watchers=watchers,
@@ -108,7 +108,7 @@ def make_site(
         traffic=traffic,
         served=served,
         last_change=last_change,
-        left_off=left_off,
+        stale_switches=stale_switches,
         receive_call=calls.receive,
         extensions=extensions,
     )

@@ -11,7 +11,7 @@ from onevalue.common.errors import BusyError
 from onevalue.document.json_patch import json_patch_warnings
 from onevalue.document.values import Value
 from onevalue.replication.acknowledgements import Confirmed
-from onevalue.store.crdt.merging import stands
+from onevalue.store.crdt.merging import is_intact
 from onevalue.store.state import State
 from onevalue.store.write_options import DEFAULTS, WriteOptions
 from onevalue.web.context import Context
@@ -61,7 +61,7 @@ class Writes:
 
     def _respond_unreplicated(self, state: State, request: IRequest) -> bytes:
         store = self._context.store  # another node's state may have arrived during the commit
-        superseded = not stands(state, store.writer, store.current)
+        superseded = not is_intact(state, store.writer, store.current)
         return self._respond(request, state, {"superseded_by": store.current} if superseded else {})
 
     async def _respond_after_acks(

@@ -8,7 +8,7 @@ from http.client import HTTPConnection
 from typing import Any
 
 HTTP_PORT = 8080
-ANSWER_TIME_MAX_S = 5.0
+RESPONSE_TIME_MAX_S = 5.0
 """How long an answer may take. Nodes take milliseconds; other work on the machine may not make a drill fail."""
 
 Place = Callable[[], AbstractContextManager[None]]
@@ -31,7 +31,7 @@ class Answer:
         return json.loads(self.body)
 
 
-def connect(host: str, place: Place = HERE, timeout_s: float = ANSWER_TIME_MAX_S) -> HTTPConnection:
+def connect(host: str, place: Place = HERE, timeout_s: float = RESPONSE_TIME_MAX_S) -> HTTPConnection:
     connection = HTTPConnection(host, HTTP_PORT, timeout=timeout_s)
     connection.auto_open = 0  # it would reconnect outside `place`
     with place():
@@ -59,7 +59,7 @@ def ask(
     body: bytes | None = None,
     *,
     place: Place = HERE,
-    timeout_s: float = ANSWER_TIME_MAX_S,
+    timeout_s: float = RESPONSE_TIME_MAX_S,
     headers: Mapping[str, str] | None = None,
 ) -> Answer:
     with closing(connect(host, place, timeout_s)) as connection:

@@ -11,7 +11,7 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
-from tests.drills.http_client import ANSWER_TIME_MAX_S, HERE, Answer, Place, ask
+from tests.drills.http_client import HERE, RESPONSE_TIME_MAX_S, Answer, Place, ask
 from tests.drills.waiting import DrillError
 
 GOSSIP_PORT = 7946
@@ -99,7 +99,7 @@ class Node:
         path: str,
         method: str = "GET",
         body: bytes | None = None,
-        timeout_s: float = ANSWER_TIME_MAX_S,
+        timeout_s: float = RESPONSE_TIME_MAX_S,
         headers: Mapping[str, str] | None = None,
     ) -> Answer:
         return ask(self.host, path, method, body, place=self.place, timeout_s=timeout_s, headers=headers)

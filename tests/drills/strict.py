@@ -26,7 +26,7 @@ from tests.drills.waiting import DrillError
 
 VOTERS = ("n1", "n2", "n3")
 CLIENTS = 8
-ANSWER_TIME_MAX_S = 9.0
+RESPONSE_TIME_MAX_S = 9.0
 SETTLE_S = 40.0
 """Seconds after a lost disk within which the new one must vote."""
 
@@ -115,7 +115,7 @@ class Drill:
                 print(f"{end - reported:.0f} s left; responses by status: {self.checker.answers}", flush=True)
         self._over.set()
         for client in clients:
-            client.join(2 * ANSWER_TIME_MAX_S)
+            client.join(2 * RESPONSE_TIME_MAX_S)
 
     def _client(self, number: int) -> None:
         rng, count = random.Random(number), 0
@@ -130,10 +130,10 @@ class Drill:
                     state = node.state()
                     base, headers = state["generation"], {"If-Match": f'"{state["tag"]}"'}
                 if value is None:
-                    answer = node.ask("/v1/value?consistent=yes", timeout_s=ANSWER_TIME_MAX_S)
+                    answer = node.ask("/v1/value?consistent=yes", timeout_s=RESPONSE_TIME_MAX_S)
                 else:
                     body = json.dumps(value).encode()
-                    answer = node.ask("/v1/value", "PUT", body, timeout_s=ANSWER_TIME_MAX_S, headers=headers)
+                    answer = node.ask("/v1/value", "PUT", body, timeout_s=RESPONSE_TIME_MAX_S, headers=headers)
                 self.checker.verify(answer.status, answer.json() if answer.status == 200 else {}, value, floor, base)
             except (OSError, HTTPException, ValueError):
                 self.checker.verify(0, {}, None, floor, None)  # open
@@ -173,21 +173,21 @@ class Drill:
         node = self._rng.choice(self.nodes[:3])
         other = next(each for each in self.nodes[:3] if each is not node)
         self._wait(self._is_whole, SETTLE_S, "all voters answer")
-        era = self._era(other)
+        epoch = self._epoch(other)
         node.kill()
         shutil.rmtree(node.data_dir)
         began = time.monotonic()
         node.start()
-        self._wait(lambda: self._era(other) > era, SETTLE_S, f"the new disk of {node.name} votes")
+        self._wait(lambda: self._epoch(other) > epoch, SETTLE_S, f"the new disk of {node.name} votes")
         self._wait(self._is_whole, SETTLE_S, "all voters answer")
         print(f"the new disk of {node.name} votes after {time.monotonic() - began:.0f} s", flush=True)
 
-    def _era(self, node: Node) -> int:
+    def _epoch(self, node: Node) -> int:
         return int(node.ask("/v1/status").json()["strict"]["era"])
 
     def _is_whole(self) -> bool:
         """Return whether all voters are in one epoch and a write succeeds."""
-        return len({self._era(node) for node in self.nodes[:3]}) == 1 and self.nodes[0].is_ready()
+        return len({self._epoch(node) for node in self.nodes[:3]}) == 1 and self.nodes[0].is_ready()
 
     def _wait(self, check: Callable[[], bool], seconds: float, what: str) -> None:
         end = time.monotonic() + seconds

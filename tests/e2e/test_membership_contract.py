@@ -140,7 +140,7 @@ async def test_value_events_of_others_are_delivered(make: Make) -> None:
 @ensure_deferred
 async def test_queries_are_asked_and_answered(make: Make) -> None:
     mine, partner = await make()
-    mine.engine.answer_query("onevalue", lambda payload: b"mine says " + payload)
+    mine.engine.serve_query("onevalue", lambda payload: b"mine says " + payload)
     text, code = await partner.run("query", "-format=json", "-timeout=2s", "onevalue", "what")
     assert code == 0, text
     assert "mine says what" in json.dumps(json.loads(text)["Responses"])

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from twisted.internet.defer import gatherResults
 
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from tests.drills.disks import fill, small_disk, why_no_small_disk
 from tests.support.harness import TWISTD, Answer, Node, Sandbox, free_address
 from tests.support.raw import connect
@@ -70,7 +70,7 @@ async def test_a_thousand_writes_cause_few_events(sandbox: Sandbox) -> None:
         return True
 
     await eventually(others_arrived, 20, "the other events are everywhere")
-    settings = SpreadSettings()
+    settings = ReplicationSettings()
     bound = settings.events_burst + settings.events_per_s * took_s + 1  # the last one may wait until after the writes
     sent = (await one.call("GET", "/v1/status")).json()["spread"]["events_sent"]
     heard = [agent.output.count("Received event: user-event: onevalue") for agent in agents]

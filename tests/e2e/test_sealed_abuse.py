@@ -142,7 +142,7 @@ class Impostor(Resource):
         sync_message = SyncMessage("peer", learning=False, state=State(Generation(1000 + self.seen), 666))
         body = encode_response(sync_message, changed=False, refused=None)
         nonce = (request.getHeader(NONCE_HEADER.lower().encode()) or b"").decode()
-        headers = dict(self.signer.answer(nonce, body))
+        headers = dict(self.signer.sign_response(nonce, body))
         if self.first is None:
             self.first = body, headers
         if self.way == "unsigned":

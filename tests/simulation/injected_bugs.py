@@ -53,7 +53,7 @@ SEEDS = 600
 _Patch = tuple[Any, str, Any]
 
 _merge, _commit, _rule, _over = Store.merge, Journal.commit, serf_members.leave_rule, Dialler.over
-_answer_to = Replicator.answer_to
+_answer_to = Replicator.response_to
 _schedule, _problem, _stages_of = AutoRollback._schedule, plan._problem, plan.stages_of
 _set_current = Store._set_current
 
@@ -147,7 +147,7 @@ BUGS: dict[str, Sequence[_Patch]] = {
     "acknowledges before the commit": [(Journal, "commit", _commit_and_say_so)],
     "confirms before it is on the disk": [
         (Journal, "when_durable", lambda _self, _state: succeed(None)),
-        (Replicator, "answer_to", _durable_if_asked),
+        (Replicator, "response_to", _durable_if_asked),
     ],
     "the larger value wins whole": [(store, "merge", lambda one, other: max(with_context(other), one))],
     "takes a value whole during a partition": [(Contacts, "needs_http_port", lambda _self, _name: True)],

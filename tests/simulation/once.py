@@ -39,7 +39,7 @@ from onevalue.replication.feature_calls import CALL_TIME_MAX_S, did_nothing
 from onevalue.simulation.clock import NodeClock
 from onevalue.simulation.cluster import Cluster, Host, Settings, SimNode
 from onevalue.simulation.disk import Disk
-from onevalue.simulation.network import LATENCIES, HttpAnswer, Link
+from onevalue.simulation.network import LATENCIES, HttpResponse, Link
 from tests.simulation.run import own_fault
 from tests.simulation.seeds import parser_for, play_all
 
@@ -75,7 +75,7 @@ class Calls:
             self.node.clock.callLater(CALL_TIME_MAX_S, lost.errback, ConnectError())
             return lost
 
-        def answered(answer: HttpAnswer) -> bytes:
+        def answered(answer: HttpResponse) -> bytes:
             if did_nothing(answer[0]):
                 raise NotReadyError("refused", 1.0)
             return answer[2]
@@ -148,7 +148,7 @@ class Game:
         notify = node.endpoint.http
         assert notify is not None
 
-        def receive(headers: dict[str, str], body: bytes) -> Deferred[HttpAnswer]:
+        def receive(headers: dict[str, str], body: bytes) -> Deferred[HttpResponse]:
             if headers is not TASKS:
                 return notify(headers, body)
             asked = Deferred.fromCoroutine(tasks.receive(body))

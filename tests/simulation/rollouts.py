@@ -35,7 +35,7 @@ from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.journal.journal import RETRY_MAX_S
 from onevalue.store.reports import Report
 from onevalue.store.stage import ROLLOUT, Stage
-from onevalue.store.state import ERA_SIZE, State, generation_of
+from onevalue.store.state import EPOCH_SIZE, State, generation_of
 from onevalue.store.store import Condition
 from onevalue.store.write_options import WriteOptions
 from tests.simulation.checker import Checker, Violation
@@ -196,7 +196,7 @@ class Commander:
 
     def _by_tag(self, status: HostStatus) -> HostStatus:
         """Interpret a host's status as a command of release 0.2 does, which follows tags instead of an id."""
-        theirs, ours = ((generation_of(tag) % ERA_SIZE, tag.partition("-")[2]) for tag in (status.tag, self._tag))
+        theirs, ours = ((generation_of(tag) % EPOCH_SIZE, tag.partition("-")[2]) for tag in (status.tag, self._tag))
         if theirs != ours and generation_of(status.tag) > generation_of(self._tag):
             raise ConflictError("another client has written")
         works = status.report.ok if status.report is not None and status.report.etag == self._key else None

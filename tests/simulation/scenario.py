@@ -6,7 +6,7 @@ Each seed enables its own subset of faults (swarm testing), so they occur both a
 from dataclasses import dataclass, replace
 from random import Random
 
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.node.config import PROFILES
 from onevalue.simulation.cluster import Settings
 from onevalue.simulation.network import LATENCIES, Link
@@ -89,9 +89,9 @@ class Scenario:
 
     @property
     def settings(self) -> Settings:
-        spread = SpreadSettings(direct_members_max=3) if self.heads else SpreadSettings()
+        spread = ReplicationSettings(direct_members_max=3) if self.heads else ReplicationSettings()
         swim = replace(PROFILES[self.profile], compression=self.compressed)
-        return Settings(swim=swim, spread=spread, keys=(KEY,) if self.encrypted else ())
+        return Settings(swim=swim, replication=spread, keys=(KEY,) if self.encrypted else ())
 
 
 def draw(seed: int, *, rollouts: bool = False) -> Scenario:

@@ -17,7 +17,7 @@ from twisted.python.failure import Failure
 from onevalue.common.errors import ConflictError, InDoubtError
 from onevalue.simulation.clock import NodeClock
 from onevalue.simulation.cluster import Cluster, Host, SimNode
-from onevalue.store.state import ERA_SIZE, State
+from onevalue.store.state import EPOCH_SIZE, State
 from onevalue.store.store import Condition
 from onevalue.store.write_options import WriteOptions
 from tests.simulation.checker import Violation
@@ -57,9 +57,9 @@ class VoterFaults(Faults):
             return False  # the disk of a host that is down could be in any era
         disks = [each.voting.me for name, each in deciders.items() if each is not None and name != lost.name]
         votes = [each.voting.vote for each in deciders.values() if each is not None]
-        eras = [vote.era for vote in votes]
-        eras += [vote.proposal.next_era for vote in votes if vote.proposal is not None and vote.proposal.closes]
-        return all(era.voters and sum(disk in era.voters for disk in disks) >= era.majority for era in eras)
+        eras = [vote.epoch for vote in votes]
+        eras += [vote.proposal.next_epoch for vote in votes if vote.proposal is not None and vote.proposal.closes]
+        return all(epoch.voters and sum(disk in epoch.voters for disk in disks) >= epoch.majority for epoch in eras)
 
     def _is_spare(self, host: Host) -> bool:
         return host.name not in self.voters and super()._is_spare(host)
@@ -224,7 +224,7 @@ class Run:
         if state.value in self._refused:
             self._report_violation(f"write {state.value} was refused, and is there")
         self._written[state.generation] = state.value
-        place = state.generation % ERA_SIZE  # a new era does not change it
+        place = state.generation % EPOCH_SIZE  # a new era does not change it
         if self._places.setdefault(state.value, place) != place:
             self._report_violation(f"write {state.value} was made twice")
 

@@ -170,7 +170,7 @@ class Clients:
 
     def second(self) -> None:
         """Check each second that no node stays in the learning phase for too long."""
-        now, most_s = self._cluster.clock.now, self._cluster.settings.spread.join_timeout_s
+        now, most_s = self._cluster.clock.now, self._cluster.settings.replication.join_timeout_s
         for node in self._cluster.nodes:
             if node.parts.replicator.learning and node.service.running:
                 waited_s = now - max(node.started_at, node.clock.stalled_until)
@@ -285,7 +285,7 @@ class Game:
         """Wait until all nodes agree, then write, and wait until all nodes have the write."""
         self.wait_until(lambda: self.checker.unsettled() or self.clients.unsettled(), SETTLE_S)
         if self.clients.has_pushed:  # a tie with an original program may still end in a write
-            self.pass_time(self.cluster.settings.spread.tie_patience_s)
+            self.pass_time(self.cluster.settings.replication.tie_patience_s)
             self.wait_until(self.checker.unsettled, SPREAD_S)
         writer = self.cluster.hosts[-1]
         self.clients.ask(writer, "current")

@@ -23,7 +23,7 @@ from tests.support.web_node import WebNode, unchunked
 
 URL = "http://127.0.0.1:8080"
 
-ANSWER_TIME_MAX_S = 30.0
+RESPONSE_TIME_MAX_S = 30.0
 """Seconds of the node's clock in which it must answer."""
 
 
@@ -58,7 +58,7 @@ class CommandTestCase(SynchronousTestCase):
         if scripted:
             return scripted.pop(0)
         wire_ = self.node.start_request(request.method, request.path, request.body or b"", dict(request.headers))
-        until = self.node.clock.seconds() + ANSWER_TIME_MAX_S
+        until = self.node.clock.seconds() + RESPONSE_TIME_MAX_S
         while not (responses := wire_.take_responses()) and self.node.clock.seconds() < until:
             self.node.clock.advance(0.1)
         [response] = responses

@@ -149,7 +149,7 @@ class FakeMembership(Observable):
         self.queries.append(request)
         return self.query_result
 
-    def answer_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
+    def serve_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
         self.answers[name] = answer
 
     def change_keys(self, action: str, key: bytes, relay_factor: int) -> Deferred[KeyResult]:

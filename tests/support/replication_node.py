@@ -11,7 +11,7 @@ from random import Random
 from onevalue.common.members import Member, Status
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication import Replicator, Rumour
 from onevalue.replication.cluster_name import ClusterName
 from onevalue.replication.sync_messages import Exchange, SyncMessage
@@ -45,14 +45,14 @@ class Node:
         name: str = "me",
         *,
         initial: State | None = None,
-        settings: SpreadSettings | None = None,
+        settings: ReplicationSettings | None = None,
         seed: int = 1,
         cluster: ClusterName | None = None,
     ) -> None:
         self.now = 1.7e9  # as large as the seconds of a reactor: floats are coarse there
         self.store = Store(initial or state(0, 42), name)
         self.replicator = Replicator(
-            name=name, store=self.store, settings=settings or SpreadSettings(), rng=Random(seed), cluster=cluster
+            name=name, store=self.store, settings=settings or ReplicationSettings(), rng=Random(seed), cluster=cluster
         )
         self.replicator.wakeups.connect(self._woken)
         self.wakes = 0

@@ -18,51 +18,53 @@ class Bug:
     node: type[Node] = Node
 
     def answer(
-        self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call
+        self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call
     ) -> tuple[Vote, VoterReply]:
-        return register.handle_call(vote, me, names, held, era, call)
+        return register.handle_call(vote, me, names, held, epoch, call)
 
 
 class VoteStays(Bug):
     """V2: the vote is not cleared when a new epoch begins."""
 
-    def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call) -> Any:
-        new, said = super().answer(vote, me, names, held, era, call)
-        return (replace(vote, era=call.era), said) if isinstance(call, EnterEpoch) and new is not vote else (new, said)
+    def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call) -> Any:
+        new, said = super().answer(vote, me, names, held, epoch, call)
+        return (
+            (replace(vote, epoch=call.epoch), said) if isinstance(call, EnterEpoch) and new is not vote else (new, said)
+        )
 
 
 class NewDiskVotes(Bug):
     """V3: a new disk votes under the name of the old one."""
 
-    def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call) -> Any:
-        known = next((voter for voter in vote.era.voters if voter.name == me.name), me)
-        new, said = super().answer(vote, known, names, held, era, call)
+    def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call) -> Any:
+        known = next((voter for voter in vote.epoch.voters if voter.name == me.name), me)
+        new, said = super().answer(vote, known, names, held, epoch, call)
         return new, replace(said, disk=me.disk)
 
 
 class PromisesTwice(Bug):
     """V4: a voter promises the same ballot twice."""
 
-    def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call) -> Any:
+    def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call) -> Any:
         if isinstance(call, Prepare) and call.ballot == vote.promised:
             vote = replace(vote, promised=vote.promised - 1)
-        return super().answer(vote, me, names, held, era, call)
+        return super().answer(vote, me, names, held, epoch, call)
 
 
 class AcceptsBelow(Bug):
     """V5: a voter accepts below its promise."""
 
-    def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call) -> Any:
-        if isinstance(call, Accept) and era == vote.era.number:
+    def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call) -> Any:
+        if isinstance(call, Accept) and epoch == vote.epoch.number:
             vote = replace(vote, promised=min(vote.promised, call.ballot))
-        return super().answer(vote, me, names, held, era, call)
+        return super().answer(vote, me, names, held, epoch, call)
 
 
 class ForgetsWhatItAccepts(Bug):
     """V5: a voter that accepts does not promise that ballot."""
 
-    def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call) -> Any:
-        new, said = super().answer(vote, me, names, held, era, call)
+    def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call) -> Any:
+        new, said = super().answer(vote, me, names, held, epoch, call)
         return (replace(new, promised=vote.promised) if isinstance(call, Accept) and said.yes else new), said
 
 
@@ -110,7 +112,7 @@ class _Hasty(Proposer):
     ) -> Any:
         chosen = yield from super()._accept(ballot, proposal, outcomes, needed)
         done = {each: outcome for each, outcome in outcomes.items() if each.reads or outcome.refusal}
-        return chosen or (rounds.Chosen(self.era.base, done) if done and self.era.base else None)
+        return chosen or (rounds.Chosen(self.epoch.base, done) if done and self.epoch.base else None)
 
 
 class AnswersEarly(Bug):
@@ -194,13 +196,13 @@ class _Quick(Node):
 
     written = Vote()
 
-    def receive(self, era: int, call: Call) -> VoterReply:
+    def receive(self, epoch: int, call: Call) -> VoterReply:
         if self.game.rng.random() < 0.5:
             self.written = self.vote
-        return super().receive(era, call)
+        return super().receive(epoch, call)
 
     def start(self) -> None:
-        if self.vote.era.number == self.written.era.number:
+        if self.vote.epoch.number == self.written.epoch.number:
             self.vote = self.written
         super().start()
 

@@ -12,7 +12,7 @@ from onevalue.common.types import Generation
 from onevalue.features.consensus import register
 from onevalue.features.consensus.register import Accept, Call, EnterEpoch, Epoch, Vote, Voter, VoterReply
 from onevalue.features.consensus.rounds import Chosen, Operation, OperationResult, Proposer, QuorumCall, Round
-from onevalue.store.state import ERA_SIZE, State
+from onevalue.store.state import EPOCH_SIZE, State
 from onevalue.store.store import Condition
 
 AnswerRule = Callable[..., tuple[Vote, VoterReply]]
@@ -50,7 +50,7 @@ class Message:
 
     asked: Asked
     to: "Node"
-    era: int
+    epoch: int
     answer: VoterReply | None = None
 
 
@@ -77,29 +77,29 @@ class Node:
 
     def _new_proposer(self) -> None:
         make = self.game.proposer
-        self.proposer = make(self.me, self.game.names, self.vote.era, self.game.new_id, self.vote.promised)
+        self.proposer = make(self.me, self.game.names, self.vote.epoch, self.game.new_id, self.vote.promised)
 
-    def receive(self, era: int, call: Call) -> VoterReply:
+    def receive(self, epoch: int, call: Call) -> VoterReply:
         """Handle a call. The vote is on disk before the response."""
-        before = self.vote.era.number
-        self.vote, answer = self.game.answer(self.vote, self.me, self.game.names, self.store, era, call)
-        if self.vote.era.number > before:
+        before = self.vote.epoch.number
+        self.vote, answer = self.game.answer(self.vote, self.me, self.game.names, self.store, epoch, call)
+        if self.vote.epoch.number > before:
             self.entered()
         return answer
 
     def withdraw(self, operation: Operation) -> None:
         operation.withdrawn = True
 
-    def enter(self, era: Epoch) -> None:
+    def enter(self, epoch: Epoch) -> None:
         """Enter a later epoch, learned from another voter."""
-        if era.number > self.vote.era.number:
-            self.vote = Vote(era)
+        if epoch.number > self.vote.epoch.number:
+            self.vote = Vote(epoch)
             self.entered()
 
     def entered(self) -> None:
         """Drop the state of the previous epoch."""
-        assert self.vote.era.base is not None
-        self.store = max(self.store, self.vote.era.base)
+        assert self.vote.epoch.base is not None
+        self.store = max(self.store, self.vote.epoch.base)
         self.round = self.asked = None
         for operation in [each for each in self.operations if each.sent]:
             self.operations.remove(operation)  # indeterminate: it may or may not have been applied
@@ -184,15 +184,15 @@ class Game:
 
     def _arrive(self, message: Message) -> None:
         if message.answer is None:
-            answer = message.to.receive(message.era, message.asked.question.call)
-            self.messages.append(Message(message.asked, message.to, message.era, answer))
+            answer = message.to.receive(message.epoch, message.asked.question.call)
+            self.messages.append(Message(message.asked, message.to, message.epoch, answer))
         elif message.asked.voter.asked is message.asked:
             message.asked.answers[message.to.name] = message.answer
             self._on_reply(message.asked.voter, message.to, message.answer)
 
     def _on_reply(self, node: Node, other: Node, answer: VoterReply) -> None:
         """Bring the side with the older epoch up to date."""
-        received, known = answer.vote.era, node.vote.era
+        received, known = answer.vote.epoch, node.vote.epoch
         if received.number > known.number:
             node.enter(received)
         elif received.number < known.number:
@@ -227,12 +227,12 @@ class Game:
         """Wipe a voter's disk, provided that a majority of every epoch that may still count keeps theirs."""
         node = self.rng.choice(self.nodes)
         current = [each.me for each in self.nodes if each is not node]
-        eras = [each.vote.era for each in self.nodes]
+        eras = [each.vote.epoch for each in self.nodes]
         calls = [message.asked.question.call for message in self.messages]
         proposals = [call.proposal for call in calls if isinstance(call, Accept)]
         proposals += [each.vote.proposal for each in self.nodes if each.vote.proposal is not None]
-        eras += [proposal.next_era for proposal in proposals if proposal.closes]
-        if all(sum(voter in era.voters for voter in current) >= era.majority for era in eras if era.voters):
+        eras += [proposal.next_epoch for proposal in proposals if proposal.closes]
+        if all(sum(voter in epoch.voters for voter in current) >= epoch.majority for epoch in eras if epoch.voters):
             node.disks += 1
             node.vote, node.store = Vote(), State(Generation(0), 42)
             node.start()
@@ -249,8 +249,8 @@ class Game:
         elif node.round is None and begins:
             if self.rng.random() < 0.3:
                 node.proposer.require_prepare()
-            lost = {voter for voter in node.vote.era.voters if voter not in [each.me for each in self.nodes]}
-            if not node.vote.era.voters:
+            lost = {voter for voter in node.vote.epoch.voters if voter not in [each.me for each in self.nodes]}
+            if not node.vote.epoch.voters:
                 node.round = node.proposer.begin()
             elif lost and self.rng.random() < 0.2:
                 node.round = node.proposer.decide(list(node.operations), tuple(each.me for each in self.nodes))
@@ -262,7 +262,7 @@ class Game:
 
     def _send(self, node: Node, question: QuorumCall) -> None:
         node.asked = Asked(node, question)
-        self.messages += [Message(node.asked, other, question.era.number) for other in self.nodes]
+        self.messages += [Message(node.asked, other, question.epoch.number) for other in self.nodes]
 
     def _answered(self, node: Node) -> None:
         assert node.asked is not None
@@ -284,8 +284,8 @@ class Game:
                 self._check_outcome(operation, outcome)
         node.store = max(node.store, chosen.state)
         self._keep(chosen.state)
-        if chosen.era is not None:
-            node.enter(chosen.era)
+        if chosen.epoch is not None:
+            node.enter(chosen.epoch)
 
     def _check_outcome(self, operation: Operation, outcome: OperationResult) -> None:
         self.ended += 1
@@ -307,7 +307,7 @@ class Game:
             return
         if self.written.setdefault(state.generation, state.value) != state.value:
             raise Violation(f"generation {state.generation} has two values")
-        place = state.generation % ERA_SIZE
+        place = state.generation % EPOCH_SIZE
         if self.places.setdefault(state.value, place) != place:
             raise Violation(f"value {state.value} was written twice")
         if state.value in self.refused:

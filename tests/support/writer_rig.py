@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import (
     WriteRefusedError,
 )
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication import Replicator
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.storage import Storage
@@ -37,7 +37,7 @@ class WriterRig(SynchronousTestCase):
         self.clock: Any = Clock()
         self.journal = Journal(storage, self.clock)
         self.store = Store(state(5, 50))
-        self.replicator = Replicator(name="me", store=self.store, settings=SpreadSettings(), rng=Random(1))
+        self.replicator = Replicator(name="me", store=self.store, settings=ReplicationSettings(), rng=Random(1))
         self.writer = Writer(
             store=self.store,
             journal=self.journal,

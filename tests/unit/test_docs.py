@@ -8,7 +8,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.gossip.settings import SerfSettings, SpreadSettings, SwimSettings
+from onevalue.gossip.settings import ReplicationSettings, SerfSettings, SwimSettings
 from onevalue.node.config import OPTIONS
 from tests.support.web_node import WebNode
 
@@ -100,7 +100,7 @@ class NumberTests(SynchronousTestCase):
         stated = {first: second for first, second in rows(REFERENCE) if re.fullmatch(r"[a-z_]+", first)}
         defaults = {
             field.name: field.default
-            for settings in (SwimSettings, SerfSettings, SpreadSettings)
+            for settings in (SwimSettings, SerfSettings, ReplicationSettings)
             for field in fields(settings)
             if not isinstance(field.default, bool)
         }

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.simulation.planning import Plan
 from tools.simulation_figures.rendering import (
     OTHER,
@@ -60,7 +60,7 @@ def spread_plan(point: Point) -> Plan:
 
 def hops(nodes: int) -> int:
     """Return the number of hops needed to reach all nodes without loss."""
-    return 1 if nodes - 1 <= SpreadSettings().direct_members_max else 2
+    return 1 if nodes - 1 <= ReplicationSettings().direct_members_max else 2
 
 
 def spread_points(results: Results, kind: str, loss: float) -> list[Point]:

@@ -20,7 +20,7 @@ from onevalue.web.openapi.builders import (
     ref,
     words,
 )
-from onevalue.web.openapi.components import PARAMETERS, answer
+from onevalue.web.openapi.components import PARAMETERS, response
 from onevalue.web.router import Level, Route
 
 _TIME = number(0, TIME_MAX_S, "number")
@@ -59,7 +59,7 @@ def routes(handlers: AuditRoutes, http: HttpParts) -> list[Route]:
             handlers.audit,
             "getAudit",
             summary,
-            answer("a page of entries", page),
+            response("a page of entries", page),
             (403, 503),
             parameters=filters,
         ),
@@ -69,7 +69,7 @@ def routes(handlers: AuditRoutes, http: HttpParts) -> list[Route]:
             http.receive_call,
             "callAudit",
             "Internal: read this node's own audit log",
-            answer("a page of the log", OBJECT),
+            response("a page of the log", OBJECT),
             (503,),
             parameters=(NONCE_HEADER, SIGNATURE_HEADER),
         ),

@@ -7,7 +7,7 @@ from typing import Any, TypeGuard
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.values import canonical
 from onevalue.features.audit.records import LIMIT_MAX, Entry, Page, Query, Run
-from onevalue.replication.feature_calls import ANSWER_SIZE_MAX
+from onevalue.replication.feature_calls import RESPONSE_SIZE_MAX
 from onevalue.replication.sync_messages import load_json
 
 PATH = "/peer/audit"
@@ -51,7 +51,7 @@ def encode_page(host: str, page: Page | None) -> bytes:
 
 
 def decode_page(host: str, body: bytes) -> Page | None:
-    obj: Any = load_json(body, "an audit response", ANSWER_SIZE_MAX)
+    obj: Any = load_json(body, "an audit response", RESPONSE_SIZE_MAX)
     if not isinstance(obj, dict) or obj.get("host") != host:
         raise RemoteProtocolError("the audit response is not from the node that was called")
     match obj.get("page"):

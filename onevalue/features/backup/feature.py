@@ -20,7 +20,7 @@ from onevalue.store.state import State, context_of, state_from_json
 from onevalue.store.store import Condition
 from onevalue.store.write_options import WriteOptions
 from onevalue.web.openapi.builders import FLAG, OBJECT, TEXT, Description, fields, listed, mapped, record
-from onevalue.web.openapi.components import CREDIT, answer
+from onevalue.web.openapi.components import CREDIT, response
 from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, respond_json
 from onevalue.web.router import Level, Route
@@ -108,8 +108,8 @@ def _unpack(text: str, now: float) -> tuple[State, dict[str, float]]:
 
 
 def _routes(handlers: BackupRoutes) -> list[Route]:
-    summary, export = "Internal: {} for `onevalue {}`; only for administrators", answer("the export", OBJECT)
-    plan = answer("the effects of the restore", record({"notes": listed(TEXT)}))
+    summary, export = "Internal: {} for `onevalue {}`; only for administrators", response("the export", OBJECT)
+    plan = response("the effects of the restore", record({"notes": listed(TEXT)}))
     return [
         Route(
             "GET /v1/backup",

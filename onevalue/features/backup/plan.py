@@ -37,7 +37,7 @@ def plan_restore(base: State, saved: State, left_s: Mapping[str, float], now: fl
     if live and base.is_strict:
         raise SchemaError("the backup has overrides, which a strict cluster cannot expire. Restore it without --voters")
     wanted, start = Layers(saved.view.permanent, live), base
-    can_merge = not (base.is_strict or saved.is_strict or saved.era < base.era)
+    can_merge = not (base.is_strict or saved.is_strict or saved.epoch < base.epoch)
     if can_merge:
         is_running = base.stage and saved.stage and base.stage.key == saved.stage.key
         start = merge(base, saved if is_running else saved.without_stage)

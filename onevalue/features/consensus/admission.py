@@ -17,7 +17,7 @@ from onevalue.features.consensus.messages import IncomingCall, decode_reply, dec
 from onevalue.features.consensus.readiness import Messages
 from onevalue.features.consensus.register import Epoch, Read, Vote, VoterReply
 from onevalue.features.consensus.voting import Calls
-from onevalue.replication.feature_calls import ANSWER_SIZE_MAX, CALL_TIME_MAX_S
+from onevalue.replication.feature_calls import CALL_TIME_MAX_S, RESPONSE_SIZE_MAX
 from onevalue.replication.sync_messages import load_json
 from onevalue.store.journal.journal import Journal
 
@@ -88,18 +88,18 @@ class VoterAdmission(Service):
         if self._checking is not None:
             self._checking.cancel()
 
-    def answer(self, disk: str, vote: Vote) -> bytes:
+    def respond(self, disk: str, vote: Vote) -> bytes:
         """Return the response to another voter's query, given this voter's current disk id and vote."""
-        body = encode_reply(VoterReply(False, disk, Vote(vote.era)), IncomingCall(self._name, 0, Read()))
+        body = encode_reply(VoterReply(False, disk, Vote(vote.epoch)), IncomingCall(self._name, 0, Read()))
         return b'{"copied":true,' + body[1:] if self._own.copied and self.pending else body
 
     async def query(self, name: str) -> Lineage:
         """Ask a member where its vote comes from. Raise as `Calls.call` does if it is unreachable or is not a voter."""
         call = self._calls.call(name, canonical({"ask": "lineage", "do": "look", "era": 0, "name": self._name}))
         body = await call.addTimeout(CALL_TIME_MAX_S, self._reactor)
-        answer, fields = decode_reply(body, Epoch()), load_json(body, "a response", ANSWER_SIZE_MAX)
-        found = _lineage(answer.disk, answer.vote, copied=isinstance(fields, dict) and fields.get("copied") is True)
-        held = answer.state or answer.vote.era.base
+        response, fields = decode_reply(body, Epoch()), load_json(body, "a response", RESPONSE_SIZE_MAX)
+        found = _lineage(response.disk, response.vote, copied=isinstance(fields, dict) and fields.get("copied") is True)
+        held = response.state or response.vote.epoch.base
         return replace(found, has_open_value=held is not None and held.generation > 0 and not held.is_strict)
 
     async def _check(self) -> None:
@@ -138,4 +138,4 @@ class VoterAdmission(Service):
 
 
 def _lineage(disk: str, vote: Vote, *, copied: bool) -> Lineage:
-    return Lineage((disk, *(voter.disk for voter in vote.era.voters)), not vote.era.voters, copied)
+    return Lineage((disk, *(voter.disk for voter in vote.epoch.voters)), not vote.epoch.voters, copied)

@@ -260,9 +260,9 @@ class Decider(Service):
             if not self.voting.can_decide:
                 raise NotReadyError(f"{self._name} cannot reach a majority of the voters", RETRY_AFTER_S)
             return await self._serve_forwarded(incoming)
-        return encode_reply(await self.voting.handle(incoming.era, incoming.call), incoming)
+        return encode_reply(await self.voting.handle(incoming.epoch, incoming.call), incoming)
 
-    def _entered(self, _era: Epoch) -> None:
+    def _entered(self, _epoch: Epoch) -> None:
         """Switch to a new epoch. The outcome of writes that were proposed in the previous epoch is now unknown."""
         self._replaced, self.readiness.emptied, self.readiness.never_voted = (), [], False
         self._proposer = self._new_proposer()
@@ -272,7 +272,7 @@ class Decider(Service):
 
     def _new_proposer(self) -> Proposer:
         return Proposer(
-            self.voting.me, self.voting.names, self.voting.vote.era, self._new_id, self.voting.vote.promised
+            self.voting.me, self.voting.names, self.voting.vote.epoch, self._new_id, self.voting.vote.promised
         )
 
     async def _serve_forwarded(self, forwarded: Forwarded) -> bytes:
@@ -344,7 +344,7 @@ class Decider(Service):
         if replaced or self._reactor.seconds() - self._decided_s > FRESH_S:
             proposer.require_prepare()
         held = self._store.current
-        running = proposer.decide(operations, replaced, held) if self.voting.vote.era.voters else proposer.begin()
+        running = proposer.decide(operations, replaced, held) if self.voting.vote.epoch.voters else proposer.begin()
         self._begins = False
         chosen = await self._run(running)
         if chosen is None or proposer is not self._proposer:
@@ -354,9 +354,9 @@ class Decider(Service):
         for each in waiting:
             if (outcome := chosen.outcomes.get(each.operation)) is not None:
                 self._operations.end(each, outcome)
-        if chosen.era is not None:
+        if chosen.epoch is not None:
             # Notify all voters: if only this one knew and then failed, the others would be stuck.
-            await self.voting.call_all(QuorumCall(EnterEpoch(chosen.era), len(self.voting.names), chosen.era))
+            await self.voting.call_all(QuorumCall(EnterEpoch(chosen.epoch), len(self.voting.names), chosen.epoch))
         elif own and self._operations:
             # A round costs as much as ten writes, so let the clients just served join the next batch.
             await self._wait_for_disk(max(own), GATHER_TIME_MAX_S)
@@ -377,8 +377,8 @@ class Decider(Service):
         forwarded = Forwarded(self._name, self._nonces.get(name, ""), [each.operation for each in waiting])
         try:
             calling = self._calls.call(name, encode_forwarded(forwarded), once=True)
-            answer = await calling.addTimeout(FORWARD_TIME_MAX_S, self._reactor)
-            self._nonces[name], outcomes, current = decode_outcomes(answer, forwarded.operations)
+            response = await calling.addTimeout(FORWARD_TIME_MAX_S, self._reactor)
+            self._nonces[name], outcomes, current = decode_outcomes(response, forwarded.operations)
         except Exception as error:  # noqa: BLE001  # whatever the error, never forward a write twice
             self._log.debug("forwarding to {name} failed: {why}", name=name, why=str(error))
             self._skipped[name] = self._reactor.seconds() + SKIPPED_S
@@ -431,19 +431,19 @@ class Decider(Service):
 
     async def _poll(self) -> None:
         """Poll all voters. The leader then starts a strict epoch, or readmits a voter that has a new disk."""
-        replies = await self.voting.call_all(QuorumCall(Read(), len(self.voting.names), self.voting.vote.era))
-        era = self.voting.vote.era
-        disks = {name: answer.disk for name, answer in replies.items() if answer.vote.era.number == era.number}
-        voters = tuple(Voter(voter.name, disks.get(voter.name, voter.disk)) for voter in era.voters)
-        self.readiness.emptied = [voter.name for voter in voters if voter not in era.voters]
-        self.readiness.never_voted = not era.voters and len(disks) == len(self.voting.names)
+        replies = await self.voting.call_all(QuorumCall(Read(), len(self.voting.names), self.voting.vote.epoch))
+        epoch = self.voting.vote.epoch
+        disks = {name: answer.disk for name, answer in replies.items() if answer.vote.epoch.number == epoch.number}
+        voters = tuple(Voter(voter.name, disks.get(voter.name, voter.disk)) for voter in epoch.voters)
+        self.readiness.emptied = [voter.name for voter in voters if voter not in epoch.voters]
+        self.readiness.never_voted = not epoch.voters and len(disks) == len(self.voting.names)
         self.readiness.log_change()
-        self._settled = bool(era.voters) and len(disks) == len(
+        self._settled = bool(epoch.voters) and len(disks) == len(
             replies
         )  # otherwise a voter has only just learned of this epoch
         if self._leader != self._name:
             return
-        if not era.voters:
+        if not epoch.voters:
             self._begins = len(replies) == len(self.voting.names)
             self._wake()
             return

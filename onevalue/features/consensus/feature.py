@@ -51,7 +51,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
 
     async def receive(body: bytes) -> bytes:
         if admission is not None and body.startswith(LINEAGE_CALL):
-            return admission.answer(decider.voting.me.disk, decider.voting.vote)
+            return admission.respond(decider.voting.me.disk, decider.voting.vote)
         return await decider.receive(body)
 
     return Feature(

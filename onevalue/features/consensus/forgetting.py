@@ -35,7 +35,7 @@ def forget_voters(journal: Journal, members: Sequence[str] = ()) -> None:
     if newest is None or not newest.is_strict:
         return
     _check_alone(members)
-    state, text = newest.in_next_open_era(), contents.vote
+    state, text = newest.in_next_open_epoch(), contents.vote
     if contents.vote:  # saved first, and contains the state
         text = encode_vote(disk, Vote(Epoch(base=state)))
         journal.save_vote(text).addErrback(lambda failure: failure.trap(JournalError) and None)

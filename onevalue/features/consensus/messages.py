@@ -26,10 +26,10 @@ from onevalue.features.consensus.register import (
     VoterReply,
 )
 from onevalue.features.consensus.rounds import OPERATIONS_MAX, Operation, OperationResult
-from onevalue.replication.feature_calls import ANSWER_SIZE_MAX
+from onevalue.replication.feature_calls import RESPONSE_SIZE_MAX
 from onevalue.replication.sync_messages import load_json
 from onevalue.store.crdt.registers import diff, overlay, patch_from_json, patch_to_json
-from onevalue.store.state import ERA_SIZE, GENERATION_MAX, ORIGIN_LENGTH_MAX, State, is_text, state_from_json
+from onevalue.store.state import EPOCH_SIZE, GENERATION_MAX, ORIGIN_LENGTH_MAX, State, is_text, state_from_json
 from onevalue.store.store import Condition
 
 TAGS_MAX = 20
@@ -44,7 +44,7 @@ _Object: TypeAlias = dict[str, Value]
 @dataclass(frozen=True, slots=True)
 class IncomingCall:
     name: str
-    era: int
+    epoch: int
     call: Call
 
 
@@ -61,7 +61,7 @@ class Forwarded:
 
 
 def encode_call(incoming: IncomingCall) -> bytes:
-    head: _Object = {"name": incoming.name, "era": incoming.era}
+    head: _Object = {"name": incoming.name, "era": incoming.epoch}
     match incoming.call:
         case Read():
             return canonical({**head, "do": "look"})
@@ -70,8 +70,8 @@ def encode_call(incoming: IncomingCall) -> bytes:
         case Accept(ballot, proposal, names):
             more: _Object = {"ballot": ballot, "names": list(names), "proposal": _proposal_json(proposal)}
             return canonical({**head, "do": "accept", **more})
-        case EnterEpoch(era):
-            return canonical({**head, "do": "enter", "begins": _era_json(era)})
+        case EnterEpoch(epoch):
+            return canonical({**head, "do": "enter", "begins": _epoch_json(epoch)})
 
 
 def decode_call(body: bytes) -> IncomingCall | Forwarded:
@@ -79,7 +79,7 @@ def decode_call(body: bytes) -> IncomingCall | Forwarded:
     name, do = _string(obj, "name"), obj.get("do")
     if do == "hand":
         return Forwarded(name, _string(obj, "turn", least=0), _operations(obj.get("operations")))
-    era = _number(obj, "era")
+    epoch = _number(obj, "era")
     call: Call
     match do:
         case "look":
@@ -89,18 +89,18 @@ def decode_call(body: bytes) -> IncomingCall | Forwarded:
         case "accept":
             call = Accept(_number(obj, "ballot"), _proposal(obj.get("proposal")), _names(obj))
         case "enter":
-            call = EnterEpoch(_era(obj.get("begins")))
+            call = EnterEpoch(_epoch(obj.get("begins")))
         case _:
             raise RemoteProtocolError("`do` must be look, prepare, accept, enter or hand")
-    return IncomingCall(name, era, call)
+    return IncomingCall(name, epoch, call)
 
 
 def encode_reply(reply: VoterReply, incoming: IncomingCall) -> bytes:
     """Encode a reply. It includes the full epoch only if the caller is in an older one."""
     vote = reply.vote
-    obj: _Object = {"yes": reply.yes, "disk": reply.disk, "why": reply.why, "era": vote.era.number}
-    if vote.era.number > incoming.era:
-        return canonical({**obj, "begins": _era_json(vote.era)})
+    obj: _Object = {"yes": reply.yes, "disk": reply.disk, "why": reply.why, "era": vote.epoch.number}
+    if vote.epoch.number > incoming.epoch:
+        return canonical({**obj, "begins": _epoch_json(vote.epoch)})
     obj |= {"promised": vote.promised, "ballot": vote.ballot}
     obj["proposal"] = (
         None if vote.proposal is None or isinstance(incoming.call, Accept) else _proposal_json(vote.proposal)
@@ -110,16 +110,16 @@ def encode_reply(reply: VoterReply, incoming: IncomingCall) -> bytes:
 
 def decode_reply(body: bytes, known: Epoch) -> VoterReply:
     """Decode a voter's reply. `known` is the epoch in which the call was made."""
-    obj = _object(load_json(body, "a response", ANSWER_SIZE_MAX), "a response")
+    obj = _object(load_json(body, "a response", RESPONSE_SIZE_MAX), "a response")
     number = _number(obj, "era")
     if number > known.number:
-        era = _era(obj.get("begins"))
+        epoch = _epoch(obj.get("begins"))
     else:  # for an older epoch, only the number matters
-        era = known if number == known.number else Epoch(base=State(Generation(number * ERA_SIZE), None))
+        epoch = known if number == known.number else Epoch(base=State(Generation(number * EPOCH_SIZE), None))
     proposal = None if obj.get("proposal") is None else _proposal(obj["proposal"])
     promised, ballot = (0, 0) if number > known.number else (_number(obj, "promised"), _number(obj, "ballot"))
     state = state_from_json(obj["state"]) if "state" in obj else None
-    vote = Vote(era, promised, ballot, proposal)
+    vote = Vote(epoch, promised, ballot, proposal)
     return VoterReply(obj.get("yes") is True, _string(obj, "disk"), vote, state, _string(obj, "why", least=0))
 
 
@@ -239,24 +239,29 @@ def _tags(obj: Value) -> tuple[str, ...]:
 
 
 def encode_vote(disk: str, vote: Vote) -> str:
-    obj: _Object = {"disk": disk, "era": _era_json(vote.era), "promised": vote.promised, "ballot": vote.ballot}
+    obj: _Object = {"disk": disk, "era": _epoch_json(vote.epoch), "promised": vote.promised, "ballot": vote.ballot}
     return canonical({**obj, "proposal": None if vote.proposal is None else _proposal_json(vote.proposal)}).decode()
 
 
 def decode_vote(text: str) -> tuple[str, Vote]:
     obj = _object(load_json(text.encode(), "a vote", size_max=4 * VALUE_SIZE_MAX), "a vote")
     proposal = None if obj.get("proposal") is None else _proposal(obj["proposal"])
-    return _string(obj, "disk"), Vote(_era(obj.get("era")), _number(obj, "promised"), _number(obj, "ballot"), proposal)
+    return _string(obj, "disk"), Vote(
+        _epoch(obj.get("era")), _number(obj, "promised"), _number(obj, "ballot"), proposal
+    )
 
 
 # Fields -------------------------------------------------------------------------------------------------------------
 
 
-def _era_json(era: Epoch) -> Value:
-    return {"voters": [list(each) for each in era.voters], "base": None if era.base is None else era.base.to_json()}
+def _epoch_json(epoch: Epoch) -> Value:
+    return {
+        "voters": [list(each) for each in epoch.voters],
+        "base": None if epoch.base is None else epoch.base.to_json(),
+    }
 
 
-def _era(obj: Value) -> Epoch:
+def _epoch(obj: Value) -> Epoch:
     found = _object(obj, "an epoch")
     base = None if found.get("base") is None else state_from_json(found["base"])
     return Epoch(_voters(found.get("voters")), base)

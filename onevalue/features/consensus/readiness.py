@@ -63,7 +63,7 @@ class Readiness:
 
     def _why_undecidable(self) -> str | None:
         option, reset = self._words.option, self._words.reset
-        names, voters = self._voting.names, [voter.name for voter in self._voting.vote.era.voters]
+        names, voters = self._voting.names, [voter.name for voter in self._voting.vote.epoch.voters]
         if not self._store.current.is_strict:
             silent = [f"{name} is not responding" for name in self.silent if self._votes]
             who = "; ".join(self.mismatches + silent) or f"{', '.join(names)} must be running"
@@ -98,7 +98,7 @@ class Readiness:
         responds = self._voting.responding.get if self._votes else self._is_present
         return {
             "voters": [{"name": name, "answers": responds(name)} for name in self._voting.names],
-            "era": self._voting.vote.era.number if self._votes else self._store.current.era,
+            "era": self._voting.vote.epoch.number if self._votes else self._store.current.epoch,
             "not_ready": self.not_ready,
         }
 

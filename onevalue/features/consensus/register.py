@@ -35,7 +35,7 @@ class Epoch:
 
     @property
     def number(self) -> int:
-        return 0 if self.base is None else self.base.era
+        return 0 if self.base is None else self.base.epoch
 
     @property
     def majority(self) -> int:
@@ -57,8 +57,8 @@ class Proposal:
     closes: tuple[Voter, ...] = ()
 
     @property
-    def next_era(self) -> Epoch:
-        return Epoch(self.closes, self.state.in_next_strict_era())
+    def next_epoch(self) -> Epoch:
+        return Epoch(self.closes, self.state.in_next_strict_epoch())
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,11 +66,11 @@ class Vote:
     """A voter's persistent acceptor state, which must be on disk before the voter replies.
 
     Attributes:
-        era: the latest consensus epoch (*era* on the wire and on disk) that the voter knows.
+        epoch: the latest consensus epoch (*era* on the wire and on disk) that the voter knows.
         proposal: the last proposal that the voter accepted in this epoch, if any.
     """
 
-    era: Epoch = field(default_factory=Epoch)
+    epoch: Epoch = field(default_factory=Epoch)
     promised: int = 0
     ballot: int = 0
     proposal: Proposal | None = None
@@ -103,7 +103,7 @@ class Accept:
 
 @dataclass(frozen=True, slots=True)
 class EnterEpoch:
-    era: Epoch
+    epoch: Epoch
 
 
 Call: TypeAlias = Read | Prepare | Accept | EnterEpoch
@@ -125,14 +125,14 @@ class VoterReply:
 
 
 def handle_call(
-    vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call
+    vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call
 ) -> tuple[Vote, VoterReply]:
     """Return the vote after a call, and the reply to send once that vote is on disk."""
     if isinstance(call, EnterEpoch):
-        vote = Vote(call.era) if call.era.number > vote.era.number else vote
+        vote = Vote(call.epoch) if call.epoch.number > vote.epoch.number else vote
         return vote, VoterReply(True, me.disk, vote)
-    state = None if vote.era.voters else held
-    refusal = _refusal(vote, me, names, era, call)
+    state = None if vote.epoch.voters else held
+    refusal = _refusal(vote, me, names, epoch, call)
     if refusal:
         return vote, VoterReply(False, me.disk, vote, state, refusal)
     match call:
@@ -150,15 +150,15 @@ OTHER_VOTERS = "it was started with --voters "
 """Prefix of the rejection from a voter with a different voter list. Nodes of all releases match this string."""
 
 
-def _refusal(vote: Vote, me: Voter, names: tuple[str, ...], era: int, call: Call) -> str:
+def _refusal(vote: Vote, me: Voter, names: tuple[str, ...], epoch: int, call: Call) -> str:
     why = ""
-    if era != vote.era.number:
-        why = f"it is in epoch {vote.era.number}, not {era}"
+    if epoch != vote.epoch.number:
+        why = f"it is in epoch {vote.epoch.number}, not {epoch}"
     elif not isinstance(call, Prepare | Accept):
         why = ""
-    elif vote.era.voters and me not in vote.era.voters:
+    elif vote.epoch.voters and me not in vote.epoch.voters:
         why = NEW_DISK
-    elif not vote.era.voters and call.names != names:
+    elif not vote.epoch.voters and call.names != names:
         why = f"{OTHER_VOTERS}{','.join(names) or 'nobody'}"
     # Each ballot is promised only once, so two proposers cannot both win it, and ballots need no proposer id.
     elif call.ballot < vote.promised or (call.ballot == vote.promised and isinstance(call, Prepare)):

@@ -66,7 +66,7 @@ class QuorumCall:
 
     call: Call
     needed: int
-    era: Epoch
+    epoch: Epoch
 
 
 Round: TypeAlias = Generator[QuorumCall, Mapping[str, VoterReply], "Chosen | None"]
@@ -78,21 +78,21 @@ class Chosen:
     """What a majority has accepted. Only a chosen state may enter a store.
 
     Attributes:
-        era: the new consensus epoch (*era* on the wire and on disk), if this round starts one.
+        epoch: the new consensus epoch (*era* on the wire and on disk), if this round starts one.
     """
 
     state: State
     outcomes: Mapping[Operation, OperationResult]
-    era: Epoch | None = None
+    epoch: Epoch | None = None
 
 
 class Proposer:
     """Runs one voter's rounds within one epoch, one at a time."""
 
     def __init__(
-        self, me: Voter, names: tuple[str, ...], era: Epoch, new_id: Callable[[], str], ballot: int = 0
+        self, me: Voter, names: tuple[str, ...], epoch: Epoch, new_id: Callable[[], str], ballot: int = 0
     ) -> None:
-        self.era = era
+        self.epoch = epoch
         self._me = me
         self._names = names
         self._new_id = new_id
@@ -110,15 +110,15 @@ class Proposer:
             held: the state in this node's store. It can be newer than the voters' state, if a write bypassed consensus
                 or all voters lost their disks. The round builds on this state, because readers have already seen it.
         """
-        needed = self.era.majority
+        needed = self.epoch.majority
         if self._next is not None:
             (ballot, base), self._next = self._next, None
         else:
             ballot, promises = yield from self._prepare(needed)
             if len(promises) < needed:
                 return None
-            assert self.era.base is not None, "a strict epoch has a base state"
-            base = _newest(promises) or Proposal(self.era.base)
+            assert self.epoch.base is not None, "a strict epoch has a base state"
+            base = _newest(promises) or Proposal(self.epoch.base)
         contained = self._unresolved.get(base.last.get(self._me.name, ""), {})
         if base.closes:  # no write may follow a closing proposal, so complete it unchanged
             return (yield from self._accept(ballot, base, contained, needed))
@@ -166,24 +166,24 @@ class Proposer:
     ) -> Generator[QuorumCall, Mapping[str, VoterReply], tuple[int, Mapping[str, VoterReply]]]:
         """Run phase 1. Return the new ballot, and the replies of the voters that promised it."""
         ballot = self._ballot = self._ballot + 1
-        replies = yield QuorumCall(Prepare(ballot, self._names), needed, self.era)
+        replies = yield QuorumCall(Prepare(ballot, self._names), needed, self.epoch)
         self._learn_ballots(replies)
         return ballot, {name: reply for name, reply in replies.items() if reply.yes}
 
     def _accept(
         self, ballot: int, proposal: Proposal, outcomes: Mapping[Operation, OperationResult], needed: int
     ) -> Generator[QuorumCall, Mapping[str, VoterReply], Chosen | None]:
-        replies = yield QuorumCall(Accept(ballot, proposal, self._names), needed, self.era)
+        replies = yield QuorumCall(Accept(ballot, proposal, self._names), needed, self.epoch)
         self._learn_ballots(replies)
         if sum(reply.yes for reply in replies.values()) < needed:
             return None
         self._unresolved.clear()  # every later proposal includes this one
         self._next = None if proposal.closes else (ballot + 1, proposal)
-        return Chosen(proposal.state, outcomes, proposal.next_era if proposal.closes else None)
+        return Chosen(proposal.state, outcomes, proposal.next_epoch if proposal.closes else None)
 
     def _learn_ballots(self, replies: Mapping[str, VoterReply]) -> None:
         """Ensure that the next ballot exceeds every ballot that these voters have promised in this epoch."""
-        promised = (each.vote.promised for each in replies.values() if each.vote.era.number == self.era.number)
+        promised = (each.vote.promised for each in replies.values() if each.vote.epoch.number == self.epoch.number)
         self._ballot = max(self._ballot, *promised, 0)
 
 
@@ -198,7 +198,7 @@ def _apply(operation: Operation, state: State) -> tuple[OperationResult, State]:
     if operation.reads:
         return OperationResult(state), state
     refusal = None if operation.condition is None else operation.condition.refusal(state)
-    if refusal is None and state.in_next_strict_era().generation > GENERATION_MAX:
+    if refusal is None and state.in_next_strict_epoch().generation > GENERATION_MAX:
         refusal = "the epoch counter is exhausted"
     if refusal is not None:
         return OperationResult(state, refusal), state

@@ -87,7 +87,7 @@ class Voting:
         """Reload the disk id and vote from the journal, after a vote from another cluster was discarded."""
         disk, self.vote = decode_vote(self._journal.contents.vote)
         self.me = Voter(self.me.name, disk)
-        self._entered(self.vote.era)
+        self._entered(self.vote.epoch)
 
     @property
     def is_unfinished(self) -> bool:
@@ -101,37 +101,37 @@ class Voting:
         replies = [self.responding.get(name, True) for name in self.names]
         return self.responding.get(self.me.name, True) and sum(replies) > len(replies) // 2
 
-    def handle(self, era: int, call: Call) -> Deferred[VoterReply]:
+    def handle(self, epoch: int, call: Call) -> Deferred[VoterReply]:
         """Handle a call as an acceptor. Fails with JournalError if the vote could not be saved."""
         # Return a separate Deferred, so that cancelling it does not interrupt saving the vote.
         result: Deferred[VoterReply] = Deferred()
-        Deferred.fromCoroutine(self._handle(era, call)).chainDeferred(result)
+        Deferred.fromCoroutine(self._handle(epoch, call)).chainDeferred(result)
         return result
 
-    async def _handle(self, era: int, call: Call) -> VoterReply:
+    async def _handle(self, epoch: int, call: Call) -> VoterReply:
         if self._journal.refusal is not None:  # otherwise calls would pile up while the disk hangs
             raise JournalError(self._journal.refusal)
         await self._lock.acquire()
         try:
             held = self._store.current
-            vote, reply = register.handle_call(self.vote, self.me, self.names, held, era, call)
+            vote, reply = register.handle_call(self.vote, self.me, self.names, held, epoch, call)
             if vote != self.vote:
                 await self._journal.save_vote(encode_vote(self.me.disk, vote))
                 before, self.vote = self.vote, vote
-                if vote.era.number != before.era.number:
-                    self._enter(vote.era)
+                if vote.epoch.number != before.epoch.number:
+                    self._enter(vote.epoch)
         finally:  # release later, or a long queue of calls would recurse
             self._reactor.callLater(0, self._lock.release)
         if self.is_unfinished:
             self._accepted()
         return reply
 
-    def _enter(self, era: Epoch) -> None:
-        names = ", ".join(voter.name for voter in era.voters) or "none"
-        self._log.info("epoch {era} started with voters: {names}", era=era.number, names=names)
-        assert era.base is not None, "every epoch but the first has a base state"
-        self._store.merge(era.base, Source.VOTE)
-        self._entered(era)
+    def _enter(self, epoch: Epoch) -> None:
+        names = ", ".join(voter.name for voter in epoch.voters) or "none"
+        self._log.info("epoch {epoch} started with voters: {names}", epoch=epoch.number, names=names)
+        assert epoch.base is not None, "every epoch but the first has a base state"
+        self._store.merge(epoch.base, Source.VOTE)
+        self._entered(epoch)
 
     def call_all(self, request: QuorumCall) -> Deferred[dict[str, VoterReply]]:
         """Call all voters, and fire once a quorum is reached or impossible. A `Read` waits for every voter."""
@@ -155,25 +155,25 @@ class Voting:
                 enough.callback(replies)
 
         for name in self.names:
-            self._call(name, request.era, request.call).addBoth(on_reply, name).addErrback(self.log_bug)
+            self._call(name, request.epoch, request.call).addBoth(on_reply, name).addErrback(self.log_bug)
         return enough
 
-    def _call(self, name: str, era: Epoch, call: Call) -> Deferred[VoterReply]:
+    def _call(self, name: str, epoch: Epoch, call: Call) -> Deferred[VoterReply]:
         if name == self.me.name:
-            pending = self.handle(era.number, call)
+            pending = self.handle(epoch.number, call)
         else:
-            pending = Deferred.fromCoroutine(self._call_remote(name, era, call))
+            pending = Deferred.fromCoroutine(self._call_remote(name, epoch, call))
         return pending.addTimeout(CALL_TIME_MAX_S, self._reactor)
 
-    async def _call_remote(self, name: str, era: Epoch, call: Call) -> VoterReply:
+    async def _call_remote(self, name: str, epoch: Epoch, call: Call) -> VoterReply:
         """Call another voter. If the epochs differ, bring the side that is behind up to date."""
         reply = decode_reply(
-            await self._calls.call(name, encode_call(IncomingCall(self.me.name, era.number, call))), era
+            await self._calls.call(name, encode_call(IncomingCall(self.me.name, epoch.number, call))), epoch
         )
-        if reply.vote.era.number > self.vote.era.number:
-            await self.handle(reply.vote.era.number, EnterEpoch(reply.vote.era))
-        elif reply.vote.era.number < era.number and not isinstance(call, EnterEpoch):
-            await self._calls.call(name, encode_call(IncomingCall(self.me.name, era.number, EnterEpoch(era))))
+        if reply.vote.epoch.number > self.vote.epoch.number:
+            await self.handle(reply.vote.epoch.number, EnterEpoch(reply.vote.epoch))
+        elif reply.vote.epoch.number < epoch.number and not isinstance(call, EnterEpoch):
+            await self._calls.call(name, encode_call(IncomingCall(self.me.name, epoch.number, EnterEpoch(epoch))))
         return reply
 
     def log_bug(self, failure: Failure) -> None:

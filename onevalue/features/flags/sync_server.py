@@ -133,11 +133,11 @@ class Connection(ClientConnection):
             self._register(service, self._sync)
             self.flush()
         else:
-            self.cut_off()
+            self.abort()
 
     def dataReceived(self, data: bytes) -> None:
         if self._sync.is_closed:
-            self.cut_off()
+            self.abort()
         self._sync.receive_data(data, self._service.reactor.seconds())
         self.flush()
 
@@ -166,11 +166,11 @@ class Connection(ClientConnection):
     def handle_timer(self, now: float) -> None:
         """Enforce the deadlines. A closing connection has had its time to flush."""
         if self._sync.is_closed:
-            self.cut_off()
+            self.abort()
         elif now >= self._blocked_s + READ_TIME_MAX_S:
             self._service.events["clients_too_slow"] += 1
             self._sync.connection_lost(is_dropped=True)
-            self.cut_off()
+            self.abort()
         else:
             self._sync.handle_timer(now)
             self.flush()
@@ -179,6 +179,6 @@ class Connection(ClientConnection):
         self._sync.close()
         self.flush()
 
-    def cut_off(self) -> None:
+    def abort(self) -> None:
         self._blocked_s = -inf
         self.transport.abortConnection()

@@ -17,7 +17,7 @@ from onevalue.node.feature import Feature
 from onevalue.node.world import World
 from onevalue.web.context import Context
 from onevalue.web.extension import HttpParts
-from onevalue.web.openapi.components import text_answer
+from onevalue.web.openapi.components import text_response
 from onevalue.web.router import Level, Route
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ def feature(_config: NodeConfig, _world: World, _parts: Parts) -> Feature:
 
 
 def _routes(context: Context, http: HttpParts) -> list[Route]:
-    handler, success = MetricsRoutes(context, http).metrics, text_answer("the metrics")
+    handler, success = MetricsRoutes(context, http).metrics, text_response("the metrics")
     return [Route("GET /metrics", Level.READ, handler, "readMetrics", "Read the Prometheus metrics", success)]
 
 

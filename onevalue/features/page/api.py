@@ -23,8 +23,8 @@ from onevalue.web.openapi.builders import (
     ref,
     words,
 )
-from onevalue.web.openapi.components import answer, text_answer
-from onevalue.web.openapi.schemas import credit, hosts, left_off, lost, shown, temporary
+from onevalue.web.openapi.components import response, text_response
+from onevalue.web.openapi.schemas import credit, hosts, lost, shown, stale_switches, temporary
 from onevalue.web.router import Level, Route
 
 
@@ -42,10 +42,10 @@ def routes(context: Context, http: HttpParts) -> list[Route]:
         Route(
             "GET /v1/live",
             Level.READ,
-            LiveFeed(context, http.watchers, http.left_off).live,
+            LiveFeed(context, http.watchers, http.stale_switches).live,
             "watchNode",
             "Watch the value, the hosts and their history, as the page at / does",
-            answer(
+            response(
                 "events: `event` is a kind, `data` its newest object, which replaces the one before",
                 {
                     **TEXT,
@@ -64,7 +64,7 @@ def routes(context: Context, http: HttpParts) -> list[Route]:
             keys.list_rows,
             "listRows",
             "Internal: list the page's rows",
-            answer("the rows", OBJECT),
+            response("the rows", OBJECT),
         ),
         Route(
             "POST /v1/page/preview",
@@ -72,7 +72,7 @@ def routes(context: Context, http: HttpParts) -> list[Route]:
             keys.preview,
             "previewChange",
             "Internal: preview a change of one key",
-            answer("the merge patch and its effect", OBJECT),
+            response("the merge patch and its effect", OBJECT),
             (409,),
             body="KeyChange",
         ),
@@ -82,7 +82,7 @@ def routes(context: Context, http: HttpParts) -> list[Route]:
             files.index,
             "showPage",
             "Show the live page",
-            text_answer("HTML", "text/html"),
+            text_response("HTML", "text/html"),
             parameters=("If-None-Match",),
         ),
         Route(
@@ -91,7 +91,7 @@ def routes(context: Context, http: HttpParts) -> list[Route]:
             files.file,
             "readPageFile",
             "Read a file of the live page",
-            text_answer("the file", "*/*"),
+            text_response("the file", "*/*"),
             (404,),
             parameters=("If-None-Match",),
         ),
@@ -145,7 +145,7 @@ def _events() -> Part:
                 "has_keys": FLAG,
                 "lost": lost({**TEXT}),
                 "temporary": temporary({**TEXT}),
-                "left_off": left_off(),
+                "left_off": stale_switches(),
             },
             {
                 **credit(),

@@ -9,7 +9,7 @@ from twisted.web.iweb import IRequest
 from onevalue.web.requests import client_has
 from onevalue.web.responses import ProblemError
 
-FOLDER = Path(__file__).with_name("browser")
+DIRECTORY = Path(__file__).with_name("browser")
 INDEX = "index.html"
 
 MEDIA_TYPES = {
@@ -70,7 +70,7 @@ class PageRoutes:
 def load() -> dict[str, File]:
     """Read all static files. This waits for the first request, to save memory on nodes whose page nobody visits."""
     found = {}
-    for path in sorted(FOLDER.iterdir()):
+    for path in sorted(DIRECTORY.iterdir()):
         media_type = MEDIA_TYPES.get(path.suffix)
         if media_type is not None and path.is_file():
             body = path.read_bytes()

@@ -19,7 +19,7 @@ from onevalue.common.scheduler import cancel
 from onevalue.features.page.poll_schedule import PollSchedule
 from onevalue.features.page.topics import HISTORY_SENT_MAX, LiveTopics, RecentEvents, RecentStates, serialize_node
 from onevalue.health.fleet import ALL_ASKED_MAX
-from onevalue.health.poller import ANSWER_TIME_MAX_S
+from onevalue.health.poller import RESPONSE_TIME_MAX_S
 from onevalue.store.crdt.attribution import as_news, changes_of_others
 from onevalue.store.journal.records import HistoryEntry
 from onevalue.store.state import State
@@ -66,7 +66,7 @@ class LiveFeed:
 
     _log = Logger(namespace="onevalue.web")
 
-    def __init__(self, context: Context, watchers: Watchers, left_off: StaleSwitches) -> None:
+    def __init__(self, context: Context, watchers: Watchers, stale_switches: StaleSwitches) -> None:
         self._context = context
         self._watchers = watchers
         self._pages = 0
@@ -75,7 +75,7 @@ class LiveFeed:
         self._schedule = PollSchedule()
         self._polling: Deferred[None] | None = None
         self._next_poll: IDelayedCall | None = None
-        topics = LiveTopics(context, self._recent, self._events, left_off)
+        topics = LiveTopics(context, self._recent, self._events, stale_switches)
         self._state, self._hosts, self._history = map(LiveTopic, ("state", "hosts", "history"))
         self._compose: Mapping[LiveTopic, Compose] = {
             self._state: topics.state,
@@ -250,10 +250,10 @@ class LiveFeed:
         self._polling.addErrback(lambda failure: failure.trap(CancelledError)).addCallback(self._poll_ended)
 
     async def _ask(self) -> None:
-        await self._context.inquiry.ask()
+        await self._context.poller.ask()
         if not self._context.fleet.programs().is_settled:
             self._touch(self._hosts)
-            await self._context.inquiry.settle(ANSWER_TIME_MAX_S, programs=True)
+            await self._context.poller.settle(RESPONSE_TIME_MAX_S, programs=True)
 
     def _poll_ended(self, _: object) -> None:
         self._polling = None

@@ -25,7 +25,7 @@ from onevalue.web.views.stale_switches import StaleSwitches
 
 HISTORY_SENT_MAX = 20
 
-ANSWER_TIME_MAX_S = 10.0
+RESPONSE_TIME_MAX_S = 10.0
 """How long to wait for a member to report when it received a change: about five polls."""
 
 
@@ -91,7 +91,7 @@ class RecentStates:
         Return True if this call completed or abandoned the measurement.
 
         The measurement is complete once all other hosts have reported their time of receipt. It is abandoned if some
-        hosts are silent for ANSWER_TIME_MAX_S although no host is known to be behind. A single node measures nothing.
+        hosts are silent for RESPONSE_TIME_MAX_S although no host is known to be behind. A single node measures nothing.
         """
         if not others or not self.pending:
             return False
@@ -101,7 +101,7 @@ class RecentStates:
         if len(since) == len(others):
             seen.spread_s = round(max(start_s, *since) - min(start_s, *since), 4)
             self._spreads = dict([*self._spreads.items(), (seen.state.tag, seen.spread_s)][-HISTORY_SENT_MAX:])
-        elif now >= start_s + ANSWER_TIME_MAX_S and all(
+        elif now >= start_s + RESPONSE_TIME_MAX_S and all(
             each.at < start_s or each.holds(seen.state) for each in reports
         ):
             self._give_up()
@@ -158,12 +158,12 @@ VALUE_SENT_SIZE_MAX = 16 * 1024
 
 class LiveTopics:
     def __init__(
-        self, context: Context, recent: RecentStates, member_events: RecentEvents, left_off: StaleSwitches
+        self, context: Context, recent: RecentStates, member_events: RecentEvents, stale_switches: StaleSwitches
     ) -> None:
         self._context = context
         self._recent = recent
         self._events = member_events
-        self._left_off = left_off
+        self._stale_switches = stale_switches
 
     async def state(self) -> dict[str, object]:
         """Return the state's metadata, its rollout, and the value without the rollout. A large value is omitted.
@@ -178,7 +178,7 @@ class LiveTopics:
             "has_keys": isinstance(state.value, dict),
             "lost": serialize_conflicts(state, as_strings=True),
             "temporary": serialize_overrides(state, self._context.countdown, as_strings=True),
-            "left_off": await self._left_off.serialize(),
+            "left_off": await self._stale_switches.serialize(),
         }
         return {**fields, "text": state.without_stage.text.decode()} if small else fields
 

@@ -68,7 +68,7 @@ class RedisService(ClientsService):
         before, self._tokens = self._tokens, self.database.tokens()
         for session, connection in list(self.connections.items()):
             if not agree(before, self._tokens, session.token):
-                connection.cut_off()
+                connection.abort()
 
     async def _stop(self) -> None:
         await super()._stop()
@@ -171,7 +171,7 @@ class Connection(ClientConnection):
         if not self._busy:
             self._close()
 
-    def cut_off(self) -> None:
+    def abort(self) -> None:
         self._end()
         self.transport.abortConnection()
 
@@ -276,7 +276,7 @@ class Connection(ClientConnection):
             self._size = size
             if self._service.incomplete_size > INCOMPLETE_SIZE_MAX:
                 self._service.events["malformed"] += 1
-                self.cut_off()
+                self.abort()
 
     def _set_deadline(self, time_s: float | None) -> None:
         """Replace the deadline after which the client is disconnected. None clears it."""
@@ -296,7 +296,7 @@ class Connection(ClientConnection):
     def _give_up(self) -> None:
         self._service.events["clients_too_slow"] += 1
         self._service.lines.info("disconnected a slow Redis client")
-        self.cut_off()
+        self.abort()
 
     def _close(self) -> None:
         if not self._ended:

@@ -2,12 +2,12 @@
 
 from onevalue.features.rollouts.routes import ETAG, ID, RolloutRoutes
 from onevalue.web.openapi.builders import FLAG, GENERATION, NAME, OBJECT, TEXT, Description, fields, listed, record, ref
-from onevalue.web.openapi.components import CREDIT, answer
+from onevalue.web.openapi.components import CREDIT, response
 from onevalue.web.router import Level, Route
 
 
 def routes(handlers: RolloutRoutes) -> list[Route]:
-    written = answer("the state that was written", ref("WrittenState"))
+    written = response("the state that was written", ref("WrittenState"))
     write_parameters = ("If-Match", "If-None-Match", "ack", "timeout", *CREDIT)
     return [
         Route(
@@ -27,7 +27,7 @@ def routes(handlers: RolloutRoutes) -> list[Route]:
             handlers.dry_run_stage,
             "dryRunStage",
             "Validate a PUT of /v1/rollout, and write nothing",
-            answer("the value that the stage's hosts would read", ref("DryRun")),
+            response("the value that the stage's hosts would read", ref("DryRun")),
             (409, 412, 422),
             parameters=("If-Match", "If-None-Match", "force", *CREDIT),
             body="Stage",
@@ -60,7 +60,7 @@ def routes(handlers: RolloutRoutes) -> list[Route]:
             handlers.query_hosts,
             "queryRolloutHosts",
             "Query each member for its state and its programs' reports, as the query `onevalue` does",
-            answer("the replies", record({"answers": listed(record({"from": TEXT, "payload": TEXT}))})),
+            response("the replies", record({"answers": listed(record({"from": TEXT, "payload": TEXT}))})),
             (503,),
         ),
         Route(
@@ -80,7 +80,7 @@ def routes(handlers: RolloutRoutes) -> list[Route]:
             "reportApplied",
             "Report whether a program on this host works with the value. If a rollout's new value fails, this"
             " node rolls it back",
-            answer("the report as stored", ref("Report")),
+            response("the report as stored", ref("Report")),
             body="Report",
         ),
     ]

@@ -21,10 +21,10 @@ TAKEN_BACK = "rollout taken back: "
 FAILS = "does not work with the new value"
 """The text that follows a host's name in a message when a program on that host has reported a failure."""
 
-ANSWER_TIME_MAX_S = 10.0
+RESPONSE_TIME_MAX_S = 10.0
 """Time that a stage's hosts get to confirm that they work with the new value."""
 
-ANSWER_AGE_MAX_S = 6.0
+RESPONSE_AGE_MAX_S = 6.0
 """How long a response stays valid. With packet loss, hundreds of hosts rarely all respond to the same query."""
 
 QUERY_TIME_S = 2.0
@@ -180,13 +180,13 @@ def _verify_stage(
     while True:
         cluster: MemberResponses = yield QueryMembers(silent)
         received.update({name: (cluster.now, status) for name, status in cluster.answers.items()})
-        answers = {name: status for name, (at, status) in received.items() if cluster.now - at <= ANSWER_AGE_MAX_S}
+        answers = {name: status for name, (at, status) in received.items() if cluster.now - at <= RESPONSE_AGE_MAX_S}
         absent = [name for name in hosts if name not in answers and name not in cluster.left]
         silent = tuple(sorted(name for name in absent if name not in added))
         if silent:
             until = None
             continue
-        until = cluster.now + ANSWER_TIME_MAX_S if until is None else until
+        until = cluster.now + RESPONSE_TIME_MAX_S if until is None else until
         expected = [name for name in on if name in added or name not in cluster.left]
         problems = {name: _problem(answers.get(name), name in reporting, rollout_id) for name in expected}
         found = next((f"{name} {problem}" for name, problem in problems.items() if problem), None)

@@ -115,7 +115,7 @@ class RpcService(ClientsService):
         if _encoded(key) == self.key:
             return
         self.key = _encoded(key)
-        self.cut_all_off()
+        self.abort_all()
 
     def buildProtocol(self, addr: IAddress | None) -> "RpcConnection | None":  # noqa: ARG002  # Factory's signature
         if len(self.connections) >= CONNECTIONS_MAX or not self.running:
@@ -159,7 +159,7 @@ class RpcConnection(Protocol):
             self.transport.setTcpKeepAlive(True)  # frees the slot of a client whose host has vanished
         self._incoming = Incoming(self.transport, rpc.REQUEST_SIZE_MAX)
         self._outgoing = ClientOutput(self._service.reactor, self.transport, self._too_slow)
-        self._deadline = self._service.reactor.callLater(HANDSHAKE_TIME_MAX_S, self._outgoing.cut_off)
+        self._deadline = self._service.reactor.callLater(HANDSHAKE_TIME_MAX_S, self._outgoing.abort)
         self._service.connections[self] = self
         Deferred.fromCoroutine(self._serve()).addErrback(self._failed)
 
@@ -191,9 +191,9 @@ class RpcConnection(Protocol):
         self.quiesce()
         self._outgoing.finish()
 
-    def cut_off(self) -> None:
+    def abort(self) -> None:
         self.quiesce()
-        self._outgoing.cut_off()
+        self._outgoing.abort()
 
     # Requests
 
@@ -288,7 +288,7 @@ class RpcConnection(Protocol):
 
     def _failed(self, failure: Failure) -> None:
         self._log.failure("sending an RPC response failed", failure)
-        self.cut_off()
+        self.abort()
 
 
 def _encoded(key: str) -> bytes:

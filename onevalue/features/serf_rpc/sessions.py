@@ -17,7 +17,7 @@ from onevalue.gossip.serf import events
 from onevalue.gossip.serf.events import ReceivedQuery
 from onevalue.gossip.serf.filters import FILTERS_MAX, Expression
 from onevalue.gossip.serf.members import SerfMember
-from onevalue.gossip.serf_tools import Heard, SerfSide
+from onevalue.gossip.serf_tools import ObservedEvent, SerfSide
 from onevalue.gossip.wire.serf_messages import UserEventMessage
 
 STREAMS_MAX = 64
@@ -145,7 +145,7 @@ class Subscriptions:
             self._stop_observing()
             self._stop_observing = None
 
-    def _on_event(self, event: Heard) -> None:
+    def _on_event(self, event: ObservedEvent) -> None:
         match event:
             case UserEventMessage(ltime, name, payload, coalesce):
                 record = rpc.StreamRecord(rpc.USER, ltime=ltime, name=name, payload=payload, coalesce=coalesce)

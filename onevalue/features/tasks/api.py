@@ -4,7 +4,7 @@ from onevalue.common.voters import TASK_KEEP_MAX_S
 from onevalue.features.tasks.register import ACTIONS, NAME, RUN, STATUS_MAX
 from onevalue.features.tasks.routes import TaskRoutes
 from onevalue.web.openapi.builders import COUNT, TEXT, Description, Part, fields, listed, number, record, ref, words
-from onevalue.web.openapi.components import answer
+from onevalue.web.openapi.components import response
 from onevalue.web.router import Level, Route
 
 
@@ -16,7 +16,7 @@ def routes(handlers: TaskRoutes) -> list[Route]:
             handlers.list_tasks,
             "listTasks",
             "List the last run of each task, newest first",
-            answer("the tasks", record({"tasks": listed(ref("Task"))})),
+            response("the tasks", record({"tasks": listed(ref("Task"))})),
             (503,),
         ),
         Route(
@@ -25,7 +25,7 @@ def routes(handlers: TaskRoutes) -> list[Route]:
             handlers.ask_task,
             "askTask",
             "Begin a run of a task, send its heartbeat or result, forget the task, or query it",
-            answer(
+            response(
                 "the task's last run, after the request",
                 record({"task": {"anyOf": [ref("Task"), {"type": "null"}]}}),
             ),

@@ -27,7 +27,7 @@ def voter_problems(decider: Decider, is_present: Callable[[str], bool], pending:
 
 def capacity_problems(decider: Decider, now: float) -> Iterator[Problem]:
     vote = decider.voting.vote
-    state = vote.era.base if vote.proposal is None else vote.proposal.state
+    state = vote.epoch.base if vote.proposal is None else vote.proposal.state
     if state is None or not isinstance(state.value, dict):
         return
     if max(len(state.value) / TASKS_MAX, len(state.text) / VALUE_SIZE_MAX) >= NEARLY_FULL:  # a cheap check first

@@ -249,7 +249,7 @@ class Tasks(Service):
             raise RemoteProtocolError("this call is not about tasks")
         body = body.removeprefix(PREFIX)
         if body.startswith(LINEAGE_CALL) and self.decider.votes:
-            return self._admission.answer(self.decider.voting.me.disk, self.decider.voting.vote)
+            return self._admission.respond(self.decider.voting.me.disk, self.decider.voting.vote)
         self._wake()
         if not body.startswith(_SHOW):
             return await self.decider.receive(body)

@@ -6,7 +6,7 @@ from onevalue.features.tokens.sync import PATH
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.web.extension import HttpParts
 from onevalue.web.openapi.builders import COUNT, FLAG, OBJECT, TEXT, Description, Part, fields, listed, number, record
-from onevalue.web.openapi.components import CREDIT, answer
+from onevalue.web.openapi.components import CREDIT, response
 from onevalue.web.router import Level, Route
 
 _NAME: Part = {**TEXT, "pattern": f"^{NAME.pattern}$"}
@@ -28,7 +28,7 @@ def routes(handlers: TokenRoutes, http: HttpParts) -> list[Route]:
             http.receive_call,
             "syncTokens",
             "Internal: exchange grants and revocations with another node",
-            answer("the entries that the other node may lack", OBJECT),
+            response("the entries that the other node may lack", OBJECT),
             (503,),
             parameters=(NONCE_HEADER, SIGNATURE_HEADER),
         ),
@@ -38,7 +38,7 @@ def routes(handlers: TokenRoutes, http: HttpParts) -> list[Route]:
             handlers.list_tokens,
             "listTokens",
             "List the tokens that are not revoked; only for administrators",
-            answer("the tokens, by name", record({"tokens": listed(record({**grant, "expired": FLAG}))})),
+            response("the tokens, by name", record({"tokens": listed(record({**grant, "expired": FLAG}))})),
             (403,),
         ),
         Route(
@@ -47,7 +47,7 @@ def routes(handlers: TokenRoutes, http: HttpParts) -> list[Route]:
             handlers.create_token,
             "createToken",
             "Create a token for the whole cluster; only for administrators",
-            answer("the token, which is never shown again", record({**grant, "token": TEXT, **unreached})),
+            response("the token, which is never shown again", record({**grant, "token": TEXT, **unreached})),
             (409, 503, 504),
             parameters=CREDIT,
             body="TokenRequest",
@@ -58,7 +58,7 @@ def routes(handlers: TokenRoutes, http: HttpParts) -> list[Route]:
             handlers.revoke_token,
             "revokeToken",
             "Revoke a token on all hosts; only for administrators",
-            answer("the token is revoked", record({"name": _NAME, **unreached})),
+            response("the token is revoked", record({"name": _NAME, **unreached})),
             (404, 409, 503),
             parameters=CREDIT,
         ),

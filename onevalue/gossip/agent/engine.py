@@ -228,7 +228,7 @@ class AgentEngine(AgentRequests, Observable, Service):
     def copy_value_event(self, direct: Sequence[Member], raw: bytes | None = None) -> None:
         """Do nothing: a Serf agent can only gossip events, not send direct copies."""
 
-    def answer_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
+    def serve_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
         self._answers[name] = answer
 
     # The connection, see AgentLink
@@ -312,8 +312,8 @@ class AgentEngine(AgentRequests, Observable, Service):
         if record.event == rpc.USER:
             self._heard_user_event(record)
         elif record.event == rpc.QUERY:
-            answer = self._answers.get(record.name)
-            if answer is not None and (payload := answer(record.payload)):
+            response = self._answers.get(record.name)
+            if response is not None and (payload := response(record.payload)):
                 answered = connection.request("respond", rpc.Respond(record.query_id, payload))
                 answered.addErrback(self._not_sent)
         elif record.event in rpc.MEMBER_EVENTS:

@@ -127,7 +127,7 @@ class ClientOutput:
             self._end()
             self._transport.loseConnection()
 
-    def cut_off(self) -> None:
+    def abort(self) -> None:
         self._end()
         self._transport.abortConnection()
 
@@ -164,5 +164,5 @@ class ClientOutput:
         self._deadline = None if time_s is None else self._reactor.callLater(time_s, self._give_up)
 
     def _give_up(self) -> None:
-        self.cut_off()
+        self.abort()
         self._too_slow()

@@ -65,25 +65,25 @@ class Moving:
         First send `before`, which revives this node on members that list it as dead.
         """
         if not self._states.leaving:
-            self._tell([*before, self._dead()], now)
+            self._announce([*before, self._dead()], now)
             self._common.timers.set(_TIMER, now + AWAY_S, partial(self._return, pauses_s))
 
     def _return(self, pauses_s: Sequence[float], now: float) -> None:
         """Announce that this node is alive at its new address, and repeat both announcements after each delay."""
         if self._states.leaving:
             return
-        self._tell([self._alive()], now)
+        self._announce([self._alive()], now)
         if pauses_s:
             pause_s, *later = pauses_s
             self._common.timers.set(_TIMER, now + pause_s, partial(self._leave, [], later))
 
-    def _tell(self, messages: Sequence[bytes], now: float) -> None:
+    def _announce(self, messages: Sequence[bytes], now: float) -> None:
         # After a network outage this node lists the others as dead, although they may be alive.
         members = [each for each in self._states.table.records() if each.status is not NodeStatus.LEFT]
         others = [each for each in members if each.name != self._states.local_name]
-        self._backlog.add(len(others), lambda _: self._telling(messages, others), now)
+        self._backlog.add(len(others), lambda _: self._announcing(messages, others), now)
 
-    def _telling(self, messages: Sequence[bytes], members: Sequence[MemberRecord]) -> Work:
+    def _announcing(self, messages: Sequence[bytes], members: Sequence[MemberRecord]) -> Work:
         for member in members:
             self._outbox.send_alone(messages, member.address)
             yield PACKET_COST

@@ -32,7 +32,7 @@ DEPARTURE (first-list): memberlist gossips all. With 1000 members that fills eve
 new node's queries.
 """
 
-ANSWER_AGE_MAX_S: Final = 0.2
+RESPONSE_AGE_MAX_S: Final = 0.2
 """How long a cached push/pull response is reused. Members that join in the meantime are spread by gossip."""
 
 CHECK_COST: Final = 0.05
@@ -145,11 +145,11 @@ class PushPulls:
         def forget(_: float) -> None:
             del self._answers[join]
 
-        answer = self._streams.reply(self._own_state(join), is_long=True)
+        response = self._streams.reply(self._own_state(join), is_long=True)
         if len(self._states.table) > MANY_NODES:
-            self._answers[join] = answer
-            self._common.timers.set(f"{_ANSWER} {join}", now + ANSWER_AGE_MAX_S, forget)
-        return answer
+            self._answers[join] = response
+            self._common.timers.set(f"{_ANSWER} {join}", now + RESPONSE_AGE_MAX_S, forget)
+        return response
 
     def _interval_s(self) -> float:
         return interval_s(self._common.settings.push_pull_interval_s, len(self._states.table))

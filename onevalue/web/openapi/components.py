@@ -124,16 +124,16 @@ def errors() -> Part:
     }
     found: Part = {}
     for status, reason in REASONS.items():
-        text = text_answer(reason) | headers.get(status, {})
+        text = text_response(reason) | headers.get(status, {})
         # 414 is always text: the server answers before it knows the path.
-        problem = text if status == 414 else {**text, **answer(reason, ref("Problem"), "application/problem+json")}
+        problem = text if status == 414 else {**text, **response(reason, ref("Problem"), "application/problem+json")}
         found |= {f"Problem{status}": problem, f"Text{status}": text}
     return found
 
 
-def answer(text: str, schema: Part, media_type: str = "application/json") -> Part:
+def response(text: str, schema: Part, media_type: str = "application/json") -> Part:
     return {"description": text, "content": {media_type: {"schema": schema}}}
 
 
-def text_answer(text: str, media_type: str = "text/plain") -> Part:
-    return answer(text, TEXT, media_type)
+def text_response(text: str, media_type: str = "text/plain") -> Part:
+    return response(text, TEXT, media_type)

@@ -139,7 +139,7 @@ def temporary(value: Part) -> Part:
     )
 
 
-def left_off() -> Part:
+def stale_switches() -> Part:
     """Return the schema of the stale switches: booleans that were turned off days ago."""
     return listed(
         record(
@@ -291,7 +291,7 @@ def _cluster(feature_fields: Part) -> Part:
         ),
         **_conflicts(),
         "temporary": temporary(ref("Value")),
-        "left_off": left_off(),
+        "left_off": stale_switches(),
         "value_size_max": COUNT,
         "cluster_size": {"type": ["integer", "null"]},
         "strict": {

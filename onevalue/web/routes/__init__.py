@@ -1,1 +1,1 @@
-"""The Klein routes, one module per group. `web/service.py` registers them."""
+"""The Klein routes, one module per group. `web/api.py` registers them."""

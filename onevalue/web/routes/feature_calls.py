@@ -35,12 +35,12 @@ class FeatureCallRoutes:
             raise ProblemError(404, NO_CALLS)
         try:
             self._signer.check_request(nonce, header(request, SIGNATURE_HEADER), body)
-            answer = await handler(body)
+            response = await handler(body)
         except UndecipherableError as error:
             log_refusal(self._refusals, request, str(error))
             raise ProblemError(403, str(error)) from None
         except JournalError as error:
             raise ProblemError(503, str(error)) from None
-        for name, value in self._signer.answer(nonce, answer).items():
+        for name, value in self._signer.sign_response(nonce, response).items():
             request.setHeader(name.encode(), value.encode())
-        return respond_json_bytes(request, answer)
+        return respond_json_bytes(request, response)

@@ -24,7 +24,7 @@ class FleetRoutes:
     async def fleet(self, request: IRequest) -> bytes:
         """Poll the hosts, and respond when all are in sync with this node or the wait is over."""
         time_max_s = seconds(request.args, "within", 0.0, SETTLE_TIME_MAX_S) or SETTLE_TIME_S
-        await self._context.inquiry.settle(time_max_s, programs=is_true(request.args, "programs"))
+        await self._context.poller.settle(time_max_s, programs=is_true(request.args, "programs"))
         hosts = await serialize_hosts(self._context)
         return respond_json(request, {**hosts, "state": facts_of(self._context.store.current)})
 

@@ -71,14 +71,14 @@ class OriginalRoutes:
         nonce, signature = header(request, NONCE_HEADER), header(request, SIGNATURE_HEADER)
         context, body = self._context, request.content.read()
         try:
-            answer, headers = await handle_sync_request(
+            response, headers = await handle_sync_request(
                 context.replicator, context.signer, context.journal, nonce, signature, body, context.now
             )
         except UndecipherableError as error:
             raise self._refusal(request, "statements_unauthenticated", str(error)) from None
         for name, value in headers.items():
             request.setHeader(name.encode(), value.encode())
-        return respond_json_bytes(request, answer)
+        return respond_json_bytes(request, response)
 
     def _refusal(self, request: IRequest, counter: str, detail: str) -> ProblemError:
         """Count and log a refusal, and return the error to raise."""

@@ -32,17 +32,17 @@ class StatusRoutes:
         contact: ContactSample,
         traffic: Traffic,
         last_change: LastChangingWrite,
-        left_off: StaleSwitches,
+        stale_switches: StaleSwitches,
     ) -> None:
         self._context = context
         self._extensions = extensions
         self._contact = contact
         self._traffic = traffic
         self._last_change = last_change
-        self._stale_switches = left_off
+        self._stale_switches = stale_switches
 
     async def status(self, request: IRequest) -> bytes:
-        left_off = await self._stale_switches.serialize()
+        stale_switches = await self._stale_switches.serialize()
         context, changed = self._context, self._last_change.state
         members = context.membership.members()
         counts = {status.value: count for status, count in count_by_status(members).items()}
@@ -60,7 +60,7 @@ class StatusRoutes:
             "lost": serialize_conflicts(context.store.current),
             "possibly_lost": context_of(context.store.current).possibly_lost,
             "temporary": serialize_overrides(context.store.current, context.countdown),
-            "left_off": left_off,
+            "left_off": stale_switches,
             "value_size_max": context.value_size_max,
             "schema": None if context.writer.schema is None else context.writer.schema.facts,
             "cluster_size": context.cluster_size,

@@ -17,7 +17,7 @@ from onevalue.cli.program_runner import Program
 from onevalue.client.failover import Outcome, Request
 from onevalue.client.responses import Response
 from onevalue.document.values import Value
-from onevalue.store.state import ERA_SIZE
+from onevalue.store.state import EPOCH_SIZE
 from tests.support.command_in_memory import CommandTestCase, answer
 from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
@@ -157,16 +157,16 @@ class OwnWritesTests(CommandTestCase):
         assert self.lines() == ["m4 3 -> 4"]
 
     def test_strict_writes_are_handled_by_their_origin(self) -> None:
-        self.write(ERA_SIZE + 1, 1, "vote")
+        self.write(EPOCH_SIZE + 1, 1, "vote")
         self.watch()
-        self.write(ERA_SIZE + 2, 2, "event")
-        self.write(ERA_SIZE + 3, 3, "vote", origin="n2")
-        self.write(ERA_SIZE + 4, 4, "vote")
+        self.write(EPOCH_SIZE + 2, 2, "event")
+        self.write(EPOCH_SIZE + 3, 3, "vote", origin="n2")
+        self.write(EPOCH_SIZE + 4, 4, "vote")
         early = answer(200, {"history": self.history[1::-1], "history_max": 1000})
         late = answer(200, {"history": self.history[::-1], "history_max": 1000})
         self.script["GET /v1/history"] = [early, late]
         self.watch()
-        assert self.lines() == [f"m{ERA_SIZE + 2} 1 -> 2", f"m{ERA_SIZE + 4} 3 -> 4"]
+        assert self.lines() == [f"m{EPOCH_SIZE + 2} 1 -> 2", f"m{EPOCH_SIZE + 4} 3 -> 4"]
 
     def test_a_failed_history_read_is_retried(self) -> None:
         self.write(1, 1)

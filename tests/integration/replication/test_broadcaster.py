@@ -19,7 +19,7 @@ from onevalue.common.errors import RemoteProtocolError, UndecipherableError
 from onevalue.common.logs import LINES_MAX
 from onevalue.common.members import EVENT_NAME, UserEvent
 from onevalue.common.types import Generation
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.replication import Replicator
 from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S, FAULT_PAUSE_S, Broadcaster
@@ -85,7 +85,7 @@ class BroadcasterTests(SynchronousTestCase):
         self.client = SilentClient()
         self.membership = FakeMembership("n1")
         self.store = Store(State(Generation(3), 44))
-        self.replicator = FaultyReplicator(name="n1", store=self.store, settings=SpreadSettings(), rng=Random(1))
+        self.replicator = FaultyReplicator(name="n1", store=self.store, settings=ReplicationSettings(), rng=Random(1))
         writer = Writer(
             store=self.store,
             journal=MemoryJournal(),

@@ -13,7 +13,7 @@ from twisted.web.resource import Resource
 from twisted.web.server import Request, Site
 
 from onevalue.common.types import Generation
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.replication import Replicator
 from onevalue.replication.broadcaster import Broadcaster
@@ -90,7 +90,7 @@ class FaultTests(SynchronousTestCase):
         """Count neither this member nor the next ones of the round as busy."""
         clock, client = Clock(), _BrokenClient()
         store = Store(State(Generation(0), 42))
-        replicator = Replicator(name="me", store=store, settings=SpreadSettings(), rng=Random(1))
+        replicator = Replicator(name="me", store=store, settings=ReplicationSettings(), rng=Random(1))
         membership = FakeMembership("me")
         broadcaster = Broadcaster(
             reactor=clock,

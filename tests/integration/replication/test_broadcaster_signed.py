@@ -17,7 +17,7 @@ from zope.interface import provider
 
 from onevalue.common.errors import UndecipherableError
 from onevalue.common.types import Generation
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.replication import Replicator
 from onevalue.replication.broadcaster import Broadcaster
@@ -50,7 +50,7 @@ class SignedTests(SynchronousTestCase):
         self.node = WebNode(state=THEIRS, envelope=theirs)
         self.between = Between(self.node)
         self.store = Store(OURS)
-        self.replicator = Replicator(name="me", store=self.store, settings=SpreadSettings(), rng=Random(1))
+        self.replicator = Replicator(name="me", store=self.store, settings=ReplicationSettings(), rng=Random(1))
         self.membership = FakeMembership("me")
         self.broadcaster = Broadcaster(
             reactor=self.clock,

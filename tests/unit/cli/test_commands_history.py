@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.cli.changes import changes, diff
 from onevalue.document.values import Value
 from onevalue.store.stage import Stage, staged
-from onevalue.store.state import ERA_SIZE
+from onevalue.store.state import EPOCH_SIZE
 from tests.support.command_in_memory import CommandTestCase, answer
 from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
@@ -89,7 +89,7 @@ class HistoryTests(CommandTestCase):
 
     def test_a_new_epoch_is_not_a_gap(self) -> None:
         """A strict cluster begins a new epoch when a voter has a new disk."""
-        self.serve_history(written(3 * ERA_SIZE + 7, 5), written(3 * ERA_SIZE + 6, 4), written(ERA_SIZE + 6, 4))
+        self.serve_history(written(3 * EPOCH_SIZE + 7, 5), written(3 * EPOCH_SIZE + 6, 4), written(EPOCH_SIZE + 6, 4))
         _, out, _ = self.at_terminal("history")
         assert [line.strip() for line in out.splitlines() if line.startswith("  ")] == ["4 -> 5", "no change", "4"]
 

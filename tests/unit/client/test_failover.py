@@ -11,7 +11,7 @@ from onevalue.client.responses import Response
 from onevalue.common.errors import OutcomeOpenError, UnreachableError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
-from onevalue.store.state import ERA_SIZE, State
+from onevalue.store.state import EPOCH_SIZE, State
 from tests.support.golden import check_wording
 
 URLS = ["http://a", "http://b", "http://c"]
@@ -100,11 +100,11 @@ class ConditionalWriteTests(SynchronousTestCase):
 
     def test_in_a_strict_cluster_the_same_value_may_be_that_of_another_writer(self) -> None:
         """Of two writers of the same value, only one may be reported as the winner."""
-        tag = State(Generation(ERA_SIZE + 4), 1).tag
+        tag = State(Generation(EPOCH_SIZE + 4), 1).tag
         for confirmed in (False, True):
             plan = write(URLS[:2], proposed_state(tag, 7), confirmed=confirmed)
             with pytest.raises(OutcomeOpenError, match="unknown whether the value was written"):
-                run_plan(plan, [GONE, conflict(ERA_SIZE + 5, 7)])
+                run_plan(plan, [GONE, conflict(EPOCH_SIZE + 5, 7)])
 
     def test_finding_another_state_leaves_the_outcome_unknown(self) -> None:
         """Raise OutcomeOpenError: the write may have been overtaken, or may still arrive."""

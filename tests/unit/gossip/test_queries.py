@@ -78,7 +78,7 @@ class QueryTests(InquiriesTestCase):
 
     def test_a_query_fires_with_acks_and_answers(self) -> None:
         """Fire as soon as all members have answered."""
-        self.inquiries.answer_query("which", lambda payload: payload.upper())
+        self.inquiries.serve_query("which", lambda payload: payload.upper())
         result = self.successResultOf(self.inquiries.query(QueryRequest("which", b"me", ack=True)))
         assert result == QueryResult(("n1",), (("n1", b"ME"),))
         assert len(result.times) == 1
@@ -94,7 +94,7 @@ class QueryTests(InquiriesTestCase):
 
     def test_the_expected_number_of_answers_reaches_the_core(self) -> None:
         """Wait for a second answer, though this node knows no other member."""
-        self.inquiries.answer_query("which", lambda _: b"n1")
+        self.inquiries.serve_query("which", lambda _: b"n1")
         asked = self.inquiries.query(QueryRequest("which", expected=2))
         self.assertNoResult(asked)
         self.wait(60.0)

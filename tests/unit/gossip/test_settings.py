@@ -8,11 +8,11 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConfigError
-from onevalue.gossip.settings import LAN, LOCAL, WAN, SerfSettings, SpreadSettings, SwimSettings
+from onevalue.gossip.settings import LAN, LOCAL, WAN, ReplicationSettings, SerfSettings, SwimSettings
 
 Settings = type[Any]
 
-ALL: list[Settings] = [SwimSettings, SerfSettings, SpreadSettings]
+ALL: list[Settings] = [SwimSettings, SerfSettings, ReplicationSettings]
 
 EDGES: list[tuple[Settings, str, list[float], list[float]]] = [
     (SwimSettings, "probe_timeout_s", [1.0], [1.001]),
@@ -28,9 +28,9 @@ EDGES: list[tuple[Settings, str, list[float], list[float]]] = [
     (SerfSettings, "query_timeout_mult", [1], [0]),
     (SerfSettings, "query_size_max", [256, 9216], [255, 9217]),
     (SerfSettings, "query_response_size_max", [256, 9216], [255, 9217]),
-    (SpreadSettings, "members_to_notify", [0, 64], [-1, 65]),
-    (SpreadSettings, "events_burst", [1], [0]),
-    (SpreadSettings, "direct_members_max", [1], [0]),
+    (ReplicationSettings, "members_to_notify", [0, 64], [-1, 65]),
+    (ReplicationSettings, "events_burst", [1], [0]),
+    (ReplicationSettings, "direct_members_max", [1], [0]),
 ]
 """Settings, field, values that are admitted and values that are refused, all else being the default."""
 

@@ -10,9 +10,9 @@ from onevalue.gossip.settings import LAN, SwimSettings
 from onevalue.gossip.swim.events import MemberJoined, NameConflict, PushPullDone, UserStateReceived
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.swim.push_pull import (
-    ANSWER_AGE_MAX_S,
     MANY_NODES,
     NEWS_MAX,
+    RESPONSE_AGE_MAX_S,
     as_entry,
     as_message,
     version_fault,
@@ -194,13 +194,13 @@ class BurstTests(SynchronousTestCase):
     """Many nodes that ask at one moment."""
 
     def test_a_long_answer_is_encoded_once_for_all(self) -> None:
-        """Give all who ask within ANSWER_AGE_MAX_S the same answer, and then a new one with who has joined."""
+        """Give all who ask within RESPONSE_AGE_MAX_S the same answer, and then a new one with who has joined."""
         bench = Bench(settings=SLOW)
         self.ask(bench, _list("m", MANY_NODES).nodes)
         bench.wait(0.1)
         first, second = self.ask(bench, [_entry("b")]), self.ask(bench, [_entry("c")])
         assert second is first
-        bench.wait(ANSWER_AGE_MAX_S)
+        bench.wait(RESPONSE_AGE_MAX_S)
         third = _push_pull(self.ask(bench, [_entry("d")]))
         assert {"b", "c"} <= {node.name for node in third.nodes}
 

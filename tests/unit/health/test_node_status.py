@@ -6,8 +6,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
 from onevalue.health.node_status import (
-    ANSWER_SIZE_MAX,
     PROBLEM_SIZE_MAX,
+    RESPONSE_SIZE_MAX,
     HostStatus,
     decode_host_status,
     encode_host_status,
@@ -39,11 +39,11 @@ class HostStatusTests(SynchronousTestCase):
 
     def test_what_does_not_fit_is_left_out(self) -> None:
         """Keep the tag in any case, and the reasons of programs and disk, of which a piece is enough."""
-        state = State(Generation(2**62), "x" * ANSWER_SIZE_MAX, "€" * 256, 1.5)
+        state = State(Generation(2**62), "x" * RESPONSE_SIZE_MAX, "€" * 256, 1.5)
         report = Report("0" * 16, ok=False, reason="\u0001" * REASON_SIZE_MAX)
         for problem, length in (("", 0), ("x" * 500, PROBLEM_SIZE_MAX)):
             answer = encode_host_status(state, learning=False, held_s=0.0, report=None, problem=problem)
-            assert len(answer) <= ANSWER_SIZE_MAX
+            assert len(answer) <= RESPONSE_SIZE_MAX
             found = decode_host_status(answer)
             assert (found.tag, len(found.problem)) == (state.tag, length)
         assert decode_host_status(encode_host_status(state, learning=False, held_s=0.0, report=report)).report == report

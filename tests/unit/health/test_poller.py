@@ -21,7 +21,7 @@ class PollerTests(SynchronousTestCase):
     def setUp(self):
         self.clock = Clock()
         self.node = WebNode(clock=self.clock, serves=False)
-        self.membership, self.inquiry = self.node.membership, self.node.context.inquiry
+        self.membership, self.poller = self.node.membership, self.node.context.poller
         self.meet("n1", "n2", "n3")
 
     def meet(self, *names):
@@ -41,7 +41,7 @@ class PollerTests(SynchronousTestCase):
 
     def settle(self, time_max_s=1.0):
         """Ask until all have the value."""
-        return Deferred.fromCoroutine(self.inquiry.settle(time_max_s))
+        return Deferred.fromCoroutine(self.poller.settle(time_max_s))
 
     def test_a_poll_ends_with_the_last_response(self):
         """Nobody else is asked, and Serf agents answer nothing, so they are not waited for."""
@@ -82,7 +82,7 @@ class PollerTests(SynchronousTestCase):
         """It ends when the last of them is gone."""
         ended = []
         self.membership.query_result = Deferred(ended.append)
-        one, other = self.inquiry.ask(), self.inquiry.ask()
+        one, other = self.poller.ask(), self.poller.ask()
         assert len(self.membership.queries) == 1
         one.cancel()
         self.failureResultOf(one, CancelledError)
@@ -91,14 +91,14 @@ class PollerTests(SynchronousTestCase):
         self.failureResultOf(other, CancelledError)
         assert len(ended) == 1
         self.membership.query_result = Deferred()
-        self.assertNoResult(self.inquiry.ask())
+        self.assertNoResult(self.poller.ask())
         assert len(self.membership.queries) == 2
 
     def test_a_failed_query_is_harmless(self):
         """Log only a fault."""
         for error, logged in ((BusyError("64 queries are under way"), 0), (ZeroDivisionError(), 1)):
             self.patch(self.membership, "query", Mock(side_effect=error))
-            self.successResultOf(self.inquiry.ask())
+            self.successResultOf(self.poller.ask())
             assert len(logged_errors(self, ZeroDivisionError)) == logged
 
     def test_a_large_fleet_is_sampled_for_state_and_fully_queried_for_problems(self):
@@ -106,7 +106,7 @@ class PollerTests(SynchronousTestCase):
         names = [f"host-{number}.shop.example" for number in range(2 * ALL_ASKED_MAX)]
         self.meet("n1", *names)
         self.answer()
-        self.inquiry.ask()
+        self.poller.ask()
         some, problem = self.membership.queries
         assert set(some.nodes) <= set(names)
         assert 20 <= len(some.nodes) == some.expected

@@ -15,7 +15,7 @@ from onevalue.client.failover import Request
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Response
 from onevalue.health import programs
-from onevalue.health.node_status import ANSWER_SIZE_MAX, decode_host_status, encode_host_status
+from onevalue.health.node_status import RESPONSE_SIZE_MAX, decode_host_status, encode_host_status
 from onevalue.health.programs import (
     DISCONNECTED_SHOWN_S,
     FORGOTTEN_AFTER_S,
@@ -143,7 +143,7 @@ class FleetCountTests(FleetTestCase):
         assert decode_host_status(encode_host_status(state, **more)).programs == tally
         report = Report(state.value_tag, ok=False, reason=long[:120])
         full = encode_host_status(state, report=report, problem=long, warning=long, rollout="r" * 64, **more)
-        assert len(full) <= ANSWER_SIZE_MAX
+        assert len(full) <= RESPONSE_SIZE_MAX
         assert decode_host_status(full).programs.have == 59_999
 
     def test_invalid_counts_are_ignored(self):

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_SIZE_MAX, Value
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.replication import Replicator
 from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S, Broadcaster
@@ -33,7 +33,7 @@ class Node:
     def __init__(self, name: str, clock: Clock) -> None:
         self.store = Store(State(Generation(0), 42))
         self.journal = MemoryJournal()
-        self.replicator = Replicator(name=name, store=self.store, settings=SpreadSettings(), rng=Random(1))
+        self.replicator = Replicator(name=name, store=self.store, settings=ReplicationSettings(), rng=Random(1))
         self.replicator.start(0.0, has_peers=False)
         self.writer = Writer(
             store=self.store,

@@ -160,7 +160,7 @@ class ReplicationTests(SynchronousTestCase):
         request = decode_sync_message(encode_sync_message(self.staging.replicator.sync_message()))
         assert replicator.receive_sync_message(request, 1.0).refused == "stage belongs to another cluster, staging"
         response = decode_sync_message(
-            encode_sync_message(replicator.answer_to(request, replicator.held, durable=True))
+            encode_sync_message(replicator.response_to(request, replicator.held, durable=True))
         )
         assert (response.state, response.durable, response.cluster) == (None, False, "production")
         assert (response.tag == replicator.held.tag, replicator.held) == (False, state(0, 42))

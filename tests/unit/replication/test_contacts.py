@@ -7,12 +7,12 @@ from itertools import pairwise
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import CALLS_TAG, Member, Status
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.peers import contact_of, http_url
 from onevalue.store.store import Source
 from tests.support.replication_node import Node, member, members, state
 
-SETTINGS = SpreadSettings()
+SETTINGS = ReplicationSettings()
 
 
 def settled(*names_and_tags: tuple[str, str | None]) -> Node:
@@ -158,7 +158,7 @@ class PickTests(SynchronousTestCase):
     def test_a_fan_out_of_zero_is_allowed(self) -> None:
         """Accept an empty cluster, and 0 members to notify."""
         assert settled().round() == []
-        node = Node(settings=SpreadSettings(members_to_notify=0))
+        node = Node(settings=ReplicationSettings(members_to_notify=0))
         node.meet(member("b"))
         node.fail("b")
         assert node.round() == []
@@ -228,7 +228,7 @@ class PlainTests(SynchronousTestCase):
 
     def test_no_trials_in_an_encrypted_cluster(self) -> None:
         """Never send the value unencrypted to members without the tag."""
-        node = Node(settings=SpreadSettings(encrypted=True))
+        node = Node(settings=ReplicationSettings(encrypted=True))
         node.meet(member("b"), *[member(f"agent{number}", None) for number in range(20)])
         node.answer("b", state(0, 42))
         for _ in range(100):

@@ -2,11 +2,11 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.digest_comparison import CALLED_EVERY, ack_digest_of
 from tests.support.replication_node import Node, member, members, state
 
-WANTED = SpreadSettings().members_to_notify
+WANTED = ReplicationSettings().members_to_notify
 
 
 def _settled(**options: object) -> Node:
@@ -64,7 +64,7 @@ class ComparingTests(SynchronousTestCase):
 
     def test_ignored_acks(self) -> None:
         """Ignore members that cannot be called, and all acks while learning or without anti-entropy."""
-        foreign, idle = _settled(), _settled(settings=SpreadSettings(members_to_notify=0))
+        foreign, idle = _settled(), _settled(settings=ReplicationSettings(members_to_notify=0))
         foreign.replicator.compare("serf", b"?")
         idle.replicator.compare("m00003", b"?")
         learning = Node()

@@ -311,7 +311,9 @@ class SyncMessageTests(SynchronousTestCase):
             (large(3), False),
             (large(4), False),
         ):
-            message = node.replicator.answer_to(Node("b", initial=held).replicator.sync_message(), node.replicator.held)
+            message = node.replicator.response_to(
+                Node("b", initial=held).replicator.sync_message(), node.replicator.held
+            )
             assert (message.state is not None) is whole, held.tag
             assert message.tag == large(3).tag
 
@@ -352,7 +354,7 @@ class SyncMessageTests(SynchronousTestCase):
                         said = decode_sync_message(encode_sync_message(this.replicator.request_for(exchange)))
                         that.replicator.receive_sync_message(said, that.now)
                         answer = decode_sync_message(
-                            encode_sync_message(that.replicator.answer_to(said, that.replicator.held))
+                            encode_sync_message(that.replicator.response_to(said, that.replicator.held))
                         )
                         this.replicator.answered(this.under_way.pop(name), answer, this.now)
                         this.run(WAIT_MAX_S)
@@ -404,6 +406,6 @@ class SendingTests(SynchronousTestCase):
         node = node_with(member("b"), initial=large(3))
         node.round()
         node.answer("b", state(0, 42))
-        node.replicator.answer_to(Node("b", initial=state(0, 42)).replicator.sync_message(), node.replicator.held)
+        node.replicator.response_to(Node("b", initial=state(0, 42)).replicator.sync_message(), node.replicator.held)
         node.round()
         assert not self.sent(node, "b")

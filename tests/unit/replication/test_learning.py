@@ -2,14 +2,14 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.admission import PULLED_GENERATION_MAX
 from onevalue.replication.bootstrap import PARALLEL_MAX, PAUSE_S
 from onevalue.store.state import GENERATION_MAX
 from onevalue.store.store import Source
 from tests.support.replication_node import Node, member, members, state
 
-TIMEOUT_S = SpreadSettings().join_timeout_s
+TIMEOUT_S = ReplicationSettings().join_timeout_s
 
 
 class EndTests(SynchronousTestCase):
@@ -196,7 +196,7 @@ class ColdStartTests(SynchronousTestCase):
     def test_plain_members_are_not_awaited_in_an_encrypted_cluster(self) -> None:
         """Do not wait for encrypted Serf agents."""
         for encrypted in (False, True):
-            node = Node(settings=SpreadSettings(encrypted=encrypted))
+            node = Node(settings=ReplicationSettings(encrypted=encrypted))
             node.start()
             node.meet(member("b"), *[member(f"agent{number}", None) for number in range(5)])
             node.replicator.addresses_tried(node.now, nobody_else=False)
@@ -207,7 +207,7 @@ class ColdStartTests(SynchronousTestCase):
 
     def test_with_plain_members_only_the_timeout_ends_it(self) -> None:
         """Wait for the time limit: an agent cannot say whether a node comes back."""
-        node = Node(settings=SpreadSettings(encrypted=True))
+        node = Node(settings=ReplicationSettings(encrypted=True))
         node.start()
         node.meet(member("agent", None))
         node.replicator.addresses_tried(node.now, nobody_else=False)
@@ -380,7 +380,7 @@ class QueryTests(SynchronousTestCase):
 
     def test_a_due_tie_does_not_spin_while_learning(self) -> None:
         """Write nothing while learning, and name no deadline that is past."""
-        node = Node(initial=state(3, 30), settings=SpreadSettings(join_timeout_s=10.0, tie_patience_s=1.0))
+        node = Node(initial=state(3, 30), settings=ReplicationSettings(join_timeout_s=10.0, tie_patience_s=1.0))
         node.start()
         node.replicator.receive_original(state(3, 29), node.now)
         node.run(9.0)
@@ -396,5 +396,5 @@ class QueryTests(SynchronousTestCase):
         node.turn()
         node.replicator.addresses_tried(node.now, nobody_else=True)
         node.turn()
-        node.run(SpreadSettings().tie_patience_s)
+        node.run(ReplicationSettings().tie_patience_s)
         assert [one for _, one in node.raised] == [state(3, 30)]

@@ -19,7 +19,7 @@ from onevalue.store.crdt.causal import RULES
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.splicing import spliced_json
 from onevalue.store.stage import Stage, staged
-from onevalue.store.state import ERA_SIZE, MESSAGE_SIZE_MAX, State
+from onevalue.store.state import EPOCH_SIZE, MESSAGE_SIZE_MAX, State
 from onevalue.store.store import Source
 from tests.support.replication_node import Node, member, members
 
@@ -199,10 +199,10 @@ class DeliveryTests(SynchronousTestCase):
 
     def test_strict_cluster(self) -> None:
         """There is no causal context, so the tag names the base."""
-        writer, reader = pair(State(Generation(ERA_SIZE), DOCUMENT))
+        writer, reader = pair(State(Generation(EPOCH_SIZE), DOCUMENT))
         events = []
         for number in 1, 2:
-            writer.store.merge(State(Generation(ERA_SIZE + number), limit(number), WRITER, 6.0), Source.VOTE)
+            writer.store.merge(State(Generation(EPOCH_SIZE + number), limit(number), WRITER, 6.0), Source.VOTE)
             events.append(last_event(writer))
         deliver(reader, *reversed(events))
         assert_in_sync_without_fetch(writer, reader)

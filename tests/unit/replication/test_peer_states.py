@@ -32,7 +32,7 @@ class PeerStatesTests(SynchronousTestCase):
         node = Node(initial=state(1, 1))
         node.meet(member("b"), member("c"))
         for name in ("b", "c"):
-            node.replicator.answer_to(Node(name).replicator.sync_message(), node.replicator.held)
+            node.replicator.response_to(Node(name).replicator.sync_message(), node.replicator.held)
         assert (node.replicator.holds("b"), node.replicator.holds("c")) == (True, True)
         node.meet(member("b"))
         node.meet(member("b"), member("c"))

@@ -12,7 +12,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import EVENT_NAME, Status, UserEvent
 from onevalue.document.values import VALUE_MIN
 from onevalue.gossip.serf.lamport import LAMPORT_TIME_MAX
-from onevalue.gossip.settings import SerfSettings, SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings, SerfSettings
 from onevalue.gossip.wire.serf_messages import UserEventMessage, encode_serf
 from onevalue.node.option import NAME_LENGTH_MAX
 from onevalue.replication.admission import GENERATION_LEAP_MAX
@@ -29,8 +29,8 @@ from onevalue.store.store import Source
 from tests.support.replication_node import Node, member, members, state
 from tests.support.strategies import LAW, states
 
-SETTINGS = SpreadSettings()
-ALL_STRAIGHT = SpreadSettings(direct_members_max=1000)
+SETTINGS = ReplicationSettings()
+ALL_STRAIGHT = ReplicationSettings(direct_members_max=1000)
 
 
 def event(one: State, *, relay_wanted: bool = True, name: str = EVENT_NAME) -> UserEvent:

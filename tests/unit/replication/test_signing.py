@@ -33,7 +33,7 @@ def ask(asker: Signer, body: bytes = BODY) -> tuple[str | None, str | None]:
 
 def reply(answerer: Signer, nonce: str | None, body: bytes = BODY) -> str | None:
     """Return the signature of an answer."""
-    return answerer.answer(nonce, body).get(SIGNATURE_HEADER)
+    return answerer.sign_response(nonce, body).get(SIGNATURE_HEADER)
 
 
 def refused(check: Callable[[str | None, str | None, bytes], None], *given: object) -> str:
@@ -62,7 +62,7 @@ class SignedTests(SynchronousTestCase):
                 a, b = signer(OLD, label=label), signer(OLD, label=label)
                 nonce, signature = ask(a, body)
                 b.check_request(nonce, signature, body)
-                a.check_answer(nonce, reply(b, nonce, body), body)
+                a.check_response(nonce, reply(b, nonce, body), body)
 
     def test_the_bytes_are_what_the_protocol_says(self) -> None:
         """Follow gossip-wire.md 7.5: HMAC-SHA256 of label, direction, nonce and body."""
@@ -71,7 +71,7 @@ class SignedTests(SynchronousTestCase):
             NONCE_HEADER: "000102030405060708090a0b0c0d0e0f",
             SIGNATURE_HEADER: "fc4b619eb4d5c4222b51e5ad11da9972d17bc5e6966d35401ed0fd454588753e",
         }
-        assert one.answer(NONCE, BODY) == {
+        assert one.sign_response(NONCE, BODY) == {
             SIGNATURE_HEADER: "96f195f3a88661229bff2e36a997993c71c01d3e870efbc66f0251e05a490587"
         }
 
@@ -81,7 +81,7 @@ class SignedTests(SynchronousTestCase):
         nonce, made = ask(one)
         assert nonce is not None
         assert made is not None
-        for check, signature in ((one.check_request, made), (one.check_answer, reply(one, nonce))):
+        for check, signature in ((one.check_request, made), (one.check_response, reply(one, nonce))):
             assert signature is not None
             check(nonce, signature, BODY)
             for body in [*flipped(BODY), BODY[:-1], BODY + b" ", b" " + BODY, b""]:
@@ -95,7 +95,7 @@ class SignedTests(SynchronousTestCase):
         """Refuse a request as an answer, and an answer as a request."""
         one = signer(OLD)
         nonce, signature = ask(one)
-        refused(one.check_answer, nonce, signature, BODY)
+        refused(one.check_response, nonce, signature, BODY)
         refused(one.check_request, nonce, reply(one, nonce), BODY)
 
     def test_the_nonce_is_covered(self) -> None:
@@ -104,7 +104,7 @@ class SignedTests(SynchronousTestCase):
         earlier, _ = ask(one)
         nonce, _ = ask(one)
         assert earlier != nonce
-        refused(one.check_answer, nonce, reply(one, earlier), BODY)
+        refused(one.check_response, nonce, reply(one, earlier), BODY)
 
     def test_the_label_is_covered(self) -> None:
         """Refuse another key or label, also if a part of the label is moved into the body."""
@@ -119,7 +119,7 @@ class SignedTests(SynchronousTestCase):
             ours = signer(OLD, label=b"blue")
             why = refused(ours.check_request, nonce, signature, BODY)
             check_wording(why)
-            refused(ours.check_answer, nonce, reply(other, nonce), BODY)
+            refused(ours.check_response, nonce, reply(other, nonce), BODY)
 
     def test_a_missing_or_malformed_header_is_named(self) -> None:
         """Accept no header that a stranger may write, of any length."""
@@ -127,7 +127,7 @@ class SignedTests(SynchronousTestCase):
         nonce, signature = ask(one)
         assert nonce is not None
         assert signature is not None
-        for check in (one.check_request, one.check_answer):
+        for check in (one.check_request, one.check_response):
             assert "has no signature" in refused(check, nonce, None, BODY)
             for odd in ("", signature[:-1], signature + "0", signature.upper(), signature + "\n", "0x", "\xff" * 64):
                 assert SIGNATURE_HEADER in refused(check, nonce, odd, BODY)
@@ -169,8 +169,8 @@ class SignedTests(SynchronousTestCase):
         """Raise nothing but UndecipherableError."""
         one = signer(OLD)
         refused(one.check_request, nonce, signature, body)
-        refused(one.check_answer, nonce, signature, body)
-        one.answer(nonce, body)
+        refused(one.check_response, nonce, signature, body)
+        one.sign_response(nonce, body)
 
 
 class RingTests(SynchronousTestCase):
@@ -193,8 +193,8 @@ class RingTests(SynchronousTestCase):
         theirs.keyring = theirs.keyring.used(NEW)
         b.check_request(nonce, signature, BODY)
         answer = reply(b, nonce)
-        refused(signer(OLD).check_answer, nonce, answer, BODY)
-        a.check_answer(nonce, answer, BODY)
+        refused(signer(OLD).check_response, nonce, answer, BODY)
+        a.check_response(nonce, answer, BODY)
         assert ours.keyring is not None
         ours.keyring = ours.keyring.used(NEW)
         b.check_request(*ask(a), BODY)
@@ -217,11 +217,11 @@ class MigrationTests(SynchronousTestCase):
         """Accept everything."""
         plain = signer()
         assert plain.request(BODY) == {}
-        assert plain.answer(NONCE, BODY) == {}
+        assert plain.sign_response(NONCE, BODY) == {}
         assert not plain.requires_signatures
         for given_headers in ((None, None), (NONCE, "no"), ask(signer(OLD))):
             plain.check_request(*given_headers, BODY)
-            plain.check_answer(*given_headers, BODY)
+            plain.check_response(*given_headers, BODY)
 
     def test_anything_is_accepted_while_verification_is_off(self) -> None:
         """Accept unsigned bodies, other keys and malformed headers."""
@@ -229,19 +229,19 @@ class MigrationTests(SynchronousTestCase):
         assert not moving.requires_signatures
         for given_headers in ((None, None), (NONCE, "no"), ask(signer(NEW))):
             moving.check_request(*given_headers, BODY)
-            moving.check_answer(*given_headers, BODY)
+            moving.check_response(*given_headers, BODY)
 
     def test_while_outgoing_is_not_verified_nothing_is_signed(self) -> None:
         """Send a nonce all the same, so that the answer can be signed."""
         silent = signer(OLD, outgoing=False)
         nonce, signature = ask(silent)
         assert (signature, reply(silent, NONCE)) == (None, None)
-        silent.check_answer(nonce, reply(signer(OLD), nonce), BODY)
+        silent.check_response(nonce, reply(signer(OLD), nonce), BODY)
 
     def test_the_response_to_a_node_without_a_key_is_unsigned(self) -> None:
         """Sign nothing without a valid nonce."""
         for nonce in (None, "", NONCE[:-1], NONCE.replace("a", "A"), "0" * 10**6):
-            assert signer(OLD, incoming=False).answer(nonce, BODY) == {}
+            assert signer(OLD, incoming=False).sign_response(nonce, BODY) == {}
 
     def test_adjacent_migration_steps_interoperate(self) -> None:
         """Check each step with the next one, in both directions."""
@@ -254,4 +254,4 @@ class MigrationTests(SynchronousTestCase):
         for a, b in [*pairwise(steps), *pairwise(reversed(steps))]:
             nonce, signature = ask(a)
             b.check_request(nonce, signature, BODY)
-            a.check_answer(nonce, reply(b, nonce), BODY)
+            a.check_response(nonce, reply(b, nonce), BODY)

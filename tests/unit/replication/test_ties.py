@@ -2,12 +2,12 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication import PushOutcome
 from onevalue.store.state import State
 from tests.support.replication_node import Node, member, state
 
-PATIENCE_S = SpreadSettings().tie_patience_s
+PATIENCE_S = ReplicationSettings().tie_patience_s
 
 
 class TieTests(SynchronousTestCase):

@@ -69,7 +69,7 @@ class InvalidFlagTests(SynchronousTestCase):
         assert patch(holding({"flags": [{"key": "a", **ON}]}), {"flags": [{"key": "a", **broken}]}).status == 422
         node = holding({"sale": ON})
         assert roll_out(node, {"sale": broken}).status == 422
-        node.store.merge(node.store.current.in_next_strict_era(), Source.VOTE)
+        node.store.merge(node.store.current.in_next_strict_epoch(), Source.VOTE)
         node.context.writer.voters = LocalVoters(node.store)
         assert [node.call(ADMIN, f"{how} /v1/value", {"sale": broken}).status for how in ("PUT", "PATCH")] == [422] * 2
 

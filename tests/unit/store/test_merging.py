@@ -11,8 +11,8 @@ from onevalue.document.values import Value, canonical
 from onevalue.store.crdt.attribution import changes_of_others, credits_between
 from onevalue.store.crdt.conflict_reports import conflict_reports
 from onevalue.store.crdt.local_writes import apply_write
-from onevalue.store.crdt.merging import merge, stands
-from onevalue.store.state import ERA_SIZE, State, with_context
+from onevalue.store.crdt.merging import is_intact, merge
+from onevalue.store.state import EPOCH_SIZE, State, with_context
 from tests.support.strategies import LAW
 
 FIRST = with_context(State(Generation(0), {"a": 0, "b": {"x": 0}}))
@@ -65,8 +65,8 @@ class MergeTests(SynchronousTestCase):
         [each] = conflict_reports(both)
         assert (each.lost.path, each.lost.text, each.lost.stamp.author, each.current) == (("a",), b"", "n1's", b"5")
         assert each.by.host == "n2"
-        assert not stands(ann, "n1", both)
-        assert stands(bob, "n2", both)
+        assert not is_intact(ann, "n1", both)
+        assert is_intact(bob, "n2", both)
 
     def test_clock_skew_does_not_spread_to_later_writes(self) -> None:
         """Keep the order of the changes by their marks alone: each state has the time of its own clock, for people."""
@@ -88,7 +88,7 @@ class MergeTests(SynchronousTestCase):
     def test_across_eras_and_releases_the_greater_state_wins_whole(self) -> None:
         """Strict states have no past, and what an earlier release sends has none."""
         ann = write(FIRST, "n1", {"a": 1})
-        strict = State(Generation(ERA_SIZE + 1), 7)
+        strict = State(Generation(EPOCH_SIZE + 1), 7)
         assert merge(ann, strict) is strict
         assert merge(strict, ann) is strict
         old = State(Generation(5), {"c": 1})

@@ -8,7 +8,7 @@ from onevalue.document.values import Value
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.crdt.merging import merge
-from onevalue.store.state import ERA_SIZE, State, with_context
+from onevalue.store.state import EPOCH_SIZE, State, with_context
 from onevalue.store.store import Source, Store
 from onevalue.store.undo import (
     ANY_VALUE,
@@ -66,9 +66,9 @@ class UndoTests(SynchronousTestCase):
 
     def test_a_new_strict_era_is_not_a_write(self) -> None:
         """Take back the last write before it."""
-        self.make(state(4, 44), state(5, 55), state(5, 55).in_next_strict_era())
+        self.make(state(4, 44), state(5, 55), state(5, 55).in_next_strict_epoch())
         assert self.propose().value == 44
-        self.make(state(4, 44), state(5, 55).in_next_strict_era(), state(ERA_SIZE + 6, 66))
+        self.make(state(4, 44), state(5, 55).in_next_strict_epoch(), state(EPOCH_SIZE + 6, 66))
         assert self.propose().value == 55
 
     def test_undoing_an_undo_restores_the_value(self) -> None:

@@ -13,7 +13,7 @@ from onevalue.common.errors import (
     NotReadyError,
 )
 from onevalue.document.values import VALUE_SIZE_MAX, Value
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.store.journal.sqlite_file import InDoubtCommitError
 from onevalue.store.journal.storage import MemoryStorage
 from onevalue.store.state import GENERATION_MAX, State
@@ -176,7 +176,7 @@ class WriterTests(WriterRig):
         self.clock.advance(2.0)
         error = self.refused(self.writer.write(60), NotReadyError)
         assert isinstance(error, NotReadyError)
-        assert error.retry_after_s == SpreadSettings().join_timeout_s - 2.0
+        assert error.retry_after_s == ReplicationSettings().join_timeout_s - 2.0
         assert (self.disk.commits, self.store.current) == ([], state(5, 50))
         self.clock.advance(3.0)
         self.replicator.handle_timer(self.clock.seconds())

@@ -9,7 +9,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConflictError, JournalError
-from onevalue.gossip.settings import SpreadSettings
+from onevalue.gossip.settings import ReplicationSettings
 from onevalue.node.snapshot import Snapshotter
 from onevalue.replication import Replicator
 from onevalue.simulation.clock import Clock, NodeClock
@@ -41,7 +41,7 @@ class Host:
         reactor: Any = self.node  # as far as it is used
         self.journal = self.disk.open(self.node) if work is None else Journal(work(self.node, Random(seed)), reactor)
         self.store = Store(state(5, 50))
-        replicator = Replicator(name="me", store=self.store, settings=SpreadSettings(), rng=Random(1))
+        replicator = Replicator(name="me", store=self.store, settings=ReplicationSettings(), rng=Random(1))
         self.writer = Writer(
             store=self.store,
             journal=self.journal,

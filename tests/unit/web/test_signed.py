@@ -48,9 +48,9 @@ class StatementTests(SynchronousTestCase):
         assert decode_sync_message(response.body) == SyncMessage("n1", False, STATEMENT.state)
         assert node.store.current == STATEMENT.state
         signature = response.headers[SIGNATURE_HEADER.lower()]
-        sender.check_answer(headers[NONCE_HEADER], signature, response.body)
+        sender.check_response(headers[NONCE_HEADER], signature, response.body)
         with pytest.raises(UndecipherableError):
-            Signer(envelope(OLD, label=b"blue"), os.urandom).check_answer(
+            Signer(envelope(OLD, label=b"blue"), os.urandom).check_response(
                 headers[NONCE_HEADER], signature, response.body
             )
         assert counted(node) == (0, 0)

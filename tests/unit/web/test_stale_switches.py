@@ -6,7 +6,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, ensureDeferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.health.stale_switches import LEFT_OFF_S, MEANT_S
+from onevalue.health.stale_switches import STALE_AGE_MAX_S, STALE_AGE_MIN_S
 from onevalue.store.state import context_of
 from onevalue.web.views.stale_switches import READ_TIME_MAX_S, WRITES_READ_MAX
 from tests.support.journals import MemoryJournal
@@ -57,13 +57,13 @@ class LeftOffTests(SynchronousTestCase):
         """With who turned it off and why. Before, nobody has forgotten it; later, it is meant to be off."""
         self.write({"checkout": True, "new": False})
         self.write({"checkout": False, "new": False}, "?message=INC-412")
-        self.later(LEFT_OFF_S - 1)
+        self.later(STALE_AGE_MIN_S - 1)
         assert self.listed() == []
         self.later(1)
         [listed] = self.listed()
         assert (listed["path"], listed["names"], listed["time"]) == (".checkout", ["checkout"], WALL_TIME_S + 2)
         assert (listed["origin"], listed["message"], listed["generation"]) == ("n1", "INC-412", 2)
-        self.later(MEANT_S - LEFT_OFF_S)
+        self.later(STALE_AGE_MAX_S - STALE_AGE_MIN_S)
         assert self.listed() == []
 
     def test_only_what_was_true_before_counts(self) -> None:
@@ -71,7 +71,7 @@ class LeftOffTests(SynchronousTestCase):
         self.write({"a": {"b.c d": True, "deep": {"on": True, "rest": 1}}, "n": 1, "gone": True, "back": True})
         self.write({"a": {"b.c d": True, "deep": {"on": True, "rest": 1}}, "n": 1})
         self.write({"a": {"b.c d": False, "deep": {"on": False, "rest": 1}}, "n": False, "back": False, "new": False})
-        self.later(LEFT_OFF_S)
+        self.later(STALE_AGE_MIN_S)
         assert self.paths() == ['.a."b.c d"', ".a.deep.on"]
 
     def test_a_switch_that_is_on_again_is_not_named(self) -> None:
@@ -79,7 +79,7 @@ class LeftOffTests(SynchronousTestCase):
         on = {"a": True, "b": True, "c": True}
         self.write(on)
         self.write({"a": False, "b": False, "c": False})
-        self.later(LEFT_OFF_S)
+        self.later(STALE_AGE_MIN_S)
         assert self.paths() == [".a", ".b", ".c"]
         self.write({"a": True, "b": False, "c": False})
         assert self.paths() == [".b", ".c"]
@@ -92,8 +92,8 @@ class LeftOffTests(SynchronousTestCase):
     def test_an_override_is_not_listed(self) -> None:
         """It ends by itself."""
         self.write({"checkout": True, "debug": False})
-        self.write({"checkout": False, "debug": False}, f"?for={LEFT_OFF_S + 10}")
-        self.later(LEFT_OFF_S)
+        self.write({"checkout": False, "debug": False}, f"?for={STALE_AGE_MIN_S + 10}")
+        self.later(STALE_AGE_MIN_S)
         assert self.listed() == []
 
     def test_an_expired_override_is_not_listed(self) -> None:
@@ -104,13 +104,13 @@ class LeftOffTests(SynchronousTestCase):
         context = self.node.context
         self.successResultOf(ensureDeferred(context.writer.expire(*context_of(context.store.current).timers)))
         assert context.store.current.value == {"debug": False}
-        self.later(LEFT_OFF_S)
+        self.later(STALE_AGE_MIN_S)
         assert self.listed() == []
 
     def test_the_value_itself_may_be_the_switch(self) -> None:
         self.write(True)  # that is the value
         self.write(False)
-        self.later(LEFT_OFF_S)
+        self.later(STALE_AGE_MIN_S)
         assert self.paths() == ["."]
 
     def test_the_history_is_read_once_a_write(self) -> None:
@@ -121,7 +121,7 @@ class LeftOffTests(SynchronousTestCase):
         for name in names:
             value[name] = False
             self.write(value)
-        self.later(LEFT_OFF_S)
+        self.later(STALE_AGE_MIN_S)
         assert self.paths() == [f".{name}" for name in reversed(names)]
         assert self.journal.readings == 2
         assert len(self.listed()) == len(names)
@@ -131,7 +131,7 @@ class LeftOffTests(SynchronousTestCase):
         """Once it answers, the status is whole again."""
         self.write({"checkout": True})
         self.write({"checkout": False})
-        self.later(LEFT_OFF_S)
+        self.later(STALE_AGE_MIN_S)
         self.journal.hangs = True
         asking = self.node.start_request("GET", "/v1/status")
         self.later(READ_TIME_MAX_S)

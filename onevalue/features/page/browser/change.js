@@ -9,7 +9,7 @@ import { overlap } from "./route.js";
 import { AUTHOR, forDevice } from "./storage.js";
 import { clock, sentence } from "./words.js";
 
-const LOOK_TIME_MS = 350; // so that a double tap on a switch cannot confirm it
+const CONFIRM_DELAY_MS = 350; // so that a double tap on a switch cannot confirm it
 const TYPING_PAUSE_MS = 250;
 const RETRY_MS = 1000;
 const FOR_MAX_S = 31 * 86400; // the longest duration that a node accepts
@@ -102,7 +102,7 @@ export class Change {
     this.typing = setTimeout(() => this.check(), TYPING_PAUSE_MS);
   }
 
-  /** The change as it stands in the dialog. */
+  /** The change that the dialog currently shows. */
   get current() {
     const { action, edits, path, text } = this.request;
     return {
@@ -140,7 +140,7 @@ export class Change {
       say("change-place", preview.response?.excerpt ?? "");
       byId("change-diff").replaceChildren(...(failed ? [] : this.lines(preview)));
       this.shownAt = performance.now();
-      setTimeout(() => this.ready(), LOOK_TIME_MS + 10);
+      setTimeout(() => this.ready(), CONFIRM_DELAY_MS + 10);
     }
     this.ready();
   }
@@ -160,9 +160,9 @@ export class Change {
   ready() {
     const { busy, page, preview, request } = this;
     const forces = Boolean(preview?.refusal);
-    const looked = performance.now() - this.shownAt >= LOOK_TIME_MS;
+    const waited = performance.now() - this.shownAt >= CONFIRM_DELAY_MS;
     const allowed = !forces || page.access.scope === undefined;
-    enable(byId("change-go"), preview !== null && preview.patch !== "{}" && looked && allowed && !busy && page.live);
+    enable(byId("change-go"), preview !== null && preview.patch !== "{}" && waited && allowed && !busy && page.live);
     say("change-go", busy ? "Saving" : WORDS[request.action][1] + (forces && allowed ? " anyway" : ""));
     say("change-override", this.effectOnOverride());
   }

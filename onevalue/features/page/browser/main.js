@@ -88,7 +88,7 @@ const views = [
   session,
   new Toolbar(edit),
   new TemporaryView(changeKey, () => board.refuse()),
-  new ConflictsView(ifWritable((conflict, who) => writing.bringBack(conflict, who))),
+  new ConflictsView(ifWritable((conflict, who) => writing.restoreChange(conflict, who))),
   new StaleView(),
   new RolloutView(ifWritable(() => writing.rollBack())),
   board,

@@ -10,7 +10,7 @@ import { AUTHOR, forDevice } from "./storage.js";
 import { endedBy, timerChange } from "./temporary.js";
 import { clock, duration } from "./words.js";
 
-const LOOK_TIME_MS = 800; // so that a double click cannot skip the review
+const CONFIRM_DELAY_MS = 800; // so that a double click cannot skip the review
 const ENDS = "A rollout is in progress. This write ends it, and applies to all hosts.";
 const MAY_END = "A rollout is in progress. This write ends it only if it changes one of the rollout's keys.";
 
@@ -58,7 +58,7 @@ export class Writing {
   }
 
   /** Open the dialog to restore an overwritten change. A key without a value is removed. */
-  async bringBack({ restore, for_s: forS }, who) {
+  async restoreChange({ restore, for_s: forS }, who) {
     this.open("Restore this change?", null);
     this.forS = forS;
     this.enter("edit");
@@ -88,7 +88,7 @@ export class Writing {
     this.opened += 1;
     this.undoes = undoes; // the tag; null: the text is edited
     this.base = this.wanted = null; // the state that is compared: {tag, text}; and the JSON to write
-    this.busy = this.looking = this.forced = this.text.readOnly = false;
+    this.busy = this.delayed = this.forced = this.text.readOnly = false;
     this.rollsBack = false; // what is undone is a rollout
     this.forS = undefined; // the TTL of a change that is restored
     this.timers = undefined; // the effect of an undo on TTLs
@@ -215,24 +215,24 @@ export class Writing {
     if (this.forS !== undefined) timers.push(`This change will expire in ${duration(this.forS)}.\n`);
     this.same = !shown.some((line) => line.matches("del, ins")) && this.timers === undefined;
     byId("diff").replaceChildren(...(this.same ? ["Nothing would change."] : [...timers, ...shown]));
-    this.look();
+    this.delayConfirm();
   }
 
   /** Disable the button briefly, so that the user can see what it now does. */
-  look() {
-    this.looking = true;
+  delayConfirm() {
+    this.delayed = true;
     this.ready();
-    clearTimeout(this.looked);
-    this.looked = setTimeout(() => {
-      this.looking = false;
+    clearTimeout(this.delayTimer);
+    this.delayTimer = setTimeout(() => {
+      this.delayed = false;
       this.ready();
-    }, LOOK_TIME_MS);
+    }, CONFIRM_DELAY_MS);
   }
 
   /** The button works only when it does what it says. */
   ready() {
-    const { base, busy, looking, page, same, step, wanted } = this;
-    const fits = step === "edit" ? faultOf(this.text.value) === "" : wanted !== null && !looking && !same;
+    const { base, busy, delayed, page, same, step, wanted } = this;
+    const fits = step === "edit" ? faultOf(this.text.value) === "" : wanted !== null && !delayed && !same;
     enable(this.go, base !== null && !busy && page.live && fits);
     const rollout = step === "review" && !this.rollsBack ? page.state.rollout : undefined;
     const ends = rollout !== undefined && rollout.id === undefined;
@@ -381,7 +381,7 @@ export class Writing {
       );
       if (status === 422 && this.page.access.scope === undefined) {
         this.forced = true;
-        this.look();
+        this.delayConfirm();
       }
     }
   }

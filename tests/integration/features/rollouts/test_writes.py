@@ -265,20 +265,20 @@ class WritesTests(CommandTestCase):
     def begin_epoch(self) -> None:
         """Begin a new epoch, as voters do after a disk is replaced. This one is open, and needs no voters."""
         self.end_commits()
-        assert self.node.store.merge(self.node.store.current.in_next_open_era(), Source.EVENT)
+        assert self.node.store.merge(self.node.store.current.in_next_open_epoch(), Source.EVENT)
 
     def test_a_new_epoch_does_not_end_a_rollout(self) -> None:
         for when in (STAGE, WAIT, PROMOTE):
             self.node = WebNode(self.journal, State(Generation(5), dict(OLD), "n2", 12.5))
 
             def begin_once(_url: str, request: Request, when: str = when) -> None:
-                if f"{request.method} {request.path}".startswith(when) and self.node.store.current.era == 0:
+                if f"{request.method} {request.path}".startswith(when) and self.node.store.current.epoch == 0:
                     self.begin_epoch()
 
             self.refuse = begin_once
             status, err = self.roll_out()
             assert (status, err.endswith("All hosts have the new value\n")) == (0, True), (when, err)
-            assert (self.node.store.current.value, self.node.store.current.era) == (NEW, 2)
+            assert (self.node.store.current.value, self.node.store.current.epoch) == (NEW, 2)
 
     def test_ctrl_c_after_a_new_epoch_rolls_back(self) -> None:
         def interrupt() -> None:

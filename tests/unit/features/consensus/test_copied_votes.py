@@ -68,7 +68,7 @@ class CopiedVoteTests(StrictCluster):
     def test_a_foreign_open_epoch_is_not_entered(self) -> None:
         """`--forget-voters` leaves a vote whose epoch is later than production's."""
         assert self.staging[0].state is not None
-        state = self.staging[0].state.in_next_open_era()
+        state = self.staging[0].state.in_next_open_epoch()
         self.restart({0: replace(EMPTY, state=state, vote=encode_vote("disk", Vote(Epoch(base=state))))})
         self.assert_production_survives(0)
 

@@ -22,7 +22,7 @@ from onevalue.features.consensus.operations import OPERATION_TIME_MAX_S
 from onevalue.features.consensus.register import Accept, EnterEpoch, Epoch, Prepare, Proposal, Read, Vote, Voter
 from onevalue.features.consensus.rounds import Operation, QuorumCall
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
-from onevalue.store.state import ERA_SIZE, State
+from onevalue.store.state import EPOCH_SIZE, State
 from onevalue.store.store import Condition
 from tests.support.golden import check_wording
 from tests.support.strict_cluster import VOTERS, StrictCluster
@@ -32,7 +32,7 @@ class DeciderTests(StrictCluster):
     def test_each_node_writes_and_all_agree(self) -> None:
         writes = [self.write(index, index) for index in range(4)]
         self.run_for(1)
-        counts = sorted(self.successResultOf(each).generation % ERA_SIZE for each in writes)
+        counts = sorted(self.successResultOf(each).generation % EPOCH_SIZE for each in writes)
         assert counts == [1, 2, 3, 4]
         assert len({self.current(index).order for index in range(4)}) == 1
 
@@ -118,7 +118,7 @@ class DeciderTests(StrictCluster):
         self.cluster.hosts[0].disk.wipe()
         self.start(self.cluster.hosts[0])
         self.run_for(30)
-        assert self.current(3).era == 3
+        assert self.current(3).epoch == 3
         self.cluster.crash(self.cluster.hosts[1])
         written = self.write(3, 7)
         self.run_for(5)
@@ -129,7 +129,7 @@ class DeciderTests(StrictCluster):
 
         def eras() -> list[int]:
             deciders = [host.node.parts.writer.voters for host in self.cluster.hosts[:3] if host.node is not None]
-            return [each.voting.vote.era.number for each in deciders if each is not None]
+            return [each.voting.vote.epoch.number for each in deciders if each is not None]
 
         self.cluster.crash(self.cluster.hosts[0])
         self.cluster.hosts[0].disk.wipe()
@@ -168,11 +168,11 @@ class DeciderTests(StrictCluster):
         """A voter may hear of a new era in the middle of a round."""
         decider = self.cluster.nodes[0].parts.writer.voters
         assert decider is not None
-        before = decider.voting.vote.era
+        before = decider.voting.vote.epoch
         self.test_a_voter_with_a_new_disk_is_readmitted_automatically()
         decider = self.cluster.nodes[0].parts.writer.voters
         assert decider is not None
-        late = Accept(10**6, Proposal(State(Generation(ERA_SIZE + 1), "late")), VOTERS)
+        late = Accept(10**6, Proposal(State(Generation(EPOCH_SIZE + 1), "late")), VOTERS)
         answered = decider.voting.call_all(QuorumCall(late, 2, before))
         self.run_for(2)
         assert [answer.yes for answer in self.successResultOf(answered).values()] == [False, False]
@@ -196,8 +196,8 @@ class DeciderTests(StrictCluster):
         forget_voters(journal)
         state = journal.contents.state
         assert state is not None
-        assert (state.value, state.is_strict, state.generation % ERA_SIZE) == (7, False, 1)
-        assert not decode_vote(journal.contents.vote)[1].era.voters
+        assert (state.value, state.is_strict, state.generation % EPOCH_SIZE) == (7, False, 1)
+        assert not decode_vote(journal.contents.vote)[1].epoch.voters
 
     def test_an_unknown_outcome_is_reported_as_in_doubt(self) -> None:
         """The voters received the write, and then became unreachable."""
@@ -211,7 +211,7 @@ class DeciderTests(StrictCluster):
 
 class MessageTests(SynchronousTestCase):
     def test_calls_round_trip(self) -> None:
-        state = State(Generation(ERA_SIZE + 1), {"a": [1]}, "n1", 12.5, "ann", "INC-412")
+        state = State(Generation(EPOCH_SIZE + 1), {"a": [1]}, "n1", 12.5, "ann", "INC-412")
         voters = (Voter("n1", "ab"), Voter("n2", "cd"))
         proposal, names = Proposal(state, {"n1": "ef"}, voters), ("n1", "n2")
         for call in (Read(), Prepare(7, names), Accept(7, proposal, names), EnterEpoch(Epoch(voters, state))):

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.types import Generation
 from onevalue.features.consensus.register import NEW_DISK, Call, Epoch, Prepare, Vote, Voter, VoterReply, handle_call
 from onevalue.features.consensus.rounds import Chosen, Operation, Proposer, QuorumCall, Round
-from onevalue.store.state import ERA_SIZE, State
+from onevalue.store.state import EPOCH_SIZE, State
 from tests.support.strict_bugs import BUGS, play
 from tests.support.strict_game import Game, Violation
 
@@ -38,18 +38,18 @@ class Table:
         self.names = tuple(names)
         self.disks = dict.fromkeys(names, "old")
         voters = tuple(Voter(name, "old") for name in names)
-        self.era = Epoch(voters, State(Generation(ERA_SIZE + 5), 42))
-        self.votes = dict.fromkeys(names, Vote(self.era))
+        self.epoch = Epoch(voters, State(Generation(EPOCH_SIZE + 5), 42))
+        self.votes = dict.fromkeys(names, Vote(self.epoch))
 
     def proposer(self, name: str) -> Proposer:
         ids = iter(f"{name}{number}" for number in range(100))
-        return Proposer(Voter(name, "old"), self.names, self.era, lambda: next(ids))
+        return Proposer(Voter(name, "old"), self.names, self.epoch, lambda: next(ids))
 
     def ask(self, heard: str, call: Call) -> Mapping[str, VoterReply]:
         answers = {}
         for name in heard:
             me, held = Voter(name, self.disks[name]), State(Generation(0), 42)
-            number = self.votes[name].era.number
+            number = self.votes[name].epoch.number
             self.votes[name], answers[name] = handle_call(self.votes[name], me, self.names, held, number, call)
         return answers
 
@@ -70,7 +70,7 @@ def write(*values: int) -> list[Operation]:
 
 def state_in(chosen: Chosen | None) -> tuple[int, Any]:
     assert chosen is not None
-    return chosen.state.generation % ERA_SIZE, chosen.state.value
+    return chosen.state.generation % EPOCH_SIZE, chosen.state.value
 
 
 class ScheduleTests(SynchronousTestCase):
@@ -126,8 +126,8 @@ class ScheduleTests(SynchronousTestCase):
         chosen = table.play(other.decide(write(1)), "ABC", "") or table.play(other.decide(write(1)), "ABC", "ABC")
         assert chosen is not None
         assert (chosen.state.value, chosen.outcomes) == (42, {})
-        assert chosen.era is not None
-        assert (chosen.era.voters, chosen.era.number) == (voters, 3)
+        assert chosen.epoch is not None
+        assert (chosen.epoch.voters, chosen.epoch.number) == (voters, 3)
 
     def test_a_voter_with_a_new_disk_cannot_vote(self) -> None:
         """It has forgotten its promises."""

@@ -16,7 +16,7 @@ from onevalue.simulation.clock import NodeClock
 from onevalue.simulation.cluster import Cluster, Settings
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.journal.records import EMPTY, state_at_start
-from onevalue.store.state import ERA_SIZE, State
+from onevalue.store.state import EPOCH_SIZE, State
 from onevalue.store.store import Source
 from tests.support.strict_cluster import VOTERS, StrictCluster
 
@@ -115,7 +115,7 @@ class UnavailableVoterTests(StrictCluster):
         self.cluster.hosts[0].disk.hangs = True
         self.run_for(10)
         self.check_writes()
-        assert self.current(3).era == 3
+        assert self.current(3).epoch == 3
 
     def test_a_full_disk_does_not_delay_responses(self) -> None:
         self.cluster.hosts[3].disk.broken = "database or disk is full"
@@ -130,7 +130,7 @@ class UnavailableVoterTests(StrictCluster):
     def test_a_cancelled_call_does_not_affect_the_next(self) -> None:
         decider, node = self.decider(1), self.cluster.nodes[1]
         self.cluster.hosts[1].disk.hangs = True
-        node.parts.journal.learn(State(Generation(ERA_SIZE + 7), 7), Source.EVENT)  # the vote waits for the next one
+        node.parts.journal.learn(State(Generation(EPOCH_SIZE + 7), 7), Source.EVENT)  # the vote waits for the next one
         calls = [encode_call(IncomingCall("n00000", 1, Prepare(ballot, VOTERS))) for ballot in (1000, 1001)]
         first = Deferred.fromCoroutine(decider.receive(calls[0]))
         self.run_for(CALL_TIME_MAX_S)
@@ -155,7 +155,7 @@ class DiskTests(StrictCluster):
         hosts[2].disk.contents = kept
         self.start(hosts[2])
         self.run_for(20)
-        assert self.decider(2).voting.me in self.decider(0).voting.vote.era.voters
+        assert self.decider(2).voting.me in self.decider(0).voting.vote.epoch.voters
         assert self.why_not(0) == ""
 
 
@@ -171,7 +171,7 @@ class BeginTests(SynchronousTestCase):
 
     def test_a_value_outlives_all_voters(self) -> None:
         cluster = Cluster(1, 4, Link(LATENCIES["lan"]), Settings(voters=VOTERS))
-        cluster.hosts[3].disk.contents = replace(EMPTY, state=State(Generation(ERA_SIZE + 20), "kept"))
+        cluster.hosts[3].disk.contents = replace(EMPTY, state=State(Generation(EPOCH_SIZE + 20), "kept"))
         for host in cluster.hosts:
             cluster.start(host, [each.address for each in cluster.hosts[:3]])
             cluster.clock.run_until(5.0 * (host.index // 2))  # the last one comes when the others have begun
@@ -180,7 +180,7 @@ class BeginTests(SynchronousTestCase):
         written: Deferred[State] = Deferred()
         node.clock.callLater(0, lambda: node.parts.writer.write("new").chainDeferred(written))
         cluster.clock.run_until(25)
-        assert self.successResultOf(written).generation > ERA_SIZE + 20
+        assert self.successResultOf(written).generation > EPOCH_SIZE + 20
         assert {each.current.value for each in cluster.nodes} == {"new"}
 
 
@@ -198,7 +198,7 @@ class OtherVotersTests(StrictCluster):
         self.run_for(20)
         written = self.write(0, "by the old voters")
         self.run_for(5)
-        assert self.successResultOf(written).era == 1
+        assert self.successResultOf(written).epoch == 1
         for index in (3, 4, 5):
             assert "this cluster had other voters" in self.why_not(index)
             assert self.current(index).value == "by the old voters"
@@ -207,7 +207,7 @@ class OtherVotersTests(StrictCluster):
 class ForgettingTests(StrictCluster):
     def test_a_write_that_was_chosen_stays(self) -> None:
         """The voter had accepted another write of the same generation, which the majority never saw."""
-        chosen, other = (State(Generation(ERA_SIZE + 7), value) for value in ("a chosen one", "z"))
+        chosen, other = (State(Generation(EPOCH_SIZE + 7), value) for value in ("a chosen one", "z"))
         assert chosen < other
         self.write(0, 1)
         self.run_for(1)
@@ -224,11 +224,11 @@ class ForgettingTests(StrictCluster):
         assert not journal.contents.vote
         forget_voters(journal)
         assert journal.contents.state is not None
-        assert (journal.contents.state.value, journal.contents.state.era) == (42, 2)
+        assert (journal.contents.state.value, journal.contents.state.epoch) == (42, 2)
 
     def test_the_base_state_is_recovered_from_the_vote_alone(self) -> None:
         """The power failed between storing the vote and the state."""
-        before, after = State(Generation(ERA_SIZE + 7), 7), State(Generation(2 * ERA_SIZE + 7), 7)
+        before, after = State(Generation(EPOCH_SIZE + 7), 7), State(Generation(2 * EPOCH_SIZE + 7), 7)
         assert state_at_start(EMPTY) is None
         assert state_at_start(replace(EMPTY, state=before)) is before
         contents = replace(EMPTY, state=before, vote=encode_vote("ab", Vote(Epoch(base=after))))

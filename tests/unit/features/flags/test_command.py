@@ -7,7 +7,7 @@ import sys
 
 from onevalue.common.types import Generation
 from onevalue.document.flag_export import export
-from onevalue.store.state import ERA_SIZE, State
+from onevalue.store.state import EPOCH_SIZE, State
 from tests.support.command_in_memory import CommandTestCase
 from tests.support.golden import check_wording
 from tests.support.page_node import ON_OFF, RULES, PageNode
@@ -70,7 +70,7 @@ class AudienceTests(FlagTestCase):
     def test_an_initial_value_of_a_later_era_is_replaced_too(self):
         """A strict cluster starts in one."""
         for line in ("flag .shop.nav 25%", "set .shop.nav=true"):
-            self.node = WebNode(state=State(Generation(2 * ERA_SIZE), 42))
+            self.node = WebNode(state=State(Generation(2 * EPOCH_SIZE), 42))
             assert (self.run_(*line.split())[0], bool(self.nav)) == (0, True)
 
     def test_a_value_that_someone_wrote_is_not_replaced(self):

@@ -6,9 +6,9 @@ from onevalue.common.types import Generation
 from onevalue.features.page.changes import DIFFERENCE_SIZE_MAX, DIFFERENCES_LISTED_MAX, serialize_change
 from onevalue.features.page.poll_schedule import ASK_INTERVAL_S, ASK_PAUSE_S, ASK_SOON_S, PollSchedule
 from onevalue.features.page.topics import (
-    ANSWER_TIME_MAX_S,
     EVENTS_MAX,
     HISTORY_SENT_MAX,
+    RESPONSE_TIME_MAX_S,
     TEXT_SHOWN_MAX,
     RecentEvents,
     RecentStates,
@@ -95,7 +95,7 @@ class SpreadingTests(SynchronousTestCase):
         self.add(state(1, origin="n2"), 10.0)
         self.hear("n3", state(1, origin="n2").tag, 10.5, 0.4)
         self.hear("n4", state(0).tag, 10.5, 50.0)
-        end = 10.0 + ANSWER_TIME_MAX_S
+        end = 10.0 + RESPONSE_TIME_MAX_S
         assert not self.settle(ALL, end - 0.1)
         assert not self.settle((*ALL, "n4"), end)
         assert self.settle(ALL, end)

@@ -5,7 +5,7 @@ import re
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.tokens import parse_tokens
-from onevalue.features.page.files import FOLDER, HEADERS, MEDIA_TYPES, SECURITY_POLICY, PageRoutes, load
+from onevalue.features.page.files import DIRECTORY, HEADERS, MEDIA_TYPES, SECURITY_POLICY, PageRoutes, load
 from tests.support.web_node import WebNode
 
 LINE_LENGTH_MAX = 120
@@ -19,18 +19,18 @@ class ServedTests(SynchronousTestCase):
     def test_the_page_is_at_the_root(self) -> None:
         response = self.node.get("/")
         assert (response.status, response.headers["content-type"]) == (200, "text/html; charset=utf-8")
-        assert response.body == (FOLDER / "index.html").read_bytes()
+        assert response.body == (DIRECTORY / "index.html").read_bytes()
         for name, value in HEADERS.items():
             assert response.headers[name.decode().lower()] == value.decode()
 
     def test_each_file_is_served_with_its_type(self) -> None:
         for name, file in load().items():
             response = self.node.get(f"/page/{name}")
-            assert (response.status, response.body) == (200, (FOLDER / name).read_bytes()), name
+            assert (response.status, response.body) == (200, (DIRECTORY / name).read_bytes()), name
             assert response.headers["content-type"] == MEDIA_TYPES["." + name.rsplit(".", 1)[1]].decode()
             assert response.headers["etag"] == f'"{file.tag}"'
             assert response.headers["x-content-type-options"] == "nosniff"
-        assert sorted(load()) == sorted(path.name for path in FOLDER.iterdir())
+        assert sorted(load()) == sorted(path.name for path in DIRECTORY.iterdir())
 
     def test_a_client_with_the_current_etag_gets_304(self) -> None:
         tag = self.node.get("/").headers["etag"]

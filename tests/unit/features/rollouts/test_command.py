@@ -11,7 +11,7 @@ from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.features.rollouts.runner import RunningRollout
 from onevalue.store.stage import ROLLOUT, Stage, staged
-from onevalue.store.state import ERA_SIZE, State
+from onevalue.store.state import EPOCH_SIZE, State
 from onevalue.store.store import Source
 from tests.support.command_in_memory import URL, CommandTestCase, answer
 from tests.support.golden import check_wording
@@ -84,8 +84,8 @@ class RolloutTests(CommandTestCase):
     def test_in_a_strict_cluster_a_rollback_by_anyone_counts(self) -> None:
         """A node freezes, and the next one has the old value already."""
         self.environ["ONEVALUE_URL"] = f"{URL},127.0.0.2"
-        stage = state_json(ERA_SIZE + 6, staged(dict(OLD), Stage(("n1",), NEXT)))
-        back, other = state_json(ERA_SIZE + 7, dict(OLD)), state_json(ERA_SIZE + 7, 43)
+        stage = state_json(EPOCH_SIZE + 6, staged(dict(OLD), Stage(("n1",), NEXT)))
+        back, other = state_json(EPOCH_SIZE + 7, dict(OLD)), state_json(EPOCH_SIZE + 7, 43)
         looks = ((back, answer(200, back), 0), (other, answer(200, other), 5), (back, answer(401, {}), 5))
         for now, look, status in looks:
             self.script["GET /v1/value"] = [answer(200, stage), look]

@@ -9,8 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.values import canonical, tag_of
 from onevalue.features.rollouts.plan import (
-    ANSWER_AGE_MAX_S,
-    ANSWER_TIME_MAX_S,
+    RESPONSE_AGE_MAX_S,
+    RESPONSE_TIME_MAX_S,
     Begin,
     EmptyStageError,
     Finish,
@@ -91,7 +91,7 @@ class PlanTests(SynchronousTestCase):
             self.observe()
             others = {"b": held, "c": held, **({} if first is None else {"a": first})}
             assert self.answer(others) == QueryMembers()
-            self.now += ANSWER_TIME_MAX_S
+            self.now += RESPONSE_TIME_MAX_S
             assert self.answer(others) == RollBack(why)
 
     def test_while_other_hosts_are_silent_nothing_is_written(self) -> None:
@@ -99,7 +99,7 @@ class PlanTests(SynchronousTestCase):
         held = status(works=True)
         self.observe(problem="./healthy.sh failed with status 1")
         for _ in range(5):
-            self.now += ANSWER_TIME_MAX_S
+            self.now += RESPONSE_TIME_MAX_S
             assert self.answer({"b": held}) == QueryMembers(("c",))
         assert self.answer({"a": held, "b": held, "c": held}) == RollBack("./healthy.sh failed with status 1")
 
@@ -108,7 +108,7 @@ class PlanTests(SynchronousTestCase):
         held = status(works=True)
         self.observe()
         assert self.answer({"a": held, "c": held}) == QueryMembers(("b",))
-        self.now += ANSWER_AGE_MAX_S
+        self.now += RESPONSE_AGE_MAX_S
         assert self.answer({"b": held}) == Begin(("a", "b", "c"))
 
     def test_an_old_response_does_not_count(self) -> None:
@@ -116,7 +116,7 @@ class PlanTests(SynchronousTestCase):
         held = status(works=True)
         self.observe()
         assert self.answer({"a": held, "c": held}) == QueryMembers(("b",))
-        self.now += ANSWER_AGE_MAX_S + 0.1
+        self.now += RESPONSE_AGE_MAX_S + 0.1
         assert self.answer({"a": held, "b": held}) == QueryMembers(("c",))
 
     def test_hosts_that_have_left_are_not_waited_for(self) -> None:

@@ -196,7 +196,7 @@ class QueryTests(RpcTestCase):
 
     def test_acks_answers_and_the_end_come_one_by_one(self) -> None:
         """Send records after the response, and the end DONE_PAUSE_S after the last answer."""
-        self.gossip.answer_query("uptime", lambda payload: payload + b" days")
+        self.gossip.serve_query("uptime", lambda payload: payload + b" days")
         client = self.client()
         found = client.ask("query", 1, rpc.Query("uptime", b"7", request_ack=True))
         assert len(found) == 4
@@ -213,7 +213,7 @@ class QueryTests(RpcTestCase):
         """Hold records back that come while the query is being sent."""
         [port] = self.reactor.udp_ports
         self.patch(port, "write", self.receive)
-        self.gossip.answer_query("q", lambda _: b"here")
+        self.gossip.serve_query("q", lambda _: b"here")
         client = self.client()
         found = client.send(encode_request("query", 1, rpc.Query("q", request_ack=True)))
         assert [each.get("Type") for each in found] == [None, None, "ack", None, "response"]
@@ -239,7 +239,7 @@ class QueryTests(RpcTestCase):
 
     def test_a_disconnected_client_gets_no_done_record(self) -> None:
         """Leave no delayed call behind."""
-        self.gossip.answer_query("uptime", lambda _: b"7 days")
+        self.gossip.serve_query("uptime", lambda _: b"7 days")
         client, before = self.client(), len(self.reactor.getDelayedCalls())
         client.ask("query", 1, rpc.Query("uptime"))
         client.lose()
@@ -247,7 +247,7 @@ class QueryTests(RpcTestCase):
 
     def test_members_are_chosen_by_name_and_tag(self) -> None:
         """Get answers from the chosen members only."""
-        self.gossip.answer_query("q", lambda _: b"here")
+        self.gossip.serve_query("q", lambda _: b"here")
         for query, answers in [
             (rpc.Query("q", filter_nodes=("n1", "n2")), 1),
             (rpc.Query("q", filter_nodes=("n2",)), 0),

@@ -156,7 +156,7 @@ class RecordTests(StreamTestCase):
             side.join(["somewhere"], replay=replay)
             self.hear_event("gossip", 10 + replay)
             for event in self._from_push_pull("old", 20 + replay):
-                side.hear(event)
+                side.handle_event(event)
             assert self.event_names(client) == ["user:gossip"] + ["user:old"] * replay
             self.names.answer(-1)
             self.turn()

@@ -135,7 +135,7 @@ class Fleet:
         assert first.call(ADMIN, "PUT /v1/value", {"shop": dict.fromkeys(SWITCHES, True)}).status == 200
         self.sync()
         if is_strict:
-            first.store.merge(first.store.current.in_next_strict_era(), Source.VOTE)
+            first.store.merge(first.store.current.in_next_strict_epoch(), Source.VOTE)
             first.context.writer.voters = LocalVoters(first.store)
         self.ads, self.shop = (Team(first, name, self.tokens[name]) for name in ("ads", "shop"))
 

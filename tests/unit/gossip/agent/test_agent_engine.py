@@ -232,7 +232,7 @@ class ChangeTests(EngineTestCase):
 
     def test_queries_of_others_are_answered(self) -> None:
         """Answer the queries that this node has an answer for, and no others."""
-        self.engine.answer_query("onevalue", lambda payload: b"<" + payload + b">")
+        self.engine.serve_query("onevalue", lambda payload: b"<" + payload + b">")
         for number, name in enumerate(("other", "onevalue"), 41):
             self.agent.wire.record("stream", rpc.StreamRecord(rpc.QUERY, query_id=number, name=name, payload=b"?"))
         self.turn()
@@ -240,7 +240,7 @@ class ChangeTests(EngineTestCase):
 
     def test_an_answer_that_comes_too_late_harms_nothing(self) -> None:
         """Go on when the agent refuses an answer."""
-        self.engine.answer_query("onevalue", lambda payload: payload)
+        self.engine.serve_query("onevalue", lambda payload: payload)
         self.agent.errors["respond"] = rpc.ErrorText.NO_SUCH_QUERY
         self.agent.wire.record("stream", rpc.StreamRecord(rpc.QUERY, query_id=1, name="onevalue"))
         self.turn()
