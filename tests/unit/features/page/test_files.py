@@ -70,7 +70,7 @@ class ServedTests(SynchronousTestCase):
 
 class FileTests(SynchronousTestCase):
     def own(self) -> dict[str, str]:
-        return {path.name: path.read_text(encoding="utf-8") for path in FOLDER.iterdir()}
+        return {path.name: path.read_text(encoding="utf-8") for path in DIRECTORY.iterdir()}
 
     def test_scripts_and_styles_say_what_they_are(self) -> None:
         for name, text in self.own().items():
