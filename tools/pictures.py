@@ -132,7 +132,7 @@ class Camera:
     def shoot_current(self, name: str) -> None:
         """Take screenshots of the open page without reloading it, for transient states."""
         for look, (width, dark) in LAYOUTS.items():
-            self.browser.look(width, dark=dark, touch=look == "phone")
+            self.browser.set_viewport(width, dark=dark, touch=look == "phone")
             self._save(f"{name}-{look}")
 
     def _save(self, name: str) -> None:

@@ -30,7 +30,7 @@ def why_no_small_disk() -> str | None:
         return "mounting a small disk needs root"
     if not _command("mount"):
         return "the command mount is missing"
-    return _reason(lambda folder: small_disk(folder / "disk"))
+    return _reason(lambda directory: small_disk(directory / "disk"))
 
 
 def why_no_failing_disk() -> str | None:
@@ -40,32 +40,32 @@ def why_no_failing_disk() -> str | None:
     missing = [each for each in ("mkfs.ext4", "e2fsck", "findmnt") if _command(each) is None]
     if reason is None and missing:
         reason = f"the command {' and the command '.join(missing)} is missing (packages e2fsprogs, util-linux)"
-    return reason or _reason(lambda folder: closing(FailingDisk(folder / "image", folder / "disk")))
+    return reason or _reason(lambda directory: closing(FailingDisk(directory / "image", directory / "disk")))
 
 
 def _reason(disk: Callable[[Path], AbstractContextManager[object]]) -> str | None:
     """Return why the disk cannot be mounted, or None. Some containers restrict root."""
     try:
-        with TemporaryDirectory(prefix="onevalue-drill-") as folder, disk(Path(folder)):
+        with TemporaryDirectory(prefix="onevalue-drill-") as directory, disk(Path(directory)):
             return None
     except DrillError as error:
         return f"cannot mount a test disk here, even as root: {error}"
 
 
 @contextmanager
-def small_disk(folder: Path) -> Iterator[None]:
+def small_disk(directory: Path) -> Iterator[None]:
     """Mount a 2 MiB in-memory disk at the directory. It lasts until its writers have exited."""
-    folder.mkdir()
-    run(["mount", "-t", "tmpfs", "-o", f"size={FULL_DISK_SIZE}", "tmpfs", str(folder)])
+    directory.mkdir()
+    run(["mount", "-t", "tmpfs", "-o", f"size={FULL_DISK_SIZE}", "tmpfs", str(directory)])
     try:
         yield
     finally:
-        _unmount(folder)
+        _unmount(directory)
 
 
-def fill(folder: Path) -> Path:
+def fill(directory: Path) -> Path:
     """Fill the directory's disk completely, and return the filler file."""
-    path = folder / "ballast"
+    path = directory / "ballast"
     with path.open("wb", buffering=0) as ballast:
         for size in (65536, 512, 1):
             try:
@@ -77,30 +77,30 @@ def fill(folder: Path) -> Path:
 
 
 class FailingDisk:
-    """An ext4 image, mounted at `folder`.
+    """An ext4 image, mounted at `directory`.
 
     Args:
         image: the image file to create.
-        folder: the mount point to create.
+        directory: the mount point to create.
     """
 
-    def __init__(self, image: Path, folder: Path) -> None:
+    def __init__(self, image: Path, directory: Path) -> None:
         self._image = image
-        self.folder = folder
-        folder.mkdir()
+        self.directory = directory
+        directory.mkdir()
         with image.open("wb") as file:
             file.truncate(EXT4_SIZE)
         run([_command("mkfs.ext4") or "mkfs.ext4", "-q", "-F", str(image)])
         self.mount()
 
     def mount(self) -> None:
-        run(["mount", "-o", "loop,errors=remount-ro", str(self._image), str(self.folder)])
+        run(["mount", "-o", "loop,errors=remount-ro", str(self._image), str(self.directory)])
         found = subprocess.run(
-            ["findmnt", "-no", "SOURCE", str(self.folder)], check=True, capture_output=True, text=True
+            ["findmnt", "-no", "SOURCE", str(self.directory)], check=True, capture_output=True, text=True
         )
         self._trigger = Path("/sys/fs/ext4") / Path(found.stdout.strip()).name / "trigger_fs_error"
         if not self._trigger.exists():
-            _unmount(self.folder)
+            _unmount(self.directory)
             raise DrillError(f"there is no {self._trigger}")
 
     def fail(self) -> None:
@@ -112,15 +112,15 @@ class FailingDisk:
 
     def repair(self) -> None:
         """Unmount, check, repair and remount the disk. It must not be in use."""
-        run(["umount", str(self.folder)])
+        run(["umount", str(self.directory)])
         run([_command("e2fsck") or "e2fsck", "-fp", str(self._image)], admitted=(0, _CORRECTED))
         self.mount()
 
     def close(self) -> None:
-        if self.folder.is_mount():
-            _unmount(self.folder)
+        if self.directory.is_mount():
+            _unmount(self.directory)
 
 
-def _unmount(folder: Path) -> None:
+def _unmount(directory: Path) -> None:
     """Unmount lazily: processes that use the disk keep it until they exit."""
-    run(["umount", "--lazy", str(folder)])
+    run(["umount", "--lazy", str(directory)])

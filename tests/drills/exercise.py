@@ -72,13 +72,13 @@ class Exercise:
     """One drill's cluster, as a context manager that stops all processes on exit.
 
     Args:
-        folder: an empty directory for logs and data.
+        directory: an empty directory for logs and data.
         report: receives the results of checks.
         pace: how long the drill waits and writes.
     """
 
-    def __init__(self, folder: Path, report: Report, pace: Pace) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, report: Report, pace: Pace) -> None:
+        self.directory = directory
         self.report = report
         self.pace = pace
         self.nodes: list[Node] = []
@@ -105,7 +105,7 @@ class Exercise:
     def new_nodes(self, count: int = 3) -> list[Node]:
         hosts = [reserve_address() for _ in range(count)]
         options = ("--history-max", str(HISTORY_MAX), "--debug-interval", "0", *self.pace.options)
-        return [Node(f"n{i}", host, self.folder, hosts, options) for i, host in enumerate(hosts, start=1)]
+        return [Node(f"n{i}", host, self.directory, hosts, options) for i, host in enumerate(hosts, start=1)]
 
     def open(self, nodes: Sequence[Node]) -> None:
         """Start the nodes, wait until they know each other, and start a reader for each."""

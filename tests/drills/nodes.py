@@ -38,7 +38,7 @@ class Node:
 
     name: str
     host: str
-    folder: Path
+    directory: Path
     join: Sequence[str] = ()
     options: Sequence[str] = ()
     place: Place = HERE
@@ -49,18 +49,18 @@ class Node:
 
     def __post_init__(self) -> None:
         if self.data_dir == Path():
-            self.data_dir = self.folder / self.name
+            self.data_dir = self.directory / self.name
 
     @property
     def log(self) -> Path:
-        return self.folder / f"{self.name}.log"
+        return self.directory / f"{self.name}.log"
 
     def start(self) -> None:
         assert self.process is None or self.process.poll() is not None, f"{self.name} runs already"
         node = ["onevalue", "--name", self.name, "--advertise", self.host, "--data-dir", str(self.data_dir)]
         node += [*(["--join", ",".join(self.join)] if self.join else []), *self.options]
         tree = {name: os.environ[name] for name in ("PATH", "PYTHONPATH") if name in os.environ}
-        environ = {**tree, "HOME": str(self.folder), **self.environ}  # nothing of the operator's own nodes
+        environ = {**tree, "HOME": str(self.directory), **self.environ}  # nothing of the operator's own nodes
         self._log_begins = self.log.stat().st_size if self.log.exists() else 0
         with self.log.open("ab") as log, self.place():
             self.process = subprocess.Popen(
@@ -68,7 +68,7 @@ class Node:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                cwd=self.folder,
+                cwd=self.directory,
                 env=environ,
                 start_new_session=True,  # Ctrl-C is for the drill, which then ends its nodes
             )

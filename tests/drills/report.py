@@ -15,12 +15,12 @@ class Report:
 
     Args:
         emit: called with one line, or a few related ones.
-        folder: stripped from paths, for brevity.
+        directory: stripped from paths, for brevity.
     """
 
-    def __init__(self, emit: Callable[[str], None], folder: Path) -> None:
+    def __init__(self, emit: Callable[[str], None], directory: Path) -> None:
         self._emit = emit
-        self._folder = f"{folder}/"
+        self._directory = f"{directory}/"
         self.faults: list[str] = []
 
     def done(self, what: str) -> None:
@@ -29,7 +29,7 @@ class Report:
 
     def seen(self, where: str, what: str) -> None:
         """Show an excerpt of a log."""
-        excerpt = " ".join(what.replace(self._folder, "").split())
+        excerpt = " ".join(what.replace(self._directory, "").split())
         self._line("see", f"{where}: {excerpt[:EXCERPT_SIZE_MAX]}{' ...' if len(excerpt) > EXCERPT_SIZE_MAX else ''}")
 
     def value(self, what: str) -> None:

@@ -82,7 +82,7 @@ class Checker:
 
 
 class Drill:
-    def __init__(self, folder: Path, stack: ExitStack, seed: int) -> None:
+    def __init__(self, directory: Path, stack: ExitStack, seed: int) -> None:
         self.checker = Checker()
         self._over = Event()
         self._rng = random.Random(seed)
@@ -93,9 +93,9 @@ class Drill:
         options = ["--voters", ",".join(VOTERS)]
         self.nodes = []
         for number, (address, place) in enumerate(places, 1):
-            disk = folder / f"disk{number}"
+            disk = directory / f"disk{number}"
             stack.enter_context(small_disk(disk))
-            self.nodes.append(Node(f"n{number}", address, folder, hosts[:3], options, place, data_dir=disk / "data"))
+            self.nodes.append(Node(f"n{number}", address, directory, hosts[:3], options, place, data_dir=disk / "data"))
         for node in self.nodes:
             stack.callback(node.kill)
             node.start()
@@ -204,8 +204,8 @@ def main() -> int:
     parser.add_argument("--minutes", type=float, default=30.0)
     parser.add_argument("--seed", type=int, default=1)
     options = parser.parse_args()
-    with TemporaryDirectory(prefix="onevalue-strict-") as folder, ExitStack() as stack:
-        drill = Drill(Path(folder), stack, options.seed)
+    with TemporaryDirectory(prefix="onevalue-strict-") as directory, ExitStack() as stack:
+        drill = Drill(Path(directory), stack, options.seed)
         drill.play(60 * options.minutes)
         answers = drill.checker.answers
         print(f"{sum(answers.values())} operations; by status: {answers}; {len(drill.checker.violations)} violations")

@@ -57,7 +57,7 @@ def browser(chromium: Any) -> Generator[Any, None, None]:
 @pytest.fixture
 def network(sandbox: Sandbox) -> Generator[Network, None, None]:
     """Network namespaces. Skip if they are unavailable, except in CI as root."""
-    place, reason = Network(sandbox.folder), why_not()
+    place, reason = Network(sandbox.directory), why_not()
     try:
         if reason is None:
             pytest_twisted.blockon(started(place.open()))

@@ -26,7 +26,7 @@ def begin() -> Generator[Begin, None, None]:
         pytest_twisted.blockon(watched.stop())
 
 
-async def says(watched: Watched, wanted: dict[str, str]) -> None:
+async def reports_absent(watched: Watched, wanted: dict[str, str]) -> None:
     async def check() -> bool:
         assert watched.engine.absent() == wanted, watched.engine.absent()
         return True
@@ -50,27 +50,27 @@ async def test_both_sides_report_why_they_cannot_join(
     """They have the same join addresses, but a different key or label."""
     hosts = [free_address(), free_address()]
     one, other = begin("n1", hosts[0], hosts, *mine), begin("n2", hosts[1], hosts, *theirs)
-    await says(one, {hosts[1]: of_them})
-    await says(other, {hosts[0]: of_me})
+    await reports_absent(one, {hosts[1]: of_them})
+    await reports_absent(other, {hosts[0]: of_me})
 
 
 @ensure_deferred
 async def test_a_member_that_returns_with_another_key_is_reported_by_name(begin: Begin) -> None:
     hosts = [free_address(), free_address()]
     one, other = begin("n1", hosts[0], hosts, KEY), begin("n2", hosts[1], hosts, KEY)
-    await says(one, {})
+    await reports_absent(one, {})
 
     async def joined() -> bool:
         return one.statuses() == {"n1": "alive", "n2": "alive"} == other.statuses()
 
     await eventually(joined, 20.0, "both are members")
     await other.stop()
-    await says(one, {"n2": "has left"})
+    await reports_absent(one, {"n2": "has left"})
     other = begin("n2", hosts[1], hosts, OTHER)
-    await says(one, {"n2": "has another key"})
+    await reports_absent(one, {"n2": "has another key"})
     await other.stop()
     begin("n2", hosts[1], hosts, KEY)
-    await says(one, {})
+    await reports_absent(one, {})
 
 
 @ensure_deferred
@@ -79,8 +79,8 @@ async def test_a_duplicate_name_is_reported_by_both_hosts(begin: Begin) -> None:
     machines = [begin("raspberrypi", host, hosts) for host in hosts]
 
     async def all_report_absent() -> bool:
-        said = [dict(machine.engine.namesakes()) for machine in machines]
-        assert said == [{"raspberrypi": hosts}] * 3, said
+        reports = [dict(machine.engine.namesakes()) for machine in machines]
+        assert reports == [{"raspberrypi": hosts}] * 3, reports
         return True
 
     await eventually(all_report_absent, 20.0, "each names all three")

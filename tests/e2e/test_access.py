@@ -155,10 +155,10 @@ async def test_a_page_that_rebinds_its_name_is_misdirected(sandbox: Sandbox) -> 
 @pytest.mark.without("key-file")  # with a key nodes call each other at the port of gossip, without TLS
 @ensure_deferred
 async def test_nodes_exchange_states_over_tls(sandbox: Sandbox) -> None:
-    authority = Authority.new(sandbox.folder / "ca")
+    authority = Authority.new(sandbox.directory / "ca")
     trusting = ["--ca-file", str(authority.file), "--broadcast-interval", "0.2"]
     n1 = tls_node(sandbox, authority, "n1", options=trusting)
-    between = Authority(sandbox.folder / "ca", "between", above=authority)
+    between = Authority(sandbox.directory / "ca", "between", above=authority)
     n2 = tls_node(sandbox, between, "n2", options=trusting, join=[n1.host])
     n2.authority = authority
     for node in (n1, n2):
@@ -185,7 +185,7 @@ async def test_nodes_exchange_states_over_tls(sandbox: Sandbox) -> None:
 @pytest.mark.parametrize("fault", ["untrusted", "address", "platform"])
 @ensure_deferred
 async def test_a_certificate_that_does_not_verify_is_refused(sandbox: Sandbox, fault: str) -> None:
-    authority, untrusted = (Authority.new(sandbox.folder / name, name) for name in ("ours", "untrusted"))
+    authority, untrusted = (Authority.new(sandbox.directory / name, name) for name in ("ours", "untrusted"))
     good = tls_node(
         sandbox,
         authority,
@@ -212,14 +212,14 @@ async def test_a_certificate_that_does_not_verify_is_refused(sandbox: Sandbox, f
 
 @ensure_deferred
 async def test_an_unusable_file_gives_a_one_line_error(sandbox: Sandbox) -> None:
-    one, other = (Authority.new(sandbox.folder / "ca").pair(name, "127.0.0.1") for name in "ab")
+    one, other = (Authority.new(sandbox.directory / "ca").pair(name, "127.0.0.1") for name in "ab")
     loose = token_file(sandbox, f"write {WRITE}")
     loose.chmod(0o644)
-    broken = sandbox.folder / "broken"
+    broken = sandbox.directory / "broken"
     broken.write_text(f"wrote {WRITE}\n")
     broken.chmod(0o600)
     cases: Sequence[tuple[str, str, str]] = [
-        ("--http", Pair(one.certificate, sandbox.folder / "none").endpoint("127.0.0.1", 8443), "No such file"),
+        ("--http", Pair(one.certificate, sandbox.directory / "none").endpoint("127.0.0.1", 8443), "No such file"),
         ("--http", Pair(one.key, one.key).endpoint("127.0.0.1", 8443), "certKey="),
         ("--http", Pair(one.certificate, other.key).endpoint("127.0.0.1", 8443), "do not match"),
         ("--ca-file", str(one.key), str(one.key)),
@@ -227,7 +227,7 @@ async def test_an_unusable_file_gives_a_one_line_error(sandbox: Sandbox) -> None
         ("--token-file", str(broken), "line 1"),
     ]
     for option, value, words in cases:
-        status, output = await run_twistd(sandbox.folder, "--no-journal", f"{option}={value}")
+        status, output = await run_twistd(sandbox.directory, "--no-journal", f"{option}={value}")
         assert status == 1, output
         assert option in output.splitlines()[-1], output
         assert words in output.splitlines()[-1], output

@@ -7,7 +7,7 @@ import pytest
 
 from onevalue import __version__
 from onevalue.common.members import CLUSTER_TAG, KEYS_TAG, VERSION_TAG
-from tests.support.agent_sidecar import Beside
+from tests.support.agent_sidecar import NodeWithAgent
 from tests.support.harness import HTTP_PORT, Node, Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
@@ -18,16 +18,16 @@ NO_ANTI_ENTROPY = ("--broadcast-interval", "3600")
 """What spreads within a test has spread by events."""
 
 
-async def beside(sandbox: Sandbox, name: str, *join: str, options: Sequence[str] = ()) -> Beside:
+async def beside(sandbox: Sandbox, name: str, *join: str, options: Sequence[str] = ()) -> NodeWithAgent:
     agent = await sandbox.agent(name, *(f"-join={host}" for host in join), "-tag", "kind=agent").start()
-    node = Beside(name, agent.host, sandbox.folder, options=["--debug-interval", "0", *options])
+    node = NodeWithAgent(name, agent.host, sandbox.directory, options=["--debug-interval", "0", *options])
     node.agent = agent
     sandbox.nodes.append(node)
     await node.start()
     return node
 
 
-async def three(sandbox: Sandbox, *options: str) -> list[Beside]:
+async def three(sandbox: Sandbox, *options: str) -> list[NodeWithAgent]:
     first = await beside(sandbox, "a1", options=options)
     nodes = [first, *[await beside(sandbox, name, first.host, options=options) for name in ("a2", "a3")]]
     await at_once(*(all_tagged(node, ["a1", "a2", "a3"]) for node in nodes))
@@ -182,21 +182,21 @@ async def test_the_agent_is_notified_when_its_node_stops(sandbox: Sandbox) -> No
 
 @ensure_deferred
 async def test_a_missing_rpc_key_and_a_wrong_name_are_reported_clearly(sandbox: Sandbox) -> None:
-    config = sandbox.folder / "agent.json"
+    config = sandbox.directory / "agent.json"
     config.write_text(json.dumps({"rpc_auth": "s3cret"}))
-    key = sandbox.folder / "rpc.key"
+    key = sandbox.directory / "rpc.key"
     key.write_text("s3cret\n")
     key.chmod(0o600)
     agent = sandbox.agent("a1", f"-config-file={config}")
     agent.auth = "s3cret"
     await agent.start()
 
-    def node(name: str, *options: str) -> Beside:
-        made = Beside(name, agent.host, sandbox.folder, options=options, keep=False)
+    def node(name: str, *options: str) -> NodeWithAgent:
+        made = NodeWithAgent(name, agent.host, sandbox.directory, options=options, keep=False)
         sandbox.nodes.append(made)
         return made
 
-    async def reports(made: Beside, problem: str) -> None:
+    async def reports(made: NodeWithAgent, problem: str) -> None:
         async def check() -> bool:
             return problem in str((await made.engine())["trouble"])
 

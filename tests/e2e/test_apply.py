@@ -20,8 +20,8 @@ def settings(**changes):
 
 
 def write_files(sandbox, **changes):
-    (sandbox.folder / "base.json").write_text(json.dumps(settings()))
-    (sandbox.folder / "prod.json").write_text(json.dumps(settings(**changes)))
+    (sandbox.directory / "base.json").write_text(json.dumps(settings()))
+    (sandbox.directory / "prod.json").write_text(json.dumps(settings(**changes)))
 
 
 async def keeps_a_kill_switch(sandbox, node, other):

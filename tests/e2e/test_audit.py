@@ -35,7 +35,7 @@ async def write(nodes: list[Node], numbers: range) -> None:
 @pytest.mark.alone
 async def test_every_host_lists_every_write_once(sandbox: Sandbox) -> None:
     nodes = first, second, third = await sandbox.cluster(3)
-    export = ("audit", "--json", "--cursor-file", str(sandbox.folder / "cursor"))
+    export = ("audit", "--json", "--cursor-file", str(sandbox.directory / "cursor"))
     await first.call("PUT", "/v1/value?ack=all", data=b"{}")
     await write(nodes, range(400))
     await second.stop()
@@ -69,7 +69,7 @@ async def test_every_host_lists_every_write_once(sandbox: Sandbox) -> None:
 async def test_the_user_of_a_login_proxy_is_the_author(sandbox: Sandbox) -> None:
     """With the configuration in docs/audit.md. A user without a token of their own can only read."""
     skip_if_missing(None if NGINX else "install Debian's package nginx")
-    tokens = sandbox.folder / "proxy-tokens"
+    tokens = sandbox.directory / "proxy-tokens"
     tokens.touch(0o600)
     tokens.write_text(f"write {'a' * 32} ann\nread {'r' * 32}\n")
     node = await sandbox.node("n1", options=["--token-file", str(tokens)]).start()
@@ -78,13 +78,22 @@ async def test_the_user_of_a_login_proxy_is_the_author(sandbox: Sandbox) -> None
     names = {"ANNS_TOKEN": "a" * 32, "READ_TOKEN": "r" * 32, "8443": address, "http://127.0.0.1:8080": node.url}
     for name, text in names.items():
         block = block.replace(name, text)
-    folders = "".join(f"{kind}_temp_path {kind};\n" for kind in KINDS_OF_UPSTREAMS)
-    (sandbox.folder / "nginx.conf").write_text(
-        f"pid nginx.pid;\nevents {{}}\nhttp {{ access_log off;\n{folders}{block}}}"
+    directories = "".join(f"{kind}_temp_path {kind};\n" for kind in KINDS_OF_UPSTREAMS)
+    (sandbox.directory / "nginx.conf").write_text(
+        f"pid nginx.pid;\nevents {{}}\nhttp {{ access_log off;\n{directories}{block}}}"
     )
-    (sandbox.folder / "users.htpasswd").write_text("ann:{PLAIN}secret\nbob:{PLAIN}secret\n")
-    options = ["-p", str(sandbox.folder), "-e", "stderr", "-c", "nginx.conf", "-g", "daemon off; master_process off;"]
-    nginx = Process("nginx", [str(NGINX), *options], {}, sandbox.folder)
+    (sandbox.directory / "users.htpasswd").write_text("ann:{PLAIN}secret\nbob:{PLAIN}secret\n")
+    options = [
+        "-p",
+        str(sandbox.directory),
+        "-e",
+        "stderr",
+        "-c",
+        "nginx.conf",
+        "-g",
+        "daemon off; master_process off;",
+    ]
+    nginx = Process("nginx", [str(NGINX), *options], {}, sandbox.directory)
 
     def login(user: bytes) -> dict[str, str]:
         return {"Authorization": f"Basic {b64encode(user + b':secret').decode()}"}

@@ -72,7 +72,7 @@ async def test_unwritable_output_is_reported(sandbox: Sandbox) -> None:
     assert (await node.set(7)).status == 200  # or `get` would say that nobody has written yet
     environ = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url}
     line = f"{sys.executable} -m onevalue get > /dev/full"
-    process = Process("onevalue", ["/bin/sh", "-c", line], environ, sandbox.folder)
+    process = Process("onevalue", ["/bin/sh", "-c", line], environ, sandbox.directory)
     assert await process.ended(COMMAND_TIME_MAX_S) == 1
     assert process.output == "onevalue: standard output: No space left on device\n"
 
@@ -85,7 +85,7 @@ async def test_proxy_variables_are_ignored(sandbox: Sandbox) -> None:
     check = [word.replace("http://127.0.0.1:8080", node.url) for word in json.loads(line)]
     environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url, "http_proxy": NOBODY}
     for words in (["-m", "onevalue", "get"], check[1:]):
-        process = Process("python", [sys.executable, *words], environ, sandbox.folder)
+        process = Process("python", [sys.executable, *words], environ, sandbox.directory)
         assert await process.ended(COMMAND_TIME_MAX_S) == 0, process.output
 
 
@@ -101,10 +101,10 @@ async def test_the_cluster_commands_work(sandbox: Sandbox) -> None:
     assert (status, sorted(line.split()[0] for line in text.splitlines()[1:])) == (0, ["heard", "n1", "n2"])
     assert (await run(one, sandbox, "event", "deploy", "7"))[:2] == (0, "sent deploy\n")
 
-    async def heard() -> bool:
+    async def has_output() -> bool:
         return "user event deploy" in other.output
 
-    await eventually(heard, 5, "the other node has the event")
+    await eventually(has_output, 5, "the other node has the event")
     await other.kill()
     await one.sees({"n2": "failed"}, 20)
     assert (await run(one, sandbox, "force-leave", "n2"))[:2] == (0, "n2 counts as left\n")
@@ -114,7 +114,7 @@ async def test_the_cluster_commands_work(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_the_keys_command_rotates_keys_without_showing_them_to_ps(sandbox: Sandbox) -> None:
-    old, new = sandbox.folder / "old.key", sandbox.folder / "new.key"
+    old, new = sandbox.directory / "old.key", sandbox.directory / "new.key"
     for path, byte in [(old, "A"), (new, "B")]:
         path.write_text(byte * 43 + "=\n")
         path.chmod(0o600)
@@ -277,7 +277,7 @@ async def in_thread(url: str, request: Request, timeout_s: float) -> Any:
 
 @ensure_deferred
 async def test_https_requires_a_trusted_certificate(sandbox: Sandbox) -> None:
-    tls, ca_file = certified(sandbox.folder)
+    tls, ca_file = certified(sandbox.directory)
     response = answer(200, state_json(5, 1))
     with scripted_node(lambda connection, _: connection.sendall(response), tls) as node:
         status, _, err = await run(node.url, sandbox, "set", "7")
@@ -346,11 +346,11 @@ async def test_the_example_of_the_documentation_runs(sandbox: Sandbox) -> None:
             connection.sendall(answer(200, state_json(6, 43) if line.startswith(b"PUT") else state_json(5, 42)))
 
     [example] = [each.code for each in blocks_of("docs/python-client.md") if "react(main)" in each.code]
-    path = sandbox.folder / "example.py"
+    path = sandbox.directory / "example.py"
     with scripted_node(script) as node:
         path.write_text(example.replace("http://127.0.0.1:8080", node.url))
         environ = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT)}
-        process = Process("example", [sys.executable, str(path)], environ, sandbox.folder)
+        process = Process("example", [sys.executable, str(path)], environ, sandbox.directory)
         assert await process.ended(20) == 0, process.output
     tag = state_json(6, 43)["tag"]
     written, changed, kept = process.output.splitlines()

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from twisted.internet.defer import gatherResults
 
-from tests.support.convergence import all_hold_one_state
+from tests.support.convergence import wait_for_convergence
 from tests.support.harness import Sandbox, free_address
 from tests.support.waiting import at_once, ensure_deferred, eventually, started
 
@@ -78,7 +78,7 @@ async def test_concurrent_writes_leave_one_value(sandbox: Sandbox) -> None:
         both = [started(nodes[0].set(1000 + i)), started(nodes[1].set(2000 + i))]
         answers: list[Any] = await gatherResults(both)
         assert [answer.status for answer in answers] == [200, 200]
-        await all_hold_one_state(nodes, within_s=5)
+        await wait_for_convergence(nodes, within_s=5)
         assert (await nodes[2].get()) in {str(1000 + i), str(2000 + i)}
 
 
@@ -106,7 +106,7 @@ async def test_a_node_without_its_disk_loses_no_acknowledged_write(sandbox: Sand
         await eventually(three.is_up, 15, "n3 answers")
         answer = await three.set(600 + attempt)
         if answer.status == 200:
-            await all_hold_one_state([one, two, three], within_s=10)
+            await wait_for_convergence([one, two, three], within_s=10)
             assert await one.get() == str(600 + attempt)
         else:
             assert answer.status == 503

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.agent_sidecar import Beside
+from tests.support.agent_sidecar import NodeWithAgent
 from tests.support.command_process import run
 from tests.support.harness import Node, Sandbox, free_address
 from tests.support.releases import code_of
@@ -63,7 +63,7 @@ async def test_a_serf_agent_does_not_connect_two_clusters(sandbox: Sandbox) -> N
     bridge, agent = await at_once(
         sandbox.agent("bridge", f"-join={production.host}").start(), sandbox.agent("stage").start()
     )
-    staging = Beside("stage", agent.host, sandbox.folder, options=STAGING)
+    staging = NodeWithAgent("stage", agent.host, sandbox.directory, options=STAGING)
     sandbox.nodes.append(staging)
     await staging.start()
     assert (await staging.set(7)).status == 200

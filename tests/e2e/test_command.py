@@ -81,10 +81,10 @@ async def test_a_daemon_exits_if_its_port_is_in_use(sandbox: Sandbox, tmp_path: 
 @ensure_deferred
 async def test_a_second_process_on_one_data_dir_is_refused(sandbox: Sandbox) -> None:
     node = await sandbox.node("first").start()
-    folder = sandbox.folder / "first"
-    status, output = await run_twistd(sandbox.folder, "--advertise", free_address(), "--data-dir", str(folder))
+    directory = sandbox.directory / "first"
+    status, output = await run_twistd(sandbox.directory, "--advertise", free_address(), "--data-dir", str(directory))
     assert status == 1, output
-    assert str(folder) in output
+    assert str(directory) in output
     assert "Traceback" not in output
     assert (await node.set(1)).status == 200
 
@@ -94,10 +94,10 @@ async def test_a_damaged_journal_stops_the_start(sandbox: Sandbox) -> None:
     node = await sandbox.node("n").start()
     await node.set(5)
     await node.kill()
-    path = sandbox.folder / "n" / "journal.sqlite"
+    path = sandbox.directory / "n" / "journal.sqlite"
     path.write_bytes(b"garbage" * 1000)
     status, output = await run_twistd(
-        sandbox.folder, "--advertise", node.host, "--name", "n", "--data-dir", str(sandbox.folder / "n")
+        sandbox.directory, "--advertise", node.host, "--name", "n", "--data-dir", str(sandbox.directory / "n")
     )
     assert status == 1, output
     assert str(path) in output
@@ -114,7 +114,7 @@ async def test_the_log_is_readable_and_names_no_python_objects(sandbox: Sandbox)
     await eventually(lambda: seen(node, f"joined at {late.host}"), 10, "the join is logged")
     await eventually(lambda: seen(node, f"Open http://{node.host}:8080/"), 10, "the log names the page")
     await node.stop()
-    first = f"n, reachable at {node.host}:7946, holds 7 at generation 0, stored in {sandbox.folder / 'n'}"
+    first = f"n, reachable at {node.host}:7946, holds 7 at generation 0, stored in {sandbox.directory / 'n'}"
     joined = f"member joined: late at {late.host}"
     for words in [first, "not accepting writes yet", joined]:
         assert words in node.output

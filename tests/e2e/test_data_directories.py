@@ -18,8 +18,8 @@ FOLDERS = Path(__file__).parents[1] / "data" / "folders"
 @pytest.mark.smoke
 async def test_a_data_directory_of_an_earlier_version_opens_intact(sandbox: Sandbox, name: str) -> None:
     recorded = json.loads((FOLDERS / f"{name}.json").read_text(encoding="utf-8"))
-    folder = shutil.copytree(FOLDERS / name, sandbox.folder / "n1")
-    (folder / "keyring.json").chmod(0o600)  # git does not keep that others may not read it
+    directory = shutil.copytree(FOLDERS / name, sandbox.directory / "n1")
+    (directory / "keyring.json").chmod(0o600)  # git does not keep that others may not read it
     node = await sandbox.node("n1", options=recorded["options"]).start(ready=False)
     assert recorded["value"].items() <= (await node.value()).items()
     history = (await node.call("GET", "/v1/history")).json()["history"]
@@ -43,7 +43,7 @@ async def test_a_host_from_an_image_learns_the_value(sandbox: Sandbox) -> None:
     for value in (1, 2, 3):
         await image.set(value)
     await image.stop()
-    shutil.copytree(sandbox.folder / "image", sandbox.folder / "web-9", ignore=shutil.ignore_patterns("lock"))
+    shutil.copytree(sandbox.directory / "image", sandbox.directory / "web-9", ignore=shutil.ignore_patterns("lock"))
     production = await sandbox.node("web-1").start()
     await production.set(7)
     host = await sandbox.node("web-9", join=[production]).start()

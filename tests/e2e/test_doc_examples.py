@@ -67,14 +67,14 @@ def test_the_commands_of_a_page_do_what_it_says(page: str, tmp_path: Path) -> No
             warnings.warn(f"{page}: a block was {line}", stacklevel=1)
 
 
-def clone(folder: Path) -> None:
+def clone(directory: Path) -> None:
     """Link in what a clone has after `make run`, so that pages do not write into this checkout."""
     for name in ("Makefile", "setup.py", "tools"):
-        (folder / name).symlink_to(ROOT / name)
-    (folder / ".venv").mkdir()
+        (directory / name).symlink_to(ROOT / name)
+    (directory / ".venv").mkdir()
     for name in ("bin", "lib", "pyvenv.cfg"):
-        (folder / ".venv" / name).symlink_to(Path(sys.prefix) / name)
-    (folder / ".venv" / "installed").touch()
+        (directory / ".venv" / name).symlink_to(Path(sys.prefix) / name)
+    (directory / ".venv" / "installed").touch()
 
 
 @pytest.mark.parametrize("page", PAGES)

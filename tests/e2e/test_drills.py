@@ -88,13 +88,13 @@ def test_an_interrupted_drill_leaves_nothing_behind(tmp_path: Path) -> None:
     assert processes_of(tmp_path) == []
 
 
-def processes_of(folder: Path) -> list[str]:
+def processes_of(directory: Path) -> list[str]:
     found = []
     for path in Path("/proc").glob("[0-9]*/cmdline"):
         try:
             text = path.read_bytes().replace(b"\0", b" ").decode(errors="replace")
         except OSError:  # it has ended
             continue
-        if str(folder) in text:
+        if str(directory) in text:
             found.append(text)
     return found

@@ -18,7 +18,7 @@ Member = Node | SerfAgent
 
 
 def kept_keyring(sandbox: Sandbox, name: str) -> tuple[list[str], int]:
-    path = sandbox.folder / name / "keyring.json"
+    path = sandbox.directory / name / "keyring.json"
     return json.loads(path.read_text()), stat.S_IMODE(path.stat().st_mode)
 
 

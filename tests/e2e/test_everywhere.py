@@ -75,7 +75,7 @@ def program(sandbox: Sandbox, node: Node, name: str, command: Sequence[str], **e
     own = {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "PYTHONPATH": str(ROOT)}
     places = {"URL": node.url, "HOST": node.host, "FILE": f"{node.name}.value", "FOLDER": f"{node.name}.values"}
     filled = [re.sub("|".join(places), lambda found: places[found[0]], each) for each in command]
-    return Process(name, ["setsid", *filled], {**own, "ONEVALUE_URL": node.url, **environ}, sandbox.folder)
+    return Process(name, ["setsid", *filled], {**own, "ONEVALUE_URL": node.url, **environ}, sandbox.directory)
 
 
 def shell(sandbox: Sandbox, node: Node, name: str, code: str, **environ: str) -> Process:
@@ -114,7 +114,7 @@ async def test_a_switch_reaches_every_kind_of_program(sandbox: Sandbox) -> None:
     missing = [each for each in ("redis-cli", "haproxy", "socat", "node") if shutil.which(each) is None]
     skip_if_missing(f"install Debian's packages for {' '.join(missing)}" if missing else None)
     require_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
-    (sandbox.folder / "node_modules").symlink_to(node_modules())
+    (sandbox.directory / "node_modules").symlink_to(node_modules())
     n1, n2, n3 = await sandbox.cluster(3)
     assert (await run(n1, sandbox, "set", '{"checkout": true}', "--ack", "all"))[0] == 0
     for block in blocks_of("docs/recipes/haproxy.md"):
@@ -140,7 +140,7 @@ async def test_a_switch_reaches_every_kind_of_program(sandbox: Sandbox) -> None:
 @ensure_deferred
 async def test_a_switch_in_a_closed_and_strict_cluster(sandbox: Sandbox) -> None:
     skip_if_missing(None if shutil.which("redis-cli") else "install Debian's package redis-tools")
-    authority = Authority.new(sandbox.folder / "ca")
+    authority = Authority.new(sandbox.directory / "ca")
     tokens = token_file(sandbox, f"write {TOKEN}")
     options = ["--token-file", str(tokens), "--ca-file", str(authority.file), "--voters", "n1,n2,n3"]
     n1, n2, n3 = nodes = [tls_node(sandbox, authority, f"n{number}", options=options) for number in (1, 2, 3)]

@@ -38,10 +38,10 @@ int fdatasync(int descriptor) { return sync_by(SYS_fdatasync, descriptor); }
 class FailingSync:
     def __init__(self, sandbox: Sandbox) -> None:
         skip_if_missing(None if shutil.which("gcc") else "the command gcc is missing: install Debian's package gcc")
-        source, library = sandbox.folder / "sync.c", sandbox.folder / "sync.so"
+        source, library = sandbox.directory / "sync.c", sandbox.directory / "sync.so"
         source.write_text(SOURCE)
         subprocess.run(["gcc", "-shared", "-fPIC", "-o", str(library), str(source)], check=True)
-        self._sign: Path = sandbox.folder / "sync-fails"
+        self._sign: Path = sandbox.directory / "sync-fails"
         self.node: Node = sandbox.node("n")
         self.node.environ = {"LD_PRELOAD": str(library), "FAILING_SYNC": str(self._sign)}
 

@@ -82,7 +82,7 @@ def program(sandbox: Sandbox, name: str, source: str, node: Node, *, file: str =
         command = ["node", "--input-type=module", "-e", code]
     else:
         command = [sys.executable, "-u", "-c", code]
-    return Process(name, command, {"PATH": os.environ["PATH"]}, sandbox.folder)
+    return Process(name, command, {"PATH": os.environ["PATH"]}, sandbox.directory)
 
 
 async def shows(program: Process, text: str) -> None:
@@ -96,7 +96,7 @@ async def shows(program: Process, text: str) -> None:
 @ensure_deferred
 async def test_programs_in_two_languages_ask_the_nodes_of_their_hosts(sandbox: Sandbox) -> None:
     require_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
-    (sandbox.folder / "node_modules").symlink_to(node_modules())
+    (sandbox.directory / "node_modules").symlink_to(node_modules())
     one = await sandbox.node("n1", options=["--ofrep"]).start()
     two = await sandbox.node("n2", join=[one], options=["--ofrep"]).start()
     assert (await run(two, sandbox, "set", '{"sale": true}'))[0] == 0
@@ -124,7 +124,7 @@ async def test_a_web_page_of_another_site_is_notified_of_a_switch(sandbox: Sandb
     """
     if not (CHROMIUM and CHROMEDRIVER):
         skip_if_missing("no browser on this machine: install Debian's packages chromium and chromium-driver")
-    site = sandbox.folder / "site"
+    site = sandbox.directory / "site"
     site.mkdir()
     (site / "node_modules").symlink_to(node_modules())
     [block] = [each for each in blocks_of("docs/ofrep.md") if "OFREPWebProvider({" in each.code]
@@ -134,16 +134,16 @@ async def test_a_web_page_of_another_site_is_notified_of_a_switch(sandbox: Sandb
     assert node.url in code
     (site / "index.html").write_text(PAGE.replace("BLOCK", code), encoding="utf-8")
     serve = [sys.executable, "-u", "-m", "http.server", "8000", "--bind", host, "--directory", str(site)]
-    server = Process("site", serve, {}, sandbox.folder)
-    browser = Browser(sandbox.folder / "chromium")
+    server = Process("site", serve, {}, sandbox.directory)
+    browser = Browser(sandbox.directory / "chromium")
     try:
         await eventually(lambda: served(server), SEEN_WITHIN_S, "the site is there")
         browser.open(f"http://{host}:8000/")
-        await browser.says("sale", "sale: false")  # the default in the page
+        await browser.wait_for_text("sale", "sale: false")  # the default in the page
         assert (await run(node, sandbox, "set", '{"sale": true}'))[0] == 0
-        await browser.says("sale", "sale: true")
+        await browser.wait_for_text("sale", "sale: true")
         assert (await run(node, sandbox, "set", ".sale=false"))[0] == 0
-        await browser.says("sale", "sale: false")
+        await browser.wait_for_text("sale", "sale: false")
         assert browser.console_errors() == []
     finally:
         browser.close()
@@ -157,7 +157,7 @@ async def served(server: Process) -> bool:
 @ensure_deferred
 async def test_programs_on_all_hosts_see_that_a_flag_is_switched_in_their_file(sandbox: Sandbox) -> None:
     require_package("openfeature.contrib.provider.flagd", "openfeature-provider-flagd")
-    files = [sandbox.folder / "flags1.json", sandbox.folder / "flags2.json"]
+    files = [sandbox.directory / "flags1.json", sandbox.directory / "flags2.json"]
     one = await sandbox.node("n1", options=["--value-file", str(files[0])]).start()
     await sandbox.node("n2", join=[one], options=["--value-file", str(files[1])]).start()
     flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
@@ -176,7 +176,7 @@ async def test_programs_on_all_hosts_see_that_a_flag_is_switched_in_their_file(s
 async def test_the_line_that_the_command_shows_switches_a_flag_with_rules_for_every_program(sandbox: Sandbox) -> None:
     require_package("openfeature.contrib.provider.flagd", "openfeature-provider-flagd")
     require_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
-    file = sandbox.folder / "flags.json"
+    file = sandbox.directory / "flags.json"
     node = await sandbox.node("n1", options=["--ofrep", "--value-file", str(file)]).start()
     flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
     with_rules = json.dumps({"flags": {"sale": {**flag, "targeting": {"if": [True, "on"]}}}})

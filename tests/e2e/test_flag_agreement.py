@@ -138,19 +138,19 @@ def context(rng):
 async def answers(sandbox, node, value, cases):
     response = await node.call("PUT", "/v1/value", data=json.dumps(value).encode())
     assert response.status == 200, response.text
-    file, expected = sandbox.folder / "agreement.flags", json.loads(export(value).flagd_json())
+    file, expected = sandbox.directory / "agreement.flags", json.loads(export(value).flagd_json())
 
     async def is_written():
         return file.exists() and json.loads(file.read_bytes()) == expected
 
     await eventually(is_written, SEEN_WITHIN_S, "the flags file is written")
-    (sandbox.folder / "cases.json").write_text(json.dumps(cases))
+    (sandbox.directory / "cases.json").write_text(json.dumps(cases))
     environ = {"PATH": os.environ["PATH"], "FLAGD_RESOLVER": "in-process", "FLAGD_HOST": node.host}
     environ["FLAGD_DEADLINE_MS"] = "30000"
     javascript = ["node", "--no-warnings", "--input-type=module", "-e", JAVASCRIPT, str(file)]
     programs = [
-        Process("Python", [sys.executable, "-c", PYTHON, str(file), node.url], environ, sandbox.folder),
-        Process("Node.js", javascript, environ, sandbox.folder),
+        Process("Python", [sys.executable, "-c", PYTHON, str(file), node.url], environ, sandbox.directory),
+        Process("Node.js", javascript, environ, sandbox.directory),
     ]
     try:
         for program in programs:
@@ -170,8 +170,8 @@ def agreed(found, cases):
 
 @ensure_deferred
 async def test_all_ways_select_the_same_users(sandbox):
-    (sandbox.folder / "node_modules").symlink_to(node_modules())
-    options = ["--ofrep", "--flags-file", str(sandbox.folder / "agreement.flags")]
+    (sandbox.directory / "node_modules").symlink_to(node_modules())
+    options = ["--ofrep", "--flags-file", str(sandbox.directory / "agreement.flags")]
     node = sandbox.node("n1")
     node.options = [*options, "--flagd", node.host]
     await node.start()

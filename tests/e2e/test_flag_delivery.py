@@ -124,7 +124,7 @@ class Fleet:
 
     async def start_while_the_peer_is_paused(self, node):
         """Let the programs connect before the node can synchronize."""
-        file = node.folder / f"{node.name}.flags"
+        file = node.directory / f"{node.name}.flags"
         file.write_text("kept")
         self.peer.process.signal("STOP")
         await node.start(ready=False)
@@ -142,14 +142,14 @@ class Fleet:
         await eventually(has_the_switch, SEEN_WITHIN_S, "the flags file is written")
 
 
-def settings(folder, *, tls):
+def settings(directory, *, tls):
     host = free_address()
     environ = {"PATH": os.environ["PATH"], "FLAGD_RESOLVER": "in-process", "FLAGD_HOST": host}
     environ["FLAGD_PROVIDER_ID"] = "checkout-api"
     environ |= {"FLAGD_RETRY_BACKOFF_MS": "100", "FLAGD_RETRY_BACKOFF_MAX_MS": "200", "FLAGD_DEADLINE_MS": "30000"}
     if not tls:
         return host, environ
-    authority = Authority.new(folder)
+    authority = Authority.new(directory)
     environ |= {"FLAGD_TLS": "true", "FLAGD_SERVER_CERT_PATH": str(authority.file)}
     return authority.pair("flagd", host).endpoint(host, FLAGD_PORT_DEFAULT), environ
 
@@ -158,8 +158,8 @@ def settings(folder, *, tls):
 @ensure_deferred
 async def test_running_programs_never_get_a_wrong_answer(sandbox, tls):
     """The programs know one address, at which different members listen in turn, as behind a load balancer."""
-    (sandbox.folder / "node_modules").symlink_to(node_modules())
-    address, environ = settings(sandbox.folder, tls=tls)
+    (sandbox.directory / "node_modules").symlink_to(node_modules())
+    address, environ = settings(sandbox.directory, tls=tls)
     options = ["--join-timeout", "600", "--profile", "local"]
     peer, first, second = nodes = await sandbox.cluster(3, options=options)
     fleet = Fleet(peer)
@@ -169,17 +169,20 @@ async def test_running_programs_never_get_a_wrong_answer(sandbox, tls):
     await first.start()
     try:
         fleet.programs += [
-            Process("Python", [sys.executable, "-u", "-c", PYTHON], environ, sandbox.folder),
+            Process("Python", [sys.executable, "-u", "-c", PYTHON], environ, sandbox.directory),
             Process(
-                "Node.js", ["node", "--no-warnings", "--input-type=module", "-e", JAVASCRIPT], environ, sandbox.folder
+                "Node.js",
+                ["node", "--no-warnings", "--input-type=module", "-e", JAVASCRIPT],
+                environ,
+                sandbox.directory,
             ),
         ]
         await fleet.prints("start on")
         await fleet.write("/v1/value", {"shop": {"checkout": False}})
         await fleet.prints("start off")
 
-        (keep := sandbox.folder / "keep").touch()
-        client = Process("client", [sys.executable, "-c", CLIENT, first.url], dict(os.environ), sandbox.folder)
+        (keep := sandbox.directory / "keep").touch()
+        client = Process("client", [sys.executable, "-c", CLIENT, first.url], dict(os.environ), sandbox.directory)
         try:
             await fleet.stop_and_resume(client)
         finally:
@@ -191,7 +194,7 @@ async def test_running_programs_never_get_a_wrong_answer(sandbox, tls):
         await fleet.step("reconnected to a member that missed the switch")
 
         await second.kill()
-        shutil.rmtree(sandbox.folder / second.name)
+        shutil.rmtree(sandbox.directory / second.name)
         await fleet.start_while_the_peer_is_paused(second)
         await fleet.step("replaced by an empty node")
 

@@ -15,7 +15,7 @@ async def shell(node: Node, sandbox: Sandbox, line: str) -> tuple[int, str]:
     [found] = [block.code.strip() for block in blocks_of("docs/command.md") if line in block.code]
     words = found.removeprefix("*/5 * * * * ").replace("onevalue", f"{sys.executable} -m onevalue")
     environ = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url}
-    process = Process("sh", ["/bin/sh", "-c", words], environ, sandbox.folder)
+    process = Process("sh", ["/bin/sh", "-c", words], environ, sandbox.directory)
     return await process.ended(COMMAND_TIME_MAX_S), process.output
 
 
@@ -63,7 +63,7 @@ async def test_each_problem_is_reported_to_people_cron_and_monitoring(sandbox: S
 async def test_a_read_token_is_sufficient(sandbox: Sandbox) -> None:
     tokens = token_file(sandbox, f"write {WRITE}", f"read {READ}")
     node = await sandbox.node("n", options=["--token-file", str(tokens)]).start()
-    mine = sandbox.folder / "mine"
+    mine = sandbox.directory / "mine"
     mine.touch(0o600)
     mine.write_text(f"read {READ}\n")
     for words in (["members"], ["status"], ["status", "--check"], ["status", "--json"]):

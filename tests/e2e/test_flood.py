@@ -29,7 +29,7 @@ async def test_unauthenticated_pipelined_requests_do_not_stall_a_node(sandbox: S
     assert node.process is not None
     before_mb = resident_mb(node.process.pid)
     command = [sys.executable, "-m", "tests.support.flood", node.host, str(CONNECTIONS), str(flood_s)]
-    flood = Process("flood", command, {"PYTHONPATH": str(Path(__file__).parents[2])}, sandbox.folder)
+    flood = Process("flood", command, {"PYTHONPATH": str(Path(__file__).parents[2])}, sandbox.directory)
     times = []
     end = time.monotonic() + flood_s - 1
     while time.monotonic() < end:

@@ -38,7 +38,7 @@ async def gossip(node: Node) -> Any:
 async def test_members_agree_again_soon_after_an_attacker_has_left(sandbox: Sandbox, has_key: bool) -> None:
     """This holds even if the attacker had the key and used the largest incarnation number."""
     key = os.urandom(32)
-    path = sandbox.folder / "keys"
+    path = sandbox.directory / "keys"
     path.write_bytes(base64.b64encode(key))
     path.chmod(0o600)
     options = ["--key-file", str(path)] if has_key else []

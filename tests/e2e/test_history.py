@@ -14,7 +14,7 @@ from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.replication.signing import Signer
 from onevalue.replication.sync_messages import SyncMessage, encode_sync_message
 from onevalue.store.state import State, state_from_json
-from tests.support.convergence import all_hold_one_state
+from tests.support.convergence import wait_for_convergence
 from tests.support.harness import Answer, Node, Sandbox
 from tests.support.secured_processes import key_file, new_key
 from tests.support.waiting import at_once, ensure_deferred, eventually
@@ -111,7 +111,7 @@ async def test_a_write_can_be_undone(sandbox: Sandbox) -> None:
 @ensure_deferred
 @pytest.mark.smoke
 async def test_the_value_file_follows_writes_on_another_node(sandbox: Sandbox) -> None:
-    path = sandbox.folder / "run" / "value"
+    path = sandbox.directory / "run" / "value"
     path.parent.mkdir()
     one, two = await sandbox.cluster(2)
     await two.stop()
@@ -141,7 +141,7 @@ async def test_the_value_file_follows_writes_on_another_node(sandbox: Sandbox) -
 
 @ensure_deferred
 async def test_a_value_file_that_cannot_be_written_stops_nothing(sandbox: Sandbox) -> None:
-    path = sandbox.folder / "run" / "value"
+    path = sandbox.directory / "run" / "value"
     path.parent.mkdir()
     node = await sandbox.node("alone", options=["--value-file", str(path)]).start()
     await reads(path, "42\n")
@@ -161,10 +161,10 @@ async def test_a_value_file_that_cannot_be_written_stops_nothing(sandbox: Sandbo
 
 @ensure_deferred
 async def test_an_impossible_value_file_gives_a_one_line_error(sandbox: Sandbox) -> None:
-    node = sandbox.node("alone", options=["--value-file", str(sandbox.folder)])
+    node = sandbox.node("alone", options=["--value-file", str(sandbox.directory)])
     process = node.spawn()
     assert await process.ended() == 1
-    assert f"--value-file: {str(sandbox.folder)!r} is a directory" in process.output
+    assert f"--value-file: {str(sandbox.directory)!r} is a directory" in process.output
     assert "Traceback" not in process.output
 
 
@@ -197,7 +197,7 @@ async def test_a_cluster_is_reset(sandbox: Sandbox) -> None:
     call = recorded(state_from_json(await nodes[0].value()), old)
     await at_once(*(node.stop() for node in nodes))
     for node in nodes:
-        shutil.rmtree(sandbox.folder / node.name)
+        shutil.rmtree(sandbox.directory / node.name)
     key_file(sandbox, new)
     await start_all(nodes)
     answer = await nodes[1].call("POST", "/notify", **call)
@@ -207,7 +207,7 @@ async def test_a_cluster_is_reset(sandbox: Sandbox) -> None:
         assert (state["value"], state["generation"]) == (42, 0)
         assert await history(node) == []
     assert (await put(nodes[2], 1)).json()["generation"] == 1
-    await all_hold_one_state(nodes, within_s=5)
+    await wait_for_convergence(nodes, within_s=5)
 
 
 @pytest.mark.without("label")  # the test signs for a cluster without one
@@ -219,7 +219,7 @@ async def test_without_a_new_key_a_recorded_call_undoes_a_reset(sandbox: Sandbox
     await node.set(5)
     call = recorded(state_from_json(await node.value()), key)
     await node.stop()
-    shutil.rmtree(sandbox.folder / node.name)
+    shutil.rmtree(sandbox.directory / node.name)
     await node.start()
     assert await node.get() == "42"
     assert json.loads((await node.call("POST", "/notify", **call)).body)["changed"] is True
@@ -236,12 +236,12 @@ async def test_a_reset_can_keep_the_value_of_one_node(sandbox: Sandbox) -> None:
     await nodes[1].holds(6)
     await at_once(*(node.stop() for node in nodes[:2]))
     for node in nodes[:2]:
-        shutil.rmtree(sandbox.folder / node.name)
-    (sandbox.folder / nodes[2].name / "keyring.json").unlink(missing_ok=True)
+        shutil.rmtree(sandbox.directory / node.name)
+    (sandbox.directory / nodes[2].name / "keyring.json").unlink(missing_ok=True)
     key_file(sandbox, new_key())
     await start_all(nodes)
     for node in nodes:
         await node.holds(5)
     assert (await nodes[0].value())["generation"] == 1
     assert (await put(nodes[0], 8)).json()["generation"] == 2
-    await all_hold_one_state(nodes, within_s=5)
+    await wait_for_convergence(nodes, within_s=5)

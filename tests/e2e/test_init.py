@@ -13,7 +13,7 @@ from tests.support.waiting import ensure_deferred, eventually
 @ensure_deferred
 async def test_the_options_that_init_prints_secure_a_cluster(sandbox: Sandbox) -> None:
     hosts = [free_address(), free_address()]
-    status, out, _ = await run(NOBODY, sandbox, "init", "--dir", str(sandbox.folder), "--join", ",".join(hosts))
+    status, out, _ = await run(NOBODY, sandbox, "init", "--dir", str(sandbox.directory), "--join", ",".join(hosts))
     start, write, create = (shlex.split(line) for line in out.splitlines() if line.startswith("    "))
     assert (status, start[:2], write[:2]) == (0, ["onevalue", "run"], ["onevalue", "set"])
     one, other = (sandbox.node(f"n{i}", host=host, options=start[2:]) for i, host in enumerate(hosts))
@@ -38,7 +38,7 @@ async def test_the_options_that_init_prints_secure_a_cluster(sandbox: Sandbox) -
     assert list(await keyless.members()) == ["keyless"]
     assert sorted(await one.members()) == ["n0", "n1"]
     secrets = re.findall(
-        r"[A-Za-z0-9+/=]{40,}", "".join(path.read_text() for path in sandbox.folder.glob("onevalue.*"))
+        r"[A-Za-z0-9+/=]{40,}", "".join(path.read_text() for path in sandbox.directory.glob("onevalue.*"))
     )
     assert len(secrets) == 3
     assert not any(secret in out + sandbox.report() for secret in secrets)

@@ -56,9 +56,9 @@ class Pod(Node):
         """Prepare the next run, which keeps the pod's name and volume."""
         self.container, self.host, self.prefix, self.without = container, address, prefix, ONLY_THE_MANIFEST
         fields = {"metadata.name": self.name, "spec.nodeName": self.name, "status.podIP": address}
-        self.volume = self.folder / self.name
+        self.volume = self.directory / self.name
         self.volume.mkdir(exist_ok=True)
-        volumes = {"secret": self.folder / "secret", "data": self.volume, "folder": self.volume}
+        volumes = {"secret": self.directory / "secret", "data": self.volume, "folder": self.volume}
         self.environ = environment_of(container, fields, volumes)
 
     def command(self):
@@ -75,19 +75,19 @@ class Pod(Node):
 
 async def create_secret(sandbox):
     """Create the secret as docs/kubernetes.md does, and return the path of the administrator's token."""
-    await printed(NOBODY, sandbox, "init", "--digests", "--dir", str(sandbox.folder))
-    (secret := sandbox.folder / "secret").mkdir()
-    (sandbox.folder / "onevalue.key").rename(secret / "keys")
-    (sandbox.folder / "onevalue.tokens").rename(secret / "tokens")
-    return sandbox.folder / "onevalue-admin.token"
+    await printed(NOBODY, sandbox, "init", "--digests", "--dir", str(sandbox.directory))
+    (secret := sandbox.directory / "secret").mkdir()
+    (sandbox.directory / "onevalue.key").rename(secret / "keys")
+    (sandbox.directory / "onevalue.tokens").rename(secret / "tokens")
+    return sandbox.directory / "onevalue-admin.token"
 
 
 @ensure_deferred
 async def test_daemon_set_pods_find_each_other_and_keep_the_value(sandbox):
     if os.geteuid() != 0 or shutil.which("unshare") is None:
         skip_if_missing("a name server of its own needs root and unshare")
-    token, dns = (await create_secret(sandbox)).read_text().strip(), NameServer(sandbox.folder)
-    pods = [Pod(f"host-{i}", "", sandbox.folder) for i in range(2)]
+    token, dns = (await create_secret(sandbox)).read_text().strip(), NameServer(sandbox.directory)
+    pods = [Pod(f"host-{i}", "", sandbox.directory) for i in range(2)]
     sandbox.nodes += pods
     everybody = {pod.name: "alive" for pod in pods}
 
@@ -139,8 +139,8 @@ class StatefulSet:
     def __init__(self, sandbox, network, token_file):
         self.sandbox, self.network, self.token_file = sandbox, network, token_file
         self.manifest = object_in(STATEFUL_SET, "StatefulSet")
-        self.dns = NameServer(sandbox.folder)
-        self.pods = [Member(f"onevalue-{i}", "", sandbox.folder) for i in range(self.manifest["spec"]["replicas"])]
+        self.dns = NameServer(sandbox.directory)
+        self.pods = [Member(f"onevalue-{i}", "", sandbox.directory) for i in range(self.manifest["spec"]["replicas"])]
         sandbox.nodes += self.pods
         self.hosts, self.steps, self.program = {}, [], None
 
@@ -161,7 +161,7 @@ class StatefulSet:
         host, environ = await self.network.host(), object_in(STATEFUL_SET, "ConfigMap", "onevalue-client")["data"]
         environ |= {"PATH": os.environ["PATH"], "GRPC_DNS_RESOLVER": "native", "FLAGD_DEADLINE_MS": "30000"}
         command = [*host.enter, *self.dns.prefix, sys.executable, "-u", "-c", PROGRAM]
-        self.program = Process("program", command, environ, self.sandbox.folder)
+        self.program = Process("program", command, environ, self.sandbox.directory)
 
     async def write(self, pod, step):
         await printed(pod, self.sandbox, "set", f'.step="{step}"', "--ack=all", f"--token-file={self.token_file}")

@@ -114,7 +114,7 @@ async def test_events_travel_in_both_directions(make: Make, sandbox: Sandbox) ->
     mine, partner = await make()
     assert SERF is not None
     command = [SERF, "monitor", f"-rpc-addr={partner.host}:{RPC_PORT}", "-log-level=debug"]
-    monitor = Process("monitor", command, {}, sandbox.folder)
+    monitor = Process("monitor", command, {}, sandbox.directory)
     await until(lambda: monitor.output, "the monitor shows the log")
     await mine.engine.send_event("deploy", b"v1", coalesce=False)
     mine.engine.send_value_event(b'{"value": 1}', mine.engine.members()[1:])

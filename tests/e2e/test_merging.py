@@ -27,7 +27,7 @@ class Fleet:
         self.hosts = [await self.network.host() for _ in range(count)]
         join = [host.address for host in self.hosts[:3]]
         self.nodes = [
-            HostNode(f"web-{number}", host.address, self.sandbox.folder, join=join, prefix=host.enter)
+            HostNode(f"web-{number}", host.address, self.sandbox.directory, join=join, prefix=host.enter)
             for number, host in enumerate(self.hosts, 1)
         ]
         self.sandbox.nodes += self.nodes
@@ -63,7 +63,7 @@ class Fleet:
             if host is not self.hosts[at - 1]:
                 await self.network.drop(host, self.hosts[at - 1])
 
-    async def remedy(self, at: int) -> None:
+    async def heal(self, at: int) -> None:
         """Heal the partition."""
         for host in self.hosts:
             if host is not self.hosts[at - 1]:
@@ -87,7 +87,7 @@ async def test_a_hotfix_survives_a_partition(sandbox: Sandbox, network: Network,
         await fleet.command(1, "set", f'.release="{release}"', "-m", "hotfix")
         await fleet.command(3, "set", f".percent={percent - 1}")
         await fleet.command(3, "set", f".percent={percent}", "-m", "faster")
-        await fleet.remedy(3)
+        await fleet.heal(3)
         await fleet.hold({"checkout": True, "percent": percent, "release": release})
     for at in (1, 2, 3):
         assert "\nlost     ." not in await fleet.command(at, "status")
@@ -105,7 +105,7 @@ async def test_the_later_write_of_a_key_wins_and_the_conflict_is_reported(sandbo
     await fleet.command(3, "set", ".checkout=null")
     await fleet.command(3, "set", '.checkout="beta"')
     await fleet.command(1, "set", ".checkout=false", "-m", "INC-412")
-    await fleet.remedy(3)
+    await fleet.heal(3)
     await fleet.hold({"checkout": False, "percent": 20, "release": "v1.4"})
 
     async def named(at: int) -> bool:
@@ -151,7 +151,7 @@ async def test_only_a_write_of_its_key_undoes_a_kill_switch(sandbox: Sandbox, ne
     with pytest.raises(AssertionError, match=r"an override hides the object \.pay"):
         await fleet.command(1, "set", ".pay.note=hello")
     await fleet.command(1, "rollout", ".release=2", "--stages", "web-1,web-2", "--every", "0.1s", "--check", "true")
-    await fleet.remedy(3)
+    await fleet.heal(3)
     flags = {"sale": flag | {"state": "DISABLED", "description": "Spring"}}
     await fleet.hold({"checkout": False, "search": True, "release": 0, "flags": flags, "ads": {"on": 1, **ads}})
     for at in (1, 2, 3):
@@ -183,7 +183,7 @@ async def test_a_partitioned_rollback_says_what_it_knows_and_beats_the_promotion
     await fleet.cut(3)
     assert (await fleet.command(3, "rollout", "--back")).startswith("Rolled back on 1 of 3 hosts.")
     await fleet.send(1, "POST", "/v1/rollout/promote?author=ann", {"id": "r1"})
-    await fleet.remedy(3)
+    await fleet.heal(3)
     await fleet.hold(old)
     for at in (1, 2, 3):
 
@@ -209,13 +209,13 @@ async def test_keys_merge_at_any_depth_and_a_new_host_joins_by_key(sandbox: Sand
     await eventually(lambda: fleet.command(3, "set", "1"), 20, "web-3 gives up joining")
     for value in ('{"probe": 2}', ".probe=3"):
         await fleet.command(3, "set", value)
-    await fleet.remedy(3)
+    await fleet.heal(3)
     await fleet.hold({**document, "probe": 3})
 
     await fleet.cut(3)
     await fleet.command(1, "set", ".pay.limits.eu=0")
     await fleet.command(3, "set", ".pay.limits.us=500")
-    await fleet.remedy(3)
+    await fleet.heal(3)
     document["pay"]["limits"] = {"eu": 0, "us": 500}
     await fleet.hold({**document, "probe": 3})
     for at in (1, 2, 3):
@@ -232,7 +232,7 @@ async def test_an_ambiguous_generation_is_not_undone(sandbox: Sandbox, network: 
     await fleet.cut(3)
     tag = (await fleet.command(1, "set", '.release="v1.5"', "-m", "hotfix")).strip()
     other = (await fleet.command(3, "set", ".percent=20")).strip()
-    await fleet.remedy(3)
+    await fleet.heal(3)
     await fleet.hold({**FIRST, "percent": 20, "release": "v1.5"})
     assert tag.partition("-")[0] == other.partition("-")[0] == "2"
     for at, own, host in ((1, tag, "web-3"), (3, other, "web-1")):

@@ -32,11 +32,11 @@ ENDED_WITHIN_S = 150.0
 @dataclass
 class Caller:
     node: HostNode
-    folder: Path
+    directory: Path
 
     def once(self, *words: str) -> Process:
         command = [*self.node.prefix, ONEVALUE, "once", "--url", self.node.host, *words]
-        return Process(f"once at {self.node.name}", command, ENVIRON, self.folder)
+        return Process(f"once at {self.node.name}", command, ENVIRON, self.directory)
 
     async def decides(self) -> bool:
         process = self.once("--list")
@@ -46,12 +46,12 @@ class Caller:
 async def fleet(sandbox: Sandbox, hosts: Sequence[Host]) -> list[Caller]:
     join = [host.address for host in hosts[:3]]
     nodes = [
-        HostNode(f"n{i}", host.address, sandbox.folder, join=join, options=VOTERS, prefix=host.enter)
+        HostNode(f"n{i}", host.address, sandbox.directory, join=join, options=VOTERS, prefix=host.enter)
         for i, host in enumerate(hosts, 1)
     ]
     sandbox.nodes += nodes
     await at_once(*(node.start() for node in nodes))
-    callers = [Caller(node, sandbox.folder) for node in nodes]
+    callers = [Caller(node, sandbox.directory) for node in nodes]
     await at_once(*(eventually(each.decides, BEGUN_WITHIN_S, f"{each.node.name} has voters") for each in callers))
     return callers
 
@@ -80,7 +80,7 @@ async def test_a_command_never_runs_twice(sandbox: Sandbox, network: Network) ->
     hosts = [await network.host() for _ in range(5)]
     callers, rng = await fleet(sandbox, hosts), Random(ROUNDS)
     for number in range(ROUNDS):
-        name, runs = f"task-{number}", sandbox.folder / f"runs-{number}"
+        name, runs = f"task-{number}", sandbox.directory / f"runs-{number}"
         line = f"echo run >> {runs}; sleep {rng.choice((0, 0.5, 3))}; exit {STATUS}"
         calls = [caller.once(name, "sh", "-c", line) for caller in callers]
         await pause(rng.uniform(0, 2))
@@ -95,11 +95,11 @@ async def test_a_command_never_runs_twice(sandbox: Sandbox, network: Network) ->
                 fault = started(killed[0].kill())
         statuses = await at_once(*(each.ended(ENDED_WITHIN_S) for each in calls))
         await fault
-        said = [(each.name, each.status, each.output) for each in calls]
+        results = [(each.name, each.status, each.output) for each in calls]
         count = runs.read_text().count("run") if runs.exists() else 0
-        assert count == 1 or (count == 0 and killed), (number, said)
+        assert count == 1 or (count == 0 and killed), (number, results)
         lost = bool(killed) and FAILED in statuses
-        assert set(statuses) <= {FAILED if lost else STATUS, *(each.status for each in killed)}, (number, said)
+        assert set(statuses) <= {FAILED if lost else STATUS, *(each.status for each in killed)}, (number, results)
 
 
 @ensure_deferred
@@ -107,10 +107,10 @@ async def test_a_task_is_run_again_only_on_request(sandbox: Sandbox) -> None:
     join = [free_address() for _ in range(3)]
     nodes = [sandbox.node(f"n{i}", host=host, join=join, options=VOTERS) for i, host in enumerate(join, 1)]
     await at_once(*(node.start() for node in nodes))
-    runs = sandbox.folder / "runs"
+    runs = sandbox.directory / "runs"
 
     def start(host: str, *words: str) -> Process:
-        return Process("once", [ONEVALUE, "once", "--url", host, *words], ENVIRON, sandbox.folder)
+        return Process("once", [ONEVALUE, "once", "--url", host, *words], ENVIRON, sandbox.directory)
 
     async def once(host: str, *words: str) -> int:
         return await start(host, *words).ended(ENDED_WITHIN_S)
@@ -142,10 +142,10 @@ async def test_a_task_is_run_again_only_on_request(sandbox: Sandbox) -> None:
 async def test_ctrl_c_reaches_the_command_once_and_ends_a_shell_loop(sandbox: Sandbox) -> None:
     node = sandbox.node("laptop", options=("--task-voters", "laptop"))
     await node.start()
-    log = sandbox.folder / "log"
+    log = sandbox.directory / "log"
     script = f"trap 'echo interrupted >> {log}' INT; (echo started >> {log}; exec sleep 60); sleep 0.5; exit 130"
     loop = f'for name in first second; do {ONEVALUE} once --url {node.host} $name sh -c "$0"; done'
-    shell = Process("loop", ["/bin/bash", "-c", loop, script], ENVIRON, sandbox.folder, terminal=True)
+    shell = Process("loop", ["/bin/bash", "-c", loop, script], ENVIRON, sandbox.directory, terminal=True)
 
     async def has_started() -> bool:
         return log.exists()

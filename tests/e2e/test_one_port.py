@@ -23,7 +23,7 @@ async def test_values_of_all_sizes_are_on_all_disks(sandbox: Sandbox, network: N
     assert not await hosts[0].reaches(hosts[1].address, HTTP_PORT)
     join = [host.address for host in hosts]
     nodes = [
-        HostNode(name, host.address, sandbox.folder, join=join, options=options, prefix=host.enter)
+        HostNode(name, host.address, sandbox.directory, join=join, options=options, prefix=host.enter)
         for name, host in zip(NAMES, hosts, strict=True)
     ]
     sandbox.nodes += nodes

@@ -26,8 +26,8 @@ TIME_MAX_S = 60.0
 async def tried(node: Node, *options: str) -> int:
     """Return the number of requests that Schemathesis made. Fail if a response does not match the description."""
     command = [SCHEMATHESIS, "--no-color", "--config-file", CONFIG, "run", f"{node.url}/v1/openapi.json", *options]
-    environ = {"PATH": os.environ["PATH"], "HOME": str(node.folder), "PYTHONPATH": str(ROOT), "PYTHONUTF8": "1"}
-    process = Process("schemathesis", command, environ, node.folder)
+    environ = {"PATH": os.environ["PATH"], "HOME": str(node.directory), "PYTHONPATH": str(ROOT), "PYTHONUTF8": "1"}
+    process = Process("schemathesis", command, environ, node.directory)
     status = await process.ended(TIME_MAX_S)
     passed = re.search(r"(\d+) generated, (\d+) passed", process.output)
     assert status == 0, process.output
@@ -66,7 +66,7 @@ async def test_tasks_are_as_described(sandbox: Sandbox) -> None:
 @ensure_deferred
 async def test_keys_are_as_described(sandbox: Sandbox) -> None:
     """The node needs a key, or no key operation would succeed."""
-    key_file = sandbox.folder / "key"
+    key_file = sandbox.directory / "key"
     key_file.touch(mode=0o600)
     key_file.write_text(base64.b64encode(bytes(range(32))).decode(), encoding="ascii")
     node = await sandbox.node("n1", options=["--key-file", str(key_file)]).start()

@@ -40,14 +40,14 @@ REACTOR = "import twisted.internet.reactor\n"
 
 
 def on_windows(sandbox: Sandbox, node: Node, program: str, words: Sequence[str] = ()) -> Process:
-    environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url, "HOME": str(sandbox.folder), "USERNAME": "ann"}
-    return Process(" ".join(words), [sys.executable, "-c", program, *words], environ, sandbox.folder)
+    environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url, "HOME": str(sandbox.directory), "USERNAME": "ann"}
+    return Process(" ".join(words), [sys.executable, "-c", program, *words], environ, sandbox.directory)
 
 
 @ensure_deferred
 async def test_a_node_runs_as_on_macos(sandbox: Sandbox) -> None:
-    (sandbox.folder / "sitecustomize.py").write_text(as_on("macOS"))
-    node = await sandbox.node("n", environ={"PYTHONPATH": f"{sandbox.folder}:{ROOT}"}).start()
+    (sandbox.directory / "sitecustomize.py").write_text(as_on("macOS"))
+    node = await sandbox.node("n", environ={"PYTHONPATH": f"{sandbox.directory}:{ROOT}"}).start()
     assert (await node.set(43)).status == 200
     for path in ("/metrics", "/v1/status", "/v1/members", "/v1/history", "/"):
         assert (await node.call("GET", path)).status == 200, path
@@ -59,10 +59,10 @@ async def test_a_node_runs_as_on_macos(sandbox: Sandbox) -> None:
 @ensure_deferred
 async def test_the_command_runs_as_on_windows(sandbox: Sandbox) -> None:
     node = await sandbox.node("n").start()
-    token = sandbox.folder / "token"
+    token = sandbox.directory / "token"
     token.write_text("write a-token-of-tests\n")
     token.chmod(0o666)  # Windows says so of every file
-    value = sandbox.folder / "value.json"
+    value = sandbox.directory / "value.json"
     value.write_text("7")
     for line, printed in [
         ("get", "42"),
@@ -76,7 +76,7 @@ async def test_the_command_runs_as_on_windows(sandbox: Sandbox) -> None:
         ("query onevalue", "42"),
         ("event deploy", "sent deploy"),
         ("keys list", "PRIMARY"),
-        (f"init --dir {sandbox.folder / 'secrets'}", "onevalue.key"),
+        (f"init --dir {sandbox.directory / 'secrets'}", "onevalue.key"),
         ("help", "onevalue run"),
     ]:
         command = on_windows(sandbox, node, as_on("Windows") + COMMAND, line.split())

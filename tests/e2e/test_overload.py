@@ -73,9 +73,9 @@ async def test_a_thousand_writes_cause_few_events(sandbox: Sandbox) -> None:
     settings = ReplicationSettings()
     bound = settings.events_burst + settings.events_per_s * took_s + 1  # the last one may wait until after the writes
     sent = (await one.call("GET", "/v1/status")).json()["spread"]["events_sent"]
-    heard = [agent.output.count("Received event: user-event: onevalue") for agent in agents]
+    event_counts = [agent.output.count("Received event: user-event: onevalue") for agent in agents]
     assert 1 <= sent <= bound, f"{sent} value events of {WRITES} writes in {took_s:.2f} s"
-    assert all(1 <= count <= sent for count in heard), heard
+    assert all(1 <= count <= sent for count in event_counts), event_counts
 
 
 async def refuses_writes(node: Node) -> Answer:
@@ -129,13 +129,13 @@ async def works_again(node: Node, learnt: Any) -> None:
 async def test_a_full_disk_stops_own_writes_only(sandbox: Sandbox) -> None:
     other = await sandbox.node("other").start()
     skip_if_missing(why_no_small_disk())
-    folder = sandbox.folder / "small"
-    with small_disk(folder):
+    directory = sandbox.directory / "small"
+    with small_disk(directory):
         node = sandbox.node("n", join=[other])
-        node.folder = folder
+        node.directory = directory
         await node.start()
         assert (await node.set(1)).status == 200
-        ballast = fill(folder)
+        ballast = fill(directory)
         learnt = await assert_serves_despite_disk_error(node, other)
         await node.kill()
         await node.start(ready=False)

@@ -35,7 +35,7 @@ async def plug(host: Host) -> None:
 
 def finder(sandbox: Sandbox, host: Host, name: str, join: list[str], release: str | None = None) -> Finder:
     environ = {} if release is None else {"PYTHONPATH": code_of(release)}
-    node = Finder(name, LOOPBACK, sandbox.folder, join, environ=environ, prefix=host.enter, without=sandbox.without)
+    node = Finder(name, LOOPBACK, sandbox.directory, join, environ=environ, prefix=host.enter, without=sandbox.without)
     sandbox.nodes.append(node)
     return node
 
@@ -44,7 +44,7 @@ class Names:
     """A private /etc/hosts for one host. The name server is unreachable."""
 
     def __init__(self, sandbox: Sandbox, host: Host) -> None:
-        self.path = sandbox.folder / f"hosts-{host.address}"
+        self.path = sandbox.directory / f"hosts-{host.address}"
         self.path.touch()
         self._host = host
 
@@ -53,7 +53,7 @@ class Names:
         script = 'mount --bind "$0" /etc/hosts && exec "$@"'
         return [*self._host.enter, "unshare", "--mount", "sh", "-c", script, str(self.path)]
 
-    def tell(self, name: str, *addresses: str) -> None:
+    def add(self, name: str, *addresses: str) -> None:
         with self.path.open("a", encoding="ascii") as file:
             file.writelines(f"{address} {name}\n" for address in addresses)
 
@@ -85,7 +85,7 @@ async def test_all_members_follow_a_host_that_gets_another_address(sandbox: Sand
     before = [
         finder(sandbox, host, f"of-{release}", join, release) for host, release in zip(olds, RELEASES, strict=True)
     ]
-    agent = SerfAgent("agent", last.address, sandbox.folder, prefix=last.enter)
+    agent = SerfAgent("agent", last.address, sandbox.directory, prefix=last.enter)
     sandbox.agents.append(agent)
     await at_once(*(each.start() for each in (mover, today, *before, agent)))
     await agent.join(other.address)
@@ -156,7 +156,7 @@ async def test_a_port_waits_for_the_address_that_its_host_does_not_have_yet(sand
 async def test_all_other_ports_wait_for_their_address_too(sandbox: Sandbox, network: Network) -> None:
     host = await network.host()
     options = ["--http", f"{host.address}:{HTTP_PORT}"]
-    node = HostNode("n1", host.address, sandbox.folder, options=options, prefix=host.enter, without=sandbox.without)
+    node = HostNode("n1", host.address, sandbox.directory, options=options, prefix=host.enter, without=sandbox.without)
     sandbox.nodes.append(node)
     await unplug(host)
     process = node.spawn()
@@ -181,7 +181,7 @@ async def test_a_node_begins_before_its_name_has_an_address(sandbox: Sandbox, ne
 
     named = f"{hosts[1].address}2"
     await hosts[1].ip(f"address add {named}/24 dev eth0")
-    names.tell("n2.example", named)
+    names.add("n2.example", named)
     await lists(here, "n2", named)
 
 
@@ -191,7 +191,7 @@ async def test_a_name_with_an_ipv6_address_that_is_gone_does_no_harm(sandbox: Sa
     here, there = finder(sandbox, hosts[0], "n1", []), finder(sandbox, hosts[1], "n2", ["all.example"])
     here.options = ["--advertise", hosts[0].address]
     names = Names(sandbox, hosts[1])
-    names.tell("all.example", hosts[0].address6, hosts[0].address)
+    names.add("all.example", hosts[0].address6, hosts[0].address)
     there.prefix = names.enter
     await hosts[0].ip("-6 address flush dev eth0")
     await at_once(here.start(), there.start())

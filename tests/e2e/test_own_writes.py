@@ -32,8 +32,8 @@ def _end_commands() -> Iterator[None]:
 
 async def watching(sandbox: Sandbox, node: Node, *program: str) -> Command:
     """Start the command on a node's host, and wait until it is following new writes."""
-    cursor_file = sandbox.folder / f"{node.name}.cursor"
-    command = Command(node.url, sandbox.folder, "watch", "--own-writes", str(cursor_file), "--exec", *program)
+    cursor_file = sandbox.directory / f"{node.name}.cursor"
+    command = Command(node.url, sandbox.directory, "watch", "--own-writes", str(cursor_file), "--exec", *program)
     STARTED.append(command)
 
     async def has_begun() -> bool:
@@ -68,17 +68,17 @@ async def test_rapid_writes_on_all_hosts_are_each_notified_once(sandbox: Sandbox
         written[node.name].append(f"{node.name} m{number}")
 
     async def all_are_reported() -> bool:
-        return len(lines_in(sandbox.folder / "posts")) >= 20
+        return len(lines_in(sandbox.directory / "posts")) >= 20
 
     await eventually(all_are_reported, 30, "all writes are reported")
     last = [await node.call("PUT", "/v1/value?message=last", json=node.name) for node in nodes]
     assert {answer.status for answer in last} == {200}
 
     async def is_over() -> bool:
-        return sum(line.endswith(" last") for line in lines_in(sandbox.folder / "posts")) == 3
+        return sum(line.endswith(" last") for line in lines_in(sandbox.directory / "posts")) == 3
 
     await eventually(is_over, 30, "the last writes are reported")
-    posts = [line for line in lines_in(sandbox.folder / "posts") if not line.endswith(" last")]
+    posts = [line for line in lines_in(sandbox.directory / "posts") if not line.endswith(" last")]
     assert {name: [line for line in posts if line.split()[0] == name] for name in written} == written
     first = [f"onevalue: starting with the next write at {node.url}\n" for node in nodes]
     assert [command.errors for command in commands] == ["", *first[1:]]
@@ -118,4 +118,4 @@ async def test_the_recipe_posts_strings_unchanged(sandbox: Sandbox) -> None:
     escaped = html.escape(text["text"], quote=False)
     assert posts == [{"text": escaped, "mrkdwn": False, "blocks": [{"type": "section", "text": text}]}] * 3
     assert times[1] - times[0] >= 2, "Retry-After is honoured"
-    assert not (sandbox.folder / "hacked").exists()
+    assert not (sandbox.directory / "hacked").exists()

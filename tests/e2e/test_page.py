@@ -7,7 +7,15 @@ from selenium.webdriver.common.keys import Keys
 
 from tests.support.browser import DISCONNECTED_WITHIN_S, JSON_VIEW, Browser
 from tests.support.harness import Node, Sandbox
-from tests.support.page_actions import CONNECTIONS_PER_HOST, NEEDS_BROWSER, hosts_are, replace, violations, wish, write
+from tests.support.page_actions import (
+    CONNECTIONS_PER_HOST,
+    NEEDS_BROWSER,
+    enter_value,
+    hosts_are,
+    replace,
+    violations,
+    write,
+)
 from tests.support.processes import Program
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -34,24 +42,24 @@ HOLD_REVIEW_TIMER = """
 async def test_the_page_shows_the_value_and_the_hosts(sandbox: Sandbox, browser: Browser) -> None:
     nodes = await sandbox.cluster(3, options=["--cluster-name", "shop", "--tag", "rack=b"])
     browser.open(nodes[0].url + JSON_VIEW)
-    await browser.says("connection", "live")
-    await browser.says("value", "42")
+    await browser.wait_for_text("connection", "live")
+    await browser.wait_for_text("value", "42")
     assert (browser.text("cluster"), browser.text("seen")) == ("shop", "seen from n1")
     await hosts_are(browser, dict.fromkeys(("n1", "n2", "n3"), "in sync"))
     assert "rack=b" in browser.text("hosts")
     value = {"release": "v2", "big": 2**60}
     await nodes[1].call("PUT", "/v1/value?author=ann&message=INC-7", json=value)
-    await browser.says("value", '"big": 1152921504606846976')
-    await browser.says("by", "by ann: “INC-7”")
-    await browser.says("headline", "3 of 3 hosts in sync.")
-    await browser.says("history", "ann · INC-7 · replicated in ")
+    await browser.wait_for_text("value", '"big": 1152921504606846976')
+    await browser.wait_for_text("by", "by ann: “INC-7”")
+    await browser.wait_for_text("headline", "3 of 3 hosts in sync.")
+    await browser.wait_for_text("history", "ann · INC-7 · replicated in ")
     assert browser.driver.title == "shop"
     await nodes[2].kill()
     await hosts_are(browser, {"n3": "down since ", "n1": "in sync", "n2": "in sync"})
-    await browser.says("headline", "2 of 3 hosts in sync.")
-    await browser.says("more", "n3 ")
+    await browser.wait_for_text("headline", "2 of 3 hosts in sync.")
+    await browser.wait_for_text("more", "n3 ")
     await nodes[1].kill()
-    await browser.says("headline", "this node is partitioned, or all the others are down", 20)
+    await browser.wait_for_text("headline", "this node is partitioned, or all the others are down", 20)
 
     async def is_spoken() -> bool:
         return "partitioned" in str(browser.script("return document.getElementById('announcer').textContent"))
@@ -69,7 +77,7 @@ async def test_a_failed_host_can_be_removed(sandbox: Sandbox, browser: Browser) 
     await hosts_are(browser, {"n3": "down", "n1": "in sync", "n2": "in sync"})
     await nodes[0].stop()
     await nodes[0].start()
-    await browser.says("headline", "2 of 3 hosts in sync.", 20)
+    await browser.wait_for_text("headline", "2 of 3 hosts in sync.", 20)
     forget = "document.querySelector('#hosts button').click()"
     browser.script(forget)
     browser.press(Keys.ESCAPE)
@@ -79,10 +87,12 @@ async def test_a_failed_host_can_be_removed(sandbox: Sandbox, browser: Browser) 
     browser.tab_to("forgetting-go")
     browser.press(Keys.ENTER)
     await hosts_are(browser, {"n1": "in sync", "n2": "in sync"})
-    await browser.says("headline", "2 of 2 hosts in sync.")
+    await browser.wait_for_text("headline", "2 of 2 hosts in sync.")
     await nodes[0].stop()
     await nodes[0].start()
-    await browser.says("remedies", f"check whether {nodes[2].host} is running and reachable, or remove it from --join")
+    await browser.wait_for_text(
+        "remedies", f"check whether {nodes[2].host} is running and reachable, or remove it from --join"
+    )
     assert browser.console_errors() == []
 
 
@@ -90,18 +100,18 @@ async def test_a_failed_host_can_be_removed(sandbox: Sandbox, browser: Browser) 
 async def test_edit_and_undo_by_keyboard(sandbox: Sandbox, browser: Browser) -> None:
     nodes = await sandbox.cluster(2)
     browser.open(nodes[0].url)
-    await browser.says("value", "42")
+    await browser.wait_for_text("value", "42")
     browser.press("e")
     assert browser.focused() == "writing-text"
     assert browser.script("return document.getElementById('writing-text').selectionEnd") == 0
     browser.press(Keys.CONTROL + "a", "[1,]")
-    await browser.says("writing-fault", "trailing comma before ]")
-    await browser.says("writing-place", "[1,]")
+    await browser.wait_for_text("writing-fault", "trailing comma before ]")
+    await browser.wait_for_text("writing-place", "[1,]")
     browser.press(Keys.CONTROL + "a", "False")
-    await browser.says("writing-fault", "unexpected False: use false.")
+    await browser.wait_for_text("writing-fault", "unexpected False: use false.")
     assert not browser.shown("as-text")
     browser.press(Keys.CONTROL + "a", "on")
-    await browser.says("writing-fault", "a string needs double quotes")
+    await browser.wait_for_text("writing-fault", "a string needs double quotes")
     browser.tab_to("as-text")
     browser.press(Keys.ENTER)
     browser.tab_to("writing-go")
@@ -116,8 +126,8 @@ async def test_edit_and_undo_by_keyboard(sandbox: Sandbox, browser: Browser) -> 
     browser.tab_to("author")
     browser.press("ann")
     await write(browser)
-    await browser.says("value", '"on"')
-    await browser.says("history", "ann · INC-9")
+    await browser.wait_for_text("value", '"on"')
+    await browser.wait_for_text("history", "ann · INC-9")
     assert not browser.shown("writing")
 
     async def everywhere() -> bool:
@@ -125,10 +135,10 @@ async def test_edit_and_undo_by_keyboard(sandbox: Sandbox, browser: Browser) -> 
 
     await eventually(everywhere, 5, "the other node is in sync")
     browser.press("u")
-    await browser.says("diff", "+ 42")
+    await browser.wait_for_text("diff", "+ 42")
     assert await nodes[0].get() == '"on"'
     await write(browser)
-    await browser.says("by", "by ann: “undo of INC-9”")
+    await browser.wait_for_text("by", "by ann: “undo of INC-9”")
     assert await nodes[0].get() == "42"
     browser.press("e", Keys.ESCAPE)
     assert not browser.shown("writing")
@@ -141,17 +151,17 @@ async def test_the_editor_merges_concurrent_changes(sandbox: Sandbox, browser: B
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"a": 1, "b": 1, "c": 1})
     browser.open(node.url + JSON_VIEW)
-    await browser.says("value", '"a": 1')
+    await browser.wait_for_text("value", '"a": 1')
     browser.press("e")
     replace(browser, '"a": 1', '"a": 2')
     await node.call("PUT", "/v1/value?author=tom", json={"a": 1, "b": 1, "c": 5})
-    await browser.says("writing-news", "changed by tom in the meantime. Both changes are kept")
+    await browser.wait_for_text("writing-news", "changed by tom in the meantime. Both changes are kept")
     assert '"c": 5' in browser.text("diff")
     await node.call("PUT", "/v1/value?author=tom", json={"a": 3, "b": 1, "c": 5})
-    await browser.says("writing-news", "check what you would overwrite")
+    await browser.wait_for_text("writing-news", "check what you would overwrite")
     assert '-   "a": 3,\n+   "a": 2,' in browser.text("diff")
     await write(browser)
-    await browser.says("value", '"a": 2')
+    await browser.wait_for_text("value", '"a": 2')
     assert (await node.value())["value"] == {"a": 2, "b": 1, "c": 5}
     assert browser.console_errors() == []
 
@@ -163,18 +173,18 @@ async def test_an_impossible_undo_offers_earlier_states(sandbox: Sandbox, browse
     for value in (7, 8, 9):
         await node.set(value)
     browser.open(node.url)
-    await browser.says("history", "8 → 9")
+    await browser.wait_for_text("history", "8 → 9")
     browser.script("document.querySelectorAll('#history button')[1].click()")
-    await browser.says("writing-news", "was changed again")
+    await browser.wait_for_text("writing-news", "was changed again")
     browser.script("[...document.querySelectorAll('#candidates li')].at(-1).querySelector('button').click()")
-    await browser.says("diff", "- 9")
+    await browser.wait_for_text("diff", "- 9")
     await write(browser)
-    await browser.says("by", "back to")
+    await browser.wait_for_text("by", "back to")
     for value in (1, 2, 3):  # with keys, an earlier state would revert those of others too
         await node.call("PUT", "/v1/value", json={"a": value})
-    await browser.says("history", "2 → 3")
+    await browser.wait_for_text("history", "2 → 3")
     browser.script("document.querySelectorAll('#history button')[1].click()")
-    await browser.says("writing-news", "Set the key in its row")
+    await browser.wait_for_text("writing-news", "Set the key in its row")
     assert browser.text("candidates") == ""
     assert browser.console_errors() == []
 
@@ -183,8 +193,8 @@ async def write_to_paused_node(sandbox: Sandbox, browser: Browser) -> tuple[Node
     """Return a paused node whose page has just sent a write of 7."""
     node = await sandbox.node("n1").start()
     browser.open(node.url)
-    await browser.says("value", "42")
-    wish(browser, "7")
+    await browser.wait_for_text("value", "42")
+    enter_value(browser, "7")
     assert node.process is not None
     node.process.signal("STOP")
     await write(browser)
@@ -200,8 +210,8 @@ async def test_a_late_response_does_not_affect_a_reopened_dialog(sandbox: Sandbo
     browser.tab_to("edit")
     browser.press(Keys.ENTER, Keys.CONTROL + "a", "8")
     process.signal("CONT")
-    await browser.says("value", "7")
-    await browser.says("writing-news", "in the meantime")
+    await browser.wait_for_text("value", "7")
+    await browser.wait_for_text("writing-news", "in the meantime")
     assert browser.shown("writing")
     assert browser.script("return document.getElementById('writing-text').value") == "8"
     assert browser.console_errors() == []
@@ -215,10 +225,10 @@ async def test_a_busy_button_keeps_the_focus(sandbox: Sandbox, browser: Browser)
     browser.press(Keys.ENTER)  # is no second write
     assert browser.focused() == "writing-go"
     process.signal("CONT")
-    await browser.says("value", "7")
+    await browser.wait_for_text("value", "7")
     assert (browser.focused(), await node.get()) == ("edit", "7")
     await node.stop()
-    await browser.says("connection", "disconnected")
+    await browser.wait_for_text("connection", "disconnected")
     assert (browser.focused(), browser.usable("edit")) == ("edit", False)
     browser.press(Keys.ENTER)
     assert not browser.shown("writing")
@@ -231,15 +241,15 @@ async def test_a_large_value_folds_and_can_be_searched(sandbox: Sandbox, browser
     value = {"flags": {f"f{number:04}": {"on": False} for number in range(1500)}, "name": "x"}
     await node.call("PUT", "/v1/value", json=value)
     browser.open(node.url + JSON_VIEW)
-    await browser.says("value", '"flags": { … }, 1500')
+    await browser.wait_for_text("value", '"flags": { … }, 1500')
     browser.press("/")
     browser.press("f0777")
-    await browser.says("value", '"f0777": {')
+    await browser.wait_for_text("value", '"f0777": {')
     assert "f0778" not in browser.text("value")
     browser.script("window.node = fetch; fetch = async () => new Response('<html>', { status: 502 })")
     browser.tab_to("edit")
     browser.press(Keys.ENTER)
-    await browser.says("writing-problem", "The response is not from a node: HTTP status 502, bad gateway.")
+    await browser.wait_for_text("writing-problem", "The response is not from a node: HTTP status 502, bad gateway.")
     assert browser.script("return document.getElementById('writing-problem').role") == "alert"
     browser.script("fetch = window.node")
     browser.press(Keys.ESCAPE, Keys.ENTER)
@@ -251,7 +261,7 @@ async def test_a_large_value_folds_and_can_be_searched(sandbox: Sandbox, browser
     replace(browser, '"x"', '"y"')
     assert '-   "name": "x"\n+   "name": "y"' in browser.text("diff")
     await write(browser)
-    await browser.says("history", 'name: "x" → "y"')
+    await browser.wait_for_text("history", 'name: "x" → "y"')
     assert browser.console_errors() == []
 
 
@@ -259,21 +269,21 @@ async def test_a_large_value_folds_and_can_be_searched(sandbox: Sandbox, browser
 async def test_an_unreachable_node_is_reported(sandbox: Sandbox, browser: Browser) -> None:
     node = await sandbox.node("n1").start()
     browser.open(node.url)
-    await browser.says("connection", "live")
+    await browser.wait_for_text("connection", "live")
     await node.stop()
-    await browser.says("connection", "disconnected")
-    await browser.says("more", "The data below is")
+    await browser.wait_for_text("connection", "disconnected")
+    await browser.wait_for_text("more", "The data below is")
     assert not browser.usable("edit")
     assert "Disconnected" in browser.driver.title
     assert violations(browser) == []
     await node.start()
-    await browser.says("connection", "live", 15)
+    await browser.wait_for_text("connection", "live", 15)
     assert "The data below is" not in browser.text("more")
     assert node.process is not None
     node.process.signal("STOP")
-    await browser.says("connection", "disconnected", DISCONNECTED_WITHIN_S)
+    await browser.wait_for_text("connection", "disconnected", DISCONNECTED_WITHIN_S)
     node.process.signal("CONT")
-    await browser.says("connection", "live", 15)
+    await browser.wait_for_text("connection", "live", 15)
     assert browser.console_errors() == []
 
 
@@ -283,9 +293,9 @@ async def test_a_joining_node_does_not_claim_to_be_in_sync(sandbox: Sandbox, bro
     nobody = sandbox.node("n2")
     node = await sandbox.node("n1", options=["--join", nobody.host, "--join-timeout", "600"]).start(ready=False)
     browser.open(node.url)
-    await browser.says("headline", "This host is fetching the value")
+    await browser.wait_for_text("headline", "This host is fetching the value")
     await nobody.start(ready=False)
-    await browser.says("headline", "2 of 2 hosts in sync.", 30)
+    await browser.wait_for_text("headline", "2 of 2 hosts in sync.", 30)
     assert browser.console_errors() == []
 
 
@@ -299,12 +309,12 @@ async def test_hidden_tabs_release_their_connections(sandbox: Sandbox, browser: 
         tabs = []
         for _ in range(CONNECTIONS_PER_HOST + 1):
             tabs.append(browser.open_tab(node.url))
-            await browser.says("connection", "live")
+            await browser.wait_for_text("connection", "live")
             browser.script(RECORD_ANNOUNCEMENTS, "connection", "announcer")
         browser.show_tab(tabs[0])
-        await browser.says("connection", "live")
+        await browser.wait_for_text("connection", "live")
         await node.set(7)
-        await browser.says("announcer", "now 7")  # it would come after the news of a loss
+        await browser.wait_for_text("announcer", "now 7")  # it would come after the news of a loss
         assert browser.script("return announcements") == ["connecting", "live", "The value is now 7, written at n1."]
     finally:
         browser.close_tabs()
@@ -320,7 +330,7 @@ async def test_the_json_view_is_accessible(sandbox: Sandbox, browser: Browser, l
     await node.call("PUT", "/v1/value", json={hostile: [hostile, {"a": list(range(50))}]})
     for width, dark in looks:
         browser.open(node.url + JSON_VIEW, width, dark=dark)
-        await browser.says("value", "<img src=x")
+        await browser.wait_for_text("value", "<img src=x")
         assert browser.overflow() == 0, width
         assert violations(browser) == [], (width, dark)
         browser.script("document.getElementById('events-card').open = true")
@@ -329,12 +339,12 @@ async def test_the_json_view_is_accessible(sandbox: Sandbox, browser: Browser, l
         assert violations(browser) == [], (width, dark)
         assert browser.overflow() == 0, width
         browser.press(Keys.ESCAPE, "u")
-        await browser.says("diff", "+ 42")
+        await browser.wait_for_text("diff", "+ 42")
         assert violations(browser) == [], (width, dark)
         browser.press(Keys.ESCAPE)
         assert browser.console_errors() == []
     await node.call("PUT", "/v1/value", json="long " * 3000)
-    await browser.says("value", "long long")
+    await browser.wait_for_text("value", "long long")
     assert violations(browser) == []
 
 
@@ -347,22 +357,22 @@ async def test_the_javascript_unit_tests_pass(sandbox: Sandbox, browser: Browser
 
 @ensure_deferred
 async def test_a_value_that_the_schema_refuses_can_be_forced(sandbox: Sandbox, browser: Browser) -> None:
-    schema = sandbox.folder / "schema.json"
+    schema = sandbox.directory / "schema.json"
     schema.write_text('{"maximum": 100}')
     node = await sandbox.node("n1", options=["--schema", str(schema)]).start()
     browser.open(node.url)
-    await browser.says("value", "42")
-    wish(browser, "250")
+    await browser.wait_for_text("value", "42")
+    enter_value(browser, "250")
     await write(browser)
-    await browser.says("writing-problem", "Not saved: the value must be at most 100, not 250 (schema).")
+    await browser.wait_for_text("writing-problem", "Not saved: the value must be at most 100, not 250 (schema).")
     assert browser.text("writing-go") == "Save anyway"
     await write(browser)
-    await browser.says("value", "250")
-    await browser.says("history", "(schema ignored)")
+    await browser.wait_for_text("value", "250")
+    await browser.wait_for_text("history", "(schema ignored)")
     await node.call("PUT", "/v1/value", json=20)
-    await browser.says("value", "20")
+    await browser.wait_for_text("value", "20")
     browser.press("u")
-    await browser.says("diff", "+ 250")
+    await browser.wait_for_text("diff", "+ 250")
     await write(browser)  # an undo bypasses the schema
-    await browser.says("value", "250")
+    await browser.wait_for_text("value", "250")
     assert browser.console_errors() == []

@@ -8,7 +8,7 @@ from selenium.webdriver.common.keys import Keys
 
 from tests.support.browser import Browser
 from tests.support.harness import Node, Sandbox, free_address, request
-from tests.support.page_actions import NEEDS_BROWSER, hosts_are, wish, write
+from tests.support.page_actions import NEEDS_BROWSER, enter_value, hosts_are, write
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
 from tests.support.proxies import KINDS_OF_UPSTREAMS, NGINX
@@ -22,15 +22,15 @@ pytestmark = NEEDS_BROWSER
 async def proxied(sandbox: Sandbox, node: Node) -> AsyncIterator[str]:
     assert NGINX is not None
     host = free_address()
-    folders = "".join(f"{kind}_temp_path {kind};\n" for kind in KINDS_OF_UPSTREAMS)
+    directories = "".join(f"{kind}_temp_path {kind};\n" for kind in KINDS_OF_UPSTREAMS)
     [location] = [block.code for block in blocks_of("docs/access.md") if block.language == "nginx"]
     server = f"server {{ listen {host}:8080; {location.replace('http://127.0.0.1:8080', node.url)} }}"
-    configuration = f"pid nginx.pid;\nevents {{}}\nhttp {{ access_log off;\n{folders}{server} }}\n"
-    (sandbox.folder / "nginx.conf").write_text(configuration)
+    configuration = f"pid nginx.pid;\nevents {{}}\nhttp {{ access_log off;\n{directories}{server} }}\n"
+    (sandbox.directory / "nginx.conf").write_text(configuration)
     command = [
         NGINX,
         "-p",
-        str(sandbox.folder),
+        str(sandbox.directory),
         "-e",
         "stderr",
         "-c",
@@ -38,7 +38,7 @@ async def proxied(sandbox: Sandbox, node: Node) -> AsyncIterator[str]:
         "-g",
         "daemon off; master_process off;",
     ]
-    nginx = Process("nginx", command, {}, sandbox.folder)
+    nginx = Process("nginx", command, {}, sandbox.directory)
     url = f"http://{host}:8080/onevalue/"
 
     async def is_up() -> bool:
@@ -58,19 +58,19 @@ async def test_the_page_works_below_a_path(sandbox: Sandbox, browser: Browser) -
     nodes = await sandbox.cluster(2)
     async with proxied(sandbox, nodes[0]) as url:
         browser.open(url)
-        await browser.says("connection", "live")
+        await browser.wait_for_text("connection", "live")
         assert browser.script("return getComputedStyle(document.body).borderTopWidth") == "4px"
         await nodes[1].set(43)
-        await browser.says("value", "43")
-        wish(browser, "44")
+        await browser.wait_for_text("value", "43")
+        enter_value(browser, "44")
         await write(browser)
-        await browser.says("value", "44")
+        await browser.wait_for_text("value", "44")
         browser.press("u")
-        await browser.says("diff", "+ 43")
+        await browser.wait_for_text("diff", "+ 43")
         await write(browser)
-        await browser.says("value", "43")
+        await browser.wait_for_text("value", "43")
         await nodes[0].call("PUT", "/v1/value", json="long " * 5000)
-        await browser.says("value", "long long")
+        await browser.wait_for_text("value", "long long")
         await nodes[1].kill()
         await hosts_are(browser, {"n1": "in sync", "n2": "down"})
         browser.script("document.querySelector('#hosts button').click()")

@@ -37,23 +37,23 @@ async def test_an_overwritten_change_can_be_restored(sandbox: Sandbox, browser: 
     pushed = await node.call("POST", "/notify", json={"name": "n2", "learning": False, "state": state})
     assert pushed.status == 200, pushed.text
     browser.open(node.url + JSON_VIEW)
-    await browser.says("conflicts", 'release was set to "v1.5" by ann')
+    await browser.wait_for_text("conflicts", 'release was set to "v1.5" by ann')
     assert 'Concurrently, bob changed it to "v1.4".' in browser.text("conflicts")
-    await browser.says("headline", "A concurrent write overwrote a change to .release.")
+    await browser.wait_for_text("headline", "A concurrent write overwrote a change to .release.")
     browser.driver.find_element("link text", "Keys").click()
-    await browser.says("settings", "conflict")
+    await browser.wait_for_text("settings", "conflict")
     assert violations(browser) == []
     browser.driver.back()
     browser.driver.find_element("css selector", "#conflicts button:last-child").send_keys(Keys.ENTER)
-    await browser.says("dismissing-heading", "Dismiss the conflict of release?")
+    await browser.wait_for_text("dismissing-heading", "Dismiss the conflict of release?")
     browser.press(Keys.ENTER)  # Cancel has the focus
     browser.driver.find_element("css selector", "#conflicts button").send_keys(Keys.ENTER)
-    await browser.says("diff", '"release": "v1.5"')
+    await browser.wait_for_text("diff", '"release": "v1.5"')
     lines = '  {\n-   "release": "v1.4",\n+   "release": "v1.5",\n    "retries": 3\n  }'
     assert browser.text("diff") == f"This change will expire in 60 min.\n{lines}"
     await write(browser)
-    await browser.says("by", "Changed")
-    await browser.says("value", "v1.5")
+    await browser.wait_for_text("by", "Changed")
+    await browser.wait_for_text("value", "v1.5")
     assert not browser.shown("conflicts")
     assert (await node.value())["message"] == "restore the change by ann (for 1 h)"
     assert browser.console_errors() == []
@@ -72,12 +72,12 @@ async def test_a_hidden_long_change_is_shown_as_a_diff_and_restored(sandbox: San
     pushed = await node.call("POST", "/notify", json={"name": "n2", "learning": False, "state": fields})
     assert pushed.status == 200, pushed.text
     browser.open(node.url + JSON_VIEW)
-    await browser.says("conflicts", '.hosts.100: "<b>new" -> nothing')
+    await browser.wait_for_text("conflicts", '.hosts.100: "<b>new" -> nothing')
     assert "bob set another value in an override, until" in browser.text("conflicts")
     assert violations(browser) == []
     browser.driver.find_element("css selector", "#conflicts button").send_keys(Keys.ENTER)
-    await browser.says("diff", "<b>new")
+    await browser.wait_for_text("diff", "<b>new")
     await write(browser)
-    await browser.says("value", "101")
+    await browser.wait_for_text("value", "101")
     assert not browser.shown("conflicts")
     assert (await node.call("GET", "/v1/status")).json()["temporary"] == []

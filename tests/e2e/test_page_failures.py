@@ -48,13 +48,13 @@ async def test_an_untouched_key_is_preserved(sandbox: Sandbox, browser: Browser)
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"checkout": True, "limit": 100, "payments": True})
     browser.open(node.url + JSON_VIEW)
-    await browser.says("value", "limit")
+    await browser.wait_for_text("value", "limit")
     browser.press("e")
     replace(browser, '"limit"', '"debug": false,\n  "limit"')
     await node.call("PUT", "/v1/value?author=tom", json={"checkout": False, "limit": 100, "payments": True})
-    await browser.says("writing-news", "changed by tom in the meantime. Both changes are kept.")
+    await browser.wait_for_text("writing-news", "changed by tom in the meantime. Both changes are kept.")
     await write(browser)
-    await browser.says("value", "debug")
+    await browser.wait_for_text("value", "debug")
     assert (await node.value())["value"] == {"checkout": False, "debug": False, "limit": 100, "payments": True}
     assert browser.console_errors() == []
 
@@ -65,10 +65,10 @@ async def test_a_change_that_arrives_while_typing_is_merged(sandbox: Sandbox, br
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"checkout": True, "limit": 100})
     browser.open(node.url + JSON_VIEW)
-    await browser.says("value", "limit")
+    await browser.wait_for_text("value", "limit")
     browser.press("e", Keys.CONTROL + "a", '{"checkout": true, "limit": ')
     await node.call("PUT", "/v1/value?author=tom", json={"checkout": False, "limit": 100})
-    await browser.says("writing-news", "changed by tom in the meantime.")
+    await browser.wait_for_text("writing-news", "changed by tom in the meantime.")
     browser.press("200}")
     browser.tab_to("writing-go")
     browser.press(Keys.ENTER)
@@ -83,16 +83,16 @@ async def test_an_overwritten_write_names_the_winner(sandbox: Sandbox, browser: 
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"a": 1, "b": 1})
     browser.open(node.url + JSON_VIEW)
-    await browser.says("value", '"a": 1')
+    await browser.wait_for_text("value", '"a": 1')
     browser.press("e")
     replace(browser, '"a": 1', '"a": 2')
     browser.script(TOM_WINS)
     await write(browser)
-    await browser.says("writing-problem", "overwritten by a concurrent write by tom")
-    await browser.says("writing-news", "changed by tom in the meantime. Both changes are kept.")
+    await browser.wait_for_text("writing-problem", "overwritten by a concurrent write by tom")
+    await browser.wait_for_text("writing-news", "changed by tom in the meantime. Both changes are kept.")
     assert browser.text("diff") == '  {\n-   "a": 1,\n+   "a": 2,\n    "b": 5\n  }'
     await write(browser)
-    await browser.says("value", '"a": 2')
+    await browser.wait_for_text("value", '"a": 2')
     assert (await node.value())["value"] == {"a": 2, "b": 5}
     assert not browser.shown("writing")
     assert browser.console_errors() == []
@@ -103,7 +103,7 @@ async def test_the_editor_retries_a_failed_fetch(sandbox: Sandbox, browser: Brow
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={**LARGE, "a": 1, "b": 1})
     browser.open(node.url + JSON_VIEW)
-    await browser.says("value", "k000")
+    await browser.wait_for_text("value", "k000")
     browser.press("e")
 
     async def is_there() -> bool:
@@ -113,12 +113,12 @@ async def test_the_editor_retries_a_failed_fetch(sandbox: Sandbox, browser: Brow
     replace(browser, '"a": 1', '"a": 2')
     browser.script(VALUE_FAILS)
     await node.call("PUT", "/v1/value?author=tom", json={**LARGE, "a": 1, "b": 5})
-    await browser.says("writing-problem", "The node is not responding.")
+    await browser.wait_for_text("writing-problem", "The node is not responding.")
     browser.script("fetch = node")
-    await browser.says("writing-news", "changed by tom in the meantime. Both changes are kept.")
+    await browser.wait_for_text("writing-news", "changed by tom in the meantime. Both changes are kept.")
     assert not browser.shown("writing-problem")
     await write(browser)
-    await browser.says("history", "a: 1 → 2")
+    await browser.wait_for_text("history", "a: 1 → 2")
     assert (await node.value())["value"] == {**LARGE, "a": 2, "b": 5}
     assert browser.console_errors() == []
 
@@ -126,21 +126,21 @@ async def test_the_editor_retries_a_failed_fetch(sandbox: Sandbox, browser: Brow
 @ensure_deferred
 async def test_forcing_applies_only_to_the_refused_text(sandbox: Sandbox, browser: Browser) -> None:
     """A merge produces a new text, which the schema must validate again."""
-    schema = sandbox.folder / "schema.json"
+    schema = sandbox.directory / "schema.json"
     schema.write_text('{"properties": {"a": {"maximum": 100}}}')
     node = await sandbox.node("n1", options=["--schema", str(schema)]).start()
     await node.call("PUT", "/v1/value", json={"a": 1, "b": 1})
     browser.open(node.url + JSON_VIEW)
-    await browser.says("value", '"a": 1')
+    await browser.wait_for_text("value", '"a": 1')
     browser.press("e")
     replace(browser, '"a": 1', '"a": 250')
     await write(browser)
-    await browser.says("writing-go", "Save anyway")
+    await browser.wait_for_text("writing-go", "Save anyway")
     await node.call("PUT", "/v1/value?author=tom", json={"a": 1, "b": 5})
-    await browser.says("writing-news", "Both changes are kept.")
+    await browser.wait_for_text("writing-news", "Both changes are kept.")
     assert browser.text("writing-go") == "Save"
     await write(browser)
-    await browser.says("writing-go", "Save anyway")
+    await browser.wait_for_text("writing-go", "Save anyway")
     assert (await node.value())["value"] == {"a": 1, "b": 5}
     assert browser.console_errors() == []
 
@@ -149,12 +149,12 @@ async def test_forcing_applies_only_to_the_refused_text(sandbox: Sandbox, browse
 async def test_a_failed_fetch_of_a_large_value_is_retried(sandbox: Sandbox, browser: Browser) -> None:
     node = await sandbox.node("n1").start()
     browser.open(node.url + JSON_VIEW)
-    await browser.says("value", "42")
+    await browser.wait_for_text("value", "42")
     browser.script(VALUE_FAILS)
     await node.call("PUT", "/v1/value", json=LARGE)
-    await browser.says("value", "Cannot load the value: the node is not responding. Retrying.")
+    await browser.wait_for_text("value", "Cannot load the value: the node is not responding. Retrying.")
     browser.script("fetch = node")
-    await browser.says("value", "k000")
+    await browser.wait_for_text("value", "k000")
     assert browser.console_errors() == []
 
 
@@ -164,16 +164,16 @@ async def test_a_value_that_is_being_fetched_cannot_be_copied_yet(sandbox: Sandb
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={**LARGE, "release": "old"})
     browser.open(node.url + JSON_VIEW)
-    await browser.says("value", "k000")
+    await browser.wait_for_text("value", "k000")
     browser.script(VALUE_WAITS)
     await node.call("PUT", "/v1/value", json={**LARGE, "release": "new"})
-    await browser.says("value", "Fetching")
+    await browser.wait_for_text("value", "Fetching")
     assert not browser.usable("copy")
     browser.script("document.getElementById('copy').click()")
     browser.press("/", "release")
     assert browser.text("value").startswith("Fetching")
     browser.script("release()")
-    await browser.says("value", '"release": "new"')
+    await browser.wait_for_text("value", '"release": "new"')
     assert browser.script("return window.copied") is None
     browser.script("document.getElementById('copy').click()")
     assert '"release": "new"' in browser.script("return window.copied")
@@ -186,19 +186,19 @@ async def test_a_tab_that_was_hidden_says_how_old_its_value_is(sandbox: Sandbox,
     node = await sandbox.node("n1").start()
     try:
         browser.open_tab(node.url)
-        await browser.says("value", "42")
+        await browser.wait_for_text("value", "42")
         browser.script(TURN, True)
-        await browser.says("connection", "connecting")
+        await browser.wait_for_text("connection", "connecting")
         assert browser.driver.title == "n1"
         assert node.process is not None
         node.process.signal("STOP")
         browser.script("const now = Date.now; Date.now = () => now() + 3_600_000")
         browser.script(TURN, False)
-        await browser.says("headline", "Waiting for n1.")
-        await browser.says("more", "The data below is 60 min old.")
+        await browser.wait_for_text("headline", "Waiting for n1.")
+        await browser.wait_for_text("more", "The data below is 60 min old.")
         await node.kill()
-        await browser.says("headline", "Disconnected from n1.")
-        await browser.says("more", "The data below is 60 min old.")
+        await browser.wait_for_text("headline", "Disconnected from n1.")
+        await browser.wait_for_text("more", "The data below is 60 min old.")
     finally:
         browser.close_tabs()
     assert browser.console_errors() == []
@@ -210,16 +210,16 @@ async def test_saving_an_invalid_flag_shows_a_warning(sandbox: Sandbox, browser:
     flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
     await node.call("PUT", "/v1/value", json={"flags": {"sale": flag}})
     browser.open(node.url + JSON_VIEW)
-    await browser.says("value", "ENABLED")
+    await browser.wait_for_text("value", "ENABLED")
     browser.press("e")
     replace(browser, "ENABLED", "enabled")
     await write(browser)
-    await browser.says("writing-problem", "Saved, but programs cannot use flag sale: state must be ENABLED")
-    await browser.says("value", "enabled")
+    await browser.wait_for_text("writing-problem", "Saved, but programs cannot use flag sale: state must be ENABLED")
+    await browser.wait_for_text("value", "enabled")
     assert (browser.text("writing-go"), browser.text("writing-news")) == ("Review changes", "")
     replace(browser, "enabled", "ENABLED")
     await write(browser)
-    await browser.says("value", "ENABLED")
+    await browser.wait_for_text("value", "ENABLED")
     assert (await node.value())["value"] == {"flags": {"sale": flag}}
     assert not browser.shown("writing")
     assert browser.console_errors() == []
@@ -235,7 +235,7 @@ async def test_a_host_that_returns_with_another_key_is_listed_first(sandbox: San
     two.options = ["--label", "another", "--join-timeout", "1"]
     await two.start()
     browser.open(one.url)
-    await browser.says("hosts", "has another", 40)
+    await browser.wait_for_text("hosts", "has another", 40)
     assert browser.script(NAMES) == ["n2", "n1"]
 
 
@@ -243,19 +243,21 @@ async def test_a_host_that_returns_with_another_key_is_listed_first(sandbox: San
 async def test_an_unhealthy_host_is_listed_first_with_its_reason(sandbox: Sandbox, browser: Browser) -> None:
     missing = free_address()
     one = await sandbox.node("n1", join=[missing]).start()
-    folder = sandbox.folder / "values"
-    folder.mkdir()
-    two = await sandbox.node("n2", join=[one], options=["--value-file", str(folder / "value")]).start()
+    directory = sandbox.directory / "values"
+    directory.mkdir()
+    two = await sandbox.node("n2", join=[one], options=["--value-file", str(directory / "value")]).start()
     await two.sees({"n1": "alive", "n2": "alive"})
     browser.open(one.url)
-    await browser.says("hosts", f"{missing}")
-    await browser.says("hosts", "has not joined")
-    await browser.says("remedies", f"check whether {missing} is running and reachable, or remove it from --join")
-    shutil.rmtree(folder)
+    await browser.wait_for_text("hosts", f"{missing}")
+    await browser.wait_for_text("hosts", "has not joined")
+    await browser.wait_for_text(
+        "remedies", f"check whether {missing} is running and reachable, or remove it from --join"
+    )
+    shutil.rmtree(directory)
     await one.call("PUT", "/v1/value", json={"a": 1})  # a number would not fit the value folders
-    await browser.says("headline", "The value file of n2 is stale:", 20)
-    await browser.says("remedies", "run on n2: onevalue status")
-    await browser.says("hosts", "unhealthy")
+    await browser.wait_for_text("headline", "The value file of n2 is stale:", 20)
+    await browser.wait_for_text("remedies", "run on n2: onevalue status")
+    await browser.wait_for_text("hosts", "unhealthy")
     names = browser.script(
         "return [...document.querySelectorAll('#hosts li b, #hosts li a')].map((e) => e.textContent)"
     )
@@ -270,9 +272,9 @@ async def test_the_page_follows_a_rebuilt_cluster(sandbox: Sandbox, browser: Bro
     for number in range(3):
         await node.call("PUT", "/v1/value", json={"old": number})
     browser.open(node.url + JSON_VIEW)
-    await browser.says("value", '"old": 2')
+    await browser.wait_for_text("value", '"old": 2')
     await node.kill()
-    shutil.rmtree(sandbox.folder / node.name)
+    shutil.rmtree(sandbox.directory / node.name)
     await node.start()
     await node.call("PUT", "/v1/value", json={"new": 1})
-    await browser.says("value", '"new": 1')
+    await browser.wait_for_text("value", '"new": 1')

@@ -40,7 +40,7 @@ async def test_an_audience_is_edited_and_evaluated_without_json(sandbox, browser
     await page.confirm("will be off")
     await page.shows("#flag-state", "Off; when on: the users acme, ann@example.com.")
     for width, dark in ((1280, False), (390, True)):
-        browser.look(width, dark=dark)
+        browser.set_viewport(width, dark=dark)
         assert (violations(browser), browser.overflow()) == ([], 0)
     browser.driver.get(f"{node.url}/?key=.shop.flags.menu")
     await page.shows("#flag-rules", "fractional")

@@ -6,7 +6,7 @@ from selenium.webdriver.common.keys import Keys
 
 from tests.support.browser import JSON_VIEW, Browser
 from tests.support.harness import Sandbox
-from tests.support.page_actions import NEEDS_BROWSER, violations, wish, write
+from tests.support.page_actions import NEEDS_BROWSER, enter_value, violations, write
 from tests.support.waiting import ensure_deferred
 
 pytestmark = NEEDS_BROWSER
@@ -17,28 +17,28 @@ async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> N
     node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"debug": False, "log": {"level": 1}})
     browser.open(node.url + JSON_VIEW)
-    await browser.says("value", "level")
+    await browser.wait_for_text("value", "level")
     assert not browser.shown("temporary")
     await node.call("PATCH", "/v1/value?for=3600&author=ann", json={"debug": True, "log": {"level": 2}})
-    await browser.says("temporary", "debug reverts to false at")
+    await browser.wait_for_text("temporary", "debug reverts to false at")
     listed = browser.text("temporary")
     assert re.search(r"(1:00:00|59:\d\d) left", listed), listed
     assert "(set by ann)." in listed, listed
     assert "log.level reverts to 1 at" in listed, listed
     assert violations(browser) == []
     await node.call("PATCH", "/v1/value", json={"debug": True, "log": {"level": 2}})  # makes both permanent
-    await browser.says("by", "n1")
+    await browser.wait_for_text("by", "n1")
     browser.press("u")
-    await browser.says("diff", "The override of debug will expire in 60 min.")
+    await browser.wait_for_text("diff", "The override of debug will expire in 60 min.")
     await write(browser)
-    await browser.says("by", "undo of")
-    await browser.says("temporary", "debug reverts to false at")
-    wish(browser, '{"debug": false, "log": {"level": 2}}')
-    await browser.says("diff", "The override of debug will end.")
+    await browser.wait_for_text("by", "undo of")
+    await browser.wait_for_text("temporary", "debug reverts to false at")
+    enter_value(browser, '{"debug": false, "log": {"level": 2}}')
+    await browser.wait_for_text("diff", "The override of debug will end.")
     assert "log.level" not in browser.text("diff")
     browser.press(Keys.ESCAPE)
     await node.call("PATCH", "/v1/value?for=2", json={"debug": None, "log": {"level": 3}})
-    await browser.says("value", '"level": 1')
+    await browser.wait_for_text("value", '"level": 1')
     assert '"debug": false' in browser.text("value")
     assert not browser.shown("temporary")
     assert browser.console_errors() == []

@@ -30,8 +30,8 @@ async def stage(node: Node, *hosts: str) -> None:
 async def test_a_rollout_is_shown_and_rolled_back(sandbox: Sandbox, browser: Browser) -> None:
     node = await begin(sandbox, "n1")
     browser.open(node.url + JSON_VIEW)
-    await browser.says("rollout-where", "n1 has the new value, 1 of 1 host.")
-    await browser.says("history", "rollout: on 1 host")
+    await browser.wait_for_text("rollout-where", "n1 has the new value, 1 of 1 host.")
+    await browser.wait_for_text("history", "rollout: on 1 host")
     await hosts_are(browser, {"n1": "new value"})
     assert browser.text("rollout-changes") == 'release: "v1.2" → "v1.3"'
     assert re.fullmatch(f"This stage was started {RECENTLY} by ann: “INC-412”", browser.text("rollout-by"))
@@ -40,10 +40,10 @@ async def test_a_rollout_is_shown_and_rolled_back(sandbox: Sandbox, browser: Bro
     assert (violations(browser), browser.overflow()) == ([], 0)
     browser.tab_to("roll-back")
     browser.press(Keys.ENTER)
-    await browser.says("diff", '+   "release": "v1.2"')
+    await browser.wait_for_text("diff", '+   "release": "v1.2"')
     assert browser.text("writing-heading") == "Roll back the rollout?"
     await write(browser)
-    await browser.says("history", "rollout: rolled back")
+    await browser.wait_for_text("history", "rollout: rolled back")
     assert (await node.value())["value"] == OLD
     assert not browser.shown("rollout")
     assert browser.console_errors() == []
@@ -54,14 +54,14 @@ async def test_a_write_that_would_end_a_rollout_warns_first(sandbox: Sandbox, br
     """The editor has only the old value, and its write applies to all hosts."""
     node = await begin(sandbox, "n1")
     browser.open(node.url + JSON_VIEW)
-    await browser.says("value", "v1.2")
+    await browser.wait_for_text("value", "v1.2")
     browser.press("e")
     replace(browser, '"percent": 10', '"percent": 25')
     assert browser.text("writing-ends").startswith("A rollout is in progress. This write ends it")
     assert browser.text("writing-go") == "End the rollout and save"
     assert '-   "percent": 10,\n+   "percent": 25,' in browser.text("diff")
     await write(browser)
-    await browser.says("value", "25")
+    await browser.wait_for_text("value", "25")
     assert (await node.value())["value"] == {**OLD, "percent": 25}
     assert browser.console_errors() == []
 
@@ -71,14 +71,14 @@ async def test_a_rollout_may_advance_while_the_rollback_dialog_is_open(sandbox: 
     """The rollback covers the next stage too, and is disabled once the rollout has ended."""
     node = await begin(sandbox, "n1")
     browser.open(node.url + JSON_VIEW)
-    await browser.says("value", "v1.2")
+    await browser.wait_for_text("value", "v1.2")
     browser.press("u")
-    await browser.says("diff", "v1.3")
+    await browser.wait_for_text("diff", "v1.3")
     await stage(node, "n1", "n2")
-    await browser.says("writing-news", "changed by ann in the meantime")
+    await browser.wait_for_text("writing-news", "changed by ann in the meantime")
     assert browser.text("writing-go") == "Roll back"
     await node.call("PUT", "/v1/value?author=ann", json=NEXT)
-    await browser.says("writing-news", "The rollout was ended by ann in the meantime.")
+    await browser.wait_for_text("writing-news", "The rollout was ended by ann in the meantime.")
     assert not browser.usable("writing-go")
     assert browser.console_errors() == []
 
@@ -92,7 +92,7 @@ async def test_a_large_value_is_shown_without_its_rollout(sandbox: Sandbox, brow
     await node.call("PUT", "/v1/value", json={"flags": flags, "release": "v1.2"})
     await node.call("PUT", "/v1/rollout", json={"on": ["n1"], "next": {"release": "v1.3"}})
     browser.open(node.url + JSON_VIEW)
-    await browser.says("value", '"release": "v1.2"')
+    await browser.wait_for_text("value", '"release": "v1.2"')
     assert "$rollout" not in browser.text("value")
     browser.press("e")
     await Switchboard(browser).shows("#writing-text:not([readonly])")
@@ -109,8 +109,8 @@ async def test_a_host_where_a_program_failed_is_marked_with_the_reason(sandbox: 
     await nodes[1].call("POST", "/v1/applied", json={"etag": etag, "ok": False, "reason": "no database"})
     browser.open(nodes[0].url)
     await hosts_are(browser, {"n1": "in sync", "n2": "program failed"})
-    await browser.says("hosts", "no database")
-    await browser.says("headline", "A program on n2 failed to apply the value: no database.")
+    await browser.wait_for_text("hosts", "no database")
+    await browser.wait_for_text("headline", "A program on n2 failed to apply the value: no database.")
     assert violations(browser) == []
     assert browser.console_errors() == []
 
@@ -121,22 +121,22 @@ async def test_other_writes_leave_a_rollout_with_an_id_running(sandbox: Sandbox,
     await node.call("PUT", "/v1/value", json=OLD)
     await node.call("PUT", "/v1/rollout?author=ann", json={"id": "r1", "on": ["n1"], "next": NEXT})
     browser.open(node.url + JSON_VIEW)
-    await browser.says("value", "v1.2")
+    await browser.wait_for_text("value", "v1.2")
     browser.press("e")
     replace(browser, '"percent": 10', '"percent": 25')
     assert "ends it only if" in browser.text("writing-ends")
     await write(browser)
-    await browser.says("value", "25")
+    await browser.wait_for_text("value", "25")
     assert re.fullmatch(f"Started {RECENTLY} by ann", browser.text("rollout-by"))
     browser.press("u")
-    await browser.says("diff", '+   "percent": 10')
+    await browser.wait_for_text("diff", '+   "percent": 10')
     await write(browser)
-    await browser.says("value", "10")
+    await browser.wait_for_text("value", "10")
     browser.tab_to("roll-back")
     browser.press(Keys.ENTER)
-    await browser.says("diff", '+   "release": "v1.2"')
+    await browser.wait_for_text("diff", '+   "release": "v1.2"')
     await node.call("PATCH", "/v1/value", json={"percent": 50})
     await write(browser)
-    await browser.says("history", "rollout: rolled back")
+    await browser.wait_for_text("history", "rollout: rolled back")
     assert (await node.value())["value"] == {**OLD, "percent": 50}
     assert browser.console_errors() == []

@@ -48,10 +48,10 @@ async def test_a_stale_switch_is_listed(sandbox: Sandbox, browser: Browser) -> N
     output = await run(sys.executable, "-m", "onevalue", "status", "--url", node.url)
     assert "(4 days ago) by ann on n2: INC-412. To turn it on: onevalue set .checkout=true\n" in output, output
     browser.open(node.url)
-    await browser.says("stale", "checkout was turned off 4 days ago by ann: INC-412.")
-    await browser.says("switches", "still off")
+    await browser.wait_for_text("stale", "checkout was turned off 4 days ago by ann: INC-412.")
+    await browser.wait_for_text("switches", "still off")
     assert violations(browser) == []
     await node.call("PATCH", "/v1/value", json={"checkout": True})
-    await browser.says("switches-count", "1 on, 0 off")
+    await browser.wait_for_text("switches-count", "1 on, 0 off")
     assert not browser.shown("stale")
     assert browser.console_errors() == []

@@ -17,7 +17,7 @@ pytestmark = NEEDS_BROWSER
 async def test_an_open_page_reports_that_it_is_outdated(sandbox: Sandbox, browser: Browser, before: str) -> None:
     node = await sandbox.node("n1", environ={"PYTHONPATH": before}).start()
     browser.open(node.url)
-    await browser.says("value", "42")
+    await browser.wait_for_text("value", "42")
     await node.stop()
     node.environ.clear()
     await node.start()
@@ -28,7 +28,7 @@ async def test_an_open_page_reports_that_it_is_outdated(sandbox: Sandbox, browse
 
     await eventually(is_old, 30, "the page says that it is old")
     assert (await node.set(43)).status == 200
-    await browser.says("value", "43")
+    await browser.wait_for_text("value", "43")
     browser.driver.refresh()
-    await browser.says("headline", "Single node")
+    await browser.wait_for_text("headline", "Single node")
     assert browser.console_errors() == []

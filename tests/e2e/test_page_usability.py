@@ -139,7 +139,7 @@ async def test_axe_finds_nothing(sandbox: Sandbox, browser: Browser, looks: tupl
 
     def check(what: str) -> None:
         for width, dark in looks:
-            browser.look(width, dark=dark)
+            browser.set_viewport(width, dark=dark)
             assert (violations(browser), browser.overflow()) == ([], 0), (what, width, dark)
 
     browser.open(node.url)

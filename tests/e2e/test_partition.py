@@ -43,7 +43,7 @@ async def cut(network: Network, left: Sequence[Host], right: Sequence[Host]) -> 
             await network.drop(one, other)
 
 
-async def remedy(network: Network, left: Sequence[Host], right: Sequence[Host]) -> None:
+async def heal(network: Network, left: Sequence[Host], right: Sequence[Host]) -> None:
     """Heal the partition."""
     for one in left:
         for other in right:
@@ -57,7 +57,7 @@ async def test_a_partition_longer_than_every_timeout_heals_by_itself(sandbox: Sa
     hosts = [await network.host() for _ in range(5)]
     seed, *rest = hosts
     nodes = [
-        HostNode(f"n{i}", host.address, sandbox.folder, join=[seed.address], options=OPTIONS, prefix=host.enter)
+        HostNode(f"n{i}", host.address, sandbox.directory, join=[seed.address], options=OPTIONS, prefix=host.enter)
         for i, host in enumerate(hosts)
     ]
     sandbox.nodes += nodes
@@ -83,7 +83,7 @@ async def test_a_partition_longer_than_every_timeout_heals_by_itself(sandbox: Sa
     await left[1].start()
     await left[1].sees({left[0].name: "alive"})
 
-    await remedy(network, rest[:2], rest[2:])
+    await heal(network, rest[:2], rest[2:])
     await at_once(*(node.sees(dict.fromkeys(names, "alive"), HEALED_WITHIN_S) for node in others))
     await at_once(*(node.holds(21) for node in others))
     assert (await right[1].set(99)).status == 200

@@ -28,7 +28,7 @@ async def test_prometheus_finds_all_nodes_by_one_of_them(sandbox: Sandbox) -> No
         for block in (ROOT / "docs" / "monitoring.md").read_text().split("```")
         if block.startswith("yaml\n") and "http_sd_configs" in block
     ]
-    file = sandbox.folder / "prometheus.yml"
+    file = sandbox.directory / "prometheus.yml"
     file.write_text(example.removeprefix("yaml\n").replace("http://10.0.0.1:8080", one.url))
     done = await deferToThread(
         subprocess.run,

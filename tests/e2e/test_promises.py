@@ -55,7 +55,7 @@ async def printed(node: Node, sandbox: Sandbox, command: str) -> str:
 
 
 async def first_line_of_watch(node: Node, sandbox: Sandbox) -> str:
-    watch = Command(node.url, sandbox.folder, "watch")
+    watch = Command(node.url, sandbox.directory, "watch")
 
     async def has_printed() -> bool:
         return bool(watch.lines)

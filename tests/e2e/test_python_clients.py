@@ -30,11 +30,11 @@ except onevalue.ConditionFailedError as error:
 
 watched = onevalue.watch()
 assert watched.value == {"a": 1}
-written, told = os.pipe()
+written, write_end = os.pipe()
 child = os.fork()
 if child:
     onevalue.patch({"a": 1.5})
-    os.write(told, b"!")
+    os.write(write_end, b"!")
 else:
     os.read(written, 1)
     assert watched.value != {"a": 1}, "the first read in a process is new"
@@ -65,10 +65,10 @@ ASK = "from fastapi.testclient import TestClient\nprint(TestClient(app).get('/')
 
 
 async def runs(program: str, node: Node, sandbox: Sandbox) -> str:
-    environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url, "HOME": str(sandbox.folder)}
+    environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url, "HOME": str(sandbox.directory)}
     # From Python 3.12 on, a fork warns if the process has threads. The client's thread lets programs fork.
     command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", program]
-    process = Process("program", command, environ, sandbox.folder)
+    process = Process("program", command, environ, sandbox.directory)
     try:
         assert await process.ended(TIME_MAX_S) == 0, process.output
     finally:

@@ -70,7 +70,7 @@ async def test_a_page_served_under_another_name_can_neither_read_nor_write(
     flags = [*FLAGS, f"--user-data-dir={tmp_path}/chromium", f"--host-resolver-rules=MAP evil.example {host.address}"]
     page = started(run(*host.enter, str(CHROMIUM), *flags, "--dump-dom", f"http://{name or host.address}:{HTTP_PORT}/"))
     assert await server.ended() == 0
-    node = HostNode("n1", host.address, sandbox.folder, prefix=host.enter)
+    node = HostNode("n1", host.address, sandbox.directory, prefix=host.enter)
     sandbox.nodes.append(node)
     await node.start()
     shown = await page

@@ -162,7 +162,7 @@ PROGRAMS = {
 async def node_with_redis(sandbox: Sandbox, *lines: str) -> Node:
     options = []
     if lines:
-        file = sandbox.folder / "tokens"
+        file = sandbox.directory / "tokens"
         file.touch(0o600)
         file.write_text("\n".join(lines))
         options = ["--token-file", str(file)]

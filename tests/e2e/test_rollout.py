@@ -22,11 +22,11 @@ BACK_TIME_MAX_S = 1.0
 class Fleet:
     def __init__(self, sandbox: Sandbox, nodes: Sequence[Node]) -> None:
         self.nodes = nodes
-        self._folder = sandbox.folder
+        self._directory = sandbox.directory
         self.commands: list[Command] = []
 
     def begin(self, node: Node, *arguments: str) -> Command:
-        command = Command(node.url, self._folder, *arguments)
+        command = Command(node.url, self._directory, *arguments)
         self.commands.append(command)
         return command
 
@@ -51,7 +51,7 @@ class Fleet:
         await eventually(all_read, 20, f"{release} is read")
 
     def runs(self) -> list[tuple[float, str, str]]:
-        lines = [line.split(" ", 2) for line in (self._folder / "applied").read_text().splitlines()]
+        lines = [line.split(" ", 2) for line in (self._directory / "applied").read_text().splitlines()]
         return [(float(when), host, json.loads(value)["release"]) for when, host, value in lines]
 
 
@@ -166,7 +166,9 @@ async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten
     """The rollout writes nothing while hosts outside its stage are unreachable."""
     hosts = [await network.host() for _ in range(3)]
     seeds = [host.address for host in hosts]
-    nodes = [HostNode(f"n{i + 1}", h.address, sandbox.folder, join=seeds, prefix=h.enter) for i, h in enumerate(hosts)]
+    nodes = [
+        HostNode(f"n{i + 1}", h.address, sandbox.directory, join=seeds, prefix=h.enter) for i, h in enumerate(hosts)
+    ]
     sandbox.nodes += nodes
     for node in nodes:
         await node.start()
@@ -175,7 +177,7 @@ async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten
         await node.sees(dict.fromkeys(("n1", "n2", "n3"), "alive"))
 
     async def succeeds(node: Node, *arguments: str) -> None:
-        command = Command(node.url, sandbox.folder, *arguments, prefix=node.prefix)
+        command = Command(node.url, sandbox.directory, *arguments, prefix=node.prefix)
         assert await command.ended(20) == 0, command.errors
 
     async def read(value: str, *where: Node) -> bool:
@@ -185,7 +187,7 @@ async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten
     await succeeds(n1, "set", old)
     await eventually(partial(read, old, *nodes), 10, "all have the value")
     words = ("rollout", '.release="v2"', "--stages", "n1,100%", "--every", "2s", "--check", "true")
-    rollout = Command(n1.url, sandbox.folder, *words, prefix=n1.prefix)
+    rollout = Command(n1.url, sandbox.directory, *words, prefix=n1.prefix)
     await eventually(partial(read, '{"checkout":true,"release":"v2"}', n1), 10, "the first stage has begun")
     for host in hosts[:2]:
         await network.drop(host, hosts[2])

@@ -67,7 +67,7 @@ def first_words(text: str) -> list[str]:
 
 async def pairs(sandbox: Sandbox) -> list[Pair]:
     key = base64.b64encode(os.urandom(32)).decode()
-    file = sandbox.folder / "keys"
+    file = sandbox.directory / "keys"
     file.write_text(key)
     file.chmod(0o600)
     tags = {"role": "web", **OWN}
@@ -171,7 +171,7 @@ async def test_members_come_and_go_alike(sandbox: Sandbox) -> None:
 async def test_keys_are_rotated_alike(sandbox: Sandbox) -> None:
     both = await pairs(sandbox)
     new = base64.b64encode(os.urandom(32)).decode()
-    old = (sandbox.folder / "keys").read_text()
+    old = (sandbox.directory / "keys").read_text()
 
     def without_keys(text: str) -> list[str]:
         return shape(text.replace(new, "NEW").replace(old, "OLD"))
@@ -186,7 +186,7 @@ async def test_a_monitor_and_streams_report_events(sandbox: Sandbox) -> None:
     both = await pairs(sandbox)
     assert SERF is not None
     monitors = [
-        Process("monitor", [SERF, "monitor", f"-rpc-addr={each.one.host}:{RPC_PORT}"], PATH, sandbox.folder)
+        Process("monitor", [SERF, "monitor", f"-rpc-addr={each.one.host}:{RPC_PORT}"], PATH, sandbox.directory)
         for each in both
     ]
     try:

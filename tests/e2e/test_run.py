@@ -17,11 +17,11 @@ LINE = re.compile(r"\d\d:\d\d:\d\d \S.*")
 @pytest.mark.smoke
 async def test_the_same_line_on_two_hosts_makes_a_cluster(sandbox: Sandbox) -> None:
     hosts = [free_address(), free_address()]
-    environ = {"HOME": str(sandbox.folder)}
+    environ = {"HOME": str(sandbox.directory)}
     nodes = []
     for host in hosts:
         words = ["--join", ",".join(hosts), "--bind", host, "--name", f"at-{host}"]
-        nodes.append(Process(host, [sys.executable, "-m", "onevalue", "run", *words], environ, sandbox.folder))
+        nodes.append(Process(host, [sys.executable, "-m", "onevalue", "run", *words], environ, sandbox.directory))
 
     async def started() -> bool:
         return all(f"Open http://{host}:8080/" in node.output for host, node in zip(hosts, nodes, strict=True))
@@ -44,7 +44,7 @@ async def test_the_same_line_on_two_hosts_makes_a_cluster(sandbox: Sandbox) -> N
         nodes[1].signal("TERM")
         assert [await node.ended() for node in nodes] == [0, 0]
         assert "Traceback" not in nodes[0].output
-        assert [path.name for path in sandbox.folder.iterdir()] == [".local"]
+        assert [path.name for path in sandbox.directory.iterdir()] == [".local"]
     finally:
         for node in nodes:
             await node.kill()
@@ -55,7 +55,7 @@ async def test_a_closed_terminal_ends_a_node(sandbox: Sandbox) -> None:
     other = await sandbox.node("other", without=OF_AGENTS).start()
     words = ["--join", other.host, "--bind", free_address(), "--name", "n"]
     command = [sys.executable, "-m", "onevalue", "run", *words]
-    node = Process("n", command, {"HOME": str(sandbox.folder)}, sandbox.folder, terminal=True)
+    node = Process("n", command, {"HOME": str(sandbox.directory)}, sandbox.directory, terminal=True)
     try:
         await other.sees({"n": "alive"})
         node.transport.loseConnection()

@@ -15,7 +15,7 @@ def limited_to(percent: int) -> str:
 
 @ensure_deferred
 async def test_a_schema_refuses_bad_values_of_clients(sandbox: Sandbox) -> None:
-    path = sandbox.folder / "schema.json"
+    path = sandbox.directory / "schema.json"
     path.write_text(f'{{"maxium": 1, {limited_to(100)[1:]}')
     node = await sandbox.node("n", options=["--schema", str(path)]).start()
     assert node.process is not None
@@ -56,7 +56,7 @@ async def test_a_schema_refuses_bad_values_of_clients(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 async def test_a_node_does_not_start_with_a_broken_schema(sandbox: Sandbox) -> None:
-    path = sandbox.folder / "schema.json"
+    path = sandbox.directory / "schema.json"
     path.write_text('{"$ref": "http://127.0.0.1:9/schema"}')
     node = sandbox.node("n", options=["--schema", str(path)])
     node.spawn()

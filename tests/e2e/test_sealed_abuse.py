@@ -33,7 +33,7 @@ def envelope(key: bytes, label: str = LABEL) -> Envelope:
 
 
 async def one_node(sandbox: Sandbox, key: bytes) -> Node:
-    path = sandbox.folder / "keys"
+    path = sandbox.directory / "keys"
     path.write_bytes(base64.b64encode(key))
     path.chmod(0o600)
     options = ["--key-file", str(path), "--label", LABEL, "--broadcast-interval", "0.2"]

@@ -26,7 +26,7 @@ async def all_see(members: list[Member], wanted: dict[str, str], within_s: float
 def monitor_of(agent: SerfAgent) -> Process:
     assert SERF is not None
     command = [SERF, "monitor", f"-rpc-addr={agent.host}:{RPC_PORT}", "-log-level=debug"]
-    return Process(f"monitor of {agent.name}", command, {"PATH": os.environ["PATH"]}, agent.folder)
+    return Process(f"monitor of {agent.name}", command, {"PATH": os.environ["PATH"]}, agent.directory)
 
 
 async def throughout(seconds: float, check: Callable[[], Awaitable[object]]) -> None:
@@ -119,8 +119,10 @@ async def test_agents_and_nodes_see_failures_departures_and_returns_alike(sandbo
 
 @ensure_deferred
 async def test_events_pass_between_a_node_and_an_agent(sandbox: Sandbox) -> None:
-    heard = sandbox.folder / "heard"
-    agent = await sandbox.agent("agent", f"-event-handler=user:onevalue=cat >> {heard}; echo >> {heard}").start()
+    events_file = sandbox.directory / "heard"
+    agent = await sandbox.agent(
+        "agent", f"-event-handler=user:onevalue=cat >> {events_file}; echo >> {events_file}"
+    ).start()
     node = await sandbox.node("node", join=[agent]).start()
     await all_see([agent, node], {"agent": "alive", "node": "alive"})
     monitor = monitor_of(agent)
@@ -135,7 +137,7 @@ async def test_events_pass_between_a_node_and_an_agent(sandbox: Sandbox) -> None
         assert (await node.set(4711)).status == 200
 
         async def reached_the_agent() -> bool:
-            return "user-event: onevalue" in monitor.output and '"value":4711' in heard.read_text()
+            return "user-event: onevalue" in monitor.output and '"value":4711' in events_file.read_text()
 
         await eventually(reached_the_agent, 10, "our event is at the agent")
     finally:
@@ -163,7 +165,7 @@ async def test_a_value_crosses_through_agents_alone(sandbox: Sandbox, network: N
     hosts = [await network.host() for _ in range(4)]
     addresses = [host.address if family == "IPv4" else f"[{host.address6}]" for host in hosts]
     await network.drop(hosts[0], hosts[1])
-    a1, a2 = (SerfAgent(f"a{i - 1}", addresses[i], sandbox.folder, prefix=hosts[i].enter) for i in (2, 3))
+    a1, a2 = (SerfAgent(f"a{i - 1}", addresses[i], sandbox.directory, prefix=hosts[i].enter) for i in (2, 3))
     sandbox.agents += [a1, a2]
     await at_once(a1.start(), a2.start())
     await a2.join(a1.host)
@@ -172,7 +174,7 @@ async def test_a_value_crosses_through_agents_alone(sandbox: Sandbox, network: N
         HostNode(
             f"n{i + 1}",
             addresses[i],
-            sandbox.folder,
+            sandbox.directory,
             join=[agent.host],
             options=often,
             prefix=hosts[i].enter,

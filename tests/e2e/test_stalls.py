@@ -218,15 +218,15 @@ class Watch:
         self.node = sandbox.node("node", options=["--debug-interval", "1"])
         self.figures: list[Figures] = []
         self._control = sandbox.node("control")
-        self._folder = sandbox.folder
-        self._path = sandbox.folder / "samples"
+        self._directory = sandbox.directory
+        self._path = sandbox.directory / "samples"
         self._prober: Process | None = None
 
     async def __aenter__(self) -> Self:
         await at_once(self.node.start(), self._control.start())
         hosts = [f"{node.host}={_pid(node)}" for node in (self.node, self._control)]
         command = [sys.executable, "-m", "tests.support.prober", str(self._path), *hosts]
-        self._prober = Process("prober", command, {"PYTHONPATH": str(Path(__file__).parents[2])}, self._folder)
+        self._prober = Process("prober", command, {"PYTHONPATH": str(Path(__file__).parents[2])}, self._directory)
 
         async def measured() -> bool:
             return len(read_samples(self._path)) > 100

@@ -55,7 +55,7 @@ async def test_of_all_hosts_one_wins_and_lost_disks_are_replaced(sandbox: Sandbo
     assert {answer.json()["tag"] for answer in wrote} <= {entry["tag"] for entry in history}
 
     await n1.kill()
-    shutil.rmtree(sandbox.folder / "n1")
+    shutil.rmtree(sandbox.directory / "n1")
     await eventually(partial(decides, n4, 7), 15, "two voters decide")
     await n1.start(ready=False)
 
@@ -76,12 +76,12 @@ async def test_of_all_hosts_one_wins_and_lost_disks_are_replaced(sandbox: Sandbo
 
 
 async def is_primary(sandbox: Sandbox, node: Node, lines: str) -> bool:
-    folder = sandbox.folder / f"host of {node.name}"
-    folder.mkdir(exist_ok=True)
+    directory = sandbox.directory / f"host of {node.name}"
+    directory.mkdir(exist_ok=True)
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-    environ = {"PATH": path, "ONEVALUE_URL": node.url, "HOME": str(folder)}
+    environ = {"PATH": path, "ONEVALUE_URL": node.url, "HOME": str(directory)}
     lines = lines.replace("$(hostname)", node.name).replace("./be-primary.sh", "echo I am it")
-    shell = Process("sh", ["sh", "-c", lines], environ, folder)
+    shell = Process("sh", ["sh", "-c", lines], environ, directory)
     await shell.ended(60)
     return "I am it" in shell.output
 
@@ -119,7 +119,7 @@ async def test_an_open_cluster_becomes_strict_and_open_again(sandbox: Sandbox) -
     assert "Stop all other nodes first" in nodes[0].output
     for node in nodes:
         await node.stop()
-        shutil.rmtree(sandbox.folder / node.name) if node is not nodes[0] else None
+        shutil.rmtree(sandbox.directory / node.name) if node is not nodes[0] else None
         node.options = ["--forget-voters"] if node is nodes[0] else []
     await nodes[0].start()
     await nodes[1].start()

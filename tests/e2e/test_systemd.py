@@ -39,14 +39,14 @@ os.execv(command[0], command)
 class Systemd:
     """Receives a node's sd_notify messages."""
 
-    def __init__(self, folder: Path) -> None:
-        self.address = str(folder / "notify")
+    def __init__(self, directory: Path) -> None:
+        self.address = str(directory / "notify")
         self.notifications: list[str] = []
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self._socket.setblocking(False)
         self._socket.bind(self.address)
 
-    def hear(self) -> list[str]:
+    def receive(self) -> list[str]:
         while True:
             try:
                 self.notifications += self._socket.recv(65536).decode().split("\n")
@@ -55,13 +55,13 @@ class Systemd:
 
     async def until(self, text: str, within_s: float = 15.0) -> None:
         async def check() -> bool:
-            assert any(each.startswith(text) for each in self.hear()), self.notifications
+            assert any(each.startswith(text) for each in self.receive()), self.notifications
             return True
 
         await eventually(check, within_s, f"systemd receives {text}")
 
     def forget(self) -> None:
-        self.hear()
+        self.receive()
         self.notifications = []
 
 
@@ -77,7 +77,7 @@ def activated(sandbox: Sandbox, host: str, names: str, http: str) -> Node:
 
 @ensure_deferred
 async def test_readiness_watchdog_reload_and_stop_are_notified(sandbox: Sandbox) -> None:
-    systemd = Systemd(sandbox.folder)
+    systemd = Systemd(sandbox.directory)
     node = watched(sandbox, systemd)
     await node.start()
     await systemd.until("READY=1")
@@ -88,7 +88,7 @@ async def test_readiness_watchdog_reload_and_stop_are_notified(sandbox: Sandbox)
     begun = time.monotonic()
 
     async def is_fed() -> bool:
-        return systemd.hear().count("WATCHDOG=1") >= 6
+        return systemd.receive().count("WATCHDOG=1") >= 6
 
     await eventually(is_fed, 6 * WATCHDOG_S, "the watchdog is fed")
     assert systemd.notifications.count("WATCHDOG=1") <= 2 * (time.monotonic() - begun) / WATCHDOG_S + 2, (
@@ -98,25 +98,25 @@ async def test_readiness_watchdog_reload_and_stop_are_notified(sandbox: Sandbox)
     node.process.signal("STOP")
     systemd.forget()
     await pause(2 * WATCHDOG_S)
-    assert systemd.hear() == []
+    assert systemd.receive() == []
     node.process.signal("CONT")
     await systemd.until("WATCHDOG=1")
     systemd.forget()
     node.process.signal("HUP")
     await systemd.until("READY=1")
-    notifications = [each for each in systemd.hear() if not each.startswith(("WATCHDOG", "STATUS"))]
+    notifications = [each for each in systemd.receive() if not each.startswith(("WATCHDOG", "STATUS"))]
     assert notifications[0] == "RELOADING=1"
     assert re.fullmatch(r"MONOTONIC_USEC=[0-9]+", notifications[1])
     assert notifications[2:] == ["READY=1"]
     systemd.forget()
     assert await node.stop() in {0, -15}
-    notifications = [each for each in systemd.hear() if each != "WATCHDOG=1"]
+    notifications = [each for each in systemd.receive() if each != "WATCHDOG=1"]
     assert notifications == ["STOPPING=1", "STATUS=stopping: leaving the cluster"]
 
 
 @ensure_deferred
 async def test_a_node_that_learns_is_not_ready_yet(sandbox: Sandbox) -> None:
-    systemd = Systemd(sandbox.folder)
+    systemd = Systemd(sandbox.directory)
     node = watched(sandbox, systemd)
     node.join = [f"127.0.0.1:{refusing_port()}"]
     node.options = ["--join-timeout", "2"]

@@ -16,7 +16,7 @@ VALUE = '{"shop": {"banner": "", "release": "v1"}, "pay": {"rps": 10}}'
 
 
 def token_file(sandbox, name, text):
-    path = sandbox.folder / f"{name}.tokens"
+    path = sandbox.directory / f"{name}.tokens"
     path.touch(0o600)
     path.write_text(text)
     return ["--token-file", str(path)]
@@ -90,14 +90,14 @@ async def test_a_pipeline_releases_in_stages_of_a_minute(sandbox):
     rollout = ("rollout", ".shop.release=v2", "--stages", "25%", "--check", "true", *token_file(sandbox, "ci", token))
     status, _, errors = await run(n1, sandbox, *rollout, "--every", "1s")
     assert (status, "a minute apart" in errors, json.loads(await n1.get())) == (1, True, json.loads(VALUE))
-    command = Command(n3.url, sandbox.folder, *rollout)
+    command = Command(n3.url, sandbox.directory, *rollout)
     assert await command.ended(150) == 0, command.errors
     assert json.loads(await n3.get())["shop"]["release"] == "v2"
 
 
 @ensure_deferred
 async def test_one_team_cannot_block_the_kill_switch_of_another(sandbox):
-    schema = sandbox.folder / "schema.json"
+    schema = sandbox.directory / "schema.json"
     schema.write_text('{"properties": {"ads": {"properties": {"percent": {"maximum": 100}}}}}')
     (n1, n2, _), admin = await secured(sandbox, "--schema", str(schema))
     await printed(n1, sandbox, "set", ".shop.checkout=true", ".ads.percent=250", "--force", *admin)

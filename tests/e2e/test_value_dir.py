@@ -49,21 +49,21 @@ func main() {
 async def test_a_configmap_reloader_works_with_the_value_directory(sandbox: Sandbox) -> None:
     if shutil.which("go") is None or not (GO_LIBRARIES / "src/github.com/spf13/viper").is_dir():
         skip_if_missing("no Go with viper: install Debian's packages golang-go and golang-github-spf13-viper-dev")
-    folder = sandbox.folder / "config"
-    node = await sandbox.node("n", options=["--value-dir", str(folder)]).start()
+    directory = sandbox.directory / "config"
+    node = await sandbox.node("n", options=["--value-dir", str(directory)]).start()
 
     async def write(mode: str) -> None:
         assert (await node.call("PUT", "/v1/value", json={"app.json": {"mode": mode}, "other": 1})).status == 200
 
-    (sandbox.folder / "main.go").write_text(PROGRAM)
+    (sandbox.directory / "main.go").write_text(PROGRAM)
     environ = {
         "PATH": os.environ["PATH"],
-        "HOME": str(sandbox.folder),
+        "HOME": str(sandbox.directory),
         "GO111MODULE": "off",
         "GOPATH": str(GO_LIBRARIES),
     }
-    build_and_run = ["/bin/sh", "-c", 'go build -o program main.go && exec ./program "$0"', str(folder / "app.json")]
-    program = Process("program", build_and_run, environ, sandbox.folder)
+    build_and_run = ["/bin/sh", "-c", 'go build -o program main.go && exec ./program "$0"', str(directory / "app.json")]
+    program = Process("program", build_and_run, environ, sandbox.directory)
 
     async def shown(mode: str) -> bool:
         program.assert_running()

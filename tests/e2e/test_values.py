@@ -135,8 +135,10 @@ async def test_of_many_conditional_writers_at_one_node_one_wins(sandbox: Sandbox
 @pytest.mark.interop
 @ensure_deferred
 async def test_a_large_value_is_announced_through_agents_too(sandbox: Sandbox) -> None:
-    heard = sandbox.folder / "heard"
-    agent = await sandbox.agent("agent", f"-event-handler=user:onevalue=cat >> {heard}; echo >> {heard}").start()
+    events_file = sandbox.directory / "heard"
+    agent = await sandbox.agent(
+        "agent", f"-event-handler=user:onevalue=cat >> {events_file}; echo >> {events_file}"
+    ).start()
     one, two = sandbox.node("n1", join=[agent]), sandbox.node("n2", join=[agent])
     await at_once(one.start(), two.start())
     everybody = dict.fromkeys(["n1", "n2", "agent"], "alive")
@@ -146,7 +148,7 @@ async def test_a_large_value_is_announced_through_agents_too(sandbox: Sandbox) -
     tag = (await one.value())["tag"]
 
     async def announced() -> bool:
-        assert f'"tag":"{tag}"' in heard.read_text()
+        assert f'"tag":"{tag}"' in events_file.read_text()
         return True
 
     await eventually(announced, 5, "the agent has the announcement")

@@ -28,7 +28,7 @@ async def test_watch_prints_changes_in_order(sandbox: Sandbox) -> None:
     with scripted_node(script) as one, scripted_node(script) as other:
         for number, arguments in [(signal.SIGTERM, []), (signal.SIGINT, ["--json"])]:
             streams[:] = [event(4, 1) + event(5, 2), b"data: nonsense\n\n", event(3, 9) + b": beat\n\n" + event(6, 3)]
-            watching = Command(f"{one.url},{other.url}", sandbox.folder, "watch", *arguments)
+            watching = Command(f"{one.url},{other.url}", sandbox.directory, "watch", *arguments)
             await eventually(partial(has_lines, watching, 3), 15, "three changes are printed")
             watching.signal(number.name.removeprefix("SIG"))
             assert await watching.ended() == 0
@@ -50,7 +50,7 @@ async def has_lines(command: Command, count: int) -> bool:
 
 @ensure_deferred
 async def test_watch_runs_a_command_and_the_latest_state_wins(sandbox: Sandbox) -> None:
-    seen, go = sandbox.folder / "seen", sandbox.folder / "go"
+    seen, go = sandbox.directory / "seen", sandbox.directory / "go"
     os.mkfifo(go)
     program = f"echo begin $ONEVALUE_GENERATION $(cat) >> {seen}; read a < {go}; echo end >> {seen}; [ $a = good ]"
     more, over = threading.Event(), threading.Event()
@@ -65,7 +65,7 @@ async def test_watch_runs_a_command_and_the_latest_state_wins(sandbox: Sandbox) 
         return seen.exists() and seen.read_text() == text
 
     with scripted_node(script) as node:
-        watching = Command(node.url, sandbox.folder, "watch", "--exec", "sh", "-c", program)
+        watching = Command(node.url, sandbox.directory, "watch", "--exec", "sh", "-c", program)
         await eventually(lambda: saw("begin 1 10\n"), 10, "the first run has begun")
         more.set()
         await pause(0.3)  # others would begin now, if they did not wait
@@ -93,7 +93,7 @@ async def test_watch_exits_if_no_node_or_no_command_is_available(sandbox: Sandbo
 @pytest.mark.parametrize("signal_name", ["TERM", "HUP"])
 @ensure_deferred
 async def test_watch_terminates_the_whole_process_group_of_a_run(sandbox: Sandbox, signal_name: str) -> None:
-    seen = sandbox.folder / "seen"
+    seen = sandbox.directory / "seen"
     child = f"trap 'echo terminated >> {seen}; exit' TERM; echo begin >> {seen}; while :; do sleep 0.1; done"
     over = threading.Event()
 
@@ -106,7 +106,7 @@ async def test_watch_terminates_the_whole_process_group_of_a_run(sandbox: Sandbo
 
     with scripted_node(script) as node:
         parent = 'sh -c "$0" & wait'
-        watching = Command(node.url, sandbox.folder, "watch", "--exec", "sh", "-c", parent, child)
+        watching = Command(node.url, sandbox.directory, "watch", "--exec", "sh", "-c", parent, child)
         await eventually(begun, 10, "the run has begun")
         watching.signal(signal_name)
         assert await watching.ended() == 0
@@ -133,14 +133,14 @@ os.fsync = slow
 @ensure_deferred
 async def test_a_program_finds_the_value_in_the_file_and_the_directory(sandbox: Sandbox) -> None:
     """The program runs only after both are written, also for the first change after a start."""
-    (sandbox.folder / "sitecustomize.py").write_text(SLOW_DISK)
-    environ = {"PYTHONPATH": f"{sandbox.folder}:{ROOT}"}
-    files = ["--value-file", str(sandbox.folder / "value"), "--value-dir", str(sandbox.folder / "members")]
+    (sandbox.directory / "sitecustomize.py").write_text(SLOW_DISK)
+    environ = {"PYTHONPATH": f"{sandbox.directory}:{ROOT}"}
+    files = ["--value-file", str(sandbox.directory / "value"), "--value-dir", str(sandbox.directory / "members")]
     node = sandbox.node("n", options=files, environ=environ)
     program = 'read heard; echo "$heard $(cat value) $(cat members/release)" >> seen'
-    watching = Command(node.url, sandbox.folder, "watch", "--exec", "sh", "-c", program)
+    watching = Command(node.url, sandbox.directory, "watch", "--exec", "sh", "-c", program)
     await node.start()
-    seen, expected = sandbox.folder / "seen", "42 42 \n"
+    seen, expected = sandbox.directory / "seen", "42 42 \n"
 
     async def has_run() -> bool:
         return seen.exists() and seen.read_text().count("\n") == expected.count("\n")

@@ -12,7 +12,7 @@ from tests.support.raw import Raw, connect, resident_mb
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause
 
 WATCH = b"GET /v1/watch HTTP/1.1\r\nHost: localhost\r\n\r\n"
-HEARD_WITHIN_S = 1.0
+RECEIVED_WITHIN_S = 1.0
 WAIT_S = 30
 STALLED = 20
 CHANGES = 200
@@ -28,7 +28,7 @@ async def watch(host: str) -> Raw:
     return raw
 
 
-async def hears(raw: Raw, value: int, within_s: float) -> None:
+async def receives(raw: Raw, value: int, within_s: float) -> None:
     await raw.until(lambda raw: b'"value": %d,' % value in raw.received, within_s)
 
 
@@ -70,7 +70,7 @@ async def test_a_write_on_one_node_reaches_a_watcher_of_another(sandbox: Sandbox
     assert raw.received.startswith(b"HTTP/1.1 200 OK\r\n")
     for value in (43, 44, 45):
         written = (await one.call("PUT", "/v1/value", data=str(value).encode())).json()
-        await hears(raw, value, HEARD_WITHIN_S)
+        await receives(raw, value, RECEIVED_WITHIN_S)
         assert b"id: " + written["tag"].encode() + b"\ndata: " in raw.received
         assert raw.received.count(b'"value": %d,' % value) == 1
         last = json.loads(raw.received.rpartition(b"data: ")[2].partition(b"\n")[0])

@@ -52,13 +52,13 @@ def main(arguments: list[str]) -> int:
 
 
 def _fuzz(name: str, seconds: int) -> int:
-    folder = Path(tempfile.mkdtemp(prefix=f"fuzz-{name}-"))
-    corpus = folder / "corpus"
+    directory = Path(tempfile.mkdtemp(prefix=f"fuzz-{name}-"))
+    corpus = directory / "corpus"
     corpus.mkdir()
     target = load(name)
     for number, seed in enumerate(target.seeds()):
         (corpus / f"seed-{number}").write_bytes(seed)
-    words = folder / "words"
+    words = directory / "words"
     words.write_text("".join(f'"{_escaped(word)}"\n' for word in seeds.words()))
     command = [
         *(sys.executable, "-m", "tests.fuzz.child", name),
@@ -66,7 +66,7 @@ def _fuzz(name: str, seconds: int) -> int:
         f"-max_len={target.size_max}",
         f"-timeout={HANG_S}",
         f"-rss_limit_mb={MEMORY_MAX_MB}",
-        f"-artifact_prefix={folder}/",
+        f"-artifact_prefix={directory}/",
         f"-dict={words}",
         "-use_value_profile=1",
         str(corpus),
@@ -84,7 +84,7 @@ def _fuzz(name: str, seconds: int) -> int:
             if written := _FOUND.search(line):
                 found = written[1]
     if process.returncode == 0:
-        shutil.rmtree(folder)
+        shutil.rmtree(directory)
         _say(f"{name}: nothing found; {figures}")
         return 0
     _say("".join(tail) + f"{name}: FOUND; {figures}")

@@ -42,7 +42,7 @@ KEPT = Evidence(
 )
 
 
-class JudgeTests(SynchronousTestCase):
+class InvariantTests(SynchronousTestCase):
     def test_kept_promises_have_no_faults(self) -> None:
         assert faults(KEPT) == []
 

@@ -40,7 +40,7 @@ from onevalue.simulation.clock import NodeClock
 from onevalue.simulation.cluster import Cluster, Host, Settings, SimNode
 from onevalue.simulation.disk import Disk
 from onevalue.simulation.network import LATENCIES, HttpResponse, Link
-from tests.simulation.run import own_fault
+from tests.simulation.run import own_traceback
 from tests.simulation.seeds import parser_for, play_all
 
 HOSTS, VOTERS = 5, 3
@@ -97,7 +97,7 @@ class Client:
     takes_s: float
     began_s: float | None = None
     status: int | None = None
-    said: list[str] = field(default_factory=list)
+    output: list[str] = field(default_factory=list)
     reported_s: list[float] = field(default_factory=list)
 
     @property
@@ -208,8 +208,8 @@ class Game:
     def _must(self, holds: object, what: str, clients: list[Client]) -> None:
         """Record a violation unless the condition holds."""
         if not holds and self.violation is None:
-            said = "; ".join(f"{each.host.name} {each.status}: {' '.join(each.said)}" for each in clients)
-            self.violation = f"at {self.cluster.clock.now:.3f} s: {what}. {said}"
+            output = "; ".join(f"{each.host.name} {each.status}: {' '.join(each.output)}" for each in clients)
+            self.violation = f"at {self.cluster.clock.now:.3f} s: {what}. {output}"
 
     # Clients ----------------------------------------------------------------------------------------------------------
 
@@ -238,7 +238,7 @@ class Game:
                     clock.callLater(min(seconds, left_s), self._go_on, client, status)
                     return
                 case Print(sentence):
-                    client.said.append(sentence)
+                    client.output.append(sentence)
 
     def _ask(self, client: Client, request: Mapping[str, Any]) -> None:
         over: list[None] = []
@@ -313,11 +313,11 @@ def play(seed: int, rounds: int) -> tuple[int, str | None, int, int]:
     """Play some rounds. Return the seed, the first violation, how many tasks have run, and how many hosts were lost."""
     broken: list[str] = []
 
-    def look(event: Mapping[str, Any]) -> None:
-        if (fault := own_fault(event)) is not None:
+    def observe(event: Mapping[str, Any]) -> None:
+        if (fault := own_traceback(event)) is not None:
             broken.append(fault)
 
-    globalLogPublisher.addObserver(look)
+    globalLogPublisher.addObserver(observe)
     try:
         game = Game(seed)
         for number in range(rounds):
@@ -325,7 +325,7 @@ def play(seed: int, rounds: int) -> tuple[int, str | None, int, int]:
             if game.violation or broken:
                 break
     finally:
-        globalLogPublisher.removeObserver(look)
+        globalLogPublisher.removeObserver(observe)
     played = seed, game.violation or next(iter(broken), None), game.runs, game.lost
     del game
     gc.collect()

@@ -68,7 +68,7 @@ class Verdict:
     digest: int
 
 
-def own_fault(event: Mapping[str, Any]) -> str | None:
+def own_traceback(event: Mapping[str, Any]) -> str | None:
     """Return the traceback if a log event reports a fault in the nodes' own code, else None."""
     failure: Failure | None = event.get("log_failure")
     if failure is not None and failure.check(TimeoutError) is not None:
@@ -104,18 +104,18 @@ class Run:
         """Run the scenario to its end or its first violation. An exception in a node is a violation too."""
         broken: list[str] = []
 
-        def look(event: Mapping[str, Any]) -> None:
-            if (fault := own_fault(event)) is not None:
+        def observe(event: Mapping[str, Any]) -> None:
+            if (fault := own_traceback(event)) is not None:
                 broken.append(fault)
 
         violation: str | None = None
-        globalLogPublisher.addObserver(look)
+        globalLogPublisher.addObserver(observe)
         try:
             self._run()
         except Violation as made:
             violation = str(made)
         finally:
-            globalLogPublisher.removeObserver(look)
+            globalLogPublisher.removeObserver(observe)
         return Verdict(
             scenario=self.scenario,
             violation=violation or next(iter(broken), None),

@@ -22,7 +22,7 @@ from onevalue.store.store import Condition
 from onevalue.store.write_options import WriteOptions
 from tests.simulation.checker import Violation
 from tests.simulation.faults import Faults
-from tests.simulation.run import own_fault
+from tests.simulation.run import own_traceback
 from tests.simulation.scenario import Scenario, draw
 from tests.simulation.seeds import parser_for, play_all
 
@@ -106,17 +106,17 @@ class Run:
         """Run until all nodes agree. Return the first violation."""
         broken: list[str] = []
 
-        def look(event: Mapping[str, Any]) -> None:
-            if (fault := own_fault(event)) is not None:
+        def observe(event: Mapping[str, Any]) -> None:
+            if (fault := own_traceback(event)) is not None:
                 broken.append(fault)
 
-        globalLogPublisher.addObserver(look)
+        globalLogPublisher.addObserver(observe)
         try:
             self._run()
         except Violation as violation:
             self.violation = str(violation)
         finally:
-            globalLogPublisher.removeObserver(look)
+            globalLogPublisher.removeObserver(observe)
         return self.violation or next(iter(broken), None)
 
     def _run(self) -> None:

@@ -8,7 +8,7 @@ from tests.support.harness import HTTP_PORT, Node, SerfAgent
 
 
 @dataclass
-class Beside(Node):
+class NodeWithAgent(Node):
     """A node with a Serf agent of the same name and address."""
 
     agent: SerfAgent = field(init=False, repr=False)

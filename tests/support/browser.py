@@ -29,11 +29,11 @@ DISCONNECTED_WITHIN_S = 20.0
 class Browser:
     """One browser window. All methods block."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         assert CHROMIUM is not None
         options = webdriver.ChromeOptions()
         options.binary_location = CHROMIUM
-        for flag in (*FLAGS, f"--user-data-dir={folder}"):
+        for flag in (*FLAGS, f"--user-data-dir={directory}"):
             options.add_argument(flag)
         options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
         self.driver = webdriver.Chrome(options=options, service=Service(CHROMEDRIVER))
@@ -46,7 +46,7 @@ class Browser:
         """Open the page at `url` in a window of this width, in a tab that has no token."""
         self.driver.get(urljoin(url, "/healthz"))
         self.driver.execute_script("sessionStorage.clear(); localStorage.clear()")
-        self.look(width, dark=dark, touch=touch)
+        self.set_viewport(width, dark=dark, touch=touch)
         self.console_errors()
         self.driver.get(url)
 
@@ -66,7 +66,7 @@ class Browser:
             self.driver.close()
         self.show_tab(first)
 
-    def look(self, width: int, *, dark: bool, touch: bool = False) -> None:
+    def set_viewport(self, width: int, *, dark: bool, touch: bool = False) -> None:
         """Set the window's width and colour scheme, and turn off animations. `touch` emulates a phone."""
         size = {"width": width, "height": 664 if touch else 900, "deviceScaleFactor": 1, "mobile": touch}
         self.driver.execute_cdp_cmd("Emulation.setTouchEmulationEnabled", {"enabled": touch})
@@ -120,7 +120,7 @@ class Browser:
         log: list[dict[str, str]] = self.driver.get_log("browser")
         return [entry["message"] for entry in log if entry["source"] != "network"]
 
-    async def says(self, name: str, text: str, within_s: float = 10.0) -> None:
+    async def wait_for_text(self, name: str, text: str, within_s: float = 10.0) -> None:
         """Wait until the element contains this text."""
 
         async def check() -> bool:

@@ -46,25 +46,25 @@ class Authority:
         chain: the intermediate certificates between one that it signs and the root; empty for the root.
     """
 
-    def __init__(self, folder: Path, name: str, above: "Authority | None" = None) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path, name: str, above: "Authority | None" = None) -> None:
+        self._directory = directory
         self._key = ec.generate_private_key(ec.SECP256R1())
         signer = (None, None) if above is None else (above._certificate, above._key)
         self._certificate: Certificate = _sign(name, self._key, *signer, authority=True)
         self.chain: bytes = b"" if above is None else self._certificate.public_bytes(Encoding.PEM) + above.chain
-        self.file = folder / f"{name}.pem"
+        self.file = directory / f"{name}.pem"
         self.file.write_bytes(self._certificate.public_bytes(Encoding.PEM))
 
     @classmethod
-    def new(cls, folder: Path, name: str = "authority") -> Self:
-        folder.mkdir(exist_ok=True)
-        return cls(folder, name)
+    def new(cls, directory: Path, name: str = "authority") -> Self:
+        directory.mkdir(exist_ok=True)
+        return cls(directory, name)
 
     def pair(self, name: str, *addresses: str, days: float = 1.0) -> Pair:
         """Return a certificate for these addresses or host names that expires in `days`, which may be negative."""
         key = ec.generate_private_key(ec.SECP256R1())
         signed = _sign(name, key, self._certificate, self._key, addresses, days=days)
-        pair = Pair(self._folder / f"{name}.crt", self._folder / f"{name}.key")
+        pair = Pair(self._directory / f"{name}.crt", self._directory / f"{name}.key")
         pair.certificate.write_bytes(signed.public_bytes(Encoding.PEM) + self.chain)
         pair.key.write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
         return pair

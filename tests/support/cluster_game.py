@@ -26,7 +26,7 @@ from onevalue.store.store import Change, Condition
 from onevalue.store.write_options import WriteOptions
 from tests.simulation.checker import Checker, Violation
 from tests.simulation.faults import CALM_LOSS_MAX
-from tests.simulation.run import own_fault
+from tests.simulation.run import own_traceback
 
 SETTLE_S = 150.0
 """Virtual seconds after the last fault within which all nodes agree."""
@@ -306,7 +306,7 @@ class Game:
                 raise Violation(f"after {seconds:g} s: {why}")
             self.pass_time(0.5)
 
-    def look(self, event: Mapping[str, Any]) -> None:
+    def observe(self, event: Mapping[str, Any]) -> None:
         """Observe the log, since an exception in a node is also a violation."""
-        if (fault := own_fault(event)) is not None:
+        if (fault := own_traceback(event)) is not None:
             self.faults_of_ours.append(fault)

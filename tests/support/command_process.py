@@ -19,10 +19,14 @@ NOBODY = f"http://127.0.0.1:{refusing_port()}"
 class Command(Process):
     """A run of `onevalue`, with separate standard output and standard error. `prefix` can run it on another host."""
 
-    def __init__(self, url: str, folder: Path, *arguments: str, stdin: bytes = b"", prefix: Sequence[str] = ()) -> None:
-        environ = _environ(url, folder)
+    def __init__(
+        self, url: str, directory: Path, *arguments: str, stdin: bytes = b"", prefix: Sequence[str] = ()
+    ) -> None:
+        environ = _environ(url, directory)
         self.errors = ""
-        super().__init__("onevalue", [*prefix, sys.executable, "-m", "onevalue.cli.main", *arguments], environ, folder)
+        super().__init__(
+            "onevalue", [*prefix, sys.executable, "-m", "onevalue.cli.main", *arguments], environ, directory
+        )
         if stdin:
             self.transport.write(stdin)
         self.transport.closeStdin()
@@ -39,7 +43,7 @@ async def run(node: Node | str, sandbox: Sandbox, *arguments: str, stdin: bytes 
     """Run the command at a node. Return exit status, standard output and standard error."""
     url, namespace = (node, None) if isinstance(node, str) else (node.url, node.namespace)
     started = forker("onevalue").fork(
-        ["onevalue", *arguments], _environ(url, sandbox.folder), sandbox.folder, namespace, stdin
+        ["onevalue", *arguments], _environ(url, sandbox.directory), sandbox.directory, namespace, stdin
     )
     command = Forked("onevalue", *started)
     status = await command.ended(COMMAND_TIME_MAX_S)

@@ -6,7 +6,7 @@ from tests.support.harness import Node
 from tests.support.waiting import eventually
 
 
-async def all_hold_one_state(nodes: list[Node], within_s: float) -> Any:
+async def wait_for_convergence(nodes: list[Node], within_s: float) -> Any:
     """Wait until all nodes show the same state tag, and return it."""
 
     async def check() -> Any:

@@ -54,16 +54,16 @@ BESIDE_AGENT = tuple(each.name for each in OPTIONS.values() if not each.beside_a
 """Options that a node refuses with `--engine agent`."""
 
 
-def every_option(folder: Path, name: str, host: str, without: Sequence[str] = ()) -> dict[str, str]:
+def every_option(directory: Path, name: str, host: str, without: Sequence[str] = ()) -> dict[str, str]:
     """Return all options that can stand together, as variables of the environment.
 
     Args:
-        folder: for the files that options name.
+        directory: for the files that options name.
         name: name of the node.
         host: a loopback address that only this node uses.
         without: names of options that are to be missing, without their dashes.
     """
-    key, schema = folder / "every.key", folder / "every.schema.json"
+    key, schema = directory / "every.key", directory / "every.schema.json"
     if not key.exists():
         key.touch(0o600)
         key.write_text(KEY, encoding="ascii")
@@ -76,20 +76,20 @@ def every_option(folder: Path, name: str, host: str, without: Sequence[str] = ()
         "cors-origin": ORIGIN,
         "ofrep": "yes",
         "flagd": f"{host}:{FLAGD_PORT_DEFAULT}",
-        "flags-file": str(folder / f"{name}.flags"),
+        "flags-file": str(directory / f"{name}.flags"),
         "redis": f"{host}:{REDIS_PORT_DEFAULT}",
         "rpc": f"{host}:{RPC_PORT_DEFAULT}",
         "key-file": str(key),
         "schema": str(schema),
-        "value-file": str(folder / f"{name}.value"),
-        "value-dir": str(folder / f"{name}.values"),
+        "value-file": str(directory / f"{name}.value"),
+        "value-dir": str(directory / f"{name}.values"),
     }
     return {variables()[each]: text for each, text in together.items() if each not in without}
 
 
-def every_option_of_pages(folder: Path) -> dict[str, str]:
+def every_option_of_pages(directory: Path) -> dict[str, str]:
     """Return the options for the documentation's commands, whose clusters start without a key."""
-    found = every_option(folder, "n1", "127.0.0.1", without=("key-file", "label", "tag"))
+    found = every_option(directory, "n1", "127.0.0.1", without=("key-file", "label", "tag"))
     files = {"value-file": "every.value", "value-dir": "every.values", "flags-file": "every.flags"}
     return {**found, **{variables()[option]: name for option, name in files.items()}}
 

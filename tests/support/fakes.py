@@ -94,7 +94,7 @@ class FakeMembership(Observable):
     def receive_events(self, *events: UserEvent) -> None:
         self._observers.events.send(events)
 
-    def happen(self, member_event: MemberEvent) -> None:
+    def emit_member_event(self, member_event: MemberEvent) -> None:
         self._observers.begin_turn()
         self._observers.report(lambda: [member_event])
 

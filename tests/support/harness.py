@@ -77,7 +77,7 @@ class Node:
 
     name: str
     host: str
-    folder: Path
+    directory: Path
     join: Sequence[str] = ()
     options: Sequence[str] = ()
     environ: dict[str, str] = field(default_factory=dict)
@@ -103,7 +103,7 @@ class Node:
         return self.prefix[1].removeprefix(NAMESPACE_OPTION) if is_nsenter else None
 
     def command(self) -> list[str]:
-        journal = ["--data-dir", str(self.folder / self.name)] if self.keep else ["--no-journal"]
+        journal = ["--data-dir", str(self.directory / self.name)] if self.keep else ["--no-journal"]
         join = ["--join", ",".join(self.join)] if self.join else []
         node = ["onevalue", "--name", self.name, "--advertise", self.host, *journal, *join, *self.options]
         return [*self.prefix, TWISTD, "--nodaemon", "--pidfile=", *node]
@@ -111,13 +111,13 @@ class Node:
     def spawn(self) -> Program:
         self.earlier_output = self.output
         tree = {name: os.environ[name] for name in ("PATH", "PYTHONPATH") if name in os.environ}  # the one under test
-        options = every_option(self.folder, self.name, self.host, self.without)
-        environ = {**tree, "HOME": str(self.folder), **options, **self.environ}
+        options = every_option(self.directory, self.name, self.host, self.without)
+        environ = {**tree, "HOME": str(self.directory), **options, **self.environ}
         command = self.command()[2 if self.namespace else 0 :]
         if self.forked and command[0] == TWISTD and not self.environ:
-            self.process = Forked(self.name, *forker("twistd").fork(command, environ, self.folder, self.namespace))
+            self.process = Forked(self.name, *forker("twistd").fork(command, environ, self.directory, self.namespace))
         else:
-            self.process = Process(self.name, self.command(), environ, self.folder)
+            self.process = Process(self.name, self.command(), environ, self.directory)
         return self.process
 
     async def start(self, *, ready: bool = True) -> "Node":
@@ -178,10 +178,10 @@ class Node:
         await eventually(check, within_s, f"{self.name} sees {wanted}")
 
 
-async def run_twistd(folder: Path, *arguments: str) -> tuple[int, str]:
+async def run_twistd(directory: Path, *arguments: str) -> tuple[int, str]:
     command = [TWISTD, "--nodaemon", "--pidfile=", "onevalue", *arguments]
-    environ = {"PATH": os.environ["PATH"], "HOME": str(folder)}
-    process = Forked("twistd", *forker("twistd").fork(command, environ, folder))
+    environ = {"PATH": os.environ["PATH"], "HOME": str(directory)}
+    process = Forked("twistd", *forker("twistd").fork(command, environ, directory))
     return await process.ended(START_WITHIN_S), process.output
 
 
@@ -197,7 +197,7 @@ async def serf(host: str, command: str, *arguments: str, prefix: Sequence[str] =
 class SerfAgent:
     name: str
     host: str
-    folder: Path
+    directory: Path
     options: Sequence[str] = ()
     prefix: Sequence[str] = ()
     process: Process | None = None
@@ -213,7 +213,7 @@ class SerfAgent:
         self.earlier_output = self.output
         command = [*self.prefix, SERF, "agent", f"-node={self.name}", f"-bind={self.host}:{GOSSIP_PORT}"]
         command += [f"-rpc-addr={self.host}:{RPC_PORT}", "-log-level=debug", *self.options]
-        self.process = Process(self.name, command, {"PATH": os.environ["PATH"]}, self.folder)
+        self.process = Process(self.name, command, {"PATH": os.environ["PATH"]}, self.directory)
         await eventually(self._answers, START_WITHIN_S, f"agent {self.name} is up")
         return self
 
@@ -250,8 +250,8 @@ class SerfAgent:
 class Sandbox:
     """All processes of one test. They are killed at teardown, and their output is shown if the test failed."""
 
-    def __init__(self, folder: Path, *, forks: bool = True, without: Sequence[str] = ()) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, *, forks: bool = True, without: Sequence[str] = ()) -> None:
+        self.directory = directory
         self.forks = forks
         self.without = without
         self.nodes: list[Node] = []
@@ -263,12 +263,12 @@ class Sandbox:
         keywords.setdefault("host", free_address())
         keywords.setdefault("forked", self.forks)
         keywords.setdefault("without", self.without)
-        node = Node(name, folder=self.folder, join=addresses, **keywords)
+        node = Node(name, directory=self.directory, join=addresses, **keywords)
         self.nodes.append(node)
         return node
 
     def agent(self, name: str, *options: str, host: str | None = None) -> SerfAgent:
-        agent = SerfAgent(name, host or free_address(), self.folder, options)
+        agent = SerfAgent(name, host or free_address(), self.directory, options)
         self.agents.append(agent)
         return agent
 

@@ -40,7 +40,7 @@ class LiveTestCase(SynchronousTestCase):
         self.clock.advance(seconds)
         self.clock.turn(60)  # a pause between two rounds is some twenty
 
-    def look(self) -> Wire:
+    def open_page(self) -> Wire:
         """Open a page, and discard the first event of each kind."""
         wire = self.node.dial(LIVE)
         self.settle()
@@ -49,12 +49,12 @@ class LiveTestCase(SynchronousTestCase):
         assert sorted(dict(events(unchunked(body)))) == sorted(KINDS)
         return wire
 
-    def heard(self, wire: Wire) -> list[tuple[str, Any]]:
+    def take_events(self, wire: Wire) -> list[tuple[str, Any]]:
         """Return the events since the last call."""
         return events(unchunked(wire.take_bytes()))
 
     def of_kind(self, wire: Wire, kind: str) -> list[Any]:
-        return [found for name, found in self.heard(wire) if name == kind]
+        return [found for name, found in self.take_events(wire) if name == kind]
 
     def of_kind_after_head(self, wire: Wire, kind: str) -> list[Any]:
         """Return the events of one kind from a stream that still has its response headers."""

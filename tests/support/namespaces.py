@@ -77,8 +77,8 @@ class Host:
 class Network:
     """A router and its hosts, in the private networks 10.77.0.0/16 and fd77::/16."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
         self._hosts: list[Host] = []
         self._router: Host | None = None
 
@@ -140,7 +140,7 @@ class Network:
         unshare, sleep = (shutil.which(each, path=ENVIRON["PATH"]) for each in ("unshare", "sleep"))
         assert unshare is not None
         assert sleep is not None
-        holder = Process(f"network {number}", [unshare, "--net", sleep, "infinity"], ENVIRON, self._folder)
+        holder = Process(f"network {number}", [unshare, "--net", sleep, "infinity"], ENVIRON, self._directory)
 
         async def apart() -> bool:
             holder.assert_running()

@@ -25,24 +25,24 @@ INSTALL_TIME_MAX_S = 120
 
 def node_modules() -> Path:
     """Return the directory of the installed packages. Skip the test if they cannot be installed."""
-    folder = Path(sys.prefix) / f"npm-{hashlib.sha256(' '.join(PACKAGES).encode()).hexdigest()[:8]}"
-    if not folder.exists():
-        _install(folder)
-    return folder / "node_modules"
+    directory = Path(sys.prefix) / f"npm-{hashlib.sha256(' '.join(PACKAGES).encode()).hexdigest()[:8]}"
+    if not directory.exists():
+        _install(directory)
+    return directory / "node_modules"
 
 
-def _install(folder: Path) -> None:
+def _install(directory: Path) -> None:
     npm = shutil.which("npm")
     if npm is None:
         skip_if_missing("no `npm` on this machine: install Debian's package npm")
-    place = tempfile.mkdtemp(prefix="npm-", dir=folder.parent)
+    place = tempfile.mkdtemp(prefix="npm-", dir=directory.parent)
     command = [str(npm), "install", "--no-audit", "--no-fund", "--prefix", place, *PACKAGES]
     done = subprocess.run(command, capture_output=True, text=True, timeout=INSTALL_TIME_MAX_S, check=False)
     if done.returncode == 0:
         with suppress(OSError):  # another test was faster
-            Path(place).rename(folder)
+            Path(place).rename(directory)
     shutil.rmtree(place, ignore_errors=True)
-    if not folder.exists():
+    if not directory.exists():
         skip_if_missing(f"npm cannot install {', '.join(PACKAGES)}: {done.stderr}")
 
 

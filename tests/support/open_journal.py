@@ -38,16 +38,16 @@ class HalfClock(Clock):
         return getattr(self.__dict__["_reactor"], name)
 
 
-class Opened(TestCase):
+class JournalTestCase(TestCase):
     def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
         # A thread that was abandoned may still be tidying up.
-        self.addCleanup(shutil.rmtree, self.folder, ignore_errors=True)
+        self.addCleanup(shutil.rmtree, self.directory, ignore_errors=True)
         self.clock = HalfClock()
         self.journal = self.open()
 
     def open(self, history_max: int = HISTORY_MAX_DEFAULT) -> Journal:
-        journal = open_journal(self.folder, self.clock, history_max)
+        journal = open_journal(self.directory, self.clock, history_max)
         self.addCleanup(journal.close)
         return journal
 

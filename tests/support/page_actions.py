@@ -50,7 +50,7 @@ async def hosts_are(browser: Browser, wanted: dict[str, str], within_s: float = 
     await eventually(check, within_s, f"the page shows {wanted}")
 
 
-def wish(browser: Browser, text: str) -> None:
+def enter_value(browser: Browser, text: str) -> None:
     """Type a new value into the editor, and go to the review."""
     browser.tab_to("edit")
     browser.press(Keys.ENTER, Keys.CONTROL + "a", text)
@@ -79,7 +79,7 @@ async def write(browser: Browser) -> None:
 
 async def shop(sandbox: Sandbox, hosts: int = 1, schema: Any = SCHEMA, options: Sequence[str] = ()) -> list[Node]:
     """Start a cluster with the example's value and schema."""
-    file = sandbox.folder / "schema.json"
+    file = sandbox.directory / "schema.json"
     file.write_text(json.dumps(schema))
     options = ["--schema", str(file), *options]
     nodes = (

@@ -152,15 +152,15 @@ def _run(block: Block, *, options: str = "", environ: dict[str, str] | None = No
 
 
 def _repeat(block: Block) -> None:
-    said = ""
+    output = ""
 
-    def says() -> bool:
-        nonlocal said
+    def output_matches() -> bool:
+        nonlocal output
         done = _ended(block.code, block.language)
-        said = done.stdout + done.stderr  # as at a terminal
-        return re.search(block.what, said, re.DOTALL) is not None
+        output = done.stdout + done.stderr  # as at a terminal
+        return re.search(block.what, output, re.DOTALL) is not None
 
-    _wait(says, lambda: f"it says {said!r}, and not {block.what!r}")
+    _wait(output_matches, lambda: f"it says {output!r}, and not {block.what!r}")
 
 
 def _ended(code: str, language: str, environ: dict[str, str] | None = None) -> subprocess.CompletedProcess[str]:

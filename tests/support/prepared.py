@@ -46,7 +46,7 @@ class Forker:
     """A fork server for `program`, "twistd" or "onevalue". It ends with the tests."""
 
     def __init__(self, program: str) -> None:
-        self._folder = TemporaryDirectory(prefix="onevalue-nodes-")
+        self._directory = TemporaryDirectory(prefix="onevalue-nodes-")
         self._forked = 0
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
@@ -57,16 +57,16 @@ class Forker:
         self,
         command: Sequence[str],
         environ: Mapping[str, str],
-        folder: Path,
+        directory: Path,
         namespace: str | None = None,
         stdin: bytes = b"",
     ) -> tuple[int, Path]:
         """Start a run, in the network namespace at this path if one is given. Return its pid and its output file."""
         self._forked += 1
-        output = Path(self._folder.name, str(self._forked))
+        output = Path(self._directory.name, str(self._forked))
         output.touch()
         output.with_suffix(INPUT_SUFFIX).write_bytes(stdin)
-        order = Order(list(command), dict(environ), str(folder), namespace, str(output))
+        order = Order(list(command), dict(environ), str(directory), namespace, str(output))
         self._socket.send(json.dumps(asdict(order)).encode())
         return int(self._socket.recv(LINE_SIZE_MAX)), output
 

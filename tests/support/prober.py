@@ -70,14 +70,14 @@ class RunQueue:
     """
 
     def __init__(self, pid: int) -> None:
-        self._folder = Path(f"/proc/{pid}/task")
+        self._directory = Path(f"/proc/{pid}/task")
         self._files: dict[str, int] = {}
         self._processors = os.open("/proc/stat", os.O_RDONLY)
         self._ticks_per_s = os.sysconf("SC_CLK_TCK")
 
     def look(self) -> None:
         """Include threads that have started since the last call."""
-        for thread in self._folder.iterdir():
+        for thread in self._directory.iterdir():
             if thread.name not in self._files:
                 with suppress(OSError):  # it has ended already, or the system does not count
                     self._files[thread.name] = os.open(thread / "schedstat", os.O_RDONLY)

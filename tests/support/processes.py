@@ -78,11 +78,11 @@ class Process(Program, ProcessProtocol):
     transport: Any  # a process transport, as soon as the program runs
 
     def __init__(
-        self, name: str, command: Sequence[str], environ: dict[str, str], folder: Path, *, terminal: bool = False
+        self, name: str, command: Sequence[str], environ: dict[str, str], directory: Path, *, terminal: bool = False
     ) -> None:
         self.name = name
         # Given a `path`, Twisted would fork the large test process instead of using posix_spawn.
-        words = ["env", "-C", str(folder), *command]
+        words = ["env", "-C", str(directory), *command]
         self.pid = reactor.spawnProcess(self, ENV, words, env=environ, usePTY=terminal).pid
 
     def outReceived(self, data: bytes) -> None:

@@ -87,8 +87,8 @@ class Node:
 
     def answer(self, name: str, held: State | None, *, learning: bool = False) -> None:
         """Respond for a member. With None, respond as the original program does."""
-        said = None if held is None else SyncMessage(name, learning, held)
-        self.replicator.answered(self.under_way.pop(name), said, self.now)
+        message = None if held is None else SyncMessage(name, learning, held)
+        self.replicator.answered(self.under_way.pop(name), message, self.now)
         self.turn()
 
     def fail(self, name: str) -> None:

@@ -149,7 +149,7 @@ class RpcTestCase(SynchronousTestCase):
     def receive(self, data: bytes, source: Address = OTHER) -> None:
         self.reactor.udp_ports[0].protocol.datagramReceived(data, source)
 
-    def hear_of(self, name: str, last: int = 2, **tags: str) -> None:
+    def receive_alive_of(self, name: str, last: int = 2, **tags: str) -> None:
         """Deliver an alive message for a member at 10.0.0.`last`."""
         meta = encode_tags(tags)
         alive = Alive(Incarnation(1), name, bytes([10, 0, 0, last]), OTHER[1], meta, VSN)

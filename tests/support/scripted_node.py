@@ -213,9 +213,9 @@ def _read_request(connection: socket.socket) -> bytes:
     return data
 
 
-def certified(folder: Path) -> tuple[ssl.SSLContext, Path]:
+def certified(directory: Path) -> tuple[ssl.SSLContext, Path]:
     """Return a TLS context for a server on 127.0.0.1, and the certificate file that clients must trust."""
-    authority = Authority.new(folder)
+    authority = Authority.new(directory)
     pair = authority.pair("scripted", "127.0.0.1")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(pair.certificate, pair.key)

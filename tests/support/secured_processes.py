@@ -20,7 +20,7 @@ AS_ADMIN = {"Authorization": f"Bearer {ADMIN}"}
 
 
 def token_file(sandbox: Sandbox, *lines: str) -> Path:
-    path = sandbox.folder / "tokens"
+    path = sandbox.directory / "tokens"
     path.write_text("".join(f"{line}\n" for line in lines))
     path.chmod(0o600)
     return path
@@ -50,7 +50,7 @@ def tls_node(
     host = free_address()
     pair = authority.pair(name, pair_for or host)
     options = ["--http", pair.endpoint(host, 8443), *keywords.pop("options", [])]
-    node = TlsNode(name, host, sandbox.folder, options=options, without=sandbox.without, **keywords)
+    node = TlsNode(name, host, sandbox.directory, options=options, without=sandbox.without, **keywords)
     node.authority = authority
     sandbox.nodes.append(node)
     return node
@@ -61,14 +61,14 @@ def new_key() -> str:
 
 
 def key_file(sandbox: Sandbox, *keys: str, mode: int = 0o600) -> str:
-    path = sandbox.folder / "keys"
+    path = sandbox.directory / "keys"
     path.write_text("".join(f"{key}\n" for key in keys))
     path.chmod(mode)
     return str(path)
 
 
 async def secured(sandbox: Sandbox, tokens: str) -> Node:
-    file = sandbox.folder / "tokens"
+    file = sandbox.directory / "tokens"
     file.touch(mode=0o600)
     file.write_text(tokens, encoding="ascii")
     node = await sandbox.node("n1", options=["--token-file", str(file)]).start()

@@ -35,7 +35,7 @@ class Answer:
         protocol.connectionLost(Failure(ResponseDone()))
 
 
-class Between:
+class TamperingConnection:
     """A connection that records all messages. `on_request` and `on_answer` may tamper with them."""
 
     def __init__(self, node: WebNode) -> None:

@@ -27,17 +27,17 @@ def state(generation: int, value: Value = 0) -> State:
     return State(Generation(generation), value)
 
 
-class Folder(TestCase):
+class DirectoryTestCase(TestCase):
     def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, self.folder)
-        self.path = self.folder / "value"
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.directory)
+        self.path = self.directory / "value"
 
     def names(self) -> list[str]:
-        return sorted(each.name for each in self.folder.iterdir())
+        return sorted(each.name for each in self.directory.iterdir())
 
 
-class Followed(Folder):
+class FollowedStoreTestCase(DirectoryTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.clock = HalfClock()

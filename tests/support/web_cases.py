@@ -41,14 +41,14 @@ class Cluster:
     def put(self, query: str, body: bytes = b"7") -> Wire:
         return self.node.start_request("PUT", f"/v1/value{query}", body)
 
-    def say(self, held: State | None = None) -> int:
+    def respond(self, held: State | None = None) -> int:
         """Respond for all members with a pending request, and return their number."""
         self.node.replicator.handle_timer(self.node.context.now)
         exchanges = [each for each in self.node.replicator.exchanges_to_start() if each.confirm]
         for exchange in exchanges:
             peer_state = held or self.node.replicator.request_for(exchange).state
-            said = SyncMessage(exchange.contact.name, learning=False, state=peer_state, durable=True)
-            self.node.replicator.answered(exchange, said, self.node.context.now)
+            message = SyncMessage(exchange.contact.name, learning=False, state=peer_state, durable=True)
+            self.node.replicator.answered(exchange, message, self.node.context.now)
         self.node.clock.advance(0)
         return len(exchanges)
 

@@ -379,7 +379,7 @@ class WatchTestCase(SynchronousTestCase):
             assert wire.take_bytes().startswith(b"HTTP/1.1 200 OK\r\n")
         return wire
 
-    def heard(self, wire: Wire) -> list[int]:
+    def take_values(self, wire: Wire) -> list[int]:
         """Return the values of the events since the last call."""
         return [value for _, value in events(unchunked(wire.take_bytes()))]
 

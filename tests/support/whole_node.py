@@ -43,12 +43,12 @@ class WholeNodeTestCase(TestCase):
     """Trial itself checks that no port, connection or delayed call is left."""
 
     def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, self.folder)
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.directory)
         self.nodes: list[Any] = []
 
     def start(self, name: str, *arguments: str, host: str) -> Any:
-        config = configured(f"--name={name}", f"--data-dir={self.folder / name}", *arguments, host=host)
+        config = configured(f"--name={name}", f"--data-dir={self.directory / name}", *arguments, host=host)
         node: Any = build_node(config)
         assert verifyObject(IService, node)
         self.addCleanup(node.stopService)  # twice does no harm

@@ -11,8 +11,8 @@ from tests.support.every_option import APART, every_option, variables
 class EveryOptionTests(SynchronousTestCase):
     def test_each_option_is_on_or_has_a_reason(self) -> None:
         """A new option must be enabled in all end-to-end tests, or be listed with a reason."""
-        with TemporaryDirectory() as folder:
-            on = every_option(Path(folder), "n1", "127.0.0.1").keys()
+        with TemporaryDirectory() as directory:
+            on = every_option(Path(directory), "n1", "127.0.0.1").keys()
         apart = {variables()[name] for name in APART}
         assert not on & apart
         advice = "add the option to `every_option`, or with a reason to APART, in tests/support/every_option.py"

@@ -60,8 +60,8 @@ def start(name: str, code: Path, options: list[str]) -> "subprocess.Popen[bytes]
 
 
 def main(commit: str, name: str, *options: str) -> None:
-    with TemporaryDirectory() as folder:
-        code = Path(folder)
+    with TemporaryDirectory() as directory:
+        code = Path(directory)
         archive = subprocess.run(["git", "archive", commit, "onevalue", "twisted"], capture_output=True, check=True)
         subprocess.run(["tar", "x"], cwd=code, input=archive.stdout, check=True)
         (code / "key").touch(0o600)

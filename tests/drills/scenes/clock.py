@@ -35,7 +35,7 @@ def clock(exercise: Exercise) -> None:
     report = exercise.report
     nodes = exercise.new_nodes()
     one, two, _ = nodes
-    offset = exercise.folder / "offset"
+    offset = exercise.directory / "offset"
     _set(offset, 0)
     one.environ = {**faked_clock(), "FAKETIME_TIMESTAMP_FILE": str(offset), "FAKETIME_NO_CACHE": "1"}
     exercise.open(nodes)

@@ -33,8 +33,8 @@ def folder(exercise: Exercise) -> None:
         until(lambda: one.ask("/healthz").status == 200, START_WITHIN_S, "n1 answers")
         early = one.put(1)
         shown = early.json()
-        said = shown["detail"] if early.status != 200 else f"written, at generation {shown['generation']}"
-        report.seen("n1, PUT /v1/value at its start", f"{early.status} {said}")
+        outcome = shown["detail"] if early.status != 200 else f"written, at generation {shown['generation']}"
+        report.seen("n1, PUT /v1/value at its start", f"{early.status} {outcome}")
         took_s = until(one.is_ready, START_WITHIN_S, "n1 takes writes")
         report.seen("n1, log", one.first_line())
         report.seen("n1, /v1/value", f"generation {one.state()['generation']}, {took_s:.1f} s later")

@@ -8,7 +8,7 @@ from tests.drills.waiting import until
 REFUSED_WITHIN_S = 60.0
 """The first writes may still fit into the journal's files."""
 
-HEARD_WITHIN_S = 10.0
+RECEIVED_WITHIN_S = 10.0
 REPAIRED_WITHIN_S = 45.0
 """The journal tries again after 30 s at most, and with each own write."""
 
@@ -18,7 +18,7 @@ def full(exercise: Exercise) -> None:
     report = exercise.report
     nodes = exercise.new_nodes()
     one, two, _ = nodes
-    disk = exercise.folder / "disk"
+    disk = exercise.directory / "disk"
     exercise.at_end.enter_context(small_disk(disk))
     one.data_dir = disk / "n1"
     exercise.open(nodes)
@@ -27,7 +27,7 @@ def full(exercise: Exercise) -> None:
     exercise.work()
     report.done("another program fills the disk of n1 completely")
     ballast = fill(disk)
-    goes_on_without_its_disk(exercise, one, two)
+    check_serves_without_disk(exercise, one, two)
     report.done("space is freed; the node is not restarted")
     ballast.unlink()
     took_s = until(lambda: one.ask("/readyz").text == "ready", REPAIRED_WITHIN_S, "n1 takes writes again")
@@ -37,7 +37,7 @@ def full(exercise: Exercise) -> None:
     exercise.verify()
 
 
-def goes_on_without_its_disk(exercise: Exercise, node: Node, other: Node) -> None:
+def check_serves_without_disk(exercise: Exercise, node: Node, other: Node) -> None:
     """Check that a node with a full disk refuses only local writes, and reports why."""
     report = exercise.report
     until(lambda: "writes are refused" in node.ask("/readyz").text, REFUSED_WITHIN_S, f"{node.name} refuses writes")
@@ -51,5 +51,5 @@ def goes_on_without_its_disk(exercise: Exercise, node: Node, other: Node) -> Non
     report.require(not journal["healthy"], f"/v1/status of {node.name} calls its journal healthy")
     report.seen(f"{node.name}, log", node.last_line("The journal cannot write"))
     written = exercise.write(other)
-    took_s = until(lambda: int(node.ask("/get").body) >= written, HEARD_WITHIN_S, f"{node.name} receives writes")
+    took_s = until(lambda: int(node.ask("/get").body) >= written, RECEIVED_WITHIN_S, f"{node.name} receives writes")
     report.seen(f"{node.name}, /get", f"what was written through {other.name}, {took_s:.1f} s later")

@@ -33,7 +33,7 @@ def ports(exercise: Exercise) -> None:
             other.bind((host, port))
             if kind == socket.SOCK_STREAM:
                 other.listen()
-            late.append(Node(name, host, exercise.folder, [node.host for node in nodes], exercise.pace.options))
+            late.append(Node(name, host, exercise.directory, [node.host for node in nodes], exercise.pace.options))
             stack.callback(late[-1].kill)
             late[-1].start()
         for node in late:

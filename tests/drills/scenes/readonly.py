@@ -2,7 +2,7 @@
 
 from tests.drills.disks import FailingDisk
 from tests.drills.exercise import Exercise
-from tests.drills.scenes.full import goes_on_without_its_disk
+from tests.drills.scenes.full import check_serves_without_disk
 
 
 def readonly(exercise: Exercise) -> None:
@@ -10,9 +10,9 @@ def readonly(exercise: Exercise) -> None:
     report = exercise.report
     nodes = exercise.new_nodes()
     one, two, _ = nodes
-    disk = FailingDisk(exercise.folder / "disk.image", exercise.folder / "disk")
+    disk = FailingDisk(exercise.directory / "disk.image", exercise.directory / "disk")
     exercise.at_end.callback(disk.close)
-    one.data_dir = disk.folder / "n1"
+    one.data_dir = disk.directory / "n1"
     exercise.open(nodes)
     report.done("n1 keeps its value on a disk of its own; clients write through n1 and n2")
     exercise.write_through(one, two)
@@ -21,7 +21,7 @@ def readonly(exercise: Exercise) -> None:
     # If ext4 aborts during an fsync, the call can succeed although the data is lost. No program can detect that.
     with exercise.between_writes():
         disk.fail()
-    goes_on_without_its_disk(exercise, one, two)
+    check_serves_without_disk(exercise, one, two)
     with exercise.away(one):
         report.done("n1 is stopped, and started again on the same disk")
         one.stop()

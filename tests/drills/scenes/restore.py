@@ -43,7 +43,7 @@ class Scene:
     """A secured cluster of three nodes, and two programs that read from the third."""
 
     def __init__(self, exercise):
-        self.exercise, self.directory, self.nodes = exercise, exercise.folder, exercise.new_nodes()
+        self.exercise, self.directory, self.nodes = exercise, exercise.directory, exercise.new_nodes()
         self.admin, self.reader = secrets.token_hex(24), secrets.token_hex(24)
         self.environ = {name: os.environ[name] for name in ("PATH", "PYTHONPATH") if name in os.environ}
         files = {"key": b64encode(os.urandom(32)).decode(), "tokens": f"write {self.admin} ann\nread {self.reader}"}

@@ -13,13 +13,13 @@ from tests.support.command_in_memory import CommandTestCase
 class InitTests(CommandTestCase):
     def setUp(self) -> None:
         super().setUp()
-        folder = TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.folder = Path(folder.name)
-        self.key, self.tokens = self.folder / "onevalue.key", self.folder / "onevalue.tokens"
+        directory = TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.directory = Path(directory.name)
+        self.key, self.tokens = self.directory / "onevalue.key", self.directory / "onevalue.tokens"
 
     def init(self, *arguments: str) -> str:
-        status, out, err = self.run_("init", "--dir", str(self.folder), *arguments)
+        status, out, err = self.run_("init", "--dir", str(self.directory), *arguments)
         assert (status, err, self.asked) == (0, "", [])
         return out
 
@@ -37,7 +37,7 @@ class InitTests(CommandTestCase):
 
     def test_with_digests_the_token_is_only_in_a_file_that_is_not_copied(self):
         out = self.init("--digests", "--join", "192.0.2.77")
-        own = self.folder / "onevalue-admin.token"
+        own = self.directory / "onevalue-admin.token"
         token = own.read_text().strip()
         assert (own.stat().st_mode & 0o777, token in self.tokens.read_text() + out) == (0o600, False)
         assert token_file(self.tokens).read().right_of(token.encode()) is Right.WRITE
@@ -52,16 +52,16 @@ class InitTests(CommandTestCase):
         self.init("--digests")
         assert self.tokens.read_text() == before
         self.tokens.unlink()
-        (self.folder / "onevalue-admin.token").write_text("")
-        assert "onevalue-admin.token" in self.usage("init", "--digests", "--dir", str(self.folder))
+        (self.directory / "onevalue-admin.token").write_text("")
+        assert "onevalue-admin.token" in self.usage("init", "--digests", "--dir", str(self.directory))
         assert not self.tokens.exists()
 
     def test_digests_keeps_an_existing_token_file_and_warns(self):
         self.init()
-        before = {path: path.read_text() for path in self.folder.iterdir()}
-        status, _, err = self.run_("init", "--digests", "--dir", str(self.folder))
+        before = {path: path.read_text() for path in self.directory.iterdir()}
+        status, _, err = self.run_("init", "--digests", "--dir", str(self.directory))
         assert (status, "clear text" in err) == (0, True)
-        assert {path: path.read_text() for path in self.folder.iterdir()} == before
+        assert {path: path.read_text() for path in self.directory.iterdir()} == before
 
     def test_existing_files_are_kept(self) -> None:
         first = self.init()
@@ -69,7 +69,7 @@ class InitTests(CommandTestCase):
         assert self.init() == first.replace("made", "kept")
         assert (self.key.read_bytes(), self.tokens.read_bytes()) == before
         self.key.chmod(0o644)
-        assert "chmod 600" in self.usage("init", "--dir", str(self.folder))
+        assert "chmod 600" in self.usage("init", "--dir", str(self.directory))
 
     def test_each_cluster_gets_its_own_name(self) -> None:
         """It is derived from the key, unless one is given."""
@@ -78,30 +78,32 @@ class InitTests(CommandTestCase):
             names.add(self.init().partition("--cluster-name ")[2].split()[0])
             self.key.unlink()
         assert len(names) == 2
-        assert "--cluster-name" in self.usage("init", "--cluster-name", "a/b", "--dir", str(self.folder))
+        assert "--cluster-name" in self.usage("init", "--cluster-name", "a/b", "--dir", str(self.directory))
 
     def test_the_advice_fits_the_hosts(self) -> None:
         """Copying a file onto itself would empty it, so the advice skips this host."""
-        self.folder = self.folder / "a b"
+        self.directory = self.directory / "a b"
         lines = self.init(
             "--cluster-name", "eu shop", "--join", "127.0.0.1:7947,192.0.2.77", "--join", "[2001:db8::7]:1"
         ).splitlines()
-        folder = self.folder
-        files = f"'{folder}/onevalue.key' '{folder}/onevalue.tokens'"
-        run = f"onevalue run --key-file '{folder}/onevalue.key' --token-file '{folder}/onevalue.tokens'"
+        directory = self.directory
+        files = f"'{directory}/onevalue.key' '{directory}/onevalue.tokens'"
+        run = f"onevalue run --key-file '{directory}/onevalue.key' --token-file '{directory}/onevalue.tokens'"
         assert [line.strip() for line in lines if line.startswith("    ")] == [
-            f"scp -p {files} '192.0.2.77:{folder}/'",
-            f"scp -p {files} '[2001:db8::7]:{folder}/'",
+            f"scp -p {files} '192.0.2.77:{directory}/'",
+            f"scp -p {files} '[2001:db8::7]:{directory}/'",
             f"{run} --cluster-name 'eu shop' --join '127.0.0.1:7947,192.0.2.77,[2001:db8::7]:1'",
-            f"onevalue set 43 --token-file '{folder}/onevalue.tokens'",
-            f"onevalue token create ann --write .shop --token-file '{folder}/onevalue.tokens'",
+            f"onevalue set 43 --token-file '{directory}/onevalue.tokens'",
+            f"onevalue token create ann --write .shop --token-file '{directory}/onevalue.tokens'",
         ]
 
     def test_the_service_needs_no_options_for_files_in_etc(self) -> None:
         hosts = ["10.0.0.1", "10.0.0.2"]
         etc, elsewhere = (
-            init._next_steps(Path(folder, "onevalue.key"), *[Path(folder, "onevalue.tokens")] * 2, "shop", hosts, [])
-            for folder in ("/etc", "/srv")
+            init._next_steps(
+                Path(directory, "onevalue.key"), *[Path(directory, "onevalue.tokens")] * 2, "shop", hosts, []
+            )
+            for directory in ("/etc", "/srv")
         )
         settings = "    echo ONEVALUE_JOIN=10.0.0.1,10.0.0.2 >> /etc/default/onevalue\n"
         settings += "    echo ONEVALUE_CLUSTER_NAME=shop >> /etc/default/onevalue\n"
@@ -109,8 +111,8 @@ class InitTests(CommandTestCase):
         assert "systemctl" not in elsewhere
 
     def test_usage_errors_create_no_file(self) -> None:
-        assert "--join" in self.usage("init", "--join", "a:b", "--dir", str(self.folder))
-        assert list(self.folder.iterdir()) == []
+        assert "--join" in self.usage("init", "--join", "a:b", "--dir", str(self.directory))
+        assert list(self.directory.iterdir()) == []
         self.key.write_text("")
         status, _, err = self.run_("init", "--dir", str(self.key))
         assert (status, "--dir" in err) == (1, True)
@@ -119,7 +121,7 @@ class InitTests(CommandTestCase):
         with patch.object(init, "_create", return_value=True) as make, patch("os.geteuid", return_value=0):
             self.run_("init")
             assert make.call_args_list[0].args[0] == Path("/etc/onevalue.key")
-        self.environ["HOME"] = str(self.folder)
+        self.environ["HOME"] = str(self.directory)
         with patch("os.geteuid", return_value=1):
             self.run_("init")
         assert self.key.exists()

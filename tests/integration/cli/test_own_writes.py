@@ -43,9 +43,9 @@ class OwnWritesTests(CommandTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.patch(Heartbeat, "connected", lambda *_: None)  # the node in memory is not thread-safe
-        folder = TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.cursor_file, self.posts = Path(folder.name) / "cursor", Path(folder.name) / "posts"
+        directory = TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.cursor_file, self.posts = Path(directory.name) / "cursor", Path(directory.name) / "posts"
         self.history: list[dict[str, Any]] = []
 
     def exchange(self, url: str, request: Request, timeout_s: float, ca_file: str | None) -> Outcome:

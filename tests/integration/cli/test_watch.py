@@ -75,14 +75,14 @@ class ScriptedNodes:
 class SubscriptionTests(SynchronousTestCase):
     def subscribe(self, nodes: ScriptedNodes) -> tuple[list[int], list[float], list[str], type[Exception]]:
         """Return generations, pauses, messages, and the error at the end."""
-        heard: list[int] = []
+        generations: list[int] = []
         pauses: list[float] = []
         messages: list[str] = []
         try:
             for reading in states(cast("Nodes", nodes), random.Random(1), pauses.append, messages.append):
-                heard.append(reading.generation)  # noqa: PERF401  # what came before an error counts
+                generations.append(reading.generation)  # noqa: PERF401  # what came before an error counts
         except (EndError, RefusedError) as error:
-            return heard, pauses, messages, type(error)
+            return generations, pauses, messages, type(error)
         raise AssertionError
 
     def test_it_fails_over_when_a_node_disconnects(self) -> None:
@@ -94,8 +94,8 @@ class SubscriptionTests(SynchronousTestCase):
             Response(503, None, b"{}"),
             [event(3, 0) + event(6, 3)],
         )
-        heard, pauses, messages, _ = self.subscribe(nodes)
-        assert heard == [4, 5, 6]
+        generations, pauses, messages, _ = self.subscribe(nodes)
+        assert generations == [4, 5, 6]
         tag = state_json(5, 2)["tag"]
         assert nodes.asked[:5] == [("a", None), *((url, tag) for url in "baba")][:5]
         check_wording("\n".join(messages[:2]))
@@ -118,9 +118,9 @@ class SubscriptionTests(SynchronousTestCase):
             ([event(5, 0), beat], True),
             ([event(4, 1)], False),
         ]:
-            heard, _, messages, _ = self.subscribe(ScriptedNodes(["a"], [event(5, 2)], later, [beat], later))
+            generations, _, messages, _ = self.subscribe(ScriptedNodes(["a"], [event(5, 2)], later, [beat], later))
             sentences = [each for each in messages if "keeping 5-" in each]
-            assert (len(sentences), heard[0]) == (2 * is_reported, 5), later
+            assert (len(sentences), generations[0]) == (2 * is_reported, 5), later
 
     def test_the_backoff_resets_after_data(self) -> None:
         bad: list[Exception | Response | list[bytes]] = [OSError("reset") for _ in range(8)]
@@ -189,9 +189,9 @@ PARENT = "import os, subprocess, sys; subprocess.run([sys.executable, '-c', {chi
 
 class RunnerTests(SynchronousTestCase):
     def setUp(self) -> None:
-        folder = TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.path = Path(folder.name) / "seen"
+        directory = TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.path = Path(directory.name) / "seen"
         self.messages: list[str] = []
 
     def runner(self, program: str, *, all_writes: bool = False) -> Runner:

@@ -19,8 +19,8 @@ TEXT = "systemd:domain=INET:name=http"
 
 class InheritedTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, self.folder)
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.directory)
 
     def listening(self, family: int, host: str, *, v6only: bool = False) -> socket.socket:
         try:
@@ -59,7 +59,7 @@ class InheritedTests(SynchronousTestCase):
         assert http.tag("2001:db8::1").startswith("http:")
 
     def test_a_unix_socket_is_for_this_host(self) -> None:
-        for address in (str(self.folder / "http"), f"\0onevalue-{os.getpid()}"):
+        for address in (str(self.directory / "http"), f"\0onevalue-{os.getpid()}"):
             http = self.place(self.listening(socket.AF_UNIX, address))
             assert not http.open_to_others
             assert http.tag("192.0.2.1") == "-"

@@ -50,8 +50,8 @@ class Systemd:
 
 class NotifySocketTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, self.folder)
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.directory)
 
     def listen(self, address: str) -> Systemd:
         systemd = Systemd(address)
@@ -59,20 +59,20 @@ class NotifySocketTests(SynchronousTestCase):
         return systemd
 
     def test_both_kinds_of_address_are_reached(self) -> None:
-        for address in (str(self.folder / "notify"), f"@onevalue-test-{os.getpid()}"):
+        for address in (str(self.directory / "notify"), f"@onevalue-test-{os.getpid()}"):
             systemd = self.listen(address)
             assert NotifySocket(address).send("READY=1", "STATUS=Grüße")
             assert systemd.received() == ["READY=1,STATUS=Grüße"]
 
     def test_a_missing_listener_is_not_an_error(self) -> None:
-        for address in (str(self.folder / "nobody"), "/" + "x" * 200, "@\0" + "y" * 200, "/a\0b"):
+        for address in (str(self.directory / "nobody"), "/" + "x" * 200, "@\0" + "y" * 200, "/a\0b"):
             assert not NotifySocket(address).send("READY=1")
-        systemd = self.listen(str(self.folder / "notify"))
-        assert NotifySocket(str(self.folder / "notify")).send("STATUS=\udcff")
+        systemd = self.listen(str(self.directory / "notify"))
+        assert NotifySocket(str(self.directory / "notify")).send("STATUS=\udcff")
         assert systemd.received() == ["STATUS=?"]
 
     def test_a_full_queue_does_not_block(self) -> None:
-        address = str(self.folder / "notify")
+        address = str(self.directory / "notify")
         self.listen(address)
         sent = [NotifySocket(address).send("STATUS=" + "x" * 1000) for _ in range(3000)]
         assert sent[0]
@@ -103,9 +103,9 @@ class NotifySocketTests(SynchronousTestCase):
 
 class NotifierTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, self.folder)
-        self.systemd = Systemd(str(self.folder / "notify"))
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.directory)
+        self.systemd = Systemd(str(self.directory / "notify"))
         self.addCleanup(self.systemd.socket.close)
         self.clock = Clock()
         self.node = WebNode()
@@ -125,7 +125,7 @@ class NotifierTests(SynchronousTestCase):
             writer=context.writer,
             health=context.health,
         )
-        manager = NotifySocket(str(self.folder / "notify"), watchdog_s)
+        manager = NotifySocket(str(self.directory / "notify"), watchdog_s)
         notices = SystemdNotifier(self.clock, manager, parts, monotonic=lambda: 12.5)
         notices.startService()
         self.clock.advance(READY_INTERVAL_S)
@@ -244,11 +244,11 @@ class NotifierTests(SynchronousTestCase):
 
     def test_a_failed_notification_is_retried(self) -> None:
         self.systemd.socket.close()
-        (self.folder / "notify").unlink()
+        (self.directory / "notify").unlink()
         self.make()
         self.clock.pump([READY_INTERVAL_S] * 10)
         assert len(self.lines) == 1
-        self.systemd = Systemd(str(self.folder / "notify"))
+        self.systemd = Systemd(str(self.directory / "notify"))
         self.addCleanup(self.systemd.socket.close)
         self.clock.advance(READY_INTERVAL_S)
         assert [line.partition(",")[0] for line in self.systemd.received()] == ["READY=1"]

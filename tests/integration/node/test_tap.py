@@ -118,7 +118,7 @@ class WholeNodeTests(WholeNodeTestCase):
 
     @inlineCallbacks
     def test_the_value_file_has_what_the_node_held_last(self) -> Steps:
-        path = self.folder / "value"
+        path = self.directory / "value"
         node = self.start("n", f"--value-file={path}", host="127.0.0.1")
         yield self.until(lambda: path.exists() and path.read_text() == "42\n", "the value is in the file")
         writer = self.part(node, Broadcaster)._writer
@@ -153,7 +153,7 @@ class WholeNodeTests(WholeNodeTestCase):
 
     @inlineCallbacks
     def test_tokens_are_read_again(self) -> Steps:
-        path = self.folder / "tokens"
+        path = self.directory / "tokens"
         path.write_text("write token-of-sixteen\nread token-of-seventeen\n")
         path.chmod(0o600)
         node = self.start("n", f"--token-file={path}", host="127.0.0.1")
@@ -175,12 +175,12 @@ class WholeNodeTests(WholeNodeTestCase):
     @inlineCallbacks
     def test_a_world_writable_data_directory_does_not_prevent_startup(self) -> Steps:
         for name, mode, fixed_mode, warnings in [("ours", 0o777, 0o755, 0), ("shared", 0o1777, 0o1777, 1)]:
-            folder = self.folder / name
-            folder.mkdir()
-            folder.chmod(mode)
+            directory = self.directory / name
+            directory.mkdir()
+            directory.chmod(mode)
             with capturedLogs() as events:
                 node = self.start(name, host="127.0.0.1")
-            assert stat.S_IMODE(folder.stat().st_mode) == fixed_mode
+            assert stat.S_IMODE(directory.stat().st_mode) == fixed_mode
             assert len([event for event in events if "other users can write" in str(formatEvent(event))]) == warnings
             yield node.stopService()
 
@@ -188,7 +188,7 @@ class WholeNodeTests(WholeNodeTestCase):
     def test_a_locked_journal_stops_the_build(self) -> Steps:
         node = self.start("n", host="127.0.0.1")
         with pytest.raises(JournalError):
-            build_node(configured("--name=n", f"--data-dir={self.folder / 'n'}", host="127.0.0.1"))
+            build_node(configured("--name=n", f"--data-dir={self.directory / 'n'}", host="127.0.0.1"))
         yield node.stopService()
 
 

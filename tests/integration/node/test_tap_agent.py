@@ -28,9 +28,9 @@ class NodeBesideAgentTests(TestCase):
     """Trial itself checks that no port, connection or delayed call is left."""
 
     def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, self.folder)
-        self.file = self.folder / "cluster.key"
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.directory)
+        self.file = self.directory / "cluster.key"
         self.put(OLD)
 
     def put(self, *keys: bytes) -> None:
@@ -41,7 +41,7 @@ class NodeBesideAgentTests(TestCase):
         options = Options({})
         nobody = f"127.0.0.1:{refusing_port()}"
         arguments = ["--engine", "agent", "--agent", nobody, "--name", "n1", "--http", "tcp:0:interface=127.0.0.1"]
-        arguments += ["--key-file", str(self.file), "--data-dir", str(self.folder / "n1"), "--join-timeout", "0.05"]
+        arguments += ["--key-file", str(self.file), "--data-dir", str(self.directory / "n1"), "--join-timeout", "0.05"]
         options.parseOptions([*arguments, "--debug-interval", "0"])
         config: NodeConfig = options["config"]
         node = build_node(config)
@@ -70,8 +70,8 @@ class NodeBesideAgentTests(TestCase):
         assert "is unavailable" in self.part(node, AgentEngine).problem()
 
     def test_its_keys_are_those_of_the_file_and_read_again_at_sighup(self) -> None:
-        (self.folder / "n1").mkdir(mode=0o700)
-        kept = self.folder / "n1" / KEYRING_NAME
+        (self.directory / "n1").mkdir(mode=0o700)
+        kept = self.directory / "n1" / KEYRING_NAME
         kept.write_text(f'["{b64encode(NEW).decode()}"]')
         kept.chmod(0o600)
         node = self.start()

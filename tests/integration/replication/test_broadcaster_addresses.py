@@ -54,8 +54,8 @@ class AddressTests(TestCase):
         contact = Contact("it", host, number, "http", original=original)
         exchange = Exchange(contact, Source.ANTI_ENTROPY)
         asked = exchange_states(quiet_client(reactor, 30.0), Signer(Envelope(), bytes), exchange, OURS)
-        said = await asked.addTimeout(30, reactor)
-        assert said == (None if original else THEIRS)
+        response = await asked.addTimeout(30, reactor)
+        assert response == (None if original else THEIRS)
         path = b"/notify/7/3?notifier=me" if original else b"/notify?notifier=me"
         authority = f"[{host}]:{number}" if ":" in host else f"{host}:{number}"
         assert member.asked == [(path, authority.encode())]

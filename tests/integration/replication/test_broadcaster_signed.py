@@ -31,7 +31,7 @@ from onevalue.store.writer import Writer
 from tests.support.fakes import FakeMembership, at_once, make_member
 from tests.support.golden import check_wording
 from tests.support.journals import MemoryJournal
-from tests.support.signed_exchanges import NEW, OLD, Between, Request, envelope
+from tests.support.signed_exchanges import NEW, OLD, Request, TamperingConnection, envelope
 from tests.support.web_node import Response, WebNode
 
 reactor: Any = _reactor
@@ -48,7 +48,7 @@ class SignedTests(SynchronousTestCase):
     def build(self, ours: Envelope, theirs: Envelope, *, learning: bool = False) -> None:
         self.clock = Clock()
         self.node = WebNode(state=THEIRS, envelope=theirs)
-        self.between = Between(self.node)
+        self.between = TamperingConnection(self.node)
         self.store = Store(OURS)
         self.replicator = Replicator(name="me", store=self.store, settings=ReplicationSettings(), rng=Random(1))
         self.membership = FakeMembership("me")
@@ -188,13 +188,13 @@ class SignedTests(SynchronousTestCase):
     def test_an_original_style_response_fails_if_signatures_are_required(self) -> None:
         """Refuse it: a request to an original has no nonce, so nobody could sign the answer."""
         contact = Contact("old", "10.0.0.1", 8080, "http", original=True)
-        exchange, said = Exchange(contact, Source.ANTI_ENTROPY), SyncMessage("me", learning=False, state=OURS)
+        exchange, message = Exchange(contact, Source.ANTI_ENTROPY), SyncMessage("me", learning=False, state=OURS)
         for body in (b"", encode_sync_message(SyncMessage("old", learning=False, state=THEIRS))):
             self.build(envelope(OLD), envelope(OLD))
             self.between.on_answer = lambda response, body=body: replace(response, status=200, body=body)
             for ours, taken in ((envelope(OLD), False), (envelope(OLD, incoming=False), True)):
                 client: Any = self.between
-                done = exchange_states(client, Signer(ours, Random(3).randbytes), exchange, said)
+                done = exchange_states(client, Signer(ours, Random(3).randbytes), exchange, message)
                 if taken:
                     assert self.successResultOf(done) == (decode_sync_message(body) if body else None)
                 else:
@@ -259,9 +259,9 @@ class WireTests(TestCase):
         self.addCleanup(port.stopListening)
         contact = Contact("n1", "127.0.0.1", port.getHost().port, "http", original=False)
         signer = Signer(envelope(OLD, label=b"blue"), Random(4).randbytes)
-        said = SyncMessage("é", learning=False, state=OURS)
+        message = SyncMessage("é", learning=False, state=OURS)
         exchange = Exchange(contact, Source.ANTI_ENTROPY)
-        answer = exchange_states(quiet_client(reactor, 30.0), signer, exchange, said)
+        answer = exchange_states(quiet_client(reactor, 30.0), signer, exchange, message)
         announced = await answer.addTimeout(30, reactor)
         assert announced == SyncMessage("n1", learning=False, state=THEIRS)
         assert node.replicator.counters["statements_unauthenticated"] == 0

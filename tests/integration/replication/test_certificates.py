@@ -53,10 +53,10 @@ class Plain(Protocol):
 
 class ExchangeTests(TestCase):
     def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, self.folder)
-        self.ours = Authority.new(self.folder, "ours")
-        self.untrusted = Authority.new(self.folder, "untrusted")
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.directory)
+        self.ours = Authority.new(self.directory, "ours")
+        self.untrusted = Authority.new(self.directory, "untrusted")
         self.trusted: Authority | None = self.ours
         self.member = Member()
 
@@ -86,13 +86,13 @@ class ExchangeTests(TestCase):
             assert await self.exchange(pair) == THEIRS
 
     async def test_an_intermediate_ca_is_accepted(self) -> None:
-        issuing = Authority(self.folder, "issuing", above=Authority(self.folder, "middle", above=self.ours))
+        issuing = Authority(self.directory, "issuing", above=Authority(self.directory, "middle", above=self.ours))
         pair = issuing.pair("a", HOST)
-        both = self.folder / "both.pem"
+        both = self.directory / "both.pem"
         both.write_bytes(pair.certificate.read_bytes() + pair.key.read_bytes())
-        chain = self.folder / "chain.pem"
+        chain = self.directory / "chain.pem"
         chain.write_bytes(issuing.chain)
-        single = self.folder / "single.pem"
+        single = self.directory / "single.pem"
         single.write_bytes(pair.certificate.read_bytes().removesuffix(issuing.chain))
         for description in (
             pair.endpoint(HOST, 0),
@@ -133,17 +133,17 @@ class ExchangeTests(TestCase):
 
 class FileTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, self.folder)
-        self.path = self.folder / "ca.pem"
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.directory)
+        self.path = self.directory / "ca.pem"
 
     def test_all_certificates_of_a_file_count(self) -> None:
-        one, other = (Authority.new(self.folder, name).file.read_text() for name in ("a", "b"))
+        one, other = (Authority.new(self.directory, name).file.read_text() for name in ("a", "b"))
         self.path.write_text(f"our old one\n{one}\nour new one\n{other}")
         assert len(read_authorities(self.path)) == 2
 
     def test_an_invalid_ca_file_is_refused(self) -> None:
-        pair = Authority.new(self.folder).pair("a", HOST)
+        pair = Authority.new(self.directory).pair("a", HOST)
         broken = pair.certificate.read_text().replace("\n", "\nAAAA", 2)
         for content in ("", pair.key.read_text(), broken, "#" * (CA_FILE_SIZE_MAX + 1), None):
             self.path.unlink(missing_ok=True)

@@ -124,14 +124,14 @@ class TerminalTests(SynchronousTestCase):
         assert command.memory_bytes() > 100_000_000
 
     def test_the_plot_is_written(self) -> None:
-        with TemporaryDirectory() as folder:
-            path = Path(folder) / "picture.png"
+        with TemporaryDirectory() as directory:
+            path = Path(directory) / "picture.png"
             assert run("--nodes", "4", "--duration", "12", "--plot", str(path))[0] == 0
             assert path.read_bytes().startswith(b"\x89PNG")
-            status, _, err = run("--nodes", "2", "--duration", "1", "--plot", str(Path(folder) / "none" / "p.png"))
+            status, _, err = run("--nodes", "2", "--duration", "1", "--plot", str(Path(directory) / "none" / "p.png"))
             assert status == 1
             assert "p.png" in err
-            check_wording(err, folder)
+            check_wording(err, directory)
         with patch.dict(sys.modules, {"onevalue.simulation.plots": None}):
             status, out, err = run("--nodes", "2", "--plot", "p.png")
         assert (status, out) == (2, "")

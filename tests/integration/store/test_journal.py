@@ -22,11 +22,11 @@ from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, PEERS_MAX, Conte
 from onevalue.store.journal.sqlite_file import FILE_NAME, open_file
 from onevalue.store.state import State, with_context
 from onevalue.store.store import Source
-from tests.support.open_journal import Opened, Steps, state
+from tests.support.open_journal import JournalTestCase, Steps, state
 from tests.support.skips import takes_long
 
 
-class DoubtTests(Opened):
+class DoubtTests(JournalTestCase):
     @inlineCallbacks
     def test_a_lower_state_replaces_a_distrusted_one(self) -> Steps:
         """Say that it is durable only then. Keep what was there in the history, below what came afterwards."""
@@ -75,11 +75,11 @@ class DoubtTests(Opened):
     def test_the_identity_is_saved_with_the_next_write(self) -> Steps:
         self.journal.save_home("n1")
         yield self.journal.commit([state(1)])
-        contents = open_file(self.folder / FILE_NAME)
+        contents = open_file(self.directory / FILE_NAME)
         assert (contents.home, contents.state) == ("n1", state(1))
 
 
-class CommitTests(Opened):
+class CommitTests(JournalTestCase):
     @inlineCallbacks
     def test_acknowledged_writes_survive_reopening(self) -> Steps:
         assert self.journal.contents == Contents(None, (), None)
@@ -226,7 +226,7 @@ class CommitTests(Opened):
             assert [entry.state for entry in entries] == kept
 
 
-class CreditTests(Opened):
+class AttributionTests(JournalTestCase):
     @inlineCallbacks
     def test_author_and_message_are_kept(self) -> Steps:
         yield self.journal.commit([state(1).changed(author="ann"), state(2)])
@@ -252,7 +252,7 @@ class CreditTests(Opened):
             assert len(rows) == kept
 
 
-class BacklogTests(Opened):
+class BacklogTests(JournalTestCase):
     @inlineCallbacks
     def test_a_learnt_state_is_soon_durable(self) -> Steps:
         self.journal.learn(state(3), Source.EVENT)
@@ -327,7 +327,7 @@ class BacklogTests(Opened):
         assert len(self.journal.contents.peers) == PEERS_MAX
 
 
-class WaitTests(Opened):
+class WaitTests(JournalTestCase):
     @inlineCallbacks
     def test_it_fires_when_the_state_or_a_larger_one_is_durable(self) -> Steps:
         waiting = [self.journal.when_durable(state(number)) for number in (1, 2, 3)]
@@ -396,7 +396,7 @@ class MemoryTests(SynchronousTestCase):
         assert self.successResultOf(journal.history(10)) == []
 
 
-class FeatureRowTests(Opened):
+class FeatureRowTests(JournalTestCase):
     @inlineCallbacks
     def test_rows_are_added_replaced_and_deleted_durably(self) -> Steps:
         first = [Row("a", "1", "old"), Row("a", "2", "gone"), Row("b", "1", "other")]

@@ -17,7 +17,7 @@ from onevalue.store.journal.journal import CLOSE_TIMEOUT_S, RETRY_MAX_S, RETRY_M
 from onevalue.store.journal.records import PEERS_MAX, Contents, LamportClocks, Peer
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.open_journal import Opened, Steps, state
+from tests.support.open_journal import JournalTestCase, Steps, state
 from tests.support.unprivileged import as_nobody
 
 
@@ -25,13 +25,13 @@ def large(generation: int) -> list[State]:
     return [state(generation + number, number, "x" * 256) for number in range(100)]
 
 
-class Filled(Opened):
+class FullDiskTestCase(JournalTestCase):
     @contextmanager
     def broken(self) -> Iterator[None]:
-        path = self.folder / "journal.sqlite"
-        path.rename(self.folder / "away")
+        path = self.directory / "journal.sqlite"
+        path.rename(self.directory / "away")
         yield
-        (self.folder / "away").rename(path)
+        (self.directory / "away").rename(path)
 
     def fill(self) -> "Deferred[Any]":
         return self.in_thread(lambda connection: connection.execute("PRAGMA max_page_count=1").fetchone())
@@ -40,7 +40,7 @@ class Filled(Opened):
         return self.in_thread(lambda connection: connection.execute("PRAGMA max_page_count=100000").fetchone())
 
 
-class DiskFailureTests(Filled):
+class DiskFailureTests(FullDiskTestCase):
     @inlineCallbacks
     def test_a_full_disk_fails_the_commit_and_the_one_after_repair_succeeds(self) -> Steps:
         yield self.journal.commit([state(1)])
@@ -48,7 +48,7 @@ class DiskFailureTests(Filled):
         with pytest.raises(JournalError, match="full"):
             yield self.journal.commit(large(2))
         assert "full" in str(self.journal.problem)
-        assert str(self.folder) in str(self.journal.problem)
+        assert str(self.directory) in str(self.journal.problem)
         assert self.journal.status()["healthy"] is False
         assert self.journal.durable == state(1)
         assert [entry.state for entry in (yield self.journal.history(10))] == [state(1)]
@@ -130,7 +130,7 @@ class DiskFailureTests(Filled):
     @inlineCallbacks
     def test_another_program_holding_the_file_is_reported(self) -> Steps:
         """Blame the program, not the disk, and go on when it is gone."""
-        with closing(sqlite3.connect(self.folder / "journal.sqlite")) as other:
+        with closing(sqlite3.connect(self.directory / "journal.sqlite")) as other:
             other.execute("SELECT * FROM current").fetchall()
             with pytest.raises(JournalError, match="Another program has it open"):
                 yield self.journal.commit([state(1)])
@@ -155,15 +155,15 @@ class DiskFailureTests(Filled):
     def test_a_read_only_file_fails_the_commit(self) -> Steps:
         yield self.journal.commit([state(1)])
         yield self.journal.close()
-        self.folder.chmod(0o777)
-        (self.folder / "lock").chmod(0o666)
-        (self.folder / "journal.sqlite").chmod(0o444)
+        self.directory.chmod(0o777)
+        (self.directory / "lock").chmod(0o666)
+        (self.directory / "journal.sqlite").chmod(0o444)
         with as_nobody():
             self.journal = self.open()
             assert self.journal.contents.state == state(1)
             with pytest.raises(JournalError, match="make the file writable"):
                 yield self.journal.commit([state(2)])
-        (self.folder / "journal.sqlite").chmod(0o666)
+        (self.directory / "journal.sqlite").chmod(0o666)
         with as_nobody():
             yield self.journal.commit([state(2)])
             yield self.journal.close()
@@ -208,7 +208,7 @@ class DiskFailureTests(Filled):
         assert self.journal.durable == state(1)
 
 
-class WaitTests(Filled):
+class WaitTests(FullDiskTestCase):
     @inlineCallbacks
     def test_a_failed_transaction_fails_all_waiters(self) -> Steps:
         with self.broken():
@@ -264,7 +264,7 @@ class WaitTests(Filled):
         assert self.clock.getDelayedCalls() == []
 
 
-class CloseTests(Filled):
+class CloseTests(FullDiskTestCase):
     @inlineCallbacks
     def test_close_flushes_the_backlog(self) -> Steps:
         made = self.journal.commit([state(1)])
@@ -281,7 +281,7 @@ class CloseTests(Filled):
         yield self.journal.close()
         assert threading.active_count() == threads - 1
         assert self.clock.getDelayedCalls() == []
-        assert sorted(each.name for each in self.folder.iterdir()) == ["journal.sqlite", "lock"]
+        assert sorted(each.name for each in self.directory.iterdir()) == ["journal.sqlite", "lock"]
         self.open()
 
     @inlineCallbacks
@@ -331,13 +331,13 @@ class CloseTests(Filled):
         assert self.clock.getDelayedCalls() == []
 
     def test_a_second_open_is_refused(self) -> None:
-        with pytest.raises(JournalError, match=f"{self.folder}: in use by another"):
+        with pytest.raises(JournalError, match=f"{self.directory}: in use by another"):
             self.open()
 
     @inlineCallbacks
     def test_a_refused_open_frees_the_lock(self) -> Steps:
         yield self.journal.close()
-        path = self.folder / "journal.sqlite"
+        path = self.directory / "journal.sqlite"
         whole = path.read_bytes()
         path.write_bytes(b"garbage")
         with pytest.raises(JournalError, match=str(path)):
@@ -349,7 +349,7 @@ class CloseTests(Filled):
     def test_the_lock_is_held_throughout(self) -> Steps:
         """Keep other programs from changing the file while the journal is in use."""
         yield self.journal.commit([state(1)])
-        other = sqlite3.connect(self.folder / "journal.sqlite", timeout=0)
+        other = sqlite3.connect(self.directory / "journal.sqlite", timeout=0)
         self.addCleanup(other.close)
         with pytest.raises(sqlite3.OperationalError, match="locked"):
             other.execute("DELETE FROM current")

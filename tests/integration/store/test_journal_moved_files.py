@@ -10,10 +10,10 @@ import pytest
 from twisted.internet.defer import inlineCallbacks
 
 from onevalue.common.errors import JournalError
-from tests.support.open_journal import Opened, Steps, state
+from tests.support.open_journal import JournalTestCase, Steps, state
 
 
-class MovedFileTests(Opened):
+class MovedFileTests(JournalTestCase):
     @inlineCallbacks
     def refuses(self, what: str) -> Steps:
         with pytest.raises(JournalError, match=rf"journal\.sqlite\S* was {what} .*Restart the node"):
@@ -24,14 +24,14 @@ class MovedFileTests(Opened):
     @inlineCallbacks
     def test_nothing_is_acknowledged_without_the_directory(self) -> Steps:
         yield self.journal.commit([state(1)])
-        shutil.rmtree(self.folder)
+        shutil.rmtree(self.directory)
         yield self.refuses("removed")
 
     @inlineCallbacks
     def test_nothing_is_acknowledged_without_the_log(self) -> Steps:
         """Fail if only the write-ahead log was removed: its last states are not in the file yet."""
         yield self.journal.commit([state(1)])
-        log = self.folder / "journal.sqlite-wal"
+        log = self.directory / "journal.sqlite-wal"
         assert log.exists()
         yield self.journal.commit([state(2)])
         log.unlink()
@@ -41,18 +41,18 @@ class MovedFileTests(Opened):
     @inlineCallbacks
     def test_nothing_is_acknowledged_into_a_file_that_was_replaced(self) -> Steps:
         yield self.journal.commit([state(1)])
-        path = self.folder / "journal.sqlite"
-        shutil.copy(path, self.folder / "copy")
-        (self.folder / "copy").rename(path)
+        path = self.directory / "journal.sqlite"
+        shutil.copy(path, self.directory / "copy")
+        (self.directory / "copy").rename(path)
         yield self.refuses("replaced")
 
     @inlineCallbacks
     def test_it_works_again_when_its_files_are_back(self) -> Steps:
         yield self.journal.commit([state(1)])
-        away = self.folder.with_name(f"{self.folder.name}-away")
-        self.folder.rename(away)
+        away = self.directory.with_name(f"{self.directory.name}-away")
+        self.directory.rename(away)
         yield self.refuses("removed")
-        away.rename(self.folder)
+        away.rename(self.directory)
         yield self.journal.commit([state(2)])
         assert self.journal.problem is None
         assert Path(self.journal.status()["path"]).exists()

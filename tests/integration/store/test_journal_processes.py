@@ -43,40 +43,40 @@ def state(generation: int) -> State:
     return State(Generation(generation), generation, "n1" * 100, 1.5)
 
 
-def say(what: object) -> None:
+def report(what: object) -> None:
     sys.stdout.write(f"{json.dumps(what)}\n")
     sys.stdout.flush()
 
 
-async def run_write_on(journal: Journal, folder: Path, reactor: Any) -> None:  # noqa: ARG001  # see Job
+async def run_write_on(journal: Journal, directory: Path, reactor: Any) -> None:  # noqa: ARG001  # see Job
     for generation in itertools.count(1, 3):
         await journal.commit([state(generation + number) for number in range(3)])
         for number in range(3):
-            say(generation + number)
+            report(generation + number)
 
 
-async def run_full(journal: Journal, folder: Path, reactor: Any) -> None:
+async def run_full(journal: Journal, directory: Path, reactor: Any) -> None:
     await journal.commit([state(1)])
-    log = folder / f"{FILE_NAME}-wal"
+    log = directory / f"{FILE_NAME}-wal"
     resource.setrlimit(resource.RLIMIT_FSIZE, (log.stat().st_size + 1000, resource.RLIM_INFINITY))
     try:
         await journal.commit([state(2)])
     except JournalError as error:
-        say(str(error))
-    say(journal.problem)
+        report(str(error))
+    report(journal.problem)
     journal.learn(state(10), Source.EVENT)
-    say([entry.state.generation for entry in await journal.history(10)])
+    report([entry.state.generation for entry in await journal.history(10)])
     resource.setrlimit(resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
     while journal.durable != state(10):
         await deferLater(reactor, 0.01)
-    say(journal.problem)
+    report(journal.problem)
     await journal.commit([state(11)])
     await journal.close()
 
 
-async def run_fork(journal: Journal, folder: Path, reactor: Any) -> None:  # noqa: ARG001  # see Job
+async def run_fork(journal: Journal, directory: Path, reactor: Any) -> None:  # noqa: ARG001  # see Job
     await journal.commit([state(5)])
-    say("written")
+    report("written")
     sys.stdin.readline()
     await journal.close()
 
@@ -85,14 +85,14 @@ def main() -> None:
     from twisted.internet import reactor as installed  # noqa: PLC0415  # never at module level
 
     reactor: Any = installed
-    folder, name = Path(sys.argv[1]), sys.argv[2]
+    directory, name = Path(sys.argv[1]), sys.argv[2]
     job: Job = {"write_on": run_write_on, "full": run_full, "fork": run_fork}[name]
-    journal = open_journal(folder, reactor)
+    journal = open_journal(directory, reactor)
     if name == "fork" and os.fork():
         os._exit(0)
 
     def start() -> None:
-        done = ensureDeferred(job(journal, folder, reactor))
+        done = ensureDeferred(job(journal, directory, reactor))
         done.addErrback(lambda failure: failure.printTraceback())
         done.addBoth(lambda _: reactor.stop())
 
@@ -102,12 +102,12 @@ def main() -> None:
 
 class ProcessTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, self.folder)
-        self.path = self.folder / FILE_NAME
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.directory)
+        self.path = self.directory / FILE_NAME
 
     def start(self, job: str) -> "subprocess.Popen[str]":
-        command = [sys.executable, str(PROGRAM), str(self.folder), job]
+        command = [sys.executable, str(PROGRAM), str(self.directory), job]
         process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.addCleanup(process.communicate)
         self.addCleanup(process.kill)
@@ -117,7 +117,7 @@ class ProcessTests(SynchronousTestCase):
         return process
 
     def open_and_close(self) -> Contents:
-        journal = open_journal(self.folder, NoReactor())
+        journal = open_journal(self.directory, NoReactor())
         self.successResultOf(journal.close())
         return journal.contents
 
@@ -139,7 +139,7 @@ class ProcessTests(SynchronousTestCase):
         process = self.start("write_on")
         assert process.stdout is not None
         process.stdout.readline()
-        with pytest.raises(JournalError, match=f"{self.folder}: in use by another"):
+        with pytest.raises(JournalError, match=f"{self.directory}: in use by another"):
             self.open_and_close()
         process.kill()
         process.communicate(timeout=PROCESS_TIMEOUT_S)

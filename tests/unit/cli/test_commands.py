@@ -123,8 +123,8 @@ class ConnectionOptionTests(CommandTestCase):
             assert "--url" in self.usage("get", "--url", url)
 
     def test_the_token_is_sent(self) -> None:
-        with TemporaryDirectory() as folder:
-            path = Path(folder) / "tokens"
+        with TemporaryDirectory() as directory:
+            path = Path(directory) / "tokens"
             path.write_text("# ours\n\nread rrr\nwrite www\n")
             path.chmod(0o644)
             assert "chmod 600" in self.usage("get", "--token-file", str(path))
@@ -164,18 +164,18 @@ class ConnectionOptionTests(CommandTestCase):
 
     def test_the_ca_file_is_validated_first(self) -> None:
         self.script = {"GET /v1/value": [NotSent("refused")]}
-        with TemporaryDirectory() as folder:
-            path = Path(folder) / "ca.pem"
+        with TemporaryDirectory() as directory:
+            path = Path(directory) / "ca.pem"
             path.write_text("no certificate")
             check_wording(self.usage("get", "--ca-file", str(path)), path)
             assert f"{path}.not cannot be read" in self.usage("get", "--ca-file", f"{path}.not")
             self.environ["ONEVALUE_CA_FILE"] = str(path)
             assert str(path) in self.usage("get", "--url", "https://a")
             assert self.run_("get", "--url", "http://a")[0] == 1
-            self.environ["ONEVALUE_CA_FILE"] = str(Authority.new(Path(folder)).file)
+            self.environ["ONEVALUE_CA_FILE"] = str(Authority.new(Path(directory)).file)
             self.run_("get", "--url", "https://a")
             assert self.ca_files == [None, self.environ["ONEVALUE_CA_FILE"]]
-            self.environ["HOME"] = folder  # a shell leaves the ~ in --ca-file=~/ca.pem
+            self.environ["HOME"] = directory  # a shell leaves the ~ in --ca-file=~/ca.pem
             path.write_bytes(Path(self.environ["ONEVALUE_CA_FILE"]).read_bytes())
             assert self.run_("get", "--ca-file=~/ca.pem")[0] == 0
             assert self.ca_files[-1] == str(path)

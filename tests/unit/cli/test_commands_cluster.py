@@ -126,8 +126,8 @@ class KeysTests(CommandTestCase):
         self.patch(self.node, "dial", lambda data, _peer: dial(data, peer="127.0.0.1"))
 
     def respond_with(self, **fields: Any) -> None:
-        said = {"nodes": 2, "answers": 2, "errors": 0, "messages": {}, "keys": {}, "primary_keys": {}, **fields}
-        self.node.membership.key_result.callback(KeyResult(**said))
+        body = {"nodes": 2, "answers": 2, "errors": 0, "messages": {}, "keys": {}, "primary_keys": {}, **fields}
+        self.node.membership.key_result.callback(KeyResult(**body))
 
     def test_a_key_comes_from_standard_input(self) -> None:
         self.respond_with()
@@ -143,8 +143,8 @@ class KeysTests(CommandTestCase):
 
     def test_a_key_comes_from_a_private_file(self) -> None:
         self.respond_with()
-        with TemporaryDirectory() as folder:
-            path = Path(folder) / "key"
+        with TemporaryDirectory() as directory:
+            path = Path(directory) / "key"
             path.write_text(encode_key(KEY))
             path.chmod(0o644)
             assert "chmod 600" in self.usage("keys", "use", "--key-file", str(path))

@@ -52,11 +52,11 @@ class FlagWarningTests(CommandTestCase):
         assert err.index(FAULT) < err.index("Write this?")
 
     def test_check_warns(self) -> None:
-        with TemporaryDirectory() as folder:
-            path = Path(folder) / "flags.json"
+        with TemporaryDirectory() as directory:
+            path = Path(directory) / "flags.json"
             path.write_text(json.dumps(BROKEN))
-            said = f"{path}: a node would take this value\n"
-            assert self.run_("check", str(path)) == (0, said, f"onevalue: valid, {FAULT}")
+            expected = f"{path}: a node would take this value\n"
+            assert self.run_("check", str(path)) == (0, expected, f"onevalue: valid, {FAULT}")
 
     def test_an_assignment_that_misses_the_flag_suggests_the_right_path(self) -> None:
         self.hold({"flags": {"sale": ON, "limit": 1}, "limit": {"cpu": 1}, "release": "v1"})

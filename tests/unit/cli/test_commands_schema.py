@@ -19,14 +19,14 @@ REFUSAL = ".percent must be at most 100, not 250 (schema). To write it anyway, a
 class SchemaTestCase(PromptTestCase):
     def setUp(self) -> None:
         super().setUp()
-        folder = TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.folder = Path(folder.name)
+        directory = TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.directory = Path(directory.name)
         self.schema = self.file("schema.json", SCHEMA)
 
     def file(self, name: str, text: str) -> str:
-        (self.folder / name).write_text(text)
-        return str(self.folder / name)
+        (self.directory / name).write_text(text)
+        return str(self.directory / name)
 
 
 class CheckTests(SchemaTestCase):
@@ -51,8 +51,8 @@ class CheckTests(SchemaTestCase):
                 "the value is 65538 bytes of canonical JSON, over the limit of 65536 bytes\n",
             ),
         ]:
-            said = self.run_("check", self.file("value.json", text), "--schema", self.schema)
-            assert said == (1, "", f"onevalue: {message}")
+            result = self.run_("check", self.file("value.json", text), "--schema", self.schema)
+            assert result == (1, "", f"onevalue: {message}")
 
     def test_a_syntax_error_names_the_file_and_line(self) -> None:
         path = self.file("value.json", '{\n  "percent": 25\n  "sale": true\n}\n')
@@ -100,7 +100,7 @@ class WriteTests(SchemaTestCase):
         assert self.node.store.current.message == "(schema ignored)"
 
     def test_edit_asks_again_after_a_refusal(self) -> None:
-        self.environ |= {"TMPDIR": str(self.folder), "EDITOR": "sed -i 's/250/25/; s/10/250/'"}
+        self.environ |= {"TMPDIR": str(self.directory), "EDITOR": "sed -i 's/250/25/; s/10/250/'"}
         status, _, err = self.at_terminal("edit", types="y\ne\ny\n")
         assert (status, f"Nothing was written: 422 {REFUSAL}" in err) == (0, True)
         assert self.value == {"on": False, "percent": 25}

@@ -140,11 +140,11 @@ class UndoTests(PromptTestCase):
 class EditTests(PromptTestCase):
     def setUp(self) -> None:
         super().setUp()
-        folder = TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.environ["TMPDIR"] = folder.name
+        directory = TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.environ["TMPDIR"] = directory.name
         self.patch(__import__("tempfile"), "tempdir", None)
-        self.folder = Path(folder.name)
+        self.directory = Path(directory.name)
 
     def edit(self, program: str, types: str, *arguments: str) -> tuple[int, str, str]:
         self.environ["EDITOR"] = f"sed -i '{program}'"
@@ -154,7 +154,7 @@ class EditTests(PromptTestCase):
         status, out, err = self.edit("s/10/1&/", "e\ny\n", "-m", "INC-5")
         assert (status, out) == (0, "written\n    .percent: 10 -> 1110\n")
         assert '-  "percent": 10\n+  "percent": 110\n' in err
-        assert (self.node.store.current.message, list(self.folder.iterdir())) == ("INC-5", [])
+        assert (self.node.store.current.message, list(self.directory.iterdir())) == ("INC-5", [])
 
     def test_a_single_key_can_be_edited(self) -> None:
         self.environ["VISUAL"] = "sed -i s/^10$/20/"
@@ -164,13 +164,13 @@ class EditTests(PromptTestCase):
 
     def test_a_gui_editor_gets_its_wait_flag(self) -> None:
         """Otherwise the editor returns immediately, and the edit is lost."""
-        code, said = self.folder / "code", self.folder / "said"
-        code.write_text(f'#!/bin/sh\necho "$@" > {said}\n')
+        code, arguments_file = self.directory / "code", self.directory / "said"
+        code.write_text(f'#!/bin/sh\necho "$@" > {arguments_file}\n')
         code.chmod(0o755)
         for arguments, flags in (("", "--wait "), (" -r", "-r --wait "), (" -w", "-w "), (" --wait", "--wait ")):
             self.environ["EDITOR"] = f"{code}{arguments}"
             assert self.at_terminal("edit")[0] == 0
-            assert said.read_text().startswith(f"{flags}{self.folder}")
+            assert arguments_file.read_text().startswith(f"{flags}{self.directory}")
 
     def test_without_changes_nothing_is_written(self) -> None:
         status, _, err = self.edit("s/^ */ /", "")
@@ -179,7 +179,7 @@ class EditTests(PromptTestCase):
     def test_edits_are_never_lost(self) -> None:
         for program, types in [("s/,$//", "y\nn\n"), ("s/10/11/", "n\n"), ("nonsense", ""), ("s/10/11/", "")]:
             status, _, err = self.edit(program, types)
-            [file] = self.folder.iterdir()
+            [file] = self.directory.iterdir()
             assert (status, str(file) in err) == (1, True), err
             check_wording(err, file)
             file.unlink()

@@ -13,10 +13,10 @@ from tests.support.golden import check_wording
 
 class ProgramTests(SynchronousTestCase):
     def setUp(self) -> None:
-        folder = tempfile.TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
         self.addCleanup(os.chdir, Path.cwd())
-        os.chdir(folder.name)
+        os.chdir(directory.name)
 
     def write(self, text: str, mode: int = 0o755) -> None:
         Path("apply.sh").write_text(text, newline="")

@@ -181,7 +181,7 @@ class SetTests(ClientTestCase):
         assert self.net.attempts == []
 
     def test_each_rejection_has_its_exception(self) -> None:
-        said = {"detail": "no", "current": 1, "winner": 2, "acks": 3}
+        body = {"detail": "no", "current": 1, "winner": 2, "acks": 3}
         for status, more, kind in [
             (412, {}, ConditionFailedError),
             (409, {}, OvertakenError),
@@ -189,8 +189,8 @@ class SetTests(ClientTestCase):
             (413, {}, RefusedError),
         ]:
             setting = self.client.set(1)
-            self.net.accept().answer(status, {**said, **more})
-            assert self.failure(setting, kind).document == {**said, **more}
+            self.net.accept().answer(status, {**body, **more})
+            assert self.failure(setting, kind).document == {**body, **more}
 
     def test_an_unsent_write_fails_over(self) -> None:
         setting = self.client.set(1)

@@ -30,10 +30,10 @@ class StateFollowerTests(SynchronousTestCase):
     def test_only_newer_states_are_returned(self) -> None:
         following = StateFollower()
         sent = [state(2, 1), state(1, 9), state(2, 1), state(2, 0), state(2, "text"), state(3, 0)]
-        heard = following.receive(b"".join(map(event, sent)))
-        assert [(each.generation, each.value) for each in heard] == [(2, 1), (2, "text"), (3, 0)]
-        assert following.reading is heard[-1]
-        assert (heard[0].tag, heard[0].state.origin, heard[0].state.time) == (sent[0].tag, "n1", 12.5)
+        received = following.receive(b"".join(map(event, sent)))
+        assert [(each.generation, each.value) for each in received] == [(2, 1), (2, "text"), (3, 0)]
+        assert following.reading is received[-1]
+        assert (received[0].tag, received[0].state.origin, received[0].state.time) == (sent[0].tag, "n1", 12.5)
 
     def test_the_next_stream_resumes_from_the_last_tag(self) -> None:
         following = StateFollower()
@@ -75,9 +75,9 @@ class StateFollowerTests(SynchronousTestCase):
     @given(st.lists(any_states, max_size=10))
     def test_reads_are_monotonic(self, sent: list[State]) -> None:
         following = StateFollower()
-        heard = [reading.state for each in sent for reading in following.receive(event(each))]
-        assert all(one < other for one, other in pairwise(heard))
-        assert heard[-1:] == ([max(sent)] if sent else [])
+        received = [reading.state for each in sent for reading in following.receive(event(each))]
+        assert all(one < other for one, other in pairwise(received))
+        assert received[-1:] == ([max(sent)] if sent else [])
 
 
 class JitteredBackoffTests(SynchronousTestCase):

@@ -35,7 +35,7 @@ class Played:
     def __init__(self, *answers: object, again: bool = False, waits: bool = True, forget: bool = False) -> None:
         self.now = 0.0
         self.asked: list[Mapping[str, Any]] = []
-        self.said: list[str] = []
+        self.messages: list[str] = []
         self.runs = 0
         self._answers = list(answers)
         turn = TaskAttempt("migrate", RUN, lambda: self.now, Random(1), again=again, waits=waits)
@@ -60,13 +60,13 @@ class Played:
                 case Wait():
                     result = 7
                 case Print(sentence):
-                    self.said.append(sentence)
+                    self.messages.append(sentence)
 
 
 class TaskAttemptTests(SynchronousTestCase):
     def test_the_winner_runs_the_command_and_reports_its_status(self) -> None:
         played = Played(task(RUN))
-        assert (played.status, played.runs, played.said) == (7, 1, [])
+        assert (played.status, played.runs, played.messages) == (7, 1, [])
         assert played.asked == [
             {"do": "begin", "name": "migrate", "run": RUN},
             {"do": "end", "name": "migrate", "run": RUN, "status": 7},
@@ -81,18 +81,18 @@ class TaskAttemptTests(SynchronousTestCase):
         played = Played(Fault("Connection refused"))
         assert (played.status, played.runs) == (FAILED, 0)
         assert played.now >= PATIENCE_S
-        check_wording(played.said[-1])
+        check_wording(played.messages[-1])
 
     def test_the_others_wait_for_the_end(self) -> None:
         played = Played(*[task(heard=each) for each in range(100, 130)], task(status=3))
         assert (played.status, played.runs) == (3, 0)
-        check_wording("\n".join(played.said))
+        check_wording("\n".join(played.messages))
 
     def test_a_dead_host_is_reported_and_the_task_is_not_rerun(self) -> None:
         played = Played(task())
         assert (played.status, played.runs) == (FAILED, 0)
         assert SILENCE_MAX_S <= played.now < SILENCE_MAX_S + 10
-        check_wording(played.said[-1])
+        check_wording(played.messages[-1])
         assert "run" not in played.asked[-1] or not played.asked[-1]["run"], "a majority has the last word"
 
     def test_time_without_a_quorum_does_not_count(self) -> None:
@@ -125,7 +125,7 @@ class TaskAttemptTests(SynchronousTestCase):
 
     def test_a_finished_task_is_skipped_with_a_notice(self) -> None:
         played = Played(task(status=0, heard=123))
-        [notice] = played.said
+        [notice] = played.messages
         assert (played.status, played.runs, "web-2" in notice, "123" in notice) == (0, 0, True, True)
 
     def test_a_claim_is_withdrawn_only_if_it_may_exist(self) -> None:

@@ -14,10 +14,10 @@ from tests.support.certificates import Authority
 
 class CertificateTests(SynchronousTestCase):
     def setUp(self) -> None:
-        folder = tempfile.TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.path = Path(folder.name, "ca.pem")
-        self.one, self.other = (Authority.new(Path(folder.name), name).file.read_text() for name in ("a", "b"))
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.path = Path(directory.name, "ca.pem")
+        self.one, self.other = (Authority.new(Path(directory.name), name).file.read_text() for name in ("a", "b"))
 
     def test_the_certificates_are_the_same_however_the_file_is_saved(self) -> None:
         text = f"Unsere Behörde\n{self.one}\n# and a new one\n{self.other}"

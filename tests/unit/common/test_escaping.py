@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.escaping import blanked, escape_controls
 
 
-class LetterTests(SynchronousTestCase):
+class EscapeTests(SynchronousTestCase):
     def test_all_scripts_are_kept(self) -> None:
         """Includes a non-breaking space (French), a joiner (Hindi) and joined emoji."""
         for text in ("Обслуживание в\xa010 часов", "नमस्\u200dते", "Wartung 👩\u200d🎨", "25\u202f%", 'a "b" \\ c'):

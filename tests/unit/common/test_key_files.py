@@ -35,11 +35,11 @@ def open_files() -> int:
     return sum(1 for _ in Path("/proc/self/fd").iterdir())
 
 
-class Folder(SynchronousTestCase):
+class DirectoryTestCase(SynchronousTestCase):
     def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, self.folder)
-        self.path = self.folder / "keys"
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.directory)
+        self.path = self.directory / "keys"
         self.ring = KeyringFile(self.path)
 
     def put(self, content: str | bytes, mode: int = 0o600) -> None:
@@ -69,7 +69,7 @@ class Folder(SynchronousTestCase):
                 assert key.hex()[:8] not in shown
 
 
-class FormTests(Folder):
+class FormTests(DirectoryTestCase):
     def test_one_key_per_line(self) -> None:
         for text in (text_of(NEW, OLD), f"# new\n\n  {encode_key(NEW)}\t\r\n   # \u00e4\n{encode_key(OLD)}"):
             self.put(text)
@@ -141,7 +141,7 @@ class FormTests(Folder):
             self.assert_refused(where, '["KEY", "KEY"]')
 
 
-class AccessTests(Folder):
+class AccessTests(DirectoryTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.put(text_of(OLD))
@@ -169,9 +169,9 @@ class AccessTests(Folder):
         self.path.chmod(0o440)
         self.replace("environ", {"CREDENTIALS_DIRECTORY": str(self.path.parent)})
         assert key_file(self.path).read() == (OLD,)
-        for mode, folder in ((0o440, self.path.parent.parent), (0o444, self.path.parent), (0o460, self.path.parent)):
+        for mode, directory in ((0o440, self.path.parent.parent), (0o444, self.path.parent), (0o460, self.path.parent)):
             self.path.chmod(mode)
-            self.replace("environ", {"CREDENTIALS_DIRECTORY": str(folder)})
+            self.replace("environ", {"CREDENTIALS_DIRECTORY": str(directory)})
             with pytest.raises(ConfigError, match="chmod 600"):
                 key_file(self.path).read()
 
@@ -203,7 +203,7 @@ class AccessTests(Folder):
         self.assert_refused(f"belongs to user {OTHER_UID}", f"chown 0 {self.path}")
 
     def test_a_link_to_a_good_file_is_good(self) -> None:
-        target, link = self.path, self.folder / "link"
+        target, link = self.path, self.directory / "link"
         link.symlink_to(target)
         assert key_file(link).read() == (OLD,)
         target.chmod(0o640)
@@ -226,7 +226,7 @@ class AccessTests(Folder):
 
     def test_special_files_are_rejected(self) -> None:
         for name, make in (("folder", os.mkdir), ("pipe", os.mkfifo)):
-            self.path = self.folder / name
+            self.path = self.directory / name
             self.ring = KeyringFile(self.path)
             make(self.path, 0o600)
             self.assert_refused("not a regular file")
@@ -237,7 +237,7 @@ class AccessTests(Folder):
         self.assert_refused("cannot be read: Too many levels of symbolic links.")
         self.path.unlink()
         self.put(text_of(OLD), 0)
-        self.folder.chmod(0o755)
+        self.directory.chmod(0o755)
         with as_nobody():
             self.assert_refused("cannot be read: Permission denied.")
         with pytest.raises(ConfigError, match=r"cannot be read: Not a directory\."):
@@ -247,10 +247,10 @@ class AccessTests(Folder):
         self.put("")
         with pytest.raises(ConfigError, match=f"^{self.path}: .*: Not"):
             KeyringFile(self.path / "keyring.json").load()
-        self.folder.chmod(0o700)
+        self.directory.chmod(0o700)
         with (
             as_nobody(),
-            pytest.raises(ConfigError, match=f"^{self.folder}: .*: Permission denied"),
+            pytest.raises(ConfigError, match=f"^{self.directory}: .*: Permission denied"),
         ):
             self.ring.load()
 
@@ -272,16 +272,16 @@ class AccessTests(Folder):
             key_file(self.path).read()
         assert f"--key-file: {self.path} cannot be read: No such file" in str(caught.value)
         assert self.ring.load() is None
-        assert KeyringFile(self.folder / "no" / "keys").load() is None
+        assert KeyringFile(self.directory / "no" / "keys").load() is None
 
 
-class KeepingTests(Folder):
+class KeepingTests(DirectoryTestCase):
     def test_a_saved_keyring_is_loaded(self) -> None:
         for keys in ([OLD], [NEW, OLD, OTHER], many(KEYS_MAX), [OTHER]):
             self.ring.save(keys)
             assert KeyringFile(self.path).load() == tuple(keys)
             assert key_file(self.path).read() == tuple(keys)
-            assert list(self.folder.iterdir()) == [self.path]
+            assert list(self.directory.iterdir()) == [self.path]
 
     def test_serf_can_read_it(self) -> None:
         self.ring.save([NEW, OLD])
@@ -289,7 +289,7 @@ class KeepingTests(Folder):
 
     def test_it_is_for_its_owner_only(self) -> None:
         self.addCleanup(os.umask, os.umask(0))
-        self.path = self.folder / "deep" / "er" / "keys"
+        self.path = self.directory / "deep" / "er" / "keys"
         KeyringFile(self.path).save([OLD])
         assert stat.S_IMODE(self.path.parent.stat().st_mode) == 0o700
         assert stat.S_IMODE(self.path.stat().st_mode) == 0o600
@@ -310,7 +310,7 @@ class KeepingTests(Folder):
                 self.ring.save([NEW, OLD])
             self.replace(name, real)
             assert encode_key(NEW) not in "".join(traceback.format_exception(caught.value))
-            assert {each.name: each.read_bytes() for each in self.folder.iterdir()} == {self.path.name: before}
+            assert {each.name: each.read_bytes() for each in self.directory.iterdir()} == {self.path.name: before}
         self.ring.save([NEW, OLD])
         assert self.ring.load() == (NEW, OLD)
 
@@ -321,7 +321,7 @@ class KeepingTests(Folder):
             assert self.ring.load() == (OLD,)
             self.ring.save([OLD])
             assert self.ring.load() == (OLD,)
-            assert list(self.folder.iterdir()) == [self.path]
+            assert list(self.directory.iterdir()) == [self.path]
 
     def test_the_keyring_is_synced_before_the_rename(self) -> None:
         """Sync the file, rename it, sync the folder. In another order a crash could empty the ring."""
@@ -353,7 +353,7 @@ class KeepingTests(Folder):
 
     def test_nothing_is_written_through_a_link(self) -> None:
         """A link may appear between the check and the write."""
-        opened, victim = os.open, self.folder / "victim"
+        opened, victim = os.open, self.directory / "victim"
         victim.write_text("mine")
 
         def link_and_open(path: Path, *args: int) -> int:

@@ -14,7 +14,7 @@ class ObserversTests(SynchronousTestCase):
     def setUp(self) -> None:
         """Register an observer that fails before one that notes its arguments."""
         self.faults: list[Exception] = []
-        self.heard: list[object] = []
+        self.calls: list[object] = []
         self.engine = Observable()
         self.observers = self.engine._observers = Observers(self.faults.append)
 
@@ -23,34 +23,34 @@ class ObserversTests(SynchronousTestCase):
 
     def test_a_failing_observer_does_not_affect_others(self) -> None:
         self.engine.observe_members(self._fail)
-        self.engine.observe_members(lambda: self.heard.append("members"))
+        self.engine.observe_members(lambda: self.calls.append("members"))
         self.engine.observe_events(self._fail)
-        self.engine.observe_events(self.heard.append)
+        self.engine.observe_events(self.calls.append)
         self.engine.observe_member_events(self._fail)
-        self.engine.observe_member_events(self.heard.append)
+        self.engine.observe_member_events(self.calls.append)
         member_event = MemberEvent("failed", "n2 failed", "n2")
         self.observers.members.send()
         self.observers.events.send([EVENT])
         self.observers.report(lambda: [member_event])
-        assert self.heard == ["members", [EVENT], member_event]
+        assert self.calls == ["members", [EVENT], member_event]
         assert len(self.faults) == 3
 
     def test_addresses_tried_is_reported_once_and_to_late_observers(self) -> None:
         self.engine.observe_addresses_tried(self._fail)
-        self.engine.observe_addresses_tried(self.heard.append)
-        assert (self.heard, self.observers.nobody_else) == ([], None)
+        self.engine.observe_addresses_tried(self.calls.append)
+        assert (self.calls, self.observers.nobody_else) == ([], None)
         self.observers.addresses_tried(nobody_else=True)
-        self.engine.observe_addresses_tried(self.heard.append)
-        assert (self.heard, self.observers.nobody_else) == ([True, True], True)
+        self.engine.observe_addresses_tried(self.calls.append)
+        assert (self.calls, self.observers.nobody_else) == ([True, True], True)
         assert len(self.faults) == 1
 
     def test_an_observer_added_during_an_event_gets_the_next_ones(self) -> None:
         def first(_: Sequence[UserEvent]) -> None:
-            self.engine.observe_events(self.heard.append)
+            self.engine.observe_events(self.calls.append)
 
         self.engine.observe_events(first)
         self.observers.events.send([EVENT])
-        assert self.heard == []
+        assert self.calls == []
 
     def test_events_per_turn_are_bounded(self) -> None:
         asked: list[None] = []
@@ -61,10 +61,10 @@ class ObserversTests(SynchronousTestCase):
 
         self.observers.report(found)
         assert asked == []
-        self.engine.observe_member_events(self.heard.append)
+        self.engine.observe_member_events(self.calls.append)
         for _ in range(MEMBER_EVENTS_PER_TURN + 5):
             self.observers.report(found)
-        assert len(asked) == len(self.heard) == MEMBER_EVENTS_PER_TURN
+        assert len(asked) == len(self.calls) == MEMBER_EVENTS_PER_TURN
         self.observers.begin_turn()
         self.observers.report(found)
         assert len(asked) == MEMBER_EVENTS_PER_TURN + 1

@@ -213,9 +213,9 @@ class SecrecyTests(SynchronousTestCase):
 
 class FileTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, self.folder)
-        self.path = self.folder / "tokens"
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.directory)
+        self.path = self.directory / "tokens"
         self.path.write_text(f"write {WRITE}\n")
         self.path.chmod(0o600)
 
@@ -240,7 +240,7 @@ class FileTests(SynchronousTestCase):
             self.path.chmod(mode)
             self.assert_refused("chmod 600", f"chmod 600 {self.path}")
         self.path.chmod(0o440)
-        self.patch(os, "environ", {"CREDENTIALS_DIRECTORY": str(self.folder)})
+        self.patch(os, "environ", {"CREDENTIALS_DIRECTORY": str(self.directory)})
         assert token_file(self.path).read().count(Right.WRITE) == 1
 
     def test_an_unreadable_file_is_refused(self) -> None:

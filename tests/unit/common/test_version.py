@@ -16,20 +16,20 @@ ROOT = Path(__file__).parents[3]
 VERSION_FILE = "onevalue/common/version.py"
 
 
-def commit(folder: Path, when: str) -> None:
+def commit(directory: Path, when: str) -> None:
     people = {f"GIT_{role}_{what}": "x" for role in ("AUTHOR", "COMMITTER") for what in ("NAME", "EMAIL")}
-    environ = {"PATH": "/usr/bin:/bin:/usr/local/bin", "HOME": str(folder), "GIT_COMMITTER_DATE": when, **people}
+    environ = {"PATH": "/usr/bin:/bin:/usr/local/bin", "HOME": str(directory), "GIT_COMMITTER_DATE": when, **people}
     command = ["git", "commit", "--allow-empty", "-m", "one"]
-    subprocess.run(command, cwd=folder, env=environ, check=True, capture_output=True)
+    subprocess.run(command, cwd=directory, env=environ, check=True, capture_output=True)
 
 
 class VersionTests(SynchronousTestCase):
     """Of a clone, a copy and an sdist."""
 
     def setUp(self) -> None:
-        folder = tempfile.TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.clone = Path(folder.name)
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.clone = Path(directory.name)
         subprocess.run(["git", "init", str(self.clone)], check=True, capture_output=True)
 
     def test_the_version_is_the_commit_time_in_utc(self) -> None:

@@ -66,15 +66,15 @@ class FlagTests(SynchronousTestCase):
         assert faults(metadata={"team": "shop", "since": 7, "beta": True}) == ""
         check_wording(faults(metadata={"team": []}))
         assert faults(metadata=[1]) == "metadata must be an object"
-        [said] = flag_warnings({"flags": {"sale": ON}, "metadata": {"team": None}})
-        check_wording(said)
+        [warnings] = flag_warnings({"flags": {"sale": ON}, "metadata": {"team": None}})
+        check_wording(warnings)
 
 
 class RuleTests(SynchronousTestCase):
     def test_weights(self) -> None:
         for weight in ["10", 2.5, -1, True, None]:
-            said = of_rule({"fractional": [["on", weight], ["off", 90]]})
-            check_wording(said)
+            warnings = of_rule({"fractional": [["on", weight], ["off", 90]]})
+            check_wording(warnings)
         for right in (10, 10.0, 0, PRO):
             assert of_rule({"fractional": [["on", right], ["off", 90]]}) == ""
         assert of_rule({"fractional": [["on", 0]]}) == "the weights in fractional add up to 0"

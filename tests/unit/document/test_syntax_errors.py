@@ -60,11 +60,11 @@ class MistakeTests(SynchronousTestCase):
         check_wording("\n".join(f"{text!r}: {refusal(text).what}" for text in INVALID))
 
     def test_the_position_is_marked(self) -> None:
-        assert {text: ((said := refusal(text)).line, said.excerpt) for text in AT} == AT
+        assert {text: ((error := refusal(text)).line, error.excerpt) for text in AT} == AT
 
     def test_a_long_line_is_excerpted_around_the_error(self) -> None:
-        said = refusal("[" + "1, " * 1000 + "x, " + "2, " * 1000 + "3]")
-        line, mark = said.excerpt.split("\n")
+        error = refusal("[" + "1, " * 1000 + "x, " + "2, " * 1000 + "3]")
+        line, mark = error.excerpt.split("\n")
         assert (line[len(mark) - 1], len(line)) == ("x", SHOWN_MAX + 4)
 
     def test_the_message_names_the_file(self) -> None:

@@ -23,7 +23,7 @@ OLD, NEW, OTHER = bytes(range(16)), bytes(range(100, 132)), bytes(range(40, 64))
 OWN = ("10.0.0.1", PORT)
 
 
-class InquiriesTestCase(SynchronousTestCase):
+class QueriesTestCase(SynchronousTestCase):
     """A node that is alone. Its packets to itself arrive."""
 
     def setUp(self) -> None:
@@ -73,7 +73,7 @@ class InquiriesTestCase(SynchronousTestCase):
         self.drain()
 
 
-class QueryTests(InquiriesTestCase):
+class QueryTests(QueriesTestCase):
     """Queries."""
 
     def test_a_query_fires_with_acks_and_answers(self) -> None:
@@ -117,7 +117,7 @@ class QueryTests(InquiriesTestCase):
         self.wait(10.0)
 
 
-class KeyTests(InquiriesTestCase):
+class KeyTests(QueriesTestCase):
     """Keys."""
 
     def test_a_changed_keyring_is_kept_before_it_counts(self) -> None:

@@ -69,11 +69,11 @@ class EventLinesTests(SynchronousTestCase):
             assert self.lines(Refuted(by)) == [f"refuted a claim by {shown} that this node had failed or changed"]
 
 
-def happened(each: events.SerfEvent) -> list[MemberEvent]:
+def events_of(each: events.SerfEvent) -> list[MemberEvent]:
     return list(member_events(each, lines_of(each, "n1"), "n1"))
 
 
-class HappeningTests(SynchronousTestCase):
+class MemberEventTests(SynchronousTestCase):
     def test_an_event_has_the_log_line_a_kind_and_a_member_name(self) -> None:
         member = serf_member(Status.FAILED)
         expected: list[tuple[events.SerfEvent, str, str, str]] = [
@@ -89,20 +89,20 @@ class HappeningTests(SynchronousTestCase):
             (event("deploy", b"7"), "event", "", "user event deploy at 5: 7"),
         ]
         for each, kind, name, text in expected:
-            [member_event] = happened(each)
+            [member_event] = events_of(each)
             assert (member_event.kind, member_event.name, member_event.text) == (kind, name, text)
 
     def test_name_conflicts_are_listed(self) -> None:
-        [conflict] = happened(NameConflict(RECORD, bytes([10, 0, 0, 9]), 7946))
+        [conflict] = events_of(NameConflict(RECORD, bytes([10, 0, 0, 9]), 7946))
         assert (conflict.kind, conflict.name) == ("conflict", "n2")
         assert "10.0.0.9:7946" in conflict.text
 
     def test_events_that_any_sender_can_trigger_are_not_listed(self) -> None:
         """Refused packets would push out everything else, and value events have their own lines."""
-        assert happened(PacketRefused(("10.0.0.9", 7946), "no key")) == []
-        assert happened(event(EVENT_NAME, b"{}")) == []
+        assert events_of(PacketRefused(("10.0.0.9", 7946), "no key")) == []
+        assert events_of(event(EVENT_NAME, b"{}")) == []
 
     def test_names_are_printable(self) -> None:
-        [member_event] = happened(MemberSuspected(replace(RECORD, name="a\x1b[31m\n{name}"), "b"))
+        [member_event] = events_of(MemberSuspected(replace(RECORD, name="a\x1b[31m\n{name}"), "b"))
         assert member_event.text.isprintable()
         assert "{name}" in member_event.text

@@ -168,8 +168,8 @@ class EventTests(SynchronousTestCase):
             net.run(0.1 * number)
         net.run(120.0)
         for name in net.names:
-            heard = [each.payload for event in net.emitted(name, UserEvents) for each in event.events]
-            assert sorted(heard) == sorted(other.encode() for other in net.names if other != name), name
+            received = [each.payload for event in net.emitted(name, UserEvents) for each in event.events]
+            assert sorted(received) == sorted(other.encode() for other in net.names if other != name), name
 
     def test_a_new_member_receives_past_events_in_one_batch(self) -> None:
         net = _joined(3)
@@ -210,12 +210,12 @@ class EventTests(SynchronousTestCase):
 class HeldTests(SynchronousTestCase):
     def test_each_ack_says_what_the_member_holds(self) -> None:
         net = SerfNet(3, swim_settings=quick())
-        heard: set[tuple[str, str, bytes]] = set()
+        received: set[tuple[str, str, bytes]] = set()
         for name, serf in net.serfs.items():
             serf.held = bytes if name == "n3" else name.encode
-            serf.heard_held = lambda other, held, name=name: heard.add((name, other, held))
+            serf.heard_held = lambda other, held, name=name: received.add((name, other, held))
         net.join_all()
         net.run(10.0)
-        assert heard == {("n1", "n2", b"n2"), ("n2", "n1", b"n1"), ("n3", "n1", b"n1"), ("n3", "n2", b"n2")}
+        assert received == {("n1", "n2", b"n2"), ("n2", "n1", b"n1"), ("n3", "n1", b"n1"), ("n3", "n2", b"n2")}
         assert not any(serf.swim.counters["malformed"] for serf in net.serfs.values())
         assert net.serfs["n1"].rtt_s("n1", "n3") is not None

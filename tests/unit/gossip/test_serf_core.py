@@ -375,7 +375,7 @@ class JoinTests(SynchronousTestCase):
         assert own.status_ltime == 40
 
 
-class NonsenseTests(SynchronousTestCase):
+class MalformedInputTests(SynchronousTestCase):
     def test_the_status_shows_what_was_counted_of_each_layer(self) -> None:
         serf = _started()
         raw = encode_serf(_query()).replace(b"\x91\xa4\x00\x91\xa1x", b"\x91\xa0")

@@ -13,7 +13,7 @@ from tests.support.skips import takes_long
 ALIVE, FAILED, LEAVING, LEFT = Status.ALIVE, Status.FAILED, Status.LEAVING, Status.LEFT
 FORGOTTEN = None
 
-HEARD_WITHIN_S = 5.0
+RECEIVED_WITHIN_S = 5.0
 """An intent is everywhere by then, and so is what contradicts it."""
 
 BACK_WITHIN_S = 120.0
@@ -31,7 +31,7 @@ class ForceLeaveTests(SynchronousTestCase):
 
     def force(self, net: SerfNet, *, prune: bool, name: str = "n4") -> None:
         net.call("n1", lambda _, now: net.serfs["n1"].force_leave(name, prune=prune, now=now))
-        net.run(HEARD_WITHIN_S)
+        net.run(RECEIVED_WITHIN_S)
 
     def seen(self, net: SerfNet, name: str = "n4") -> list[Status | None]:
         return [net.status(at, name) for at in ("n1", "n2", "n3")]
@@ -83,7 +83,7 @@ class ForceLeaveTests(SynchronousTestCase):
             self.force(net, prune=prune)
             net.begin(4)
             net.join("n4", "n2")
-            net.run(HEARD_WITHIN_S)
+            net.run(RECEIVED_WITHIN_S)
             assert net.all_see(ALIVE, net.names), prune
 
     def test_a_joining_member_learns_that_it_was_force_left(self) -> None:

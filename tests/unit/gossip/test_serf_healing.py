@@ -264,7 +264,7 @@ class ForgeryTests(SynchronousTestCase):
         for messages in (crowd[:100], crowd[100:200], crowd[200:], lies):
             packet = encode_packet(list(map(encode_message, messages)), compress=False, crc=False)
             for name in net.names:
-                net.call(name, partial(hear_packet, packet))
+                net.call(name, partial(receive_packet, packet))
 
     def test_real_members_agree_again_at_once(self) -> None:
         for incarnation in (1, 1000, 2**32 - 1):
@@ -287,7 +287,7 @@ class ForgeryTests(SynchronousTestCase):
         assert net.run_until(lambda: net.all_see(ALIVE, net.names), 60.0)
 
 
-def hear_packet(packet: bytes, engine: Engine, now: float) -> None:
+def receive_packet(packet: bytes, engine: Engine, now: float) -> None:
     engine.receive_datagram(packet, UNKNOWN_ADDRESS, now)
 
 

@@ -85,13 +85,13 @@ class KeyNet(SerfNet):
 class EncryptedTests(SynchronousTestCase):
     def test_nodes_of_one_key_are_a_cluster(self) -> None:
         net = KeyNet(sealed(OLD), sealed(OLD), sealed(OLD))
-        heard: list[bytes] = []
+        received: list[bytes] = []
         send = net._send
-        net._send = lambda sender, data, address: heard.append(data) or send(sender, data, address)
+        net._send = lambda sender, data, address: received.append(data) or send(sender, data, address)
         net.join_all()
         net.run(5.0)
-        assert len(heard) > 10
-        assert not any(decode_packet(data).messages for data in heard)
+        assert len(received) > 10
+        assert not any(decode_packet(data).messages for data in received)
 
     def test_another_key_or_label_or_none_is_another_cluster(self) -> None:
         for mine, theirs, counter in [

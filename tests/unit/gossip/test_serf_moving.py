@@ -93,8 +93,8 @@ class MovingTests(SynchronousTestCase):
         assert unreached(net) is None
         net.announce_address(n2, NEW)
         assert net.run_until(lambda: unreached(net) is not None, 180.0)
-        said = "other nodes cannot reach n2 at 10.0.0.77:7946; its packets come from 10.0.0.2"
-        assert unreached(net) == said
+        expected = "other nodes cannot reach n2 at 10.0.0.77:7946; its packets come from 10.0.0.2"
+        assert unreached(net) == expected
         net.announce_address(n2, ("10.0.0.2", 7946))
         assert net.run_until(lambda: unreached(net) is None, 10.0)
 

@@ -43,11 +43,11 @@ def knows_second(net: SerfNet, at: str) -> bool:
     return known is not None and known.gossip_address == SECOND and known.status is Status.ALIVE
 
 
-def hear_moved(serf: Serf, _: object, now: float) -> None:
+def receive_move(serf: Serf, _: object, now: float) -> None:
     receive_alive(serf, "n1", 99, now)
 
 
-def hear_failed(serf: Serf, _: object, now: float) -> None:
+def receive_failure(serf: Serf, _: object, now: float) -> None:
     dead = encode_message(Dead(Incarnation(1), "n1", "outsider"))
     serf.receive_datagram(encode_packet([dead], compress=False, crc=False), SECOND, now)
 
@@ -136,7 +136,7 @@ class NamesakeTests(SynchronousTestCase):
                         net.join(name, other)
             net.run(min(30.0, end - net.now))
 
-    def said(self, net: SerfNet, *names: str) -> list[dict[str, list[str]]]:
+    def reports(self, net: SerfNet, *names: str) -> list[dict[str, list[str]]]:
         return [
             {name: [host for host, _ in found] for name, found in net.serfs[each].names.namesakes(net.now).items()}
             for each in names
@@ -146,22 +146,22 @@ class NamesakeTests(SynchronousTestCase):
         net = self.begin("raspberrypi", "raspberrypi", "raspberrypi", "web-4")
         self.run_on(net, 12.0)
         everybody = {"raspberrypi": ["10.0.0.1", "10.0.0.2", "10.0.0.3"]}
-        assert self.said(net, "1", "2", "3", "4") == [everybody] * 4
+        assert self.reports(net, "1", "2", "3", "4") == [everybody] * 4
         self.run_on(net, 600.0)
-        assert self.said(net, "1", "2", "3", "4") == [everybody] * 4, "as long as it is so"
+        assert self.reports(net, "1", "2", "3", "4") == [everybody] * 4, "as long as it is so"
         for index in (2, 3):
             net.crash(str(index))
             del net.serfs[str(index)]
             self.add(net, index, f"web-{index}")
         self.run_on(net, 60.0)
-        assert self.said(net, "1", "2", "3", "4") == [{}] * 4
+        assert self.reports(net, "1", "2", "3", "4") == [{}] * 4
 
     def test_a_departed_host_is_not_a_name_conflict(self) -> None:
         net = self.begin("raspberrypi", "raspberrypi", "web-3")
         self.run_on(net, 12.0)
         net.crash("2")
         self.run_on(net, QUIET_S + ASK_AGAIN_S)
-        assert self.said(net, "1", "3") == [{}, {}]
+        assert self.reports(net, "1", "3") == [{}, {}]
 
     def test_a_node_that_has_moved_does_not_conflict_with_itself(self) -> None:
         for size in (2, 4):
@@ -171,7 +171,7 @@ class NamesakeTests(SynchronousTestCase):
             for _ in range(200):
                 net.run(0.5)
                 up = [name for name in net.names if net.nodes[name].up]
-                assert self.said(net, *up) == [{}] * size, net.now
+                assert self.reports(net, *up) == [{}] * size, net.now
 
 
 class AnswerTests(SynchronousTestCase):
@@ -238,7 +238,7 @@ class MovedTests(SynchronousTestCase):
             net.serfs["second"] = second
             net.add("second", second, SECOND)
             for name in ("n2", "n3"):
-                for hear_news in (hear_moved, hear_failed) if is_before else (hear_failed, hear_moved):
+                for hear_news in (receive_move, receive_failure) if is_before else (receive_failure, receive_move):
                     net.call(name, partial(hear_news, net.serfs[name]))
             assert net.status("n2", "n1") is Status.FAILED
             assert net.run_until(lambda: knows_second(net, "n2") and knows_second(net, "n3"), 5.0), is_before  # noqa: B023

@@ -110,7 +110,7 @@ class GossipTestCase(SynchronousTestCase):
     def receive(self, data: bytes) -> None:
         self.reactor.udp_ports[-1].protocol.datagramReceived(data, OTHER)
 
-    def hear_of(self, name: str) -> None:
+    def receive_alive_of(self, name: str) -> None:
         self.receive(encode_message(Alive(Incarnation(1), name, bytes([10, 0, 0, 2]), OTHER[1], b"", VSN)))
 
     def faults_logged(self) -> int:
@@ -173,14 +173,14 @@ class RefusedTests(GossipTestCase):
         seen: list[object] = []
         self.gossip.observe_engine(seen.append)
         self.gossip.startService()
-        self.hear_of("n2")
+        self.receive_alive_of("n2")
         assert [event.member.name for event in seen if isinstance(event, MemberJoin)] == ["n1", "n2"]
 
     def test_events_are_logged(self) -> None:
         seen: list[MemberEvent] = []
         self.gossip.observe_member_events(seen.append)
         self.gossip.startService()
-        self.hear_of("n2")
+        self.receive_alive_of("n2")
         assert [(each.kind, each.name) for each in seen] == [("joined", "n1"), ("joined", "n2")]
         assert seen[1].text.startswith("member joined: n2 at ")
 
@@ -228,7 +228,7 @@ class FaultTests(GossipTestCase):
         self.gossip.observe_members(fault)
         self.gossip.observe_members(lambda: emitted.append(len(self.gossip.members())))
         self.gossip.startService()
-        self.hear_of("n2")
+        self.receive_alive_of("n2")
         self.reactor.advance(0)
         assert emitted[-1] == 2
         assert 0 in emitted
@@ -236,7 +236,7 @@ class FaultTests(GossipTestCase):
 
     def test_an_observer_may_call_back(self) -> None:
         self.gossip.startService()
-        self.hear_of("n2")
+        self.receive_alive_of("n2")
 
         def send() -> None:
             self.gossip.send_event("deploy", b"now", coalesce=False)
@@ -289,7 +289,7 @@ class StopTests(GossipTestCase):
 
     def test_with_others_it_leaves_first(self) -> None:
         self.gossip.startService()
-        self.hear_of("n2")
+        self.receive_alive_of("n2")
         self.assertNoResult(stopped := self.gossip.stopService())
         for _ in range(80):
             self.reactor.advance(0.1)
@@ -298,7 +298,7 @@ class StopTests(GossipTestCase):
 
     def test_stopping_twice_does_no_harm(self) -> None:
         self.gossip.startService()
-        self.hear_of("n2")
+        self.receive_alive_of("n2")
         first = self.gossip.stopService()
         self.check_stopped(self.stop_within(8))
         self.check_stopped(first)

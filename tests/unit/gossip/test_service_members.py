@@ -20,7 +20,7 @@ OWN: Address = ("10.0.0.1", 7946)
 NEW_MEMBERS = 50
 
 
-class TellingOfMembersTest(SynchronousTestCase):
+class MemberNotificationTests(SynchronousTestCase):
     """One push/pull may bring a thousand members. Scanning all of them after each change would take seconds."""
 
     def setUp(self) -> None:
@@ -47,26 +47,26 @@ class TellingOfMembersTest(SynchronousTestCase):
         self.emitted: list[int] = []
         self.gossip.observe_members(lambda: self.emitted.append(len(self.gossip.members())))
 
-    def hear_of(self, index: int) -> None:
+    def receive_alive_of(self, index: int) -> None:
         alive = Alive(Incarnation(1), f"m{index}", bytes([10, 1, 0, index]), 7946, b"", VSN)
         self.gossip._driver.datagram_received(encode_message(alive), ("10.0.9.9", 7946))
 
     def test_a_burst_of_changes_is_reported_once(self) -> None:
         for index in range(NEW_MEMBERS):
-            self.hear_of(index)
+            self.receive_alive_of(index)
         self.clock.advance(0)
         assert self.emitted == [NEW_MEMBERS + 1]
         self.clock.advance(0)
         assert self.emitted == [NEW_MEMBERS + 1]
 
     def test_a_later_change_is_reported_again(self) -> None:
-        self.hear_of(1)
+        self.receive_alive_of(1)
         self.clock.advance(0)
-        self.hear_of(2)
+        self.receive_alive_of(2)
         self.clock.advance(0)
         assert self.emitted == [2, 3]
 
     def test_nothing_is_reported_after_the_service_has_closed(self) -> None:
-        self.hear_of(1)
+        self.receive_alive_of(1)
         self.successResultOf(self.gossip._close())
         assert not self.clock.getDelayedCalls()

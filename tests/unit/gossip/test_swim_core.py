@@ -183,7 +183,7 @@ class PacketTests(SynchronousTestCase):
         assert bench.sent() == []
 
 
-class HeardTests(SynchronousTestCase):
+class LastContactTests(SynchronousTestCase):
     def test_packets_of_members_count_and_those_of_unknown_senders_do_not(self) -> None:
         bench = Bench("bc")
         assert bench.swim.last_heard is None
@@ -262,7 +262,7 @@ _MESSAGES = st.one_of(
 )
 
 
-class NonsenseTests(SynchronousTestCase):
+class MalformedInputTests(SynchronousTestCase):
     @given(st.binary(max_size=300))
     def test_any_bytes_leave_the_members_unchanged(self, data: bytes) -> None:
         bench = Bench("bc")

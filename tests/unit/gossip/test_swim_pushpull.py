@@ -217,7 +217,7 @@ class BurstTests(SynchronousTestCase):
         return answer
 
 
-class NewsTests(SynchronousTestCase):
+class UpdateTests(SynchronousTestCase):
     """Which members of a push/pull are gossiped on."""
 
     def gossiped(self, bench: Bench, *pushed: PushPull) -> int:

@@ -16,7 +16,7 @@ QUIET = SwimSettings(
 )  # its suspicions last 4000 to 24000 s, so that little else happens meanwhile
 
 
-def stand_still(bench: Bench, seconds: float) -> None:
+def stall_for(bench: Bench, seconds: float) -> None:
     bench.now += seconds
     bench.swim.handle_timer(bench.now)
 
@@ -38,7 +38,7 @@ class SuspicionTests(SynchronousTestCase):
 
     def test_a_refutation_that_came_meanwhile_counts(self) -> None:
         bench = self.suspected()
-        stand_still(bench, 30_000.0)
+        stall_for(bench, 30_000.0)
         assert status(bench, "b") is NodeStatus.SUSPECT
         bench.deliver(alive("b", 2))
         bench.wait(60.0)
@@ -46,7 +46,7 @@ class SuspicionTests(SynchronousTestCase):
 
     def test_an_unrefuted_suspicion_ends_one_probe_timeout_after_the_stall(self) -> None:
         bench = self.suspected()
-        stand_still(bench, 30_000.0)
+        stall_for(bench, 30_000.0)
         bench.wait(LAN.probe_timeout_s - 0.01)
         assert status(bench, "b") is NodeStatus.SUSPECT
         bench.wait(0.02)
@@ -55,7 +55,7 @@ class SuspicionTests(SynchronousTestCase):
     def test_a_later_deadline_is_not_extended(self) -> None:
         bench = self.suspected()
         before = suspicion_s(bench, "b")
-        stand_still(bench, 5.0)
+        stall_for(bench, 5.0)
         assert suspicion_s(bench, "b") == before
 
     def test_a_longer_stall_uses_up_nothing(self) -> None:
@@ -67,17 +67,17 @@ class SuspicionTests(SynchronousTestCase):
 
     def test_confirmations_do_not_end_it_before_that(self) -> None:
         bench = self.suspected()
-        stand_still(bench, 30_000.0)
+        stall_for(bench, 30_000.0)
         bench.deliver(*(Suspect(Incarnation(1), "b", accuser) for accuser in "cde"))
         bench.wait(0.1)
         assert status(bench, "b") is NodeStatus.SUSPECT
 
     def test_a_member_that_stalls_repeatedly_eventually_accuses(self) -> None:
         bench = self.suspected()
-        stand_still(bench, 30_000.0)
+        stall_for(bench, 30_000.0)
         for _ in range(PUT_OFFS_MAX):
             assert status(bench, "b") is NodeStatus.SUSPECT
-            stand_still(bench, LAN.probe_timeout_s + 0.3)
+            stall_for(bench, LAN.probe_timeout_s + 0.3)
         assert status(bench, "b") is NodeStatus.DEAD
 
 
@@ -90,7 +90,7 @@ class ProbeTests(SynchronousTestCase):
 
     def test_the_probe_in_progress_is_not_evidence(self) -> None:
         bench, first = self.begun()
-        stand_still(bench, 30.0)
+        stall_for(bench, 30.0)
         [(again, address)] = bench.sent_of(Ping)
         assert isinstance(again, Ping)
         assert (again.node, address) == (first.node, address_of(first.node))
@@ -102,7 +102,7 @@ class ProbeTests(SynchronousTestCase):
 
     def test_a_late_ack_of_a_dropped_probe_does_no_harm(self) -> None:
         bench, first = self.begun()
-        stand_still(bench, 30.0)
+        stall_for(bench, 30.0)
         health = bench.swim.health_score
         bench.deliver(Ack(first.seq_no))
         assert bench.swim.health_score == health
@@ -110,9 +110,9 @@ class ProbeTests(SynchronousTestCase):
     def test_probes_are_not_dropped_for_ever(self) -> None:
         bench, _ = self.begun()
         for _ in range(DROPPED_MAX):
-            stand_still(bench, 100.0)
+            stall_for(bench, 100.0)
         assert bench.swim.counters["probes_failed"] == 0
-        stand_still(bench, 100.0)
+        stall_for(bench, 100.0)
         assert bench.swim.counters["probes_dropped"] == DROPPED_MAX
         assert bench.swim.counters["probes_failed"] == 1
 
@@ -134,7 +134,7 @@ class HealthTests(SynchronousTestCase):
             bench.wait(5.0)
             due = bench.swim._stalls._due
             assert due is not None
-            stand_still(bench, due - bench.now + still_s)
+            stall_for(bench, due - bench.now + still_s)
             assert bench.swim.health_score == score, still_s
             assert bench.swim.counters["stalls"] == 1
 
@@ -144,7 +144,7 @@ class HealthTests(SynchronousTestCase):
         for _ in range(20):
             due = bench.swim._stalls._due
             assert due is not None
-            stand_still(bench, due - bench.now + STALL_SHARE * LAN.probe_timeout_s - 0.001)
+            stall_for(bench, due - bench.now + STALL_SHARE * LAN.probe_timeout_s - 0.001)
         assert (bench.swim.health_score, bench.swim.counters["stalls"]) == (0, 0)
 
     def test_an_expired_deadline_is_not_a_stall(self) -> None:
@@ -159,9 +159,9 @@ class HealthTests(SynchronousTestCase):
 
     def test_a_stall_counts_once(self) -> None:
         bench = Bench("b", QUIET)
-        stand_still(bench, 100.0)
+        stall_for(bench, 100.0)
         for _ in range(3):
-            stand_still(bench, 0.0)
+            stall_for(bench, 0.0)
         assert bench.swim.counters["stalls"] == 1
 
     def test_stall_detection_draws_no_random_numbers(self) -> None:
@@ -201,5 +201,5 @@ class IdleTests(SynchronousTestCase):
             bench.now += 4.5
             if reads_first:
                 bench.deliver(alive("b", 2))
-            stand_still(bench, 0.0)
+            stall_for(bench, 0.0)
             assert (bench.swim.health_score, bench.swim.counters["stalls"]) == (4, 1)

@@ -42,7 +42,7 @@ def _kinds(bench: Bench) -> list[type]:
     return [type(event) for event in bench.events()]
 
 
-class NewsTests(SynchronousTestCase):
+class UpdateTests(SynchronousTestCase):
     def test_a_member_joins_is_updated_suspected_cleared_dies_and_returns(self) -> None:
         bench = Bench()
         bench.deliver(alive("b"), alive("b"))

@@ -10,9 +10,9 @@ from onevalue.node.copied_directory import machine_fingerprint
 
 class FingerprintTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.folder = TemporaryDirectory(prefix="onevalue-")
-        self.addCleanup(self.folder.cleanup)
-        self.file = Path(self.folder.name) / "machine-id"
+        self.directory = TemporaryDirectory(prefix="onevalue-")
+        self.addCleanup(self.directory.cleanup)
+        self.file = Path(self.directory.name) / "machine-id"
 
     def test_the_fingerprint_is_stable_distinct_and_hides_the_machine_id(self) -> None:
         one, same, other = (self.fingerprint_of(f"{letter * 32}\n") for letter in "aab")

@@ -114,12 +114,12 @@ class SourceTests(SynchronousTestCase):
 
 class HttpAccessTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, self.folder)
-        self.tokens = self.folder / "tokens"
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.directory)
+        self.tokens = self.directory / "tokens"
         self.tokens.write_text("write token-of-sixteen\n")
         self.tokens.chmod(0o600)
-        self.authority = Authority.new(self.folder)
+        self.authority = Authority.new(self.directory)
 
     def test_by_default_access_is_open_and_system_cas_are_trusted(self) -> None:
         config = parse()
@@ -127,7 +127,7 @@ class HttpAccessTests(SynchronousTestCase):
 
     def test_each_has_a_variable(self) -> None:
         self.addCleanup(os.chdir, Path.cwd())
-        os.chdir(self.folder)
+        os.chdir(self.directory)
         for config in (
             parse("--token-file=tokens", "--ca-file=authority.pem", "--host-names=a, B.c"),
             parse(ONEVALUE_TOKEN_FILE="tokens", ONEVALUE_CA_FILE="authority.pem", ONEVALUE_HOST_NAMES="a, B.c"),
@@ -140,7 +140,7 @@ class HttpAccessTests(SynchronousTestCase):
         self.tokens.chmod(0o440)
         with pytest.raises(usage.UsageError, match="chmod 600"):
             parse(f"--token-file={self.tokens}")
-        self.patch(os, "environ", {"CREDENTIALS_DIRECTORY": str(self.folder)})
+        self.patch(os, "environ", {"CREDENTIALS_DIRECTORY": str(self.directory)})
         assert parse(f"--token-file={self.tokens}").token_file == token_file(self.tokens)
 
     def test_the_word_none_in_a_file_stands_for_no_file(self) -> None:
@@ -159,9 +159,9 @@ class HttpAccessTests(SynchronousTestCase):
     def test_an_unusable_certificate_is_a_one_line_error(self) -> None:
         one, other = self.authority.pair("a"), self.authority.pair("b")
         for certificate, key, words in [
-            (one.certificate, self.folder / "none", f"{self.folder}/none: No such file"),
-            (self.folder / "none", one.key, f"{self.folder}/none: No such file"),
-            (one.certificate, self.folder, f"{self.folder}: Is a directory"),
+            (one.certificate, self.directory / "none", f"{self.directory}/none: No such file"),
+            (self.directory / "none", one.key, f"{self.directory}/none: No such file"),
+            (one.certificate, self.directory, f"{self.directory}: Is a directory"),
             (one.key, one.key, "certificate (certKey=) or key (privateKey=)"),
             (one.certificate, one.certificate, "certificate (certKey=) or key (privateKey=)"),
             (one.certificate, other.key, "keys do not match"),

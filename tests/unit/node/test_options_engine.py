@@ -22,9 +22,9 @@ def refusal(*arguments: str, **environ: str) -> str:
 
 class EngineOptionTests(SynchronousTestCase):
     def setUp(self) -> None:
-        folder = tempfile.TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.file = Path(folder.name) / "rpc.key"
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.file = Path(directory.name) / "rpc.key"
 
     def put(self, text: str, mode: int = 0o600) -> str:
         self.file.write_text(text)

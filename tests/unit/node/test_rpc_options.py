@@ -15,11 +15,11 @@ from tests.support.node_setup import parse
 
 class RpcOptionsTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, self.folder)
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.directory)
 
     def file(self, text: str, mode: int = 0o600) -> str:
-        path = self.folder / "auth"
+        path = self.directory / "auth"
         path.write_text(text)
         path.chmod(mode)
         return str(path)
@@ -63,9 +63,9 @@ class RpcOptionsTests(SynchronousTestCase):
             assert str(caught.value).startswith("--rpc-auth-file: ")
             assert "secret" not in str(caught.value)
         with pytest.raises(UsageError, match="cannot be read"):
-            parse("--rpc=127.0.0.1", "--rpc-auth-file", str(self.folder / "nowhere"))
+            parse("--rpc=127.0.0.1", "--rpc-auth-file", str(self.directory / "nowhere"))
 
     def test_a_credential_of_systemd_may_be_read_by_its_group(self) -> None:
-        self.patch(os, "environ", {"CREDENTIALS_DIRECTORY": str(self.folder)})
+        self.patch(os, "environ", {"CREDENTIALS_DIRECTORY": str(self.directory)})
         config = parse("--rpc=127.0.0.1", "--rpc-auth-file", self.file("key", 0o440))
-        assert config.rpc_auth_file == auth_file("rpc-auth-file", self.folder / "auth")
+        assert config.rpc_auth_file == auth_file("rpc-auth-file", self.directory / "auth")

@@ -26,9 +26,9 @@ CLOSED = NodeConfig(bind=("127.0.0.1", 7946))
 
 class RenamedTests(SynchronousTestCase):
     def setUp(self) -> None:
-        folder = TemporaryDirectory(prefix="onevalue-")
-        self.addCleanup(folder.cleanup)
-        self.home = Path(folder.name)
+        directory = TemporaryDirectory(prefix="onevalue-")
+        self.addCleanup(directory.cleanup)
+        self.home = Path(directory.name)
         self.old, self.new = self.home / "old", self.home / gethostname()
         self.old.mkdir()
         (self.old / FILE_NAME).touch()
@@ -52,8 +52,8 @@ class RenamedTests(SynchronousTestCase):
         self.old.rename(self.home / f"{gethostname()}-7947")
         assert renamed(self.of(self.new)) == []
 
-    def of(self, folder: Path | None) -> NodeConfig:
-        return NodeConfig(name=gethostname(), advertise=("10.0.0.1", 7946), data_dir=folder)
+    def of(self, directory: Path | None) -> NodeConfig:
+        return NodeConfig(name=gethostname(), advertise=("10.0.0.1", 7946), data_dir=directory)
 
 
 class NamedByContainerTests(SynchronousTestCase):

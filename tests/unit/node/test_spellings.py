@@ -65,16 +65,16 @@ REFUSED = [
 
 class SpellingTests(SynchronousTestCase):
     def setUp(self) -> None:
-        folder = tempfile.TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
         self.addCleanup(os.chdir, Path.cwd())
-        os.chdir(folder.name)
-        self.folder = Path(folder.name)
-        self.patch(os, "environ", {**os.environ, "HOME": folder.name})
+        os.chdir(directory.name)
+        self.directory = Path(directory.name)
+        self.patch(os, "environ", {**os.environ, "HOME": directory.name})
 
     def test_unambiguous_spellings_are_accepted(self) -> None:
         for option, text, field, wanted in TAKEN:
-            expected = self.folder / "value" if wanted is None else wanted
+            expected = self.directory / "value" if wanted is None else wanted
             config = parse(*ADVERTISED, **{f"ONEVALUE_{option.replace('-', '_').upper()}": text})
             assert (getattr(config, field), config.odd) == (expected, ()), (option, text)
 
@@ -120,7 +120,7 @@ class SpellingTests(SynchronousTestCase):
         assert parse(*ADVERTISED, ONEVALUE_NAME="web-1\r").name == "web-1"
 
     def test_an_existing_data_directory_is_literal(self) -> None:
-        assert parse("--data-dir=~/data").data_dir == self.folder / "data"
+        assert parse("--data-dir=~/data").data_dir == self.directory / "data"
         Path("~/data").mkdir(parents=True)
         config = parse("--data-dir=~/data")
         assert (config.data_dir, len(config.odd)) == (Path("~/data"), 1)

@@ -70,10 +70,10 @@ class AskBeforeTests(SynchronousTestCase):
 
     def exchange(self, _exchange: Exchange, sync_message: SyncMessage) -> "Deferred[SyncMessage | None]":
         """Carry bytes to n2 and back. A node of the version before does not know the field."""
-        said = json.loads(encode_sync_message(sync_message))
+        fields = json.loads(encode_sync_message(sync_message))
         if self.is_old:
-            said.pop("before", None)
-        node, body = self.writing, json.dumps(said).encode()
+            fields.pop("before", None)
+        node, body = self.writing, json.dumps(fields).encode()
         answered = handle_sync_request(node.replicator, SIGNER, node.journal, None, None, body, self.clock.seconds())
         return answered.addCallback(lambda answer: decode_sync_message(answer[0]))
 

@@ -46,7 +46,7 @@ class EventTests(SynchronousTestCase):
         self.node.answer("b", FIRST)
         self.other = Writer()
 
-    def hear(self, **more: Any) -> None:
+    def receive(self, **more: Any) -> None:
         self.node.replicator.receive_events([self.other.event(**more)], self.node.now)
         self.node.turn()
 
@@ -57,34 +57,34 @@ class EventTests(SynchronousTestCase):
     def test_a_node_with_the_base_derives_the_context(self) -> None:
         for value in (1, {"a": 1}, {"a": 1, "b": 2}):
             self.other.write(value)
-            self.hear()
+            self.receive()
             assert (self.held.value, self.held.digest) == (value, self.other.current.digest)
         assert self.node.under_way == {}
 
     def test_a_clock_that_goes_back_changes_no_order(self) -> None:
         self.other.write({"a": 1})
-        self.hear()
+        self.receive()
         self.other.time -= 3600
         late = self.other.write({"a": 2})
-        self.hear()
+        self.receive()
         assert (self.held.time, self.held.digest) == (late.time, late.digest)
 
     def test_writes_without_an_event_are_in_the_next_one(self) -> None:
         self.other.write({"a": 1})
         first = self.other.write({"a": 1, "b": 2}).time
         self.other.write({"a": 1, "b": 2, "c": 3})
-        self.hear()
+        self.receive()
         assert self.held.digest == self.other.current.digest
         assert self.held.context is not None
         assert self.held.view.stamp(("b",)).time == first
 
     def test_a_concurrent_local_change_is_kept(self) -> None:
         self.other.write({"a": 1})
-        self.hear()
+        self.receive()
         self.other.write({"a": 1, "b": 2})
         self.node.write({"a": 5})
         self.node.turn()
-        self.hear()
+        self.receive()
         assert self.held.value == {"a": 5, "b": 2}
         assert len(self.node.rumours) == 3, "the own write, and two events of b that are passed on"
 
@@ -92,7 +92,7 @@ class EventTests(SynchronousTestCase):
         self.other.write(1)
         self.other.event()  # which is lost
         self.other.write(2)
-        self.hear()
+        self.receive()
         assert (self.held.value, list(self.node.under_way)) == (42, ["b"])
         self.node.answer("b", self.other.current)
         assert self.held.digest == self.other.current.digest
@@ -103,7 +103,7 @@ class EventTests(SynchronousTestCase):
         self.other.write(1)
         self.other.event()
         self.other.write(2)
-        self.hear()
+        self.receive()
         while self.node.under_way:
             self.node.fail("b")
             self.node.run(0.5)
@@ -117,12 +117,12 @@ class EventTests(SynchronousTestCase):
             both[who] = replace(both[who], tags=dict([*both[who].tags.items(), CALLS_AT_GOSSIP]))
             self.node.replicator.members_changed([*both.values()], self.node.now)
             self.other.write({"checkout": True})
-            self.hear()
+            self.receive()
             self.node.write({"checkout": False})
             self.other.write({"checkout": True, "percent": 1})
             self.other.event()  # which is lost
             self.other.write({"checkout": True, "percent": 2})
-            self.hear()
+            self.receive()
             self.node.run(3 * PATIENCE_S)
             assert (self.held.value, self.node.replicator.missed.generation) == ({"checkout": False}, 3)
             self.node.replicator.receive_sync_message(SyncMessage("b", False, self.other.current), self.node.now)
@@ -135,7 +135,7 @@ class EventTests(SynchronousTestCase):
         self.other.write(1)
         self.other.event()
         self.other.write(2)
-        self.hear()
+        self.receive()
         self.node.now += 3 * PATIENCE_S
         self.node.turn()
         assert self.held.value == 7
@@ -149,7 +149,7 @@ class EventTests(SynchronousTestCase):
         self.other.write(1)
         self.other.event()
         self.other.write(2)
-        self.hear()
+        self.receive()
         assert self.held.value == 2
 
     def test_after_a_partition_nothing_is_merged_without_context(self) -> None:
@@ -161,7 +161,7 @@ class EventTests(SynchronousTestCase):
             self.other.write(value)
         self.other.event()
         self.other.write(9)
-        self.hear(fresh=False)
+        self.receive(fresh=False)
         self.node.run(2 * PATIENCE_S)
         assert self.held.value == 7
 
@@ -173,7 +173,7 @@ class EventTests(SynchronousTestCase):
         self.other.write(1)
         self.other.event()
         self.other.write(2)
-        self.hear()
+        self.receive()
         assert (self.held.value, self.node.under_way) == (2, {})
 
 

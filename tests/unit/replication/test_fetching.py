@@ -294,10 +294,10 @@ class SyncMessageTests(SynchronousTestCase):
 
     def test_a_large_value_is_sent_as_its_tag(self) -> None:
         """Send a small value in full."""
-        said = Node(initial=large(3)).replicator.sync_message()
-        announced = decode_sync_message(encode_sync_message(said))
+        message = Node(initial=large(3)).replicator.sync_message()
+        announced = decode_sync_message(encode_sync_message(message))
         assert (announced.state, announced.tag, announced.generation) == (None, large(3).tag, 3)
-        assert len(encode_sync_message(said)) < 120
+        assert len(encode_sync_message(message)) < 120
         small = state(3, "x" * (STATE_SENT_SIZE_MAX - 2))
         assert decode_sync_message(encode_sync_message(Node(initial=small).replicator.sync_message())).state == small
 
@@ -351,10 +351,10 @@ class SyncMessageTests(SynchronousTestCase):
             for _ in range(4):
                 for this, that in ((asker, asked), (asked, asker)):
                     for name, exchange in list(this.under_way.items()):
-                        said = decode_sync_message(encode_sync_message(this.replicator.request_for(exchange)))
-                        that.replicator.receive_sync_message(said, that.now)
+                        message = decode_sync_message(encode_sync_message(this.replicator.request_for(exchange)))
+                        that.replicator.receive_sync_message(message, that.now)
                         answer = decode_sync_message(
-                            encode_sync_message(that.replicator.response_to(said, that.replicator.held))
+                            encode_sync_message(that.replicator.response_to(message, that.replicator.held))
                         )
                         this.replicator.answered(this.under_way.pop(name), answer, this.now)
                         this.run(WAIT_MAX_S)
@@ -367,9 +367,9 @@ class SendingTests(SynchronousTestCase):
 
     def sent(self, node: Node, name: str) -> bool:
         """Return whether the node sends its whole state to the member that it asks now."""
-        said = node.replicator.request_for(node.under_way[name])
-        assert said.tag == node.store.current.tag
-        return said.state is not None
+        message = node.replicator.request_for(node.under_way[name])
+        assert message.tag == node.store.current.tag
+        return message.state is not None
 
     def test_pushed_at_the_next_exchange_if_not_fetched(self) -> None:
         """Send the tag first, then the state, and the tag again when the member has the state."""

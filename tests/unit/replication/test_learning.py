@@ -310,8 +310,8 @@ class ColdStartTests(SynchronousTestCase):
         for _ in range(3):
             for name, other in (("b", "c"), ("c", "b")):
                 if other in pair[name].under_way:
-                    said = pair[other].replicator.sync_message()
-                    pair[name].answer(other, said.state, learning=said.learning)
+                    message = pair[other].replicator.sync_message()
+                    pair[name].answer(other, message.state, learning=message.learning)
             for node in pair.values():
                 node.run(PAUSE_S + 0.01)
         for node in pair.values():

@@ -32,8 +32,8 @@ class SyncMessageTests(SynchronousTestCase):
     @LAW
     @given(strings.filter(bool), st.booleans(), states)
     def test_a_round_trip_keeps_all_fields(self, name: str, learning: bool, state: State) -> None:
-        said = SyncMessage(name, learning, state)
-        for body in (encode_sync_message(said), encode_response(said, changed=True, refused="why")):
+        message = SyncMessage(name, learning, state)
+        for body in (encode_sync_message(message), encode_response(message, changed=True, refused="why")):
             announced = decode_sync_message(body)
             assert announced.state is not None
             assert (announced.name, announced.learning, announced.state.to_json()) == (name, learning, state.to_json())
@@ -49,9 +49,9 @@ class SyncMessageTests(SynchronousTestCase):
         assert announced.to_json() == before.to_json()
 
     def test_wire_format(self) -> None:
-        said = SyncMessage("b", learning=False, state=State(Generation(3), 30, "b", 5.0))
-        assert json.loads(encode_sync_message(said)) == GOOD
-        assert json.loads(encode_response(said, changed=False, refused=None)) == {
+        message = SyncMessage("b", learning=False, state=State(Generation(3), 30, "b", 5.0))
+        assert json.loads(encode_sync_message(message)) == GOOD
+        assert json.loads(encode_response(message, changed=False, refused=None)) == {
             **GOOD,
             "changed": False,
             "refused": None,

@@ -55,8 +55,8 @@ class TieTests(SynchronousTestCase):
 
     def test_onevalue_nodes_cause_no_ties(self) -> None:
         """Do nothing: they take our state from the answer."""
-        said = Node("other", initial=state(3, 29)).replicator.sync_message()
-        self.node.replicator.receive_sync_message(said, self.node.now)
+        message = Node("other", initial=state(3, 29)).replicator.sync_message()
+        self.node.replicator.receive_sync_message(message, self.node.now)
         self.node.run(PATIENCE_S + 1)
         assert self.node.raised == []
 

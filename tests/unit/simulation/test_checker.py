@@ -54,14 +54,14 @@ class CheckerTests(SynchronousTestCase):
         self.wait(1)
         self.successResultOf(writing)
 
-    def check_complaint(self, about: str, spoil: Callable[[], object]) -> None:
+    def check_violation(self, about: str, corrupt: Callable[[], object]) -> None:
         assert self.checker.violation is None
-        spoil()
+        corrupt()
         self.node.clock.callLater(0, int)
         with pytest.raises(Violation, match=about):
-            self.wait_for_a_complaint()
+            self.wait_for_violation()
 
-    def wait_for_a_complaint(self) -> None:
+    def wait_for_violation(self) -> None:
         self.wait(2)
         if self.checker.violation is not None:
             raise Violation(self.checker.violation)
@@ -79,30 +79,30 @@ class CheckerTests(SynchronousTestCase):
 
     def test_a_visible_generation_must_not_go_back(self) -> None:
         self.write(self.host, 1)
-        self.check_complaint("went from 1 at 1 back to 7 at 0", lambda: self.spoil_current(state(0)))
+        self.check_violation("went from 1 at 1 back to 7 at 0", lambda: self.corrupt_current(state(0)))
 
-    def spoil_current(self, spoilt: State) -> None:
+    def corrupt_current(self, spoilt: State) -> None:
         self.node.parts.store._current = spoilt
 
     def test_a_durable_state_must_not_go_back(self) -> None:
         self.write(self.host, 1)
 
-        def spoil() -> None:
+        def corrupt() -> None:
             self.host.disk.contents = replace(self.host.disk.contents, state=state(0))
 
-        self.check_complaint("the disk of n00002 went from 1 at 1 to 7 at 0", spoil)
+        self.check_violation("the disk of n00002 went from 1 at 1 to 7 at 0", corrupt)
 
     def test_the_own_incarnation_must_not_go_back(self) -> None:
         states = self.node.embedded.serf.swim._states
 
-        def spoil() -> None:
+        def corrupt() -> None:
             self.wait(1)
             states.table.put(replace(states.local, incarnation=Incarnation(0)), Random(1))
 
-        self.check_complaint("went from incarnation 1 back to 0", spoil)
+        self.check_violation("went from incarnation 1 back to 0", corrupt)
 
     def test_what_is_acknowledged_is_on_the_disk(self) -> None:
-        self.check_complaint(
+        self.check_violation(
             "acknowledged 7 at 9, its disk has nothing",
             lambda: self.checker.acknowledged(self.node, self.host, state(9), None),
         )
@@ -110,12 +110,12 @@ class CheckerTests(SynchronousTestCase):
     def test_a_restarted_node_has_what_it_acknowledged(self) -> None:
         self.write(self.host, 1)
 
-        def spoil() -> None:
+        def corrupt() -> None:
             self.cluster.crash(self.host)
             self.host.disk.wipe()
             self.start(self.host)
 
-        self.check_complaint("starts with 42 at 0, but acknowledged 1 at 1", spoil)
+        self.check_violation("starts with 42 at 0, but acknowledged 1 at 1", corrupt)
 
     def test_a_lost_disk_is_not_a_violation(self) -> None:
         self.write(self.host, 1)
@@ -130,7 +130,7 @@ class CheckerTests(SynchronousTestCase):
         self.write_and_restart()
         known = self.checker.known(self.node)
         assert known == state(1, 1)
-        self.check_complaint(
+        self.check_violation(
             "though others have held 1 at 1 for long",
             lambda: self.checker.acknowledged(self.node, self.host, state(1, 0), known),
         )
@@ -151,21 +151,21 @@ class CheckerTests(SynchronousTestCase):
 
     def test_an_undisturbed_node_is_never_declared_failed(self) -> None:
         serf = self.node.embedded.serf
-        self.check_complaint(
+        self.check_violation(
             "n00002 calls n00000 failed",
             lambda: serf.swim._states._declare_dead("n00000", self.node.clock.seconds()),
         )
 
     def test_packets_have_a_limit(self) -> None:
-        self.check_complaint(
+        self.check_violation(
             "a packet of 10.0.0.3 has 1401 bytes, not 1400 at most",
             lambda: self.node.endpoint.send(bytes(1401), ("10.0.0.1", 7946)),
         )
 
     def test_queues_have_bounds(self) -> None:
-        self.check_complaint("the queue .* has 5000 entries, not 4096 at most", self.spoil_queue)
+        self.check_violation("the queue .* has 5000 entries, not 4096 at most", self.corrupt_queue)
 
-    def spoil_queue(self) -> None:
+    def corrupt_queue(self) -> None:
         queue = self.node.embedded.serf._broadcasts._events
         queue._entries_max = 9999
         for number in range(5000):
@@ -179,7 +179,7 @@ class CheckerTests(SynchronousTestCase):
 
     def test_a_diverged_node_is_named(self) -> None:
         assert self.checker.unsettled() is None
-        self.spoil_current(state(9))
+        self.corrupt_current(state(9))
         assert self.checker.unsettled() == "n00001 holds 42 at 0, and n00002 7 at 9"
         for host in self.cluster.hosts:
             self.running(host).parts.store._current = state(9)

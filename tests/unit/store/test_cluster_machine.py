@@ -51,7 +51,7 @@ links = st.builds(
 preconditions = st.sampled_from(["nothing", "nothing", "current", "current", "another"])
 
 
-class Life(RuleBasedStateMachine):
+class ClusterMachine(RuleBasedStateMachine):
     """The possible events of a cluster, its hosts and its clients. Each rule but the first ends with a pause."""
 
     def __init__(self) -> None:
@@ -80,7 +80,7 @@ class Life(RuleBasedStateMachine):
         newcomer: bool,
     ) -> None:
         self.game = Game(seed, size, join, link, Settings(swim=replace(swim, compression=False)))
-        globalLogPublisher.addObserver(self.game.look)
+        globalLogPublisher.addObserver(self.game.observe)
         *others, last = self.game.cluster.hosts
         for host in self.game.cluster.hosts:
             host.disk.write_s = disk_s
@@ -236,7 +236,7 @@ class Life(RuleBasedStateMachine):
         self._is_done(pause)
 
     @rule(what=st.sampled_from(["nodes", "disks", "cuts"]), pause=pauses)
-    def remedy(self, what: str, pause: float) -> None:
+    def repair(self, what: str, pause: float) -> None:
         if what == "cuts":
             self._now.cluster.network.cuts.clear()
         for host in self._now.cluster.hosts:
@@ -249,7 +249,7 @@ class Life(RuleBasedStateMachine):
     # What always holds
 
     @invariant()
-    def nobody_complains(self) -> None:
+    def no_violation(self) -> None:
         if self.game is not None:
             self.game.check()
 
@@ -262,7 +262,7 @@ class Life(RuleBasedStateMachine):
                 game.stop_faults()
                 game.settle()
         finally:
-            globalLogPublisher.removeObserver(game.look)
+            globalLogPublisher.removeObserver(game.observe)
 
 
 @takes_long
@@ -275,7 +275,7 @@ class ClusterMachineTests(SynchronousTestCase):
         self.check_lives(55)
 
     def check_lives(self, count: int) -> None:
-        run_state_machine_as_test(Life, settings=settings(LIVES, max_examples=count))
+        run_state_machine_as_test(ClusterMachine, settings=settings(LIVES, max_examples=count))
         gc.collect()  # what a Deferred failed with unheard is logged then
         self.flushLoggedErrors(TimeoutError)
 
@@ -286,7 +286,7 @@ class ClusterMachineTests(SynchronousTestCase):
 
 
 def _played(seed: int) -> tuple[int, int, list[State]]:
-    life = Life()
+    life = ClusterMachine()
     link = Link(LATENCIES["lan"], loss=0.05, copies=0.3)
     life.begin(seed=seed, size=4, join=2, swim=LOCAL, link=link, disk_s=0.01, calm_s=3.0, newcomer=True)
     life.write(where=[0, 1, 1], precondition="current", pause=0.002)

@@ -113,7 +113,7 @@ class MergeTests(SynchronousTestCase):
         assert len({head.digest for head in heads}) == 1
 
 
-class CreditTests(SynchronousTestCase):
+class AttributionTests(SynchronousTestCase):
     """Who has changed what."""
 
     def test_each_key_has_its_author(self) -> None:

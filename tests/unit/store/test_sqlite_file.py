@@ -72,17 +72,17 @@ def read_history(path: Path) -> list[HistoryEntry]:
         return sqlite_tables.read_history(connection, 2 * HISTORY_MAX_DEFAULT)
 
 
-class Folder(SynchronousTestCase):
+class DirectoryTestCase(SynchronousTestCase):
     """A folder for each test."""
 
     def setUp(self) -> None:
         """Make an empty folder."""
-        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, self.folder)
-        self.path = self.folder / FILE_NAME
+        self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.directory)
+        self.path = self.directory / FILE_NAME
 
 
-class PersistenceTests(Folder):
+class PersistenceTests(DirectoryTestCase):
     """What the file keeps."""
 
     def test_a_new_file_holds_nothing(self) -> None:
@@ -91,11 +91,11 @@ class PersistenceTests(Folder):
 
     def test_directory_and_file_are_private(self) -> None:
         """Make the folder with mode 0700, and the file with 0600."""
-        folder = self.folder / "deep" / "er"
-        os.close(lock_directory(folder))
-        sqlite_file.open_file(folder / FILE_NAME)
-        assert oct(folder.stat().st_mode)[-3:] == "700"
-        assert oct((folder / FILE_NAME).stat().st_mode)[-3:] == "600"
+        directory = self.directory / "deep" / "er"
+        os.close(lock_directory(directory))
+        sqlite_file.open_file(directory / FILE_NAME)
+        assert oct(directory.stat().st_mode)[-3:] == "700"
+        assert oct((directory / FILE_NAME).stat().st_mode)[-3:] == "600"
 
     def test_a_committed_state_is_there_after_reopening(self) -> None:
         """Read generation, value, origin and time as they were, also at the limits."""
@@ -120,7 +120,7 @@ class PersistenceTests(Folder):
         states = [state(1, 9), state(2, -5), state(2, 3), state(2, "text")]
         for number, order in enumerate(itertools.permutations(states)):
             for together in (False, True):
-                path = self.folder / f"{number}-{together}"
+                path = self.directory / f"{number}-{together}"
                 sqlite_file.open_file(path)
                 for batch in [order] if together else [[each] for each in order]:
                     write(path, batch)
@@ -227,7 +227,7 @@ class PersistenceTests(Folder):
         assert asked == [2, 1]
 
 
-class MigrationTests(Folder):
+class MigrationTests(DirectoryTestCase):
     """From one schema to the next."""
 
     def test_an_older_file_is_migrated(self) -> None:
@@ -280,10 +280,10 @@ class MigrationTests(Folder):
         for name in (".new", ".new-journal", ".new-wal"):
             self.path.with_name(FILE_NAME + name).write_bytes(b"half")
         sqlite_file.open_file(self.path)
-        assert [each.name for each in self.folder.iterdir()] == [FILE_NAME]
+        assert [each.name for each in self.directory.iterdir()] == [FILE_NAME]
 
 
-class RefusalTests(Folder):
+class RefusalTests(DirectoryTestCase):
     """Files that stop the start, and stay as they are."""
 
     def setUp(self) -> None:
@@ -294,12 +294,12 @@ class RefusalTests(Folder):
 
     def assert_refused(self, *words: str) -> None:
         """Check that the error names the file and has these words, and that no byte of the folder has changed."""
-        before = {each.name: each.read_bytes() for each in sorted(self.folder.iterdir())}
+        before = {each.name: each.read_bytes() for each in sorted(self.directory.iterdir())}
         with pytest.raises(JournalError) as error:
             sqlite_file.open_file(self.path)
         for word in (str(self.path), *words):
             assert word in str(error.value)
-        assert {each.name: each.read_bytes() for each in sorted(self.folder.iterdir())} == before
+        assert {each.name: each.read_bytes() for each in sorted(self.directory.iterdir())} == before
 
     def test_garbage_is_refused(self) -> None:
         """Call a file damaged that is no database."""
@@ -339,11 +339,11 @@ class RefusalTests(Folder):
         self.addCleanup(connection.close)
         sqlite_file.write(connection, Transaction([HistoryEntry(state(1000), Source.SET)]))
         connection.commit()
-        crashed = self.folder / "crashed"
+        crashed = self.directory / "crashed"
         crashed.mkdir()
         for name in (FILE_NAME, f"{FILE_NAME}-wal"):
-            (crashed / name).write_bytes((self.folder / name).read_bytes())
-        self.folder, self.path = crashed, crashed / FILE_NAME
+            (crashed / name).write_bytes((self.directory / name).read_bytes())
+        self.directory, self.path = crashed, crashed / FILE_NAME
         assert sqlite_file.open_file(self.path).state == state(1000)
         whole = self.path.read_bytes()
         self.path.write_bytes(whole[: 5 * PAGE_SIZE] + bytes(PAGE_SIZE) + whole[6 * PAGE_SIZE :])
@@ -376,17 +376,17 @@ class RefusalTests(Folder):
         assert str(self.path) in str(error.value)
 
 
-class LockTests(Folder):
+class LockTests(DirectoryTestCase):
     """One process a folder, and who may write there."""
 
     def test_a_directory_is_locked_once(self) -> None:
         """Refuse a second lock, and name the folder, until the first is closed."""
-        lock = lock_directory(self.folder)
+        lock = lock_directory(self.directory)
         with pytest.raises(JournalError) as error:
-            lock_directory(self.folder)
-        assert f"{self.folder}: in use by another" in str(error.value)
+            lock_directory(self.directory)
+        assert f"{self.directory}: in use by another" in str(error.value)
         os.close(lock)
-        os.close(lock_directory(self.folder))
+        os.close(lock_directory(self.directory))
 
     def test_a_directory_that_cannot_be_created_is_refused(self) -> None:
         """Name the file that is in its place."""
@@ -397,38 +397,38 @@ class LockTests(Folder):
 
     def test_an_unwritable_directory_is_refused(self) -> None:
         """Name the folder, and the user who must be able to write there."""
-        self.folder.chmod(0o555)
+        self.directory.chmod(0o555)
         with pytest.raises(JournalError) as error, as_nobody():
-            lock_directory(self.folder)
-        assert str(self.folder) in str(error.value)
+            lock_directory(self.directory)
+        assert str(self.directory) in str(error.value)
         assert "permissions" in str(error.value)
 
     def test_our_directory_loses_write_access_for_others(self) -> None:
         """Take away their right to write, but not to read."""
         for mode, fixed_mode in [(0o777, 0o755), (0o770, 0o750), (0o755, 0o755), (0o700, 0o700)]:
-            self.folder.chmod(mode)
-            assert close_to_writers(self.folder) is None
-            assert stat.S_IMODE(self.folder.stat().st_mode) == fixed_mode
+            self.directory.chmod(mode)
+            assert close_to_writers(self.directory) is None
+            assert stat.S_IMODE(self.directory.stat().st_mode) == fixed_mode
 
     def test_a_shared_directory_is_left_unchanged(self) -> None:
         """Warn of a folder such as /tmp, where others need to write."""
-        self.folder.chmod(0o1777)
-        assert f"{self.folder}: other users can write" in str(close_to_writers(self.folder))
-        assert stat.S_IMODE(self.folder.stat().st_mode) == 0o1777
+        self.directory.chmod(0o1777)
+        assert f"{self.directory}: other users can write" in str(close_to_writers(self.directory))
+        assert stat.S_IMODE(self.directory.stat().st_mode) == 0o1777
 
     def test_a_directory_of_another_user_is_left_unchanged(self) -> None:
         """Warn, and name the owner."""
         if os.geteuid() != 0:
             raise SkipTest("only root can have a folder of another user here")
-        self.folder.chmod(0o777)
+        self.directory.chmod(0o777)
         with as_nobody():
-            assert "belongs to user 0" in str(close_to_writers(self.folder))
-        assert stat.S_IMODE(self.folder.stat().st_mode) == 0o777
+            assert "belongs to user 0" in str(close_to_writers(self.directory))
+        assert stat.S_IMODE(self.directory.stat().st_mode) == 0o777
 
     def test_a_file_that_is_not_readable_is_refused(self) -> None:
         """Name the file."""
         sqlite_file.open_file(self.path)
-        self.folder.chmod(0o755)
+        self.directory.chmod(0o755)
         self.path.chmod(0)
         with pytest.raises(JournalError) as error, as_nobody():
             sqlite_file.open_file(self.path)

@@ -61,13 +61,13 @@ class Host:
         """Write as a client; `told` says how the write ended."""
         self.client_outcome = None
 
-        def hear(result: object) -> None:
+        def record(result: object) -> None:
             self.client_outcome = (
                 type(getattr(result, "value", None)).__name__ if not isinstance(result, State) else "made"
             )
 
         done = self.writer.write(value, WriteOptions(None if upon is None else Condition.of(upon.tag)))
-        done.addBoth(hear)
+        done.addBoth(record)
         return done
 
     def crash(self) -> State | None:

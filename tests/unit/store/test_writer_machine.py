@@ -39,7 +39,7 @@ class Ask:
     outcome: object = None
 
 
-class Life(RuleBasedStateMachine):
+class WriterMachine(RuleBasedStateMachine):
     """A node with local and remote writes, and a disk that sometimes fails."""
 
     def __init__(self) -> None:
@@ -141,4 +141,4 @@ class Life(RuleBasedStateMachine):
 @takes_long
 class WriterMachineTests(SynchronousTestCase):
     def test_random_write_sequences(self) -> None:
-        run_state_machine_as_test(Life, settings=LONG_LAW)
+        run_state_machine_as_test(WriterMachine, settings=LONG_LAW)

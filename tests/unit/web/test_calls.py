@@ -18,7 +18,7 @@ from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.web.server.factory import CALLERS_MAX
 from onevalue.web.service import make_call_site
-from tests.support.signed_exchanges import NEW, OLD, Between, envelope
+from tests.support.signed_exchanges import NEW, OLD, TamperingConnection, envelope
 from tests.support.web_node import WebNode
 
 OURS = State(Generation(3), "secret", "me", 1.0)
@@ -35,20 +35,20 @@ class CallTests(SynchronousTestCase):
     def build(self, theirs: Envelope, **more: Any) -> Any:
         self.node = WebNode(state=THEIRS, envelope=theirs, **more)
         self.node.site = make_call_site(self.node.clock, self.node.context, self.node.features, self.node.site)
-        self.between = Between(self.node)
+        self.between = TamperingConnection(self.node)
         return self.between
 
     def exchange(self, ours: Envelope, theirs: Envelope) -> Any:
-        said = SyncMessage("me", learning=False, state=OURS)
+        message = SyncMessage("me", learning=False, state=OURS)
         signer = Signer(ours, Random(3).randbytes)
-        return exchange_states(self.build(theirs), signer, Exchange(IT, Source.ANTI_ENTROPY), said)
+        return exchange_states(self.build(theirs), signer, Exchange(IT, Source.ANTI_ENTROPY), message)
 
     def test_states_are_exchanged_in_the_envelope_of_the_cluster(self) -> None:
         for label in (b"", b"blue"):
             for keys in ((), (OLD,), (NEW, OLD)):
                 both = envelope(*keys, label=label), envelope(*reversed(keys), label=label)
-                heard = self.successResultOf(self.exchange(*both))
-                assert heard == SyncMessage("n1", learning=False, state=THEIRS)
+                response = self.successResultOf(self.exchange(*both))
+                assert response == SyncMessage("n1", learning=False, state=THEIRS)
                 [(_, asked, _)], [answer] = self.between.requests, self.between.answers
                 readable = [b"secret" in asked, b"hidden" in answer.body]
                 assert readable == [not keys, not keys]

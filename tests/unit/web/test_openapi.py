@@ -237,8 +237,8 @@ class AnswerTests(SynchronousTestCase):
     def test_answers_to_writers_who_wait_for_others(self) -> None:
         held, above, missing, lost = Cluster("n2"), Cluster("n2"), Cluster("n2"), Cluster("n2")
         wires = [each.put("?ack=2&timeout=2") for each in (held, above, missing, lost)]
-        held.say()
-        above.say(State(Generation(9), 90, "n2"))
+        held.respond()
+        above.respond(State(Generation(9), 90, "n2"))
         missing.wait(2.1)
         lost.node.store.merge(State(Generation(1), 8, "n2"), Source.EVENT)
         lost.node.clock.advance(0)

@@ -168,7 +168,7 @@ class UndoTests(KeysTestCase):
         assert "has not answered" in self.undo(status=503)["detail"]
 
 
-class CreditTests(KeysTestCase):
+class AttributionTests(KeysTestCase):
     def content(self, path: str) -> bytes:
         return unchunked(self.node.start_request("GET", path).take_bytes().partition(b"\r\n\r\n")[2])
 

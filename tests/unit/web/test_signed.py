@@ -22,7 +22,7 @@ STATEMENT = SyncMessage("n2", False, State(Generation(4), 8, "n2", 12.0))
 BODY = encode_sync_message(STATEMENT)
 
 
-def tell(node: WebNode, sender: Envelope | None = None, **changed: str | None) -> Response:
+def push(node: WebNode, sender: Envelope | None = None, **changed: str | None) -> Response:
     """Send a statement, signed with the key of `sender`, and return the response. `changed` replaces headers."""
     headers = {} if sender is None else Signer(sender, os.urandom).request(BODY)
     headers |= {name.replace("_", "-"): value or "" for name, value in changed.items()}
@@ -35,7 +35,7 @@ def counted(node: WebNode) -> tuple[int, int]:
     return replicator["statements_unauthenticated"], replicator["originals_refused"]
 
 
-class StatementTests(SynchronousTestCase):
+class SyncMessageTests(SynchronousTestCase):
     """POST /notify with a key."""
 
     def test_a_signed_request_is_accepted_and_its_response_signed(self) -> None:
@@ -61,18 +61,18 @@ class StatementTests(SynchronousTestCase):
         ours = envelope(OLD, label=b"blue")
         before = node.store.current
         cases: list[tuple[Response, bytes]] = [
-            (tell(node), b"has no signature"),
-            (tell(node, envelope(NEW, label=b"blue")), b"cluster's key and label"),
-            (tell(node, envelope(OLD, label=b"red")), b"cluster's key and label"),
-            (tell(node, envelope(OLD)), b"cluster's key and label"),
-            (tell(node, envelope(OLD, label=b"blue", outgoing=False)), b"has no signature"),
-            (tell(node, ours, OneValue_Nonce=None), b"OneValue-Nonce must be 32 lowercase hex digits"),
-            (tell(node, ours, OneValue_Nonce="0" * 31), b"OneValue-Nonce must be 32 lowercase hex digits"),
-            (tell(node, ours, OneValue_Nonce="0" * 8000), b"OneValue-Nonce must be 32 lowercase hex digits"),
-            (tell(node, ours, OneValue_Nonce="0" * 32), b"cluster's key and label"),
-            (tell(node, ours, OneValue_Signature="0" * 63), b"OneValue-Signature must be 64 lowercase hex digits"),
-            (tell(node, ours, OneValue_Signature="\xff" * 64), b"OneValue-Signature must be 64 lowercase hex digits"),
-            (tell(node, ours, OneValue_Signature="0" * 64), b"cluster's key and label"),
+            (push(node), b"has no signature"),
+            (push(node, envelope(NEW, label=b"blue")), b"cluster's key and label"),
+            (push(node, envelope(OLD, label=b"red")), b"cluster's key and label"),
+            (push(node, envelope(OLD)), b"cluster's key and label"),
+            (push(node, envelope(OLD, label=b"blue", outgoing=False)), b"has no signature"),
+            (push(node, ours, OneValue_Nonce=None), b"OneValue-Nonce must be 32 lowercase hex digits"),
+            (push(node, ours, OneValue_Nonce="0" * 31), b"OneValue-Nonce must be 32 lowercase hex digits"),
+            (push(node, ours, OneValue_Nonce="0" * 8000), b"OneValue-Nonce must be 32 lowercase hex digits"),
+            (push(node, ours, OneValue_Nonce="0" * 32), b"cluster's key and label"),
+            (push(node, ours, OneValue_Signature="0" * 63), b"OneValue-Signature must be 64 lowercase hex digits"),
+            (push(node, ours, OneValue_Signature="\xff" * 64), b"OneValue-Signature must be 64 lowercase hex digits"),
+            (push(node, ours, OneValue_Signature="0" * 64), b"cluster's key and label"),
         ]
         for response, why in cases:
             assert (response.status, response.headers["content-type"]) == (403, "text/plain; charset=utf-8")
@@ -121,12 +121,12 @@ class StatementTests(SynchronousTestCase):
         """Use the keys that gossip uses now."""
         ours = envelope(OLD)
         node = WebNode(envelope=ours)
-        assert tell(node, envelope(NEW)).status == 403
+        assert push(node, envelope(NEW)).status == 403
         assert ours.keyring is not None
         ours.keyring = ours.keyring.installed(NEW)
-        assert tell(node, envelope(NEW)).status == 200
+        assert push(node, envelope(NEW)).status == 200
         ours.keyring = ours.keyring.used(NEW).removed(OLD)
-        assert tell(node, envelope(OLD)).status == 403
+        assert push(node, envelope(OLD)).status == 403
 
     def test_refusals_are_logged_with_their_reason_at_a_limited_rate(self) -> None:
         """Log the reason, so that a node with a wrong key is found. Do not let a flood fill the log."""
@@ -140,7 +140,7 @@ class StatementTests(SynchronousTestCase):
         self.addCleanup(globalLogPublisher.removeObserver, observer)
         node = WebNode(envelope=envelope(OLD))
         for _ in range(LINES_MAX + 50):
-            assert tell(node).status == 403
+            assert push(node).status == 403
         refusals = [line for line in lines if line.startswith("POST /notify from 10.0.0.9 was refused: ")]
         assert len(refusals) == LINES_MAX
 
@@ -148,14 +148,14 @@ class StatementTests(SynchronousTestCase):
         """Take unsigned statements and unknown signatures. Sign the answer if the request has a nonce."""
         for sender, answer_is_signed in ((None, False), (envelope(NEW), True), (envelope(OLD, outgoing=False), True)):
             node = WebNode(envelope=envelope(OLD, incoming=False))
-            response = tell(node, sender)
+            response = push(node, sender)
             assert (response.status, response.json["changed"]) == (200, True)
             assert (SIGNATURE_HEADER.lower() in response.headers) == answer_is_signed
             assert counted(node) == (0, 0)
 
     def test_without_a_key_signatures_are_ignored(self) -> None:
         """Ignore signatures, and sign nothing."""
-        response = tell(WebNode(), envelope(OLD))
+        response = push(WebNode(), envelope(OLD))
         assert response.status == 200
         assert SIGNATURE_HEADER.lower() not in response.headers
 

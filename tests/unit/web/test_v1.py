@@ -133,9 +133,9 @@ class WriteTests(ProblemTestCase):
         for body in bodies:
             self.assert_problem(node.put(body), 400, "")
         self.assert_problem(node.put(b'{"a":1,"a":2}'), 400, 'duplicate key "a"')
-        said = node.put(b'{\n "a": 1,\n}')
-        self.assert_problem(said, 400, "not JSON: line 2: trailing comma before }")
-        assert said.json["excerpt"] == '     "a": 1,\n           ^'
+        response = node.put(b'{\n "a": 1,\n}')
+        self.assert_problem(response, 400, "not JSON: line 2: trailing comma before }")
+        assert response.json["excerpt"] == '     "a": 1,\n           ^'
         assert node.store.current.generation == 0
 
     def test_a_value_that_is_too_large_is_413_with_the_limit(self) -> None:

@@ -64,7 +64,7 @@ class StreamTests(WatchTestCase):
         for value in (1, 2, 3):
             self.change(value)
             self.settle()
-            assert self.heard(wire) == [value]
+            assert self.take_values(wire) == [value]
 
     def test_a_local_stream_has_the_value_of_this_host_during_a_rollout(self):
         paths = (b"/v1/watch?local=true", b"/v1/watch?local=true&files=true")
@@ -73,7 +73,7 @@ class StreamTests(WatchTestCase):
         for hosts, expected in ((("n2",), old), (("n1", "n2"), new), (("n2",), old)):
             self.change(staged(old, Stage(hosts, new)))
             self.settle()
-            assert [self.heard(wire) for wire in wires] == [[expected], [expected]]
+            assert [self.take_values(wire) for wire in wires] == [[expected], [expected]]
 
     def test_a_local_stream_never_has_the_initial_value_of_a_node_that_joins_others(self):
         self.node = WebNode(clock=self.clock, expects_others=True)
@@ -86,20 +86,20 @@ class StreamTests(WatchTestCase):
         wire = self.watch()
         assert self.node.put(b"7").status == 200
         self.settle()
-        assert self.heard(wire) == [7]
+        assert self.take_values(wire) == [7]
 
     def test_changes_of_one_turn_are_one_event(self) -> None:
         wire = self.watch()
         for value in range(100):
             self.change(value)
         self.settle()
-        assert self.heard(wire) == [99]
+        assert self.take_values(wire) == [99]
 
     def test_a_no_op_wakes_no_watcher(self) -> None:
         wire = self.watch()
         state = self.change(5)
         self.settle()
-        assert self.heard(wire) == [5]
+        assert self.take_values(wire) == [5]
         calls = len(self.node.clock.getDelayedCalls())
         for known in (state, State(Generation(0), 42)):
             assert not self.node.store.merge(known, Source.NOTIFY)
@@ -113,7 +113,7 @@ class StreamTests(WatchTestCase):
         assert unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2]) == PREAMBLE + b"retry: %d\n\n" % RETRY_MS
         self.change(43)
         self.settle()
-        assert self.heard(wire) == [43]
+        assert self.take_values(wire) == [43]
 
     def test_a_client_with_another_state_gets_the_current_one(self) -> None:
         for last in (b"9-0123456789abcdef", b"", b"\xff", b"nonsense"):
@@ -141,7 +141,7 @@ class StreamTests(WatchTestCase):
         wire.take_bytes()
         self.change(43)
         self.settle()
-        assert self.heard(wire) == [43]
+        assert self.take_values(wire) == [43]
 
 
 WATCH_AFTER_FILES = WATCH.replace(b"/v1/watch", b"/v1/watch?files=true")
@@ -159,14 +159,14 @@ class FileStreamTests(WatchTestCase):
 
     def test_a_state_is_sent_once_the_file_has_it(self) -> None:
         wire, other = self.watch(WATCH_AFTER_FILES), self.watch()
-        assert self.heard(wire) == []
+        assert self.take_values(wire) == []
         self.written.pop().callback(None)
-        assert self.heard(wire) == [42]
+        assert self.take_values(wire) == [42]
         self.change(43)
         self.settle()
-        assert (self.heard(wire), self.heard(other)) == ([], [43])
+        assert (self.take_values(wire), self.take_values(other)) == ([], [43])
         self.written.pop().callback(None)
-        assert (self.heard(wire), self.written) == ([43], [])
+        assert (self.take_values(wire), self.written) == ([43], [])
 
     def test_a_later_state_waits_for_its_own_file(self) -> None:
         wire = self.watch(WATCH_AFTER_FILES)
@@ -174,15 +174,15 @@ class FileStreamTests(WatchTestCase):
             self.change(value)
             self.settle()
         self.written.pop().callback(None)
-        assert self.heard(wire) == [42]
+        assert self.take_values(wire) == [42]
         self.written.pop().callback(None)
-        assert (self.heard(wire), self.written) == ([44], [])
+        assert (self.take_values(wire), self.written) == ([44], [])
 
     def test_a_state_that_the_client_has_is_not_resent(self) -> None:
         known = b"Last-Event-ID: " + self.node.store.current.tag.encode() + b"\r\n\r\n"
         wire = self.watch(WATCH_AFTER_FILES[:-2] + known)
         self.written.pop().callback(None)
-        assert self.heard(wire) == []
+        assert self.take_values(wire) == []
 
     def test_a_disconnected_client_is_sent_nothing(self) -> None:
         wire = self.watch(WATCH_AFTER_FILES)
@@ -203,7 +203,7 @@ class FileStreamTests(WatchTestCase):
         self.change(43)
         self.settle()
         self.written.pop().callback(None)
-        assert self.heard(wire) == [43]
+        assert self.take_values(wire) == [43]
 
     def test_another_word_than_true_or_false_is_refused(self) -> None:
         assert self.node.get("/v1/watch?files=yes").status == 400
@@ -216,7 +216,7 @@ class SliceTests(WatchTestCase):
         notified_counts = []
         for _ in range(4):
             assert self.node.get("/healthz").status == 200
-            notified_counts.append(sum(self.heard(wire) == [43] for wire in wires))
+            notified_counts.append(sum(self.take_values(wire) == [43] for wire in wires))
             self.clock.turn()
         assert notified_counts == [0, DONE_PER_TURN, DONE_PER_TURN, 10]
 
@@ -226,9 +226,9 @@ class SliceTests(WatchTestCase):
         self.clock.turn()
         self.change(2)
         self.settle()
-        heard = [self.heard(wire) for wire in wires]
-        assert heard.count([1, 2]) == DONE_PER_TURN
-        assert heard.count([2]) == 10
+        received = [self.take_values(wire) for wire in wires]
+        assert received.count([1, 2]) == DONE_PER_TURN
+        assert received.count([2]) == 10
 
     def test_there_is_a_pause_between_two_rounds(self) -> None:
         wires = [self.watch() for _ in range(DONE_PER_TURN)]
@@ -237,10 +237,10 @@ class SliceTests(WatchTestCase):
         for value in (2, 3):
             self.change(value)
             self.clock.turn(5)
-            assert {tuple(self.heard(wire)) for wire in wires} == {(1,) if value == 2 else ()}
+            assert {tuple(self.take_values(wire)) for wire in wires} == {(1,) if value == 2 else ()}
         self.node.clock.advance(PAUSE_PER_WATCHER_S * len(wires))
         self.settle()
-        assert {tuple(self.heard(wire)) for wire in wires} == {(3,)}
+        assert {tuple(self.take_values(wire)) for wire in wires} == {(3,)}
 
     def test_watchers_that_disconnect_meanwhile_are_skipped(self) -> None:
         wires = [self.watch() for _ in range(DONE_PER_TURN + 10)]
@@ -248,7 +248,7 @@ class SliceTests(WatchTestCase):
         for wire in wires[:-1]:
             wire.lose()
         self.settle()
-        assert self.heard(wires[-1]) == [1]
+        assert self.take_values(wires[-1]) == [1]
         assert logged_errors(self) == []
 
 

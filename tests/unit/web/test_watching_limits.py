@@ -33,7 +33,7 @@ class SlowTests(WatchTestCase):
             self.change(value)
             self.settle()
         assert wire.unsent() <= UNSENT_SIZE_MAX + 300
-        assert self.heard(quick)[-1] == 4999
+        assert self.take_values(quick)[-1] == 4999
         old = [value for _, value in events(unchunked(wire.drain()))]
         assert old == list(range(len(old)))
         assert [value for _, value in events(unchunked(wire.drain()))] == [4999]
@@ -98,7 +98,7 @@ class SlowTests(WatchTestCase):
         assert self.node.store.current.generation == 0
         self.change(8)
         self.settle()
-        assert self.heard(wire) == [8]
+        assert self.take_values(wire) == [8]
 
 
 class BoundTests(WatchTestCase):

@@ -23,13 +23,13 @@ class AckTests(SynchronousTestCase):
             cluster = Cluster("n2")
             response = only(cluster.put(query))
             assert (response.status, "acks" in response.json) == (200, False)
-            assert cluster.say() == 0
+            assert cluster.respond() == 0
 
     def test_a_number_of_nodes(self) -> None:
         cluster = Cluster("n2", "n3")
         wire = cluster.put("?ack=2")
         assert wire.take_responses() == []
-        cluster.say()
+        cluster.respond()
         response = only(wire)
         assert response.status == 200
         assert response.json["acks"]["needed"] == 2
@@ -39,11 +39,11 @@ class AckTests(SynchronousTestCase):
     def test_all_and_the_majority(self) -> None:
         cluster = Cluster("n2", "n3")
         wire = cluster.put("?ack=all")
-        cluster.say()
+        cluster.respond()
         assert only(wire).json["acks"] == {"needed": 3, "held": 3}
         cluster = Cluster("n2", "n3", cluster_size=4)
         wire = cluster.put("?ack=majority")
-        cluster.say()
+        cluster.respond()
         assert only(wire).json["acks"]["needed"] == 3
         response = only(Cluster("n2").put("?ack=majority"))
         assert (response.status, "--cluster-size" in response.json["detail"]) == (400, True)
@@ -51,7 +51,7 @@ class AckTests(SynchronousTestCase):
     def test_too_few_acks_is_504_and_the_write_is_committed(self) -> None:
         cluster = Cluster("n2")
         wire = cluster.put("?ack=3&timeout=2")
-        cluster.say()
+        cluster.respond()
         cluster.wait(1.9)
         assert wire.take_responses() == []
         cluster.wait(0.2)
@@ -63,7 +63,7 @@ class AckTests(SynchronousTestCase):
     def test_a_superseding_state_is_reported(self) -> None:
         cluster = Cluster("n2")
         wire = cluster.put("?ack=2")
-        cluster.say(State(Generation(9), 90, "n2"))
+        cluster.respond(State(Generation(9), 90, "n2"))
         response = only(wire)
         assert (response.status, response.json["value"]) == (200, 7)
         assert (response.json["superseded_by"]["generation"], response.json["superseded_by"]["value"]) == (9, 90)
@@ -97,7 +97,7 @@ class AckTests(SynchronousTestCase):
     def test_a_node_that_keeps_nothing_does_not_count(self) -> None:
         cluster = Cluster("n2", "n3", journal=MemoryJournal())
         wire = cluster.put("?ack=2&timeout=1")
-        cluster.say()
+        cluster.respond()
         assert only(wire).json["acks"] == {"needed": 2, "held": 2}, "the two others"
         node = WebNode(MemoryJournal())
         body = encode_sync_message(SyncMessage("n2", learning=False, state=State(Generation(3), 30), confirm=True))
@@ -134,8 +134,8 @@ class ConfirmingTests(SynchronousTestCase):
         assert node.store.current == pushed
         node.store.merge(State(Generation(4), 40), Source.EVENT)
         journal.end_waits()
-        heard = decode_sync_message(only(wire).body)
-        assert (heard.durable, heard.state) == (True, pushed)
+        response = decode_sync_message(only(wire).body)
+        assert (response.durable, response.state) == (True, pushed)
 
     def test_confirm_reports_a_state_that_is_not_durable(self) -> None:
         journal = SlowJournal()
@@ -143,8 +143,8 @@ class ConfirmingTests(SynchronousTestCase):
         body = encode_sync_message(SyncMessage("n2", learning=False, state=State(Generation(3), 30), confirm=True))
         wire = node.start_request("POST", "/notify", body)
         journal.end_waits("disk full")
-        heard = decode_sync_message(only(wire).body)
-        assert (heard.durable, heard.generation) == (False, 3)
+        response = decode_sync_message(only(wire).body)
+        assert (response.durable, response.generation) == (False, 3)
 
     def test_a_failing_disk_is_not_waited_for(self) -> None:
         journal = SlowJournal()

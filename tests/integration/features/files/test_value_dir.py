@@ -22,14 +22,14 @@ from onevalue.store.store import Source, Store
 from tests.support.golden import check_wording
 from tests.support.node_setup import parse
 from tests.support.open_journal import Steps
-from tests.support.value_files import Folder, Followed, state
+from tests.support.value_files import DirectoryTestCase, FollowedStoreTestCase, state
 
 
-def contents(folder: Path) -> dict[str, str]:
-    return {each.name: each.read_text() for each in folder.iterdir() if not each.name.startswith("..")}
+def contents(directory: Path) -> dict[str, str]:
+    return {each.name: each.read_text() for each in directory.iterdir() if not each.name.startswith("..")}
 
 
-class ContentTests(Folder):
+class ContentTests(DirectoryTestCase):
     def test_strings_are_unquoted_and_other_values_are_json(self) -> None:
         value: Value = {"mode": "off", "percent": 25, "on": True, "limits": {"b": [1], "a": "\u00e4"}, "none": None}
         assert files_of(state(1, value)) == {
@@ -53,7 +53,7 @@ class ContentTests(Folder):
         check_wording(raised.value)
 
 
-class ReplaceTests(Folder):
+class ReplaceTests(DirectoryTestCase):
     """`replace_files`."""
 
     def test_the_layout_is_that_of_a_configmap(self) -> None:
@@ -155,7 +155,7 @@ class ReplaceTests(Folder):
         assert contents(self.path) == {"a": "199", "b": "199"}
 
 
-class FollowTests(Followed):
+class FollowTests(FollowedStoreTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.service = ValueDir(reactor=self.clock, store=self.store, path=self.path)
@@ -270,22 +270,22 @@ class FollowTests(Followed):
         assert (contents(self.path), self.healthy()) == ({"a": "1"}, True)
 
 
-class OptionTests(Folder):
+class OptionTests(DirectoryTestCase):
     def test_the_value_file_must_not_collide_with_the_directory(self) -> None:
         replace_files(self.path, {"mode": b"on"})
-        (self.folder / "link").symlink_to("value")
-        folder, missing = f"--value-dir={self.path}", f"{self.folder}/missing"
+        (self.directory / "link").symlink_to("value")
+        directory, missing = f"--value-dir={self.path}", f"{self.directory}/missing"
         for path in (self.path / "mode", self.path / "..data", self.path / "..data" / "new"):
             with pytest.raises(usage.UsageError, match=r"^--value-file: .*(collides with --value-dir|is a directory)"):
-                parse(folder, f"--value-file={path}")
-        for file in (missing, f"{self.folder}/../{self.folder.name}/missing"):
+                parse(directory, f"--value-file={path}")
+        for file in (missing, f"{self.directory}/../{self.directory.name}/missing"):
             with pytest.raises(usage.UsageError, match=r"^--value-file: .*collides with --value-dir"):
                 parse(f"--value-dir={missing}", f"--value-file={file}")
-        assert parse(folder, f"--value-file={self.path}/all").value_file == self.path / "all"
+        assert parse(directory, f"--value-file={self.path}/all").value_file == self.path / "all"
 
     def test_the_flags_file_cannot_replace_another_file(self) -> None:
-        file = self.folder / "file"
-        for other, words in [(f"--value-file={file}", "collides"), (f"--data-dir={self.folder}", "data directory")]:
+        file = self.directory / "file"
+        for other, words in [(f"--value-file={file}", "collides"), (f"--data-dir={self.directory}", "data directory")]:
             with pytest.raises(usage.UsageError, match=f"^--flags-file: .*{words}"):
                 parse(other, f"--flags-file={file}")
         file.write_text("{}")
@@ -294,11 +294,11 @@ class OptionTests(Folder):
 
     def test_the_directory_must_exist_or_be_creatable(self) -> None:
         assert parse(f"--value-dir={self.path}").value_dir == check_directory(str(self.path)) == self.path
-        assert parse(f"--value-dir={self.folder}").value_dir == self.folder
+        assert parse(f"--value-dir={self.directory}").value_dir == self.directory
         self.path.write_text("a file")
-        for path, words in ((self.path, "is not a directory"), (self.folder / "no" / "dir", "Create it")):
+        for path, words in ((self.path, "is not a directory"), (self.directory / "no" / "dir", "Create it")):
             with pytest.raises(usage.UsageError, match=words):
                 parse(f"--value-dir={path}")
-        for path in (self.folder, self.folder / "in"):
+        for path in (self.directory, self.directory / "in"):
             with pytest.raises(usage.UsageError, match="data directory"):
-                parse(f"--data-dir={self.folder}", f"--value-dir={path}")
+                parse(f"--data-dir={self.directory}", f"--value-dir={path}")

@@ -43,10 +43,10 @@ from tests.support.golden import check_wording
 from tests.support.node_setup import node_of, parse
 from tests.support.open_journal import Steps
 from tests.support.unprivileged import as_nobody
-from tests.support.value_files import Folder, Followed, state
+from tests.support.value_files import DirectoryTestCase, FollowedStoreTestCase, state
 
 
-class ReplaceTests(Folder):
+class ReplaceTests(DirectoryTestCase):
     def test_the_file_is_json_on_a_line(self) -> None:
         before = os.umask(0o077)
         self.addCleanup(os.umask, before)
@@ -99,21 +99,21 @@ class ReplaceTests(Folder):
 
     def test_the_owner_matters_only_if_the_file_is_not_world_readable(self) -> None:
         """Replacing a private file would lock out its readers."""
-        self.folder.chmod(0o777)
+        self.directory.chmod(0o777)
         of_root = {mode: os.stat_result((mode, 1, 1, 1, 0, 0, 0, 0, 0, 0)) for mode in (0o100604, 0o100640)}
         with as_nobody():
             write_synced(self.path, b"open", of_root[0o100604])
             with pytest.raises(InTheWayError, match="root"):
-                write_synced(self.folder / "closed", b"closed", of_root[0o100640])
+                write_synced(self.directory / "closed", b"closed", of_root[0o100640])
         assert oct(self.path.stat().st_mode)[-3:] == "604"
 
     def test_a_symlink_is_kept_and_its_target_replaced(self) -> None:
-        (self.folder / "there").mkdir()
-        (self.folder / "link").symlink_to("there/value")
+        (self.directory / "there").mkdir()
+        (self.directory / "link").symlink_to("there/value")
         self.path.symlink_to("link")
         for value in (1, 2):
             replace_text(self.path, canonical(value))
-            assert (self.folder / "there" / "value").read_text() == self.path.read_text() == f"{value}\n"
+            assert (self.directory / "there" / "value").read_text() == self.path.read_text() == f"{value}\n"
         assert (self.names(), self.path.is_symlink()) == (["link", "there", "value"], True)
         assert check_path(str(self.path)) == self.path
 
@@ -128,26 +128,26 @@ class ReplaceTests(Folder):
         assert self.names() == []
 
     def test_a_leftover_temporary_file_is_replaced(self) -> None:
-        other = self.folder / "other"
+        other = self.directory / "other"
         other.write_text("precious")
-        (self.folder / ".value.new").symlink_to(other)
+        (self.directory / ".value.new").symlink_to(other)
         replace_text(self.path, canonical(2))
         assert (self.names(), other.read_text()) == (["other", "value"], "precious")
 
 
-class PathTests(Folder):
+class PathTests(DirectoryTestCase):
     def test_an_invalid_path_is_a_usage_error(self) -> None:
-        os.mkfifo(self.folder / "fifo")
-        (self.folder / "nowhere").symlink_to("no/value")
-        (self.folder / "round").symlink_to("round")
+        os.mkfifo(self.directory / "fifo")
+        (self.directory / "nowhere").symlink_to("no/value")
+        (self.directory / "round").symlink_to("round")
         for path, words in [
-            (self.folder, "is a directory"),
-            (self.folder / "no" / "value", "Create it"),
-            (self.folder / "fifo" / "value", "is not a directory"),
-            (self.folder / "fifo", "is not a regular file"),
+            (self.directory, "is a directory"),
+            (self.directory / "no" / "value", "Create it"),
+            (self.directory / "fifo" / "value", "is not a directory"),
+            (self.directory / "fifo", "is not a regular file"),
             (Path("/dev/null"), "is not a regular file"),
-            (self.folder / "nowhere", "does not exist. Create it"),
-            (self.folder / "round", "Too many levels of symbolic links"),
+            (self.directory / "nowhere", "does not exist. Create it"),
+            (self.directory / "round", "Too many levels of symbolic links"),
         ]:
             for arguments, variables in [([f"--value-file={path}"], {}), ([], {"ONEVALUE_VALUE_FILE": str(path)})]:
                 with pytest.raises(usage.UsageError) as error:
@@ -158,7 +158,7 @@ class PathTests(Folder):
 
     def test_a_path_in_the_data_directory_is_rejected(self) -> None:
         """The directory is private, and the file could replace the journal."""
-        data = self.folder / "data"
+        data = self.directory / "data"
         data.mkdir()
         self.path.symlink_to("data/journal.sqlite")
         for path in (f"{data}/../data/journal.sqlite", self.path):
@@ -167,9 +167,9 @@ class PathTests(Folder):
 
     def test_an_input_file_of_the_node_is_rejected(self) -> None:
         """Refuse it by any name, and name the other option: the value would replace the tokens."""
-        pair = Authority.new(self.folder).pair("n1")
+        pair = Authority.new(self.directory).pair("n1")
         https = f"--http=ssl:8443:certKey={pair.certificate}:privateKey={pair.key}"
-        tokens, schema, keys = (self.folder / name for name in ("tokens", "schema", "keys"))
+        tokens, schema, keys = (self.directory / name for name in ("tokens", "schema", "keys"))
         tokens.write_text("write token-of-sixteen")
         schema.write_text("{}")
         keys.write_text(b64encode(bytes(16)).decode())
@@ -179,36 +179,36 @@ class PathTests(Folder):
         for path, option, other in [
             (tokens, f"--token-file={tokens}", "--token-file"),
             (self.path, f"--token-file={tokens}", "--token-file"),
-            (self.folder / ".." / self.folder.name / "schema", f"--schema={schema}", "--schema"),
+            (self.directory / ".." / self.directory.name / "schema", f"--schema={schema}", "--schema"),
             (keys, f"--key-file={keys}", "--key-file"),
             (pair.key, https, "--http"),
             (pair.certificate, https, "--http"),
         ]:
             with pytest.raises(usage.UsageError, match=f"^--value-file: .* the file of {other}$"):
                 parse(option, f"--value-file={path}")
-        assert parse(https, f"--value-file={self.folder}/other").value_file == self.folder / "other"
+        assert parse(https, f"--value-file={self.directory}/other").value_file == self.directory / "other"
 
     def test_a_valid_path_is_made_absolute(self) -> None:
         """Return an absolute path, because a daemon changes its working directory. The file may exist."""
         before = Path.cwd()
         self.addCleanup(os.chdir, before)
-        os.chdir(self.folder)
+        os.chdir(self.directory)
         assert check_path("value") == self.path
         self.path.write_text("old")
         assert parse("--value-file=value").value_file == parse(ONEVALUE_VALUE_FILE="value").value_file == self.path
         assert parse().value_file is None
 
     def test_an_inaccessible_directory_is_reported(self) -> None:
-        closed = self.folder / "closed"
+        closed = self.directory / "closed"
         (closed / "in").mkdir(parents=True)
         closed.chmod(0)
         self.addCleanup(closed.chmod, 0o700)
-        self.folder.chmod(0o755)
+        self.directory.chmod(0o755)
         with as_nobody(), pytest.raises(ValueError, match="Permission denied"):
             check_path(str(closed / "in" / "value"))
 
 
-class FollowTests(Followed):
+class FollowTests(FollowedStoreTestCase):
     """The file follows the store."""
 
     def test_it_is_a_service(self) -> None:
@@ -265,14 +265,14 @@ class FollowTests(Followed):
         assert self.clock.getDelayedCalls() == []
 
 
-class Logged(Followed):
+class Logged(FollowedStoreTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.lines: list[str] = []
-        globalLogPublisher.addObserver(self.look)
-        self.addCleanup(globalLogPublisher.removeObserver, self.look)
+        globalLogPublisher.addObserver(self.observe)
+        self.addCleanup(globalLogPublisher.removeObserver, self.observe)
 
-    def look(self, event: LogEvent) -> None:
+    def observe(self, event: LogEvent) -> None:
         if event["log_namespace"] == "onevalue.node.value_file.ValueFile" and "log_failure" not in event:
             self.lines.append(formatEvent(event))
 
@@ -344,7 +344,7 @@ class WrittenTests(Logged):
 class FailureTests(Logged):
     @inlineCallbacks
     def test_it_is_tried_again_until_it_succeeds(self) -> Steps:
-        self.folder.rename(away := self.folder.with_name(f"{self.folder.name}-away"))
+        self.directory.rename(away := self.directory.with_name(f"{self.directory.name}-away"))
         self.service.startService()
         yield self.quiet()
         pause_s = RETRY_MIN_S
@@ -354,7 +354,7 @@ class FailureTests(Logged):
         assert not self.healthy()
         assert len(self.lines) == 1
         assert f"{self.path}: No such file or directory" in self.lines[0]
-        away.rename(self.folder)
+        away.rename(self.directory)
         yield self.after(RETRY_MAX_S)
         assert (self.path.read_text(), self.healthy(), len(self.lines)) == ("42\n", True, 2)
 
@@ -393,7 +393,7 @@ class FailureTests(Logged):
         self.path.rmdir()
         yield self.service.stopService()
         assert self.path.read_text() == "42\n"
-        other = ValueFile(reactor=self.clock, store=self.store, path=self.folder / "no" / "value")
+        other = ValueFile(reactor=self.clock, store=self.store, path=self.directory / "no" / "value")
         other.startService()
         yield other.stopService()
         assert self.clock.getDelayedCalls() == []
@@ -493,22 +493,22 @@ class ExternalChangeTests(Logged):
 
 class ReaderTests(SynchronousTestCase):
     def test_a_reader_never_sees_half_a_file(self) -> None:
-        folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, folder)
+        directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, directory)
         values: list[Value] = [1, "x" * 100_000]
-        replace_text(folder / "value", canonical(values[0]))
+        replace_text(directory / "value", canonical(values[0]))
         over = threading.Event()
 
         def write() -> None:
             with mock.patch("os.fsync"):
                 for number in range(200):
-                    replace_text(folder / "value", canonical(values[number % 2]))
+                    replace_text(directory / "value", canonical(values[number % 2]))
             over.set()
 
         writer = threading.Thread(target=write)
         writer.start()
         lengths: dict[int, None] = {}
         while not over.is_set():
-            lengths[len((folder / "value").read_bytes())] = None
+            lengths[len((directory / "value").read_bytes())] = None
         writer.join()
         assert set(lengths) <= {2, 100_003}

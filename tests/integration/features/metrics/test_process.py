@@ -15,10 +15,10 @@ class ProcessTests(SynchronousTestCase):
 
     def test_process_metrics_work_with_a_restricted_proc(self) -> None:
         """Show the start time without /proc/stat, which deploy/onevalue.service hides."""
-        folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-        self.addCleanup(shutil.rmtree, folder)
-        (folder / "self").symlink_to("/proc/self")
-        families = {family.name: family for family in OwnProcess(proc=str(folder), registry=None).collect()}
+        directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, directory)
+        (directory / "self").symlink_to("/proc/self")
+        families = {family.name: family for family in OwnProcess(proc=str(directory), registry=None).collect()}
         assert {"process_resident_memory_bytes", "process_cpu_seconds", "process_open_fds"} <= set(families)
         [known] = [
             each for each in ProcessCollector(registry=None).collect() if each.name == "process_start_time_seconds"

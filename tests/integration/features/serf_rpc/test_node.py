@@ -48,7 +48,7 @@ class RpcNodeTests(WholeNodeTestCase):
     @inlineCallbacks
     def test_a_client_is_served_until_the_node_stops(self) -> Steps:
         """Read the key again at SIGHUP, and cut off the clients that showed the old one."""
-        path = self.folder / "auth"
+        path = self.directory / "auth"
         path.write_text("sesame\n")
         path.chmod(0o600)
         node, service, port = self.serve(f"--rpc-auth-file={path}")
@@ -84,12 +84,12 @@ class RpcNodeTests(WholeNodeTestCase):
 
     @inlineCallbacks
     def test_an_exposed_port_is_logged(self) -> Steps:
-        said: list[str] = []
-        hear: Any = lambda event: said.append(formatEvent(event))  # noqa: E731  # an ILogObserver, if not by type
+        messages: list[str] = []
+        hear: Any = lambda event: messages.append(formatEvent(event))  # noqa: E731  # an ILogObserver, if not by type
         globalLogPublisher.addObserver(hear)
         self.addCleanup(globalLogPublisher.removeObserver, hear)
         node: Any = build_node(configured("--name=n", "--no-journal", "--rpc=192.0.2.1", host="127.0.0.1"))
-        assert [line for line in said if line.startswith("the agent RPC on 192.0.2.1:7373 is open")]
+        assert [line for line in messages if line.startswith("the agent RPC on 192.0.2.1:7373 is open")]
         yield node.stopService()
 
     @inlineCallbacks

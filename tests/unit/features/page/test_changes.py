@@ -40,7 +40,7 @@ class SpreadingTests(SynchronousTestCase):
         self.fleet = WebNode(serves=False).fleet
         self.changes = RecentStates(self.fleet)
 
-    def hear(self, name: str, tag: str, at: float, held_s: float | None = None) -> None:
+    def report(self, name: str, tag: str, at: float, held_s: float | None = None) -> None:
         self.fleet.record(name, HostStatus(tag, held_s=held_s), at)
 
     def add(self, new: State, now: float, *, measured: bool = True) -> None:
@@ -55,10 +55,10 @@ class SpreadingTests(SynchronousTestCase):
     def test_propagation_ends_when_the_last_present_member_has_the_change(self) -> None:
         first = state(1)
         self.add(first, 10.0)
-        self.hear("n2", first.tag, 10.5, 0.45)
+        self.report("n2", first.tag, 10.5, 0.45)
         assert not self.settle(ALL)
         assert self.changes.pending
-        self.hear("n3", first.tag, 10.6, 0.35)
+        self.report("n3", first.tag, 10.6, 0.35)
         assert self.settle(ALL)
         assert self.replicator() == [0.25]
         assert not self.changes.pending
@@ -66,9 +66,9 @@ class SpreadingTests(SynchronousTestCase):
 
     def test_a_member_that_does_not_say_how_long_is_asked_again(self) -> None:
         self.add(state(1), 10.0)
-        self.hear("n2", state(1).tag, 10.5)
+        self.report("n2", state(1).tag, 10.5)
         assert not self.settle(("n1", "n2"))
-        self.hear("n2", state(1).tag, 12.5, 2.25)
+        self.report("n2", state(1).tag, 12.5, 2.25)
         assert self.settle(("n1", "n2"))
         assert self.replicator() == [0.25]
 
@@ -77,7 +77,7 @@ class SpreadingTests(SynchronousTestCase):
         for new in (state(1, 7), state(1, 8), state(2)):
             self.add(new, 10.0 + new.generation)
         assert not self.settle(("n1", "n2"))
-        self.hear("n2", state(2).tag, 12.5, 0.25)
+        self.report("n2", state(2).tag, 12.5, 0.25)
         assert self.settle(("n1", "n2"))
         assert self.replicator() == [0.25, None, None]
 
@@ -87,14 +87,14 @@ class SpreadingTests(SynchronousTestCase):
         self.add(written, 10.0)
         assert not self.settle(("n1", "n2"))
         assert self.changes.pending
-        self.hear("n2", written.tag, 10.5, 0.75)
+        self.report("n2", written.tag, 10.5, 0.75)
         assert self.settle(("n1", "n2"))
         assert self.replicator() == [0.25]
 
     def test_an_unresponsive_member_is_not_awaited_indefinitely(self) -> None:
         self.add(state(1, origin="n2"), 10.0)
-        self.hear("n3", state(1, origin="n2").tag, 10.5, 0.4)
-        self.hear("n4", state(0).tag, 10.5, 50.0)
+        self.report("n3", state(1, origin="n2").tag, 10.5, 0.4)
+        self.report("n4", state(0).tag, 10.5, 50.0)
         end = 10.0 + RESPONSE_TIME_MAX_S
         assert not self.settle(ALL, end - 0.1)
         assert not self.settle((*ALL, "n4"), end)
@@ -104,20 +104,20 @@ class SpreadingTests(SynchronousTestCase):
 
     def test_propagation_is_measured_from_the_first_member(self) -> None:
         self.add(state(1, origin="n2"), 10.0)
-        self.hear("n2", state(1).tag, 10.5, 0.75)
-        self.hear("n3", state(1).tag, 10.5, 0.6)
+        self.report("n2", state(1).tag, 10.5, 0.75)
+        self.report("n3", state(1).tag, 10.5, 0.6)
         self.settle(ALL)
         assert self.replicator() == [0.25]
 
     def test_a_failed_member_is_not_waited_for(self) -> None:
         self.add(state(1), 10.0)
-        self.hear("n2", state(1).tag, 10.1, 0.1)
+        self.report("n2", state(1).tag, 10.1, 0.1)
         assert not self.settle(ALL)
         assert self.settle(("n1", "n2"))
 
     def test_a_change_without_an_open_page_is_not_measured(self) -> None:
         self.add(state(1), 10.0)
-        self.hear("n2", state(1).tag, 10.5, 0.25)
+        self.report("n2", state(1).tag, 10.5, 0.25)
         assert self.settle(("n1", "n2"))
         self.add(state(2), 11.0)
         self.changes.clear()
@@ -196,7 +196,7 @@ class SurveyTests(SynchronousTestCase):
         assert self.survey.next_poll(1) is None
 
 
-class HappeningTests(SynchronousTestCase):
+class MemberEventTests(SynchronousTestCase):
     def test_a_repeated_event_is_one_entry(self) -> None:
         ring = RecentEvents()
         for wall_time in (1.0, 2.0, 3.0):

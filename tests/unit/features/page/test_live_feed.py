@@ -59,24 +59,24 @@ class StreamTests(LiveTestCase):
         assert found["history"]["events"][0]["kind"] == "started"
 
     def test_a_second_page_gets_all_at_once(self) -> None:
-        self.look()
+        self.open_page()
         wire = self.node.dial(LIVE)
         assert sorted(dict(events(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2])))) == sorted(KINDS)
 
     def test_a_change_is_sent(self) -> None:
-        wire = self.look()
+        wire = self.open_page()
         self.settle(PAUSE_S)
         wire.take_bytes()
         state = self.change({"a": 2**60}, "n2")
         self.settle()
-        found = dict(self.heard(wire))
+        found = dict(self.take_events(wire))
         assert (found["state"]["text"], found["state"]["tag"]) == ('{"a":1152921504606846976}', state.tag)
         assert found["history"]["states"][0]["differences"] == [
             {"path": ".", "old": "42", "new": '{"a":1152921504606846976}'}
         ]
 
     def test_rapid_changes_are_coalesced(self) -> None:
-        wire = self.look()
+        wire = self.open_page()
         for value in range(100):
             self.change(value)
             self.settle(0.01)
@@ -87,7 +87,7 @@ class StreamTests(LiveTestCase):
 
     def test_an_unchanged_topic_is_not_resent(self) -> None:
         self.node.membership.query_result = Deferred()
-        wire = self.look()
+        wire = self.open_page()
         self.settle(PAUSE_S)
         wire.take_bytes()
         for _ in range(3):
@@ -96,13 +96,13 @@ class StreamTests(LiveTestCase):
         assert (content.count(HEARTBEAT) >= 3, content.replace(HEARTBEAT, b"")) == (True, b"")
 
     def test_members_and_events_are_sent(self) -> None:
-        wire = self.look()
+        wire = self.open_page()
         self.settle(PAUSE_S)
         wire.take_bytes()
         self.node.membership.set_members(make_member("n1"), make_member("n2", status=Status.FAILED))
-        self.node.membership.happen(MemberEvent("failed", "member failed: n2", "n2"))
+        self.node.membership.emit_member_event(MemberEvent("failed", "member failed: n2", "n2"))
         self.settle()
-        found = dict(self.heard(wire))
+        found = dict(self.take_events(wire))
         assert conditions(found["hosts"]) == ["down", "has it"]
         assert found["history"]["events"][0]["text"] == "member failed: n2"
         assert "No other member is reachable" in found["hosts"]["headline"]["text"]
@@ -130,10 +130,10 @@ class StreamTests(LiveTestCase):
             assert [each["since"] for each in payload["members"]] == [None, round(since), None, None, None]
 
     def test_an_unavailable_agent_is_reported(self) -> None:
-        wire = self.look()
+        wire = self.open_page()
         self.node.membership.reported_problem = "The Serf agent is away."
         self.settle(BEAT_INTERVAL_S)
-        assert dict(self.heard(wire))["hosts"]["headline"]["text"] == "The Serf agent is away."
+        assert dict(self.take_events(wire))["hosts"]["headline"]["text"] == "The Serf agent is away."
 
     def test_a_page_learns_what_its_token_allows(self) -> None:
         self.node.context.access.tokens = parse_tokens("write some-token-of-tests-1 ann\nread some-token-of-tests-2")
@@ -145,13 +145,13 @@ class StreamTests(LiveTestCase):
             assert self.of_kind_after_head(wire, "access") == [access]
 
     def test_a_reason_that_arrives_later_is_sent(self) -> None:
-        wire = self.look()
+        wire = self.open_page()
         state = self.change(7)
         self.settle(PAUSE_S)
         wire.take_bytes()
         self.node.store.merge(state.changed(author="ann"), Source.NOTIFY)
         self.settle(PAUSE_S)
-        found = dict(self.heard(wire))
+        found = dict(self.take_events(wire))
         assert (found["state"]["author"], found["history"]["states"][0]["author"]) == ("ann", "ann")
 
     def test_a_restart_is_reported_if_there_was_a_value_before(self) -> None:
@@ -181,7 +181,7 @@ class StreamTests(LiveTestCase):
         assert all(abs(event["time"] - happened) < 1.0 for event in payload["events"][:2])
         journal.fail(None)
         self.settle(PAUSE_S)
-        found = dict(self.heard(wire))
+        found = dict(self.take_events(wire))
         assert found["history"]["events"][0]["kind"] == "recovered"
         assert found["hosts"]["not_ready"] is None
 
@@ -191,14 +191,14 @@ class StreamTests(LiveTestCase):
         assert self.node.site.traffic.watchers == 0
 
     def test_a_fault_in_one_kind_keeps_none_of_the_others(self) -> None:
-        wire = self.look()
+        wire = self.open_page()
         self.settle(PAUSE_S)
         wire.take_bytes()
         self.patch(self.node.membership, "problem", lambda: 1 / 0)
         self.change(7)
         self.settle(BEAT_INTERVAL_S)
         assert len(logged_errors(self, ZeroDivisionError)) >= 1
-        assert "state" in dict(self.heard(wire))
+        assert "state" in dict(self.take_events(wire))
 
 
 class DescriptionTests(LiveTestCase):
@@ -256,10 +256,10 @@ class BoundTests(LiveTestCase):
     def test_nothing_is_done_while_no_page_is_open(self) -> None:
         calls = len(self.clock.getDelayedCalls())
         self.change()
-        self.node.membership.happen(MemberEvent("failed", "member failed: n2", "n2"))
+        self.node.membership.emit_member_event(MemberEvent("failed", "member failed: n2", "n2"))
         self.settle(60.0)
         assert (len(self.clock.getDelayedCalls()), self.node.membership.queries) == (calls, [])
-        wires = [self.look(), self.node.dial(LIVE)]
+        wires = [self.open_page(), self.node.dial(LIVE)]
         self.settle(ASK_SOON_S)
         asked = len(self.node.membership.queries)
         for wire in wires:
@@ -272,13 +272,13 @@ class BoundTests(LiveTestCase):
         assert len(self.clock.getDelayedCalls()) == calls
 
     def test_streams_end_when_tokens_change_or_the_node_stops(self) -> None:
-        wire = self.look()
+        wire = self.open_page()
         wire.take_bytes()
         self.node.site.end_waiting()
         assert wire.take_bytes().endswith(LAST_CHUNK)
 
     def test_a_large_value_is_left_out(self) -> None:
-        wire = self.look()
+        wire = self.open_page()
         self.settle(1.0)
         wire.take_bytes()
         self.change("x" * VALUE_SENT_SIZE_MAX)
@@ -328,13 +328,13 @@ class HoldingTests(LiveTestCase):
         self.patch(self.node.membership, "query", query)
 
     def events_after_all_respond(self) -> dict[str, Any]:
-        wire = self.look()
+        wire = self.open_page()
         self.settle(ASK_PAUSE_S + 1)
         state = self.change(7, "n1")
         self.answers(n2=(state.tag, 0.0), n3=(state.tag, 0.0))
         self.settle(ASK_PAUSE_S)
         self.settle(PAUSE_S)
-        return dict(self.heard(wire))
+        return dict(self.take_events(wire))
 
     def test_all_are_asked_after_a_change(self) -> None:
         found = self.events_after_all_respond()
@@ -344,11 +344,11 @@ class HoldingTests(LiveTestCase):
 
     def test_between_two_nodes_it_took_from_the_origin_to_here(self) -> None:
         self.node.membership.set_members(*(make_member(name, http="http:8080") for name in ("n1", "n2")))
-        wire = self.look()
+        wire = self.open_page()
         self.settle(ASK_PAUSE_S + 1)
         state = self.change(7, "n2")
         self.settle(PAUSE_S)
-        found = dict(self.heard(wire))
+        found = dict(self.take_events(wire))
         assert conditions(found["hosts"]) == ["has it"] * 2
         assert found["history"]["states"][0]["spread_s"] is None
         asked_again_after_s = PAUSE_S + ASK_PAUSE_S
@@ -359,7 +359,7 @@ class HoldingTests(LiveTestCase):
         assert self.of_kind(wire, "history")[-1]["states"][0]["spread_s"] == pytest.approx(0.25, abs=0.01)
 
     def test_a_host_that_is_behind_is_shown_and_polled_again(self) -> None:
-        wire = self.look()
+        wire = self.open_page()
         self.change(7, "n1")
         self.answers(n2=("0-0000000000000000", 5.0))
         self.settle(ASK_PAUSE_S)
@@ -372,7 +372,7 @@ class HoldingTests(LiveTestCase):
     def test_a_change_is_not_measured_by_when_this_node_looked(self) -> None:
         """Do not measure by exchanges: they do not say since when a member has the state."""
         self.patch(self.node.replicator, "holds", lambda _: True)
-        wire = self.look()
+        wire = self.open_page()
         self.change(7, "n1")
         for _ in range(8):
             self.settle(ASK_PAUSE_S)
@@ -389,6 +389,6 @@ class HoldingTests(LiveTestCase):
             raise BusyError("64 queries are under way already")
 
         self.patch(self.node.membership, "query", busy)
-        self.look()
+        self.open_page()
         self.settle(30.0)
         assert logged_errors(self) == []

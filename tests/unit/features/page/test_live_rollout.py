@@ -22,13 +22,13 @@ CHANGED = [{"path": ".release", "old": '"v1.2"', "new": '"v1.3"'}]
 
 class RolloutTests(LiveTestCase):
     def events_after(self, *values: Value) -> dict[str, Any]:
-        wire = self.look()
+        wire = self.open_page()
         for value in values:
             self.settle(PAUSE_S)
             self.change(value)
         self.settle(PAUSE_S)
         self.settle(PAUSE_S)
-        return dict(self.heard(wire))
+        return dict(self.take_events(wire))
 
     def test_the_page_gets_the_old_value_and_the_rollout(self) -> None:
         state = self.events_after(OLD, staged(OLD, Stage(("n1", "n2"), NEXT)))["state"]
@@ -66,7 +66,7 @@ class FailedRunTests(LiveTestCase):
         state = self.node.store.current
         good, old = Report(state.value_tag, ok=True), Report("0" * 16, ok=False, reason="old")
         self.answer(state, n2=Report(state.value_tag, ok=False, reason="no database"), n3=good)
-        wire = self.look()
+        wire = self.open_page()
         self.settle(ASK_PAUSE_S)
         hosts = self.of_kind(wire, "hosts")[-1]
         assert [member.get("failed") for member in hosts["members"]] == ["no database", None, None]
@@ -76,7 +76,7 @@ class FailedRunTests(LiveTestCase):
         assert all("failed" not in member for member in self.of_kind(wire, "hosts")[-1]["members"])
 
     def test_of_this_host_the_node_knows_by_itself(self) -> None:
-        wire = self.look()
+        wire = self.open_page()
         self.node.applied.take(Report(self.node.store.here.value_tag, ok=False))
         self.settle(BEAT_INTERVAL_S)
         assert self.of_kind(wire, "hosts")[-1]["members"][0]["failed"] == ""

@@ -53,8 +53,8 @@ class RolloutTests(CommandTestCase):
         assert self.node.store.merge(state, Source.EVENT)
 
     def members_respond(self, *answers: Mapping[str, str]) -> None:
-        said = [[{"from": name, "payload": payload} for name, payload in each.items()] for each in answers]
-        self.script["POST /v1/rollout/hosts"] = [answer(200, {"acks": [], "answers": each}) for each in said]
+        responses = [[{"from": name, "payload": payload} for name, payload in each.items()] for each in answers]
+        self.script["POST /v1/rollout/hosts"] = [answer(200, {"acks": [], "answers": each}) for each in responses]
 
     def test_get_prints_the_value_for_the_host_of_the_node(self) -> None:
         self.begin("n1")

@@ -35,7 +35,7 @@ class MembersTests(RpcTestCase):
 
     def test_members_come_with_all_that_serf_knows(self) -> None:
         """List this node too, and zeros for versions that a member has not told."""
-        self.hear_of("n2", role="db")
+        self.receive_alive_of("n2", role="db")
         protocols = {"ProtocolMin": 1, "ProtocolMax": 5, "ProtocolCur": 2}
         delegates = {"DelegateMin": 2, "DelegateMax": 5, "DelegateCur": 5}
         what = {"Name": "n1", "Addr": bytes([10, 0, 0, 1]), "Port": 7946, "Status": "alive", "Tags": TAGS}
@@ -47,13 +47,13 @@ class MembersTests(RpcTestCase):
     def test_many_members_come_step_by_step(self) -> None:
         """Encode MEMBERS_PER_STEP at a time, and keep the order by name."""
         for index in range(3 * MEMBERS_PER_STEP):
-            self.hear_of(f"m{index:03}", 3)
+            self.receive_alive_of(f"m{index:03}", 3)
         found = names(self.client().ask("members", 1))
         assert found == [*[f"m{index:03}" for index in range(3 * MEMBERS_PER_STEP)], "n1"]
 
     def test_expressions_must_match_as_a_whole(self) -> None:
         """Treat a missing tag as "". As in Serf, an alternative such as `n|x` matches loosely at its ends."""
-        self.hear_of("n2", role="db")
+        self.receive_alive_of("n2", role="db")
         assert names(self.filtered("n.")) == ["n1", "n2"]
         assert names(self.filtered("n")) == []
         assert names(self.filtered("n|x")) == ["n1", "n2"]
@@ -87,7 +87,7 @@ class MembersTests(RpcTestCase):
 
     def test_stats_have_the_names_of_an_agent(self) -> None:
         """Answer with the same sections and names, and with texts only."""
-        self.hear_of("n2")
+        self.receive_alive_of("n2")
         [body] = self.client().ask("stats", 1)
         assert list(body) == ["agent", "runtime", "serf", "tags", "event_handlers"]
         assert body["agent"] == {"name": "n1"}
@@ -130,7 +130,7 @@ class ForceTests(RpcTestCase):
 
     def test_a_member_is_forced_out(self) -> None:
         """Show the member as leaving, and accept an unknown name."""
-        self.hear_of("n2")
+        self.receive_alive_of("n2")
         client = self.client()
         assert client.ask("force-leave", 1, rpc.ForceLeave("n2", prune=False)) == []
         assert client.ask("force-leave", 2, rpc.ForceLeave("nobody", prune=True)) == []
@@ -322,7 +322,7 @@ class KeyTests(RpcTestCase):
 
     def test_unresponsive_members_are_reported(self) -> None:
         """Report how many have answered when the time is up."""
-        self.hear_of("n2")
+        self.receive_alive_of("n2")
         client = self.client()
         assert client.ask("list-keys", 1) == []
         self.wait(10)

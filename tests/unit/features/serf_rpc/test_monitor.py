@@ -77,11 +77,11 @@ class MonitorTests(SynchronousTestCase):
         assert "\x1b" not in self.lines[0]
 
     def test_a_watcher_that_logs_does_not_loop(self) -> None:
-        def tell(line: str) -> None:
+        def observe(line: str) -> None:
             self.lines.append(line)
             self.log.info("nested")
 
-        self.monitor.begin("info", tell)
+        self.monitor.begin("info", observe)
         self.log.info("first")
         assert self.lines[0].endswith("first")
         assert len(self.lines) == LINES_MAX

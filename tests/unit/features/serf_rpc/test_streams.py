@@ -51,13 +51,13 @@ class StreamTestCase(RpcTestCase):
         assert client.ask("stream", seq, rpc.Stream(kinds)) == []
         return client
 
-    def hear(self, message: SerfMessage) -> None:
+    def receive_message(self, message: SerfMessage) -> None:
         """Receive a Serf message by gossip."""
         self.receive(encode_message(User(encode_serf(message))))
 
-    def hear_event(self, name: str, ltime: int = 5) -> None:
+    def receive_event(self, name: str, ltime: int = 5) -> None:
         """Receive a user event of another member."""
-        self.hear(UserEventMessage(LamportTime(ltime), name, b"p", coalesce=True))
+        self.receive_message(UserEventMessage(LamportTime(ltime), name, b"p", coalesce=True))
 
     def event_names(self, client: Client) -> list[str]:
         """Return kind and name of the records that came."""
@@ -70,8 +70,8 @@ class RecordTests(StreamTestCase):
     def test_members_events_and_queries_are_streamed(self) -> None:
         """Send each record after a header with the seq of the stream."""
         client = self.stream("*")
-        self.hear_of("n2", role="db")
-        self.hear_event("deploy")
+        self.receive_alive_of("n2", role="db")
+        self.receive_event("deploy")
         self.client().ask("query", 1, rpc.Query("uptime", b"?"))
         found = client.more()
         assert found[::2] == [{"Error": "", "Seq": 1}] * 3
@@ -85,7 +85,7 @@ class RecordTests(StreamTestCase):
         """Tell apart new tags, a join, a failure, a leave and a prune."""
         client = self.stream("*")
         self.client().ask("tags", 1, rpc.Tags({"a": "b"}))
-        self.hear_of("n2")
+        self.receive_alive_of("n2")
         self.wait(60)  # it does not answer
         self.client().ask("force-leave", 1, rpc.ForceLeave("n2", prune=True))
         assert self.event_names(client) == [
@@ -117,8 +117,8 @@ class RecordTests(StreamTestCase):
         """Filter for each stream, also for two of one client."""
         client = self.stream("user:deploy", self.stream("member-join"), seq=2)
         for name in ("deploy", "other"):
-            self.hear_event(name)
-        self.hear_of("n2")
+            self.receive_event(name)
+        self.receive_alive_of("n2")
         found = client.more()
         assert [each["Seq"] for each in found[::2]] == [2, 1]
         assert [each["Event"] for each in found[1::2]] == ["user", "member-join"]
@@ -129,11 +129,11 @@ class RecordTests(StreamTestCase):
         assert client.ask("stop", 2, rpc.Stop(1)) == []
         assert client.ask("stop", 3, rpc.Stop(1)) == []
         gone.lose()
-        self.hear_event("deploy")
+        self.receive_event("deploy")
         assert self.event_names(client) == []
         assert not self.gossip.serf_side._observers
         self.stream("*", client)
-        self.hear_event("again", 6)
+        self.receive_event("again", 6)
         assert self.event_names(client) == ["user:again"]
 
     def test_streams_are_unique_per_seq_and_limited(self) -> None:
@@ -154,7 +154,7 @@ class RecordTests(StreamTestCase):
         client = self.stream("user")
         for replay in (False, True):
             side.join(["somewhere"], replay=replay)
-            self.hear_event("gossip", 10 + replay)
+            self.receive_event("gossip", 10 + replay)
             for event in self._from_push_pull("old", 20 + replay):
                 side.handle_event(event)
             assert self.event_names(client) == ["user:gossip"] + ["user:old"] * replay

@@ -79,18 +79,18 @@ class AskingTests(EngineTestCase):
         self.turn()
         body = rpc.Query("uptime", b"?", ("n2",), {"role": "web"}, True, 2, 1_500_000_000)
         assert self.agent.bodies("query") == [body]
-        self.say(("n2", b"", rpc.ACK), ("n2", b"5 days", rpc.RESPONSE))
+        self.send_records(("n2", b"", rpc.ACK), ("n2", b"5 days", rpc.RESPONSE))
         self.assertNoResult(asked)
-        self.say(("", b"", rpc.DONE))
+        self.send_records(("", b"", rpc.DONE))
         result = self.successResultOf(asked)
         assert (result.acks, result.answers) == (("n2",), (("n2", b"5 days"),))
 
     def test_a_query_ends_after_as_many_answers_as_are_expected(self) -> None:
         asked = self.engine.query(QueryRequest("uptime", ack=True, expected=2))
         self.turn()
-        self.say(("n2", b"", rpc.ACK), ("n2", b"a", rpc.RESPONSE), ("n3", b"", rpc.ACK))
+        self.send_records(("n2", b"", rpc.ACK), ("n2", b"a", rpc.RESPONSE), ("n3", b"", rpc.ACK))
         self.assertNoResult(asked)
-        self.say(("n3", b"b", rpc.RESPONSE), ("n4", b"c", rpc.RESPONSE), ("", b"", rpc.DONE))
+        self.send_records(("n3", b"b", rpc.RESPONSE), ("n4", b"c", rpc.RESPONSE), ("", b"", rpc.DONE))
         result = self.successResultOf(asked)
         assert (result.acks, result.answers) == (("n2", "n3"), (("n2", b"a"), ("n3", b"b")))
         with pytest.raises(LocalProtocolError, match="at least 1"):
@@ -100,11 +100,13 @@ class AskingTests(EngineTestCase):
         """An agent may send acks and responses without a sender before a query ends."""
         asked = self.engine.query(QueryRequest("uptime", ack=True))
         self.turn()
-        self.say(("n2", b"", rpc.ACK), *[("", b"", rpc.ACK), ("", b"", rpc.RESPONSE)] * 100, ("", b"", rpc.DONE))
+        self.send_records(
+            ("n2", b"", rpc.ACK), *[("", b"", rpc.ACK), ("", b"", rpc.RESPONSE)] * 100, ("", b"", rpc.DONE)
+        )
         result = self.successResultOf(asked)
         assert (result.acks, result.answers) == (("n2",), ())
 
-    def say(self, *records: tuple[str, bytes, str]) -> None:
+    def send_records(self, *records: tuple[str, bytes, str]) -> None:
         for sender, payload, kind in records:
             self.agent.wire.record("query", rpc.QueryRecord(sender, payload, kind))
         self.turn()
@@ -120,7 +122,7 @@ class AskingTests(EngineTestCase):
         self.turn()
         asked.cancel()
         self.failureResultOf(asked, CancelledError)
-        self.say(("n2", b"", rpc.RESPONSE), ("", b"", rpc.DONE))
+        self.send_records(("n2", b"", rpc.RESPONSE), ("", b"", rpc.DONE))
         assert self.engine.problem() is None
 
     def test_queries_have_a_bound(self) -> None:

@@ -118,10 +118,10 @@ class MeetingTests(EngineTestCase):
 
     def file(self, key: str) -> AuthFile:
         """Return a file with this key."""
-        if not hasattr(self, "folder"):
-            self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
-            self.addCleanup(shutil.rmtree, self.folder)
-        path = self.folder / "rpc.key"
+        if not hasattr(self, "directory"):
+            self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
+            self.addCleanup(shutil.rmtree, self.directory)
+        path = self.directory / "rpc.key"
         path.write_text(key)
         path.chmod(0o600)
         return auth_file("agent-auth-file", path)
@@ -193,17 +193,17 @@ class ChangeTests(EngineTestCase):
         self.happened.clear()
         self.changes = 0
 
-    def tell(self, event: str, *members: rpc.RpcMember) -> None:
+    def send_event(self, event: str, *members: rpc.RpcMember) -> None:
         """Send this event from the agent."""
         self.agent.wire.record("stream", rpc.StreamRecord(event, members))
         self.turn()
 
     def test_each_kind_of_event_is_followed(self) -> None:
         """Follow join, failure, leave and reap, and tell observers of each in words."""
-        self.tell("member-join", agent_member("n4", 4))
-        self.tell("member-failed", agent_member("n2", 2, "failed"))
-        self.tell("member-leave", agent_member("n4", 4, "left"))
-        self.tell("member-reap", agent_member("n3", 3, "left"))
+        self.send_event("member-join", agent_member("n4", 4))
+        self.send_event("member-failed", agent_member("n2", 2, "failed"))
+        self.send_event("member-leave", agent_member("n4", 4, "left"))
+        self.send_event("member-reap", agent_member("n3", 3, "left"))
         assert self.statuses() == {"n1": Status.ALIVE, "n2": Status.FAILED, "n4": Status.LEFT}
         assert [each.kind for each in self.happened] == ["joined", "failed", "left", "forgotten"]
         assert self.changes == 4
@@ -211,7 +211,7 @@ class ChangeTests(EngineTestCase):
     def test_a_member_that_has_not_changed_is_the_same_object(self) -> None:
         """Return the same objects, so that observers find changes among thousands of members quickly."""
         before = self.engine.members()
-        self.tell("member-update", agent_member("n2", 2, http="http:8081"))
+        self.send_event("member-update", agent_member("n2", 2, http="http:8081"))
         after = self.engine.members()
         assert [old is new for old, new in zip(before, after, strict=True)] == [True, False, True]
         assert self.engine.members() is after
