@@ -20,10 +20,10 @@ def _is_trial(item: pytest.Item) -> bool:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Trial spins the reactor for each unit test that needs it; pytest-twisted starts it once and lets it run.
+    """Run trial tests first, then the long ones, which would otherwise run alone at the end.
 
-    It does so for the first test that is a function, whatever that needs. So trial cannot come second. After the unit
-    tests come the long ones: a long test at the end would run alone.
+    Trial spins the reactor for each test. pytest-twisted starts it for the first test function and leaves it running,
+    so no trial test can follow.
     """
     items.sort(key=lambda item: (not _is_trial(item), item.get_closest_marker("long") is None))
 
@@ -71,10 +71,9 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_sessionstart(session: pytest.Session) -> None:
-    """End the first of two measurements that pytest-cov starts in each process of pytest-xdist.
+    """Stop the first of the two measurements that pytest-cov starts in each pytest-xdist worker.
 
-    Nobody reads the first one. But it would go on whenever the second pauses for a test with the mark `no_cover`, and
-    make that test three times as long.
+    It is never read, but it would resume whenever the second pauses for a `no_cover` test, and triple that test's time.
     """
     coverage = session.config.pluginmanager.getplugin("_cov")
     if hasattr(session.config, "workerinput") and coverage is not None and coverage.cov_controller is not None:

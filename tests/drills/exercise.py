@@ -26,7 +26,7 @@ from tools.loopback import reserve_address
 HISTORY_MAX = 10000
 START_WITHIN_S = 30.0
 AGREE_WITHIN_S = 10.0
-"""After the writes have ended, and all reach each other: two rounds of anti-entropy, and time for a busy machine."""
+"""The time allowed for convergence: two rounds of anti-entropy, plus a margin for a busy machine."""
 
 NOTICE_WITHIN_S = 40.0
 """The time allowed to detect a failed member, which takes about 6 s with LAN timing."""
@@ -51,7 +51,7 @@ class Pace:
 
 
 DESK = Pace(options=(), stop_s=30.0, spell_s=3.0)
-"""As in production, for people who watch."""
+"""Production timing, for operators who watch the drill."""
 
 QUICK = Pace(
     options=tuple(
@@ -65,7 +65,7 @@ QUICK = Pace(
     stop_s=7.0,
     spell_s=0.5,
 )
-"""For tests: a failure is noticed in some 4 s, and not sooner, since the machine may be busy."""
+"""For tests: failure detection takes about 4 s, and no less, since the machine may be busy."""
 
 
 class Exercise:

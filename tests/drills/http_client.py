@@ -9,10 +9,10 @@ from typing import Any
 
 HTTP_PORT = 8080
 RESPONSE_TIME_MAX_S = 5.0
-"""How long an answer may take. Nodes take milliseconds; other work on the machine may not make a drill fail."""
+"""Nodes respond in milliseconds, but a busy machine must not fail a drill."""
 
 Place = Callable[[], AbstractContextManager[None]]
-"""Sockets and processes that are made inside belong to that network."""
+"""A context in which new sockets and processes belong to a network namespace."""
 
 HERE: Place = nullcontext
 

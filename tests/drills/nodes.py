@@ -28,7 +28,7 @@ class Node:
     Attributes:
         name: unique in the cluster.
         host: its address.
-        folder: the directory of its log, and of its data unless `data_dir` is set.
+        directory: the directory of its log, and of its data unless `data_dir` is set.
         join: the addresses to join.
         options: extra options for `twistd onevalue`.
         place: the network in which it runs.

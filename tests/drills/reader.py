@@ -42,9 +42,9 @@ class Reader(Thread):
         self._away = False
 
     def forget(self) -> tuple[int, int] | None:
-        """Return the newest state that the node had shown, and begin anew: it starts from its disk.
+        """Return the newest state seen, and reset it, since the node restarts from its disk.
 
-        Only while silence is expected.
+        Call this only during declared downtime.
         """
         assert self._away
         self._lives += 1

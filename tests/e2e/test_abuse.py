@@ -25,12 +25,12 @@ LEAP = 2**32
 HALF_REQUESTS = 200
 LIFE_OF_HALF_A_REQUEST_S = REQUEST_TIME_MAX_S + SWEEP_INTERVAL_S + LINGER_TIME_MAX_S + 4 * PATIENCE
 WORK_MAX_S = 1.0
-"""Processor time between a request and its answer."""
+"""CPU time between a request and its response."""
 
 DRIP_S = 0.4
 
 QUIET = ["--members-to-notify", "0"]
-"""No rounds of anti-entropy: what a node learns, it learns from the one thing under test."""
+"""Disables anti-entropy, so that a node can only learn through the path under test."""
 
 
 async def tag_of(node: Node) -> str | None:

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.interop
 
 
 NO_ANTI_ENTROPY = ("--broadcast-interval", "3600")
-"""What spreads within a test has spread by events."""
+"""Ensures that states spread by events only."""
 
 
 async def beside(sandbox: Sandbox, name: str, *join: str, options: Sequence[str] = ()) -> NodeWithAgent:
@@ -62,9 +62,7 @@ async def test_a_write_spreads_through_agents_without_anti_entropy(sandbox: Sand
 
 @ensure_deferred
 async def test_an_agent_that_dies_and_comes_back_is_lived_with(sandbox: Sandbox) -> None:
-    """Meanwhile the node serves, takes writes and exchanges states; then it recovers by itself, though nobody has the
-    agent join again.
-    """
+    """The node keeps serving and replicating meanwhile, and makes the agent rejoin without an operator."""
     nodes = await three(sandbox)
     lonely, other = nodes[1], nodes[2]
     await lonely.agent.kill()

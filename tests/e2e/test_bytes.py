@@ -1,7 +1,7 @@
-"""Any bytes at the three ports leave a node running and its value as it was: nonsense, mutations, floods.
+"""Garbage, mutated packets and floods at the three ports leave a node running and its value unchanged.
 
-What is sent names members that do not exist, and a node that believes in them writes to their addresses: those of the
-captured packets are moved to where nobody is, as far as they stand there uncompressed.
+A node sends packets to forged members, so uncompressed addresses in the captured packets are rewritten to unused
+loopback addresses.
 """
 
 import random
@@ -43,13 +43,13 @@ REQUESTS = 200
 FLOOD = 20_000
 ANSWER_WITHIN_S = 2.0
 WORK_MAX_S = 1.0
-"""Processor time between a request and its answer."""
+"""CPU time between a request and its response."""
 
 GROWTH_MAX_MB = 40.0
-"""Memory that a flood may cost: members who are forged are remembered, up to a bound."""
+"""The memory that a flood may cost, since forged members are stored up to a bound."""
 
 NOWHERE = b"\x7f\xfa\xfa"
-"""The first bytes of loopback addresses that the tests give to nobody."""
+"""The prefix of loopback addresses that no test uses."""
 
 VSN = bytes([1, 5, 2, 2, 5, 4])
 

@@ -1,6 +1,6 @@
-"""The command `onevalue` and the client for Twisted programs, as people use them: real processes, nodes and sockets.
+"""The `onevalue` command and the Twisted client, with real processes, nodes and sockets.
 
-What a node does rarely, or must never do, a small scripted server does.
+A small scripted server provides rare and invalid node behaviour.
 """
 
 import json

@@ -30,7 +30,7 @@ NEEDED = {
 """Programs that a page starts, and that this machine may lack."""
 
 APART = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
-"""Ports, mounts and processes are the page's own, and gone when it ends."""
+"""Gives a page its own network, mount and process namespaces."""
 
 TIME_MAX_S = 600
 

@@ -1,8 +1,7 @@
-"""The failure drills that operators rehearse (docs/drills.md): what a cluster promises holds while one does this to it.
+"""The failure drills of docs/drills.md.
 
-Each starts three nodes that are written to and read all the time, and is checked as tests/drills/invariants.py
-says: all come to one state, no acknowledged write is lost on a disk that survives, no node goes back while it runs, and
-all answer reads throughout but the one that is down. What a test names comes on top of that.
+Each runs three nodes under continuous reads and writes, and checks the invariants of tests/drills/invariants.py:
+convergence, durability of acknowledged writes, monotonic reads and availability. Test names state what each adds.
 """
 
 import os

@@ -28,7 +28,7 @@ STARTED_WITHIN_S = 30.0
 TOKEN = "a-token-to-write-of-tests"
 
 SAY = 'date +"$1 %s.%N"'
-"""Print whether the checkout is open, and when the program has seen it."""
+"""Prints whether the checkout is open, and when the program saw that."""
 
 # Each program prints "true TIME" at its start, and "false TIME" when it sees that the checkout is closed.
 PYTHON = """

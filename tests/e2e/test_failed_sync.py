@@ -32,7 +32,8 @@ static int sync_by(long number, int descriptor)
 int fsync(int descriptor) { return sync_by(SYS_fsync, descriptor); }
 int fdatasync(int descriptor) { return sync_by(SYS_fdatasync, descriptor); }
 """
-"""A library before libc: fsync fails while the file named FAILING_SYNC is there. What is written stands in memory."""
+"""A preloaded library that makes fsync fail while the file FAILING_SYNC exists. Written data stays in the page cache.
+"""
 
 
 class FailingSync:

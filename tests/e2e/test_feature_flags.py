@@ -24,7 +24,7 @@ from tests.support.waiting import at_once, ensure_deferred, eventually
 pytestmark = pytest.mark.clients
 
 SEEN_WITHIN_S = 15.0
-"""The programs look five times a second, and the provider reads the file twice a second. The rest is for starting."""
+"""The programs poll five times a second, and the provider reads the file twice a second. The rest is start time."""
 
 URL = "http://127.0.0.1:8080"
 PAGE = """<!doctype html>
@@ -118,10 +118,7 @@ async def test_programs_in_two_languages_ask_the_nodes_of_their_hosts(sandbox: S
 
 @ensure_deferred
 async def test_a_web_page_of_another_site_is_notified_of_a_switch(sandbox: Sandbox) -> None:
-    """Its site is named, so the browser lets it read. It polls once a minute, so it has heard of the switch.
-
-    It is opened before anybody has written a flag.
-    """
+    """The page polls only once a minute, so it must have been notified. It is opened before any flag is written."""
     if not (CHROMIUM and CHROMEDRIVER):
         skip_if_missing("no browser on this machine: install Debian's packages chromium and chromium-driver")
     site = sandbox.directory / "site"

@@ -19,7 +19,7 @@ HEALTH = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n
 HEALTH_MEDIAN_MAX_S = 0.5
 HEALTH_WORST_MAX_S = 2.0
 GROWTH_MAX_MB = 100.0
-"""300 connections hold up to 64 KiB each that the node has read and not answered."""
+"""Each of 300 connections buffers up to 64 KiB of unanswered requests."""
 
 
 @pytest.mark.parametrize("flood_s", [7, pytest.param(20, marks=pytest.mark.extended)])

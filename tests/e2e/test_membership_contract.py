@@ -1,7 +1,4 @@
-"""What both engines promise to the rest of a node (onevalue/membership.py).
-
-Each engine is in a cluster with a real Serf agent.
-"""
+"""The membership contract that both engines implement. Each engine is in a cluster with a real Serf agent."""
 
 import base64
 import json

@@ -10,7 +10,7 @@ from tests.support.harness import GOSSIP_PORT, Node, Sandbox, SerfAgent
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 PROMPTLY_S = 20.0
-"""A failure is detected within six seconds or so among so few; then a second, and the node insists every two."""
+"""Failure detection takes about 6 s in so small a cluster, reclaiming 1 s, and the node announces itself every 2 s."""
 
 
 async def dispute(node: Node) -> Any:

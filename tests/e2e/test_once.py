@@ -1,6 +1,6 @@
-"""`onevalue once` on hosts of their own, while nodes and clients are killed and the network is cut.
+"""`onevalue once` on separate hosts, while nodes and clients are killed and the network is partitioned.
 
-ONCE_ROUNDS=50 plays more rounds than the usual few.
+Set ONCE_ROUNDS=50 for more rounds.
 """
 
 import os

@@ -12,7 +12,7 @@ from tests.support.waiting import at_once, ensure_deferred, eventually
 
 NAMES = ("n1", "n2", "n3")
 SIZES = (1, 600, 64_000)
-"""Bytes of values: the first fits an event, the second every statement, and the third travels only when asked for."""
+"""Value sizes in bytes: the first fits an event, the second a sync message, and the third must be fetched."""
 
 
 @ensure_deferred

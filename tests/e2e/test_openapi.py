@@ -1,6 +1,6 @@
-"""A live node under the eyes of Schemathesis: it asks what the description admits and what it does not, and compares.
+"""Schemathesis sends valid and invalid requests to a real node, and checks the responses against the description.
 
-`schemathesis.toml` says how, `schemathesis_hooks` what not. Its requests are the same in each run.
+`schemathesis.toml` configures it, and `schemathesis_hooks` excludes routes. The requests are the same in every run.
 """
 
 import base64

@@ -13,7 +13,7 @@ from tests.support.waiting import at_once, ensure_deferred, eventually, started
 pytestmark = pytest.mark.interop
 
 SPREAD_S = 30.0
-"""Bound on waiting: an original hears of a write by HTTP alone, within some rounds of 2 s."""
+"""An original program receives writes only over HTTP, within a few rounds of 2 s."""
 TIE_PATIENCE_S = 5.0
 
 

@@ -36,7 +36,7 @@ async def main(reactor):
 react(lambda reactor: Deferred.fromCoroutine(main(reactor)))
 """
 REACTOR = "import twisted.internet.reactor\n"
-"""Twisted itself chooses by the system what it needs. So it chooses before the test takes that away."""
+"""Twisted selects its reactor by platform, so it is imported before the platform is disguised."""
 
 
 def on_windows(sandbox: Sandbox, node: Node, program: str, words: Sequence[str] = ()) -> Process:

@@ -27,7 +27,7 @@ TURN = """
     Object.defineProperty(document, "hidden", { value: arguments[0], configurable: true });
     document.dispatchEvent(new Event("visibilitychange"));
 """
-"""The tab is hidden, or shown: the driver reads no tab without showing it."""
+"""Hides or shows the tab. The driver cannot read a tab without showing it."""
 NAMES = "return [...document.querySelectorAll('#hosts li b, #hosts li a')].map((host) => host.textContent)"
 TOM_WINS = """
     const node = fetch;
@@ -40,7 +40,7 @@ TOM_WINS = """
       return Response.json({ ...(await answer.json()), superseded_by: await other.json() });
     };
 """
-"""Another node's write comes before the answer to that of the page."""
+"""Another node's write arrives before the response to the page's write."""
 
 
 @ensure_deferred

@@ -16,7 +16,7 @@ WRITES = 30
 
 READS_PER_WRITE = 3_000
 GROWTH_MAX_MB = 6.0
-"""Of a node with a client that has sent requests for 12 MB of answers, and reads none."""
+"""For a client that has requested 12 MB of responses and reads none."""
 
 _HEAD = re.compile(rb"HTTP/1\.1 200 OK\r\n.*?\r\n\r\n", re.DOTALL)
 

@@ -47,10 +47,7 @@ class Pair:
 
 
 def shape(text: str) -> list[str]:
-    """Return the lines in a fixed order, without what differs between runs or hosts.
-
-    That are numbers, addresses, the width of columns, and the order of members and of the tags of each.
-    """
+    """Return the lines sorted, without numbers, addresses, column widths, or the order of members and tags."""
     text = re.sub(r"127(?:\.\d+){3}(?::\d+)?", "HOST", text)
     text = re.sub(r"\S+=\S*", lambda tags: ",".join(sorted(tags[0].split(","))), text)
     return sorted(re.sub(r"[ \t]+", " ", re.sub(r"[\d.]*\d", "N", line)).strip() for line in text.splitlines())
@@ -225,10 +222,7 @@ async def test_the_http_tag_cannot_be_changed(sandbox: Sandbox) -> None:
 
 
 def conversation(host: str, sent: bytes, *, ends: bool = False) -> tuple[bytes, bool]:
-    """Return what comes back within a second, and whether the connection is closed then.
-
-    `ends`: no more is sent, and the other side can tell.
-    """
+    """Return what is received within a second, and whether the connection is then closed. `ends` half-closes it."""
     with socket.create_connection((host, RPC_PORT), timeout=5) as connection:
         connection.sendall(sent)
         if ends:

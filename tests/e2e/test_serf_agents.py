@@ -14,7 +14,7 @@ from tests.support.waiting import at_once, ensure_deferred, eventually, pause
 pytestmark = pytest.mark.interop
 
 QUIET_S = 30.0
-"""How long the issue wants members to see each other alive without a suspicion."""
+"""How long members must list each other as alive without a suspicion."""
 JOIN_TIMEOUT_S = 5.0
 Member = Node | SerfAgent
 

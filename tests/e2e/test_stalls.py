@@ -1,11 +1,11 @@
-"""Whatever one peer sends, the reactor of a node is not held up for long, nor does its memory grow beyond a bound.
+"""No input from one peer stalls a node's reactor for long, or grows its memory without bound.
 
-A prober, which is a process of its own, asks the node, and at the same moments an idle one that nobody harms: the
-control. Taken off what an answer took is what the control's took at the same moment, or, if that is more, how long the
-node's threads were ready but had no processor: other tests may run on the machine. The figures are printed (`-s`).
+A separate prober process queries the node and an idle control node simultaneously. Other tests may load the machine, so
+each latency is reduced by the control's latency or by the node's run queue wait, whichever is larger. `-s` prints the
+figures.
 
-The same machine may be half as fast a second later, when its host is busy. So each step also times a fixed computation.
-The bound is for a machine that needs REFERENCE_S for it, and grows with the longest time of all steps.
+The speed of a virtual machine can halve within a second, so each step also times a fixed computation. The bound is for
+a machine that needs REFERENCE_S for it, and scales with the slowest of those times.
 """
 
 import sys
@@ -63,7 +63,7 @@ REFERENCE_S = 0.015
 """Time of `fixed_work` on a machine on which a node merges 16,000 members in 2 s."""
 
 RESIDENT_MAX_MB = 400.0
-"""A node has 70 MB to begin with; 16,384 members cost 40, and what waits to be decoded, merged or sent the rest."""
+"""A node starts at 70 MB. 16,384 members cost 40 MB, and pending decodes, merges and sends the rest."""
 
 SETTLE_S = 0.3
 AT_REST_WITHIN_S = 40.0

@@ -127,7 +127,7 @@ def slow(descriptor):
 
 os.fsync = slow
 """
-"""What Python imports at the start of a node whose value file is slow. The journal's disk is as fast as ever."""
+"""Imported at the start of a node to slow down its value file, but not its journal."""
 
 
 @ensure_deferred

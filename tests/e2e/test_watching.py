@@ -17,7 +17,7 @@ WAIT_S = 30
 STALLED = 20
 CHANGES = 200
 LONG = b"x" * 5000
-"""Part of a value. If a node kept all events for those who do not read them, it would need 20 MB."""
+"""Padding for a value. Buffering every event for clients that do not read would take 20 MB."""
 
 GROWTH_MAX_MB = 2.5
 

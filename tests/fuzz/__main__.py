@@ -25,7 +25,7 @@ HANG_S = 10
 MEMORY_MAX_MB = 1024
 
 TAIL_LINES = 40
-"""So much of what the fuzzer wrote is shown when it has found something."""
+"""The number of lines of the fuzzer's output that are shown for a finding."""
 
 _PROGRESS = re.compile(r"^#(\d+)\s+(INITED|pulse|DONE)\s+cov: (\d+) ft: (\d+) corp: (\d+)/\S+.* exec/s: (\d+)")
 _FOUND = re.compile(r"Test unit written to (\S+)")

@@ -33,7 +33,7 @@ from tests.fuzz.targets import Target
 from tests.support.serf_net import make_serf
 
 STREAM_SIZE_MAX = 1 << 13
-"""Of a stream that comes; larger ones take long, and go in slices."""
+"""The largest incoming stream. Larger ones are slow, and are processed in slices."""
 
 STEPS_MAX = 32
 MEMBERS_MAX = 6
@@ -41,7 +41,7 @@ MEMBERS_MAX = 6
 
 DATAGRAM_SIZE_MAX = 65507
 WAKES_MAX = 10
-"""How often the node's timer wakes it while one step waits; the last time may come late, as on a busy machine."""
+"""The most timer wake-ups during one step. The last may be late, as on a busy machine."""
 
 _NAMES = ("a1", "a5", "b2", "g1")  # of the vectors, so that what they say is about this node
 _PAUSES_S = (0.0, 0.0, 0.001, 0.3, 1.0, 7.0, 70.0, 90000.0)

@@ -46,7 +46,7 @@ OTHERS = [
     b"nonsense\r\n\r\n",
     b"",
 ]
-"""What else a client may send: most of it is not to be remembered."""
+"""Other requests, most of which must not be cached."""
 
 
 def step(what: int, data: bytes = b"", number: int = 0) -> bytes:

@@ -16,7 +16,7 @@ from tests.fuzz import seeds
 from tests.fuzz.targets import Target
 
 SIZE_MAX = 1 << 13
-"""Of a stream here: large ones take long, which is why the shell decodes them in a thread."""
+"""Large streams are slow, which is why the I/O shell decodes them in a thread."""
 
 SMALL_SIZE_MAX = 1 << 6
 """Likewise, so that an input can be too large."""

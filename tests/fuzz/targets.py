@@ -8,7 +8,7 @@ from dataclasses import dataclass
 NAMES = ("packets", "streams", "node", "reads", "rpc", "redis")
 
 SLOW_S = 0.05
-"""Seconds of processor time above which an input is a finding: the reactor must not be held up."""
+"""An input that takes more CPU seconds than this is a finding, since it would stall the reactor."""
 
 _TRIES = 3  # the first may warm caches up or meet the garbage collector
 
@@ -39,12 +39,7 @@ def load(name: str) -> Target:
 
 
 def run_timed(target: Target, data: bytes, slow_s: float = SLOW_S) -> float:
-    """The input was run; returns the seconds of processor time that it took.
-
-    Raises:
-        SlowError: more than `slow_s`.
-        Exception: anything else that the target raises.
-    """
+    """Run the input, and return its CPU time in seconds. Raise SlowError if that exceeds `slow_s`."""
     best = slow_s
     for _ in range(_TRIES):
         begun = time.process_time()

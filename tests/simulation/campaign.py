@@ -19,7 +19,7 @@ FRESH_SEEDS = 10**9
 """A campaign begins at a random seed below this, unless the first is given."""
 
 GC_THRESHOLDS = (200_000, 20, 100)
-"""A run makes little garbage in circles, and much that looks like it, so Python looks for garbage rarely."""
+"""A run creates many objects but little cyclic garbage, so collections are rare."""
 
 PROGRESS_S = 10.0
 """Seconds between two lines of progress."""
@@ -28,8 +28,8 @@ PROGRESS_S = 10.0
 def play(seed: int, *, rollouts: bool = False) -> Verdict:
     """Return the verdict of one seed, and free its memory. For `rollouts` see `draw`.
 
-    A cluster is one large circle of references. With GC_THRESHOLDS Python would look for old garbage only after
-    thousands of runs, and the process would grow by some 0.7 MB with each.
+    A cluster is one large reference cycle. With GC_THRESHOLDS, Python would collect it only after thousands of runs,
+    and the process would grow by about 0.7 MB with each.
     """
     verdict = Run(draw(seed, rollouts=rollouts)).play()
     gc.collect()

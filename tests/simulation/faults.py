@@ -23,7 +23,7 @@ POWER_CUTS_MAX = 2
 """Power cuts of the whole cluster in one run."""
 
 CALM_LOSS_MAX = 0.05
-"""A network that loses no more than this share of packets counts as whole."""
+"""A network that loses at most this fraction of packets counts as healthy."""
 
 
 class Faults:

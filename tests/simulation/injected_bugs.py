@@ -206,9 +206,8 @@ NARROWED: dict[str, dict[str, Any]] = {
         "large": 0.0,
     },
 }
-"""What all scenarios have in common for a bug that few scenarios find.
-
-A campaign has found the first one, but fewer than 1 in 200 of its scenarios do, and 1 in 15 of these.
+"""Scenario constraints for bugs that are rarely hit. The first is found by fewer than 1 in 200 unconstrained scenarios,
+and by 1 in 15 of these.
 """
 
 

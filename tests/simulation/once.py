@@ -162,9 +162,9 @@ class Game:
     # A round ----------------------------------------------------------------------------------------------------------
 
     def round(self, number: int) -> None:
-        """Let all hosts call `onevalue once` at the same moment, and something go wrong. Then look.
+        """Let all hosts call `onevalue once` concurrently under a fault, and check the outcome.
 
-        If the host is lost that had got the task, let all hosts call again, with --again.
+        If the host that claimed the task is lost, all hosts call again with --again.
         """
         name, rng = f"task-{number}", self.rng
         takes_s = rng.choice((0.0, rng.uniform(0, 3), rng.uniform(0, 40)))

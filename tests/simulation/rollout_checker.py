@@ -14,7 +14,7 @@ from onevalue.store.state import State
 from onevalue.store.store import Change, Source
 
 FAILS_ON = "fails_on"
-"""A member of the values that are rolled out: names of the hosts whose programs do not work with the value."""
+"""The key in a rolled-out value that lists the hosts whose programs fail with it."""
 
 
 RELEASE = "release"
@@ -69,10 +69,7 @@ class RolloutChecker:
             self._report_violation(f"a rollout goes on, and {' '.join(silent)} never said that the new value works")
 
     def unsettled(self) -> str | None:
-        """Return which host still reads a value that fails there, as a sentence; None if there is no such host.
-
-        Ask when all nodes agree.
-        """
+        """Describe a host that still reads a value that fails there, or return None. Call this after convergence."""
         for node in self._cluster.nodes:
             stage = node.current.stage
             if stage is not None and node.name in stage.on and self._fails(node.name, stage.next):
@@ -80,9 +77,9 @@ class RolloutChecker:
         return None
 
     def holds(self, switch: State) -> str | None:
-        """Return who does not read what was written while the network was whole, as a sentence; None if all do.
+        """Describe a host that does not read a write made on a healthy network, or return None.
 
-        The write sets the key `off`. A write of the same generation may have won.
+        The write sets the key `off`. Another write of the same generation may have won.
         """
         if any(each.generation == switch.generation and each != switch for each in self._written):
             return None

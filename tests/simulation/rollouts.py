@@ -52,7 +52,7 @@ WITHOUT_ID = 0.2
 """Share of the rollouts that an earlier release's command runs."""
 
 REPORT_S = (0.3, 1.0, 8.0)
-"""A program says within one of these times whether it works with a new value."""
+"""A program reports on a new value within one of these times."""
 
 STAGES = (("10%", "50%", "100%"), ("30%", "60%"), ("n00001", "n00002", "100%"), ("100%",))
 
@@ -60,16 +60,16 @@ EVERY_S = (0.5, 2.0, 6.0)
 """Seconds that a stage takes at least."""
 
 FINISH_S = 60
-"""Seconds in which a good value reaches all hosts of a whole cluster."""
+"""Seconds in which a good value reaches all hosts of a healthy cluster."""
 
 START_S = 4
 """Seconds in which the first stage of a rollout reaches all hosts."""
 
 HOLD_S = 10
-"""Seconds after which all hosts read what was written last, in a whole cluster."""
+"""Seconds after which all hosts of a healthy cluster read the last write."""
 
 REFUSED = "refused: "
-"""What the outcome of a rollout begins with that has written nothing."""
+"""The prefix of the outcome of a rollout that has written nothing."""
 
 FINISHED, KILLED, INTERRUPTED = "finished", "killed", "interrupted"
 
@@ -300,11 +300,7 @@ class Rollouts:
         return self._of_rollouts.unsettled()
 
     def finale(self) -> Iterator[None]:
-        """Play what must work in a whole cluster where all nodes agree. Yield each time a second should pass.
-
-        Raises:
-            Violation: it did not work.
-        """
+        """Run the cases that must succeed in a converged cluster, or raise Violation. Yield once per second."""
         if self._scenario.rollouts:
             yield from self._kill_switch()
             yield from self._rollback_race()

@@ -44,7 +44,7 @@ CONFIRMED_S = 5.0
 """Seconds that a write waits for other nodes."""
 
 REPEATED_WRITES = 5
-"""The most nodes that write at the same moment."""
+"""The most nodes that write concurrently."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

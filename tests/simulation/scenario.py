@@ -12,7 +12,7 @@ from onevalue.simulation.cluster import Settings
 from onevalue.simulation.network import LATENCIES, Link
 
 NETWORK_FAULTS = ("partition", "one_way", "partial", "no_udp", "loss", "stall", "slow")
-"""Faults that keep nodes from each other. The kinds are methods of `Faults`."""
+"""Faults that separate nodes. Each kind is a method of `Faults`."""
 
 RESTARTS = ("crash", "power", "wipe", "move", "leave", "restart_all")
 """Faults that end nodes, and start them again."""

@@ -234,9 +234,9 @@ class Run:
 
 
 def play(seed: int) -> tuple[int, str | None, int, int]:
-    """Return the seed, its violation, and how many operations have ended, and how many stayed open.
+    """Return the seed, its violation, and the numbers of completed and indeterminate operations.
 
-    Free the memory too. If Python did so during a later run, it could resume coroutines of dead nodes, which fail.
+    Also collect garbage. A collection during a later run could resume coroutines of dead nodes, which would fail.
     """
     run = Run(seed)
     played = seed, run.play(), run.ended, run.open

@@ -24,7 +24,7 @@ from tests.support.web_node import WebNode, unchunked
 URL = "http://127.0.0.1:8080"
 
 RESPONSE_TIME_MAX_S = 30.0
-"""Seconds of the node's clock in which it must answer."""
+"""Seconds of the node's clock within which it must respond."""
 
 
 def answer(status: int, obj: object) -> Response:

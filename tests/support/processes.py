@@ -17,7 +17,7 @@ from tests.support.waiting import POLL_S, HopelessError, eventually, reactor
 
 ENV = "/usr/bin/env"
 OUTPUT_SHOWN = 6000
-"""Characters of the output of a program in messages: its end."""
+"""How many trailing characters of a program's output are shown in messages."""
 
 
 class Program(ABC):

@@ -67,9 +67,9 @@ class Raw(Protocol):
         return (self.closed_at or time.monotonic()) - self.opened_at
 
     async def until(self, check: Callable[["Raw"], bool], within_s: float) -> None:
-        """Wait until the check holds. It is called whenever something has come. Raise TimeoutError if that takes long.
+        """Wait until the check holds, testing it whenever data arrives. Raise TimeoutError otherwise.
 
-        `within_s` is enough on an idle machine.
+        `within_s` is sized for an idle machine.
         """
         if not check(self):
             waiter: Deferred[None] = Deferred()

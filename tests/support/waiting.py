@@ -19,9 +19,7 @@ POLL_MAX_S = 0.5
 """A long wait polls less often, at a fifth of the time waited so far: most checks cost both sides a request."""
 
 PATIENCE = 5.0
-"""How many times as long as on an idle machine a test waits: other work may take most of the processors. Who hears what
-he waits for loses nothing by it.
-"""
+"""Timeouts are multiplied by this, because other work may take most of the CPU. It costs a passing test nothing."""
 
 
 class HopelessError(AssertionError):
@@ -35,9 +33,9 @@ async def pause(seconds: float) -> None:
 async def eventually(
     check: Callable[[], Awaitable[T]], within_s: float, what: str, poll_max_s: float = POLL_MAX_S
 ) -> T:
-    """Return the first true result of `check`. Call it again and again, and raise AssertionError if it takes too long.
+    """Poll `check`, and return its first true result. Raise AssertionError on timeout.
 
-    `within_s` is enough on an idle machine.
+    `within_s` is sized for an idle machine.
     """
     begun = time.monotonic()
     last: object = None

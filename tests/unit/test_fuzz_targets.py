@@ -18,7 +18,7 @@ MUTATIONS = {"packets": 500, "streams": 300, "node": 40, "reads": 40, "rpc": 300
 """So many of each target: its inputs take about 0.1 to 15 ms."""
 
 _ODD = [0x00, 0x7F, 0x80, 0x90, 0xC0, 0xC6, 0xCF, 0xDB, 0xDD, 0xDF, 0xFF]
-"""Bytes that begin things in msgpack, or are edges."""
+"""Bytes that are msgpack type markers or edge values."""
 
 
 def mutated(data: bytes, other: bytes, chance: random.Random) -> bytes:

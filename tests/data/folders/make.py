@@ -1,9 +1,9 @@
-"""Make a data folder with the code of a commit, for tests/e2e/test_data_directories.py.
+"""Create a data directory with the code of a commit, for tests/e2e/test_data_directories.py.
 
     python -m tests.data.folders.make COMMIT NAME [OPTION...]
 
 Two nodes of that version share a cluster. The first takes writes, learns one, gets a second key, and is killed, so that
-a part of its journal is still in the log of SQLite. Its folder goes to NAME, and what it said of itself to NAME.json.
+a part of its journal is still in the log of SQLite. Its directory is saved as NAME, and its status as NAME.json.
 Each further OPTION is one of the nodes, such as --voters=n1,n2,n3.
 
 If the release supports TTLs, the last write leaves one pending. The nodes' clocks are 50 years ahead (libfaketime),

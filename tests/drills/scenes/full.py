@@ -10,7 +10,7 @@ REFUSED_WITHIN_S = 60.0
 
 RECEIVED_WITHIN_S = 10.0
 REPAIRED_WITHIN_S = 45.0
-"""The journal tries again after 30 s at most, and with each own write."""
+"""The journal retries at least every 30 s, and with each local write."""
 
 
 def full(exercise: Exercise) -> None:

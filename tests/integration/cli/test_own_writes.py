@@ -34,7 +34,7 @@ with open(path + ".json", "w") as file:
     json.dump(write, file)
 sys.exit(os.environ["ONEVALUE_MESSAGE"] in failing)
 """
-"""Writes down what it gets, and fails with these messages."""
+"""Records its input, and fails for these messages."""
 
 
 class OwnWritesTests(CommandTestCase):

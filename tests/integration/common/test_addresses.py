@@ -22,7 +22,7 @@ from onevalue.common.errors import ConfigError
 from onevalue.common.types import host_port
 
 SOURCE = "192.0.2.77"
-"""What the routing table of these tests says."""
+"""The source address in the fake routing table."""
 
 
 class SplitTests(SynchronousTestCase):

@@ -1,6 +1,6 @@
-"""Test exchanges in a cluster with a key: only the answer of the member that was asked, to this request, may count. The
-member is a whole HTTP service in memory. The test stands between the member and the broadcaster, and changes messages
-as an attacker without the key could.
+"""In a cluster with a key, only the contacted member's response to this very request is accepted.
+
+The member is a complete in-memory HTTP service. The test tampers with messages as an attacker without the key could.
 """
 
 from collections.abc import Callable, Mapping

@@ -1,4 +1,4 @@
-"""Test the journal: when something becomes durable, what shares a transaction, and what callers hear of a slow disk.
+"""The journal: durability, batching into transactions, and how callers see a slow disk.
 
 The thread and its reactor are real; time is virtual.
 """

@@ -1,6 +1,6 @@
-"""Test the journal among processes: two on one folder, a kill, a fork, and a file that cannot grow.
+"""The journal across processes: two on one directory, a kill, a fork, and a file that cannot grow.
 
-Each test starts this file as a program with a folder and the name of one of the `run_` functions.
+Each test runs this file as a program, with a directory and the name of a `run_` function.
 """
 
 import itertools

@@ -79,7 +79,7 @@ PARTS = {
     ".ratio.A": ".ratio.a",
     ".checkout.v2": '."checkout.v2"',
 }
-"""Paths that lead nowhere, and the part that is meant."""
+"""Paths that do not exist, each with the key to suggest."""
 
 
 class TypeTests(SynchronousTestCase):

@@ -19,7 +19,7 @@ streams = st.lists(st.sampled_from(_FIELDS) | st.text(max_size=5), max_size=20).
         lambda ends: "".join(line + end for line, end in zip(lines, ends, strict=True)).encode()
     )
 )
-"""Streams of fields that mean something, and of some that mean nothing, with all kinds of line ends."""
+"""Streams of known and unknown fields, with all kinds of line endings."""
 
 
 def events(*pieces: bytes) -> list[ServerSentEvent]:

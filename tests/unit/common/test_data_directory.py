@@ -12,7 +12,7 @@ from onevalue.common.data_directory import make_directory
 
 class MakeTests(SynchronousTestCase):
     def test_the_parent_of_each_new_directory_is_synced(self) -> None:
-        """A power cut could take it away. Sync nothing if the folder is there."""
+        """Otherwise a power failure could lose the new directory."""
         place = TemporaryDirectory()
         self.addCleanup(place.cleanup)
         top = Path(place.name)

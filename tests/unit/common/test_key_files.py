@@ -324,7 +324,7 @@ class KeepingTests(DirectoryTestCase):
             assert list(self.directory.iterdir()) == [self.path]
 
     def test_the_keyring_is_synced_before_the_rename(self) -> None:
-        """Sync the file, rename it, sync the folder. In another order a crash could empty the ring."""
+        """In any other order, a crash could leave an empty keyring."""
         done: list[str] = []
         fsync, replace = os.fsync, os.replace
 

@@ -46,7 +46,7 @@ AT = {
     '{"a":\t1,}': (None, '    {"a": 1,}\n           ^'),
     '\ufeff\xa0{"a": 1,}\n': (None, '     {"a": 1,}\n            ^'),
 }
-"""Where they are told that it is: the line, if there are several, and a mark below the place."""
+"""The reported position: the line number, if there are several lines, and a caret below the error."""
 
 
 def refusal(text: str) -> NoJsonError:

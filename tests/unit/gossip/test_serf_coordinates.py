@@ -156,9 +156,9 @@ class HostileTests(SynchronousTestCase):
         assert me.resets == 1
 
     def test_lies_are_outlived(self) -> None:
-        """Get near the truth again in a hundred honest updates, after any one lie.
+        """A hundred honest updates correct any single false coordinate.
 
-        The gravity either brings the coordinate back, or makes it infinite, which resets it to the origin.
+        Gravity either pulls the coordinate back, or makes it infinite, which resets it to the origin.
         """
         for lie in (
             at(1e3),

@@ -14,7 +14,7 @@ ALIVE, FAILED, LEAVING, LEFT = Status.ALIVE, Status.FAILED, Status.LEAVING, Stat
 FORGOTTEN = None
 
 RECEIVED_WITHIN_S = 5.0
-"""An intent is everywhere by then, and so is what contradicts it."""
+"""By then, an intent and its refutation have reached all members."""
 
 BACK_WITHIN_S = 120.0
 """Four reconnect intervals."""
@@ -98,9 +98,9 @@ class ForceLeaveTests(SynchronousTestCase):
             assert serf.broadcasts(3, 1300) == ([encode_serf(LeaveIntent(time_of(7), "n2"))] if made_to_leave else [])
 
     def test_a_member_that_was_out_of_reach_is_alive_when_it_is_back(self) -> None:
-        """Cut it off, alone or with others, while n1 forces it to leave; then let either side dial.
+        """The member is partitioned, alone or with others, while n1 forces it to leave. Then either side dials.
 
-        A push/pull brings the leave intent. If the member did not hear the intent, it would stay leaving at some nodes.
+        A push/pull brings the leave intent. If the member missed it, some nodes would list it as leaving indefinitely.
         """
         self.check_return(["n4"], 60.0, prune=False)
         self.check_return(["n3", "n4"], 280.0, prune=True)

@@ -180,7 +180,7 @@ crooked = st.lists(
     msgpack_leads.map(lambda lead: bytes([lead])) | words.map(lambda word: bytes([0xA0 | len(word)]) + word) | blobs,
     max_size=30,
 ).map(b"".join)
-"""Bytes that look like msgpack here and there, so that readers get further than one byte."""
+"""Bytes that partly resemble msgpack, so that decoders get beyond the first byte."""
 
 junk = st.binary(max_size=200) | crooked
 junk_messages = st.builds(lambda lead, rest: bytes([lead]) + rest, st.integers(0, 14) | u8, junk)

@@ -134,9 +134,8 @@ class SnapshotterTests(SynchronousTestCase):
         assert self.journal.learnt == [(3, Source.EVENT)]
 
     def test_peers_of_the_last_run_stay_until_they_are_seen(self) -> None:
-        """A crash before they return must not leave this node alone; who is forgotten after that is no peer.
-
-        They stand behind those who are here: the journal keeps the first so many.
+        """A crash before they return must not isolate this node. They are listed after the present members, since the
+        journal keeps only the first ones.
         """
         kept = tuple(Peer(name, "127.0.0.2", 7946) for name in ("n2", "n3"))
         self.journal.contents = Contents(None, kept, None)

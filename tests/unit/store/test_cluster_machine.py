@@ -28,7 +28,7 @@ from tests.support.skips import takes_long
 from tests.support.strategies import LONG_LAW
 
 LIVES = settings(LONG_LAW, stateful_step_count=20)
-"""The same lives each time: a campaign of the simulator looks at more of them."""
+"""The same examples in every run. The simulator's campaigns explore more."""
 
 HOSTS_MAX = 5
 
@@ -36,10 +36,10 @@ hosts = st.integers(0, HOSTS_MAX - 1)
 """Taken modulo how many there are."""
 
 groups = st.integers(1, (1 << HOSTS_MAX) - 1)
-"""Of hosts, one a bit."""
+"""A bit mask of hosts."""
 
 pauses = st.sampled_from([0.0, 0.0, 0.002, 0.01, 0.1, 0.5, 2.0])
-"""What passes after a rule; the third of them within a commit."""
+"""The pause after a rule. The third one ends within a commit."""
 
 links = st.builds(
     Link,

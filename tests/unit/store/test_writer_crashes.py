@@ -28,7 +28,7 @@ CRASHES = 40
 """Moments of a run at which a crash is tried."""
 
 RUNS = 60
-"""Seeds of the disk, whose transactions take their time by chance."""
+"""Seeds for the random durations of the disk's transactions."""
 
 
 class Host:

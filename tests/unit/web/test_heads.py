@@ -34,9 +34,9 @@ class HeadTests(SynchronousTestCase):
         return found
 
     def test_caches_keep_only_what_they_can_check(self) -> None:
-        """Say `no-cache` where the ETag names the whole answer, also with 304. Say `no-store` everywhere else.
+        """`no-cache` where the ETag covers the whole response, also with 304, and `no-store` everywhere else.
 
-        A cache in front of the node would else answer GET /set/7 itself, and show an old `last_contact_s`.
+        Otherwise a proxy would answer GET /set/7 itself, and show an old `last_contact_s`.
         """
         node = WebNode(state=State(Generation(3), {"a": 1}))
         for path, kept in [

@@ -1,4 +1,4 @@
-"""Test the value file: it is always whole, soon has the newest value, and a bad disk does not harm the node.
+"""The value file is replaced atomically and promptly, and a failing disk does not harm the node.
 
 The thread and its reactor are real; time is virtual.
 """

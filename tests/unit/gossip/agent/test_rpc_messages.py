@@ -25,7 +25,7 @@ AGENT_VECTORS = {
         9: "query",
     },
 }
-"""What was asked with which seq, where the name of the vector does not say."""
+"""The command of each sequence number, where the name of the vector does not give it."""
 
 
 def vectors() -> list[dict[str, Any]]:
