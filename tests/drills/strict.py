@@ -43,14 +43,14 @@ class Checker:
         self._lock = Lock()
 
     def verify(self, status: int, state: dict[str, object], value: object, floor: int, base: int | None) -> None:
-        """Judge an answer.
+        """Check one response.
 
         Args:
-            status: of HTTP; 0 if none came.
-            state: in the answer.
+            status: the HTTP status, or 0 without a response.
+            state: the state in the response.
             value: what was to be written; None for a read.
-            floor: what a client had been told when the request began.
-            base: the generation that the write demanded; None for any.
+            floor: the highest generation that was acknowledged when the request began.
+            base: the generation that the write required; None for any.
         """
         with self._lock:
             self.answers[status] = self.answers.get(status, 0) + 1

@@ -61,7 +61,7 @@ async def test_a_write_spreads_through_agents_without_anti_entropy(sandbox: Sand
 
 
 @ensure_deferred
-async def test_an_agent_that_dies_and_comes_back_is_lived_with(sandbox: Sandbox) -> None:
+async def test_a_node_survives_a_restart_of_its_agent(sandbox: Sandbox) -> None:
     """The node keeps serving and replicating meanwhile, and makes the agent rejoin without an operator."""
     nodes = await three(sandbox)
     lonely, other = nodes[1], nodes[2]

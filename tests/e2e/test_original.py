@@ -105,7 +105,7 @@ async def test_an_original_program_is_sent_nothing_while_the_value_is_not_an_int
 
 
 @ensure_deferred
-async def test_a_tie_that_ours_win_is_healed_by_raising_the_generation(
+async def test_a_tie_that_our_nodes_win_is_resolved_by_raising_the_generation(
     sandbox: Sandbox, original: Callable[[str], Original]
 ) -> None:
     """The original never accepts another value at its own generation, so our nodes raise theirs after 5 s."""
@@ -121,7 +121,7 @@ async def test_a_tie_that_ours_win_is_healed_by_raising_the_generation(
 
 
 @ensure_deferred
-async def test_a_tie_that_the_original_wins_is_taken_by_ours(
+async def test_our_nodes_accept_a_tie_that_the_original_wins(
     sandbox: Sandbox, original: Callable[[str], Original]
 ) -> None:
     only = original("o1")

@@ -144,7 +144,7 @@ async def test_every_command_has_the_same_status_and_output(sandbox: Sandbox) ->
 
 
 @ensure_deferred
-async def test_members_come_and_go_alike(sandbox: Sandbox) -> None:
+async def test_join_force_leave_and_leave_match_a_real_agent(sandbox: Sandbox) -> None:
     both = await pairs(sandbox)
     await compare(both, "join", "{three}")
     await at_once(*(each.one.sees({"two": "alive", "three": "alive"}) for each in both))

@@ -147,7 +147,7 @@ async def test_readers_that_do_not_read_cost_little(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 @pytest.mark.alone
-async def test_a_node_that_stops_ends_what_waits(sandbox: Sandbox) -> None:
+async def test_shutdown_ends_streams_and_long_polls(sandbox: Sandbox) -> None:
     node = await sandbox.node("n1").start()
     streams = [await watch(node.host) for _ in range(3)]
     client = stalled(node.host)

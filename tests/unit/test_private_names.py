@@ -71,7 +71,7 @@ def overridden_names(path: Path) -> Iterator[str]:
 
 
 class PrivateNamesTests(SynchronousTestCase):
-    def test_they_are_still_there(self) -> None:
+    def test_the_private_names_in_use_still_exist(self) -> None:
         for module, (owner, names) in USED.items():
             files = [getattr(sys.modules[each.__module__], "__file__", None) or "" for each in owner.__mro__]
             source = "".join(Path(file).read_text("utf-8") for file in files if file.endswith(".py"))

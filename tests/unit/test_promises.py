@@ -22,7 +22,7 @@ class GoneTests(SynchronousTestCase):
     def gone(self, before: set[str], after: set[str]) -> set[str]:
         return (self.promised & before) - after
 
-    def test_a_command_and_a_flag(self) -> None:
+    def test_a_removed_command_or_flag_is_detected(self) -> None:
         before = {*promises.commands()}
         bare = Subcommand(lambda _: None, cluster.members)
         with patch.dict(main.SUBCOMMANDS), patch.object(cluster, "MEMBERS", bare):
@@ -31,21 +31,21 @@ class GoneTests(SynchronousTestCase):
         assert {"onevalue undo", "onevalue members --json"} <= gone
         assert "onevalue members" not in gone
 
-    def test_an_exit_status(self) -> None:
+    def test_a_changed_exit_status_is_detected(self) -> None:
         before = {*promises.commands()}
         with patch.object(promises, "Exit", IntEnum("Exit", {"DONE": 0, "CONDITION": 4})):
             gone = self.gone(before, {*promises.commands()})
         assert "exit status 3: condition" in gone
         assert "exit status 0: done" not in gone
 
-    def test_an_option_with_its_default_and_its_variables(self) -> None:
+    def test_a_removed_option_is_detected_with_its_default_and_variables(self) -> None:
         before = {*promises.options(), *promises.variables()}
         with patch.dict(OPTIONS):
             del OPTIONS["join"], OPTIONS["history_max"]
             gone = self.gone(before, {*promises.options(), *promises.variables()})
         assert gone >= {"variable ONEVALUE_JOIN", "variable CLUSTER_ADDR", "option --history-max default 1000"}
 
-    def test_a_route_a_parameter_and_a_field(self) -> None:
+    def test_a_removed_route_parameter_or_field_is_detected(self) -> None:
         described = WebNode().get("/v1/openapi.json").json
         before = {*promises.routes(deepcopy(described))}
         del described["paths"]["/v1/undo"]
@@ -55,7 +55,7 @@ class GoneTests(SynchronousTestCase):
         assert {"GET /v1/undo operation proposeUndo", "GET /v1/value query wait"} <= gone
         assert {"GET /v1/value answers .tag string", "GET /v1/history answers .history[].tag string"} <= gone
 
-    def test_an_event_and_a_field_of_it(self) -> None:
+    def test_a_removed_event_or_event_field_is_detected(self) -> None:
         described = WebNode().get("/v1/openapi.json").json
         before = {*promises.routes(deepcopy(described))}
         schema = described["paths"]["/v1/live"]["get"]["responses"]["200"]["content"]["text/event-stream"]["schema"]
@@ -64,7 +64,7 @@ class GoneTests(SynchronousTestCase):
         gone = self.gone(before, {*promises.routes(described)})
         assert {"GET /v1/live answers event hosts", "GET /v1/live answers event state .text? string"} <= gone
 
-    def test_a_field_of_the_status_that_its_description_leaves_open(self) -> None:
+    def test_a_removed_field_of_the_open_status_schema_is_detected(self) -> None:
         journal = {"healthy": True, "trouble": None}
         before = {
             *promises.status({"journal": journal, "engine": {"swim": 1}}, {"GET /v1/status answers .journal object"})
@@ -72,13 +72,13 @@ class GoneTests(SynchronousTestCase):
         after = {*promises.status({"journal": {"healthy": True}}, set())}
         assert self.gone(before, after) == {"GET /v1/status answers .journal.trouble"}
 
-    def test_a_metric_and_a_label(self) -> None:
+    def test_a_removed_metric_or_label_is_detected(self) -> None:
         scraped = full_node().get("/metrics").body.decode()
         before = {*promises.metrics(scraped)}
         after = {*promises.metrics(scraped.replace("onevalue_ready ", "ready ").replace('status="', 'state="'))}
         assert {"metric onevalue_ready", "metric onevalue_members label status"} <= self.gone(before, after)
 
-    def test_a_python_function_and_an_argument(self) -> None:
+    def test_a_removed_python_function_or_argument_is_detected(self) -> None:
         page = "`onevalue.Nodes(urls).set(43)`"
         before = {*promises.python(page)}
         with patch.object(Nodes, "set", Nodes.get):
@@ -86,7 +86,7 @@ class GoneTests(SynchronousTestCase):
         assert {"python onevalue.Nodes.set takes message = None", "python onevalue.set takes 1: value"} <= gone
         assert "python onevalue.Nodes.set" in self.gone(before, {*promises.python("")})
 
-    def test_a_column_of_a_table(self) -> None:
+    def test_a_moved_column_is_detected(self) -> None:
         before = {*promises.prints("members", "NAME  ADDRESS  STATUS\nn1  10.0.0.1  alive\n")}
         gone = self.gone(before, {*promises.prints("members", "NAME  STATUS  ADDRESS\n")})
         assert gone == {"onevalue members prints 2: ADDRESS", "onevalue members prints 3: STATUS"}

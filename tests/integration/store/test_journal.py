@@ -46,7 +46,7 @@ class DoubtTests(JournalTestCase):
         assert summary == [(2, Source.SET), (1, Source.JOIN), (5, Source.COPY), (4, Source.COPY)]
 
     @inlineCallbacks
-    def test_an_emptied_history_begins_anew(self) -> Steps:
+    def test_an_emptied_history_starts_afresh(self) -> Steps:
         yield self.journal.commit([state(5), state(6)])
         yield self.reopen()
         self.journal.doubt()

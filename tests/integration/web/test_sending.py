@@ -100,7 +100,7 @@ class SendingTests(SynchronousTestCase):
     def count(self) -> int:
         return self.node.site.traffic.requests_remembered
 
-    def test_nothing_overtakes_what_waits(self) -> None:
+    def test_a_cached_response_does_not_overtake_a_pending_one(self) -> None:
         self.channel.dataReceived(NONE)
         self.channel.dataReceived(GET)
         self.turns.turn()

@@ -85,7 +85,7 @@ def test_an_ended_rollout_does_not_come_back():
     assert ROLLOUT not in story.end()
 
 
-def test_the_checker_detects_an_ended_rollout_that_goes_on(monkeypatch):
+def test_the_checker_detects_a_revived_rollout(monkeypatch):
     """Random schedules almost never reach this injected bug."""
     monkeypatch.setattr(merging, "_has_ended_stage", lambda *_: False)
     story = Story()

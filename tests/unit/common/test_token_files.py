@@ -227,7 +227,7 @@ class FileTests(SynchronousTestCase):
         assert [word for word in words if word not in message] == []
         assert WRITE not in "".join(traceback.format_exception(caught.value))
 
-    def test_it_is_read_anew_each_time(self) -> None:
+    def test_the_file_is_reread_on_each_load(self) -> None:
         file = token_file(self.path)
         assert file.read().right_of(WRITE.encode()) is Right.WRITE
         self.path.write_text(f"read {WRITE}\n")

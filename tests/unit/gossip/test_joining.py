@@ -78,7 +78,7 @@ class JoinerLinesTests(SynchronousTestCase):
         self.make(OWN[0]).dial()
         assert (self.begun, self.lines) == ([], [])
 
-    def test_a_join_that_is_asked_for_counts_who_answered(self) -> None:
+    def test_a_requested_join_returns_the_number_of_responders(self) -> None:
         joiner = self.make()
         counted = joiner.join(["10.0.0.2", "10.0.0.3", "no address:at:all"])
         joiner.ended(1, "refused")

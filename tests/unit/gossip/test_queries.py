@@ -1,4 +1,4 @@
-"""Queries and key requests fire Deferreds, queries of others are answered, and a thread writes changed keyrings."""
+"""Queries and key requests fire Deferreds, remote queries are answered, and a thread saves changed keyrings."""
 
 import os
 import random
@@ -74,17 +74,13 @@ class QueriesTestCase(SynchronousTestCase):
 
 
 class QueryTests(QueriesTestCase):
-    """Queries."""
-
     def test_a_query_fires_with_acks_and_answers(self) -> None:
-        """Fire as soon as all members have answered."""
         self.inquiries.serve_query("which", lambda payload: payload.upper())
         result = self.successResultOf(self.inquiries.query(QueryRequest("which", b"me", ack=True)))
         assert result == QueryResult(("n1",), (("n1", b"ME"),))
         assert len(result.times) == 1
 
     def test_a_query_without_responses_fires_at_its_deadline(self) -> None:
-        """Fire with what came until then. Names and tags reach the core."""
         request = QueryRequest("which", nodes=["n1"], tags={"role": "^$"}, ack=True, timeout_s=2.0)
         asked = self.inquiries.query(request)
         self.wait(1.9)
@@ -93,7 +89,6 @@ class QueryTests(QueriesTestCase):
         assert self.successResultOf(asked) == QueryResult(("n1",), ())
 
     def test_the_expected_number_of_answers_reaches_the_core(self) -> None:
-        """Wait for a second answer, though this node knows no other member."""
         self.inquiries.serve_query("which", lambda _: b"n1")
         asked = self.inquiries.query(QueryRequest("which", expected=2))
         self.assertNoResult(asked)
@@ -101,7 +96,6 @@ class QueryTests(QueriesTestCase):
         assert len(self.successResultOf(asked).answers) == 1
 
     def test_a_query_can_be_given_up(self) -> None:
-        """Make the core forget a query that is cancelled."""
         asked = self.inquiries.query(QueryRequest("which"))
         assert len(self.serf._queries) == 1
         asked.cancel()
@@ -109,7 +103,6 @@ class QueryTests(QueriesTestCase):
         assert len(self.serf._queries) == 0
 
     def test_stopping_ends_all_that_is_awaited(self) -> None:
-        """Fail all queries and key requests."""
         query, keys = self.inquiries.query(QueryRequest("which")), self.inquiries.change_keys("install", NEW, 0)
         self.inquiries.stop()
         self.failureResultOf(query, LocalProtocolError)
@@ -118,10 +111,7 @@ class QueryTests(QueriesTestCase):
 
 
 class KeyTests(QueriesTestCase):
-    """Keys."""
-
-    def test_a_changed_keyring_is_kept_before_it_counts(self) -> None:
-        """Write the keys in a thread before they are used, and log only their fingerprints."""
+    def test_a_changed_keyring_is_saved_before_it_is_used(self) -> None:
         asked = self.inquiries.change_keys("install", NEW, 0)
         assert self.keys() == (OLD,)
         assert not asked.called
@@ -134,13 +124,10 @@ class KeyTests(QueriesTestCase):
         assert encode_key(NEW) not in line
 
     def test_keys_are_identified_by_fingerprint(self) -> None:
-        """Return how many members have each key, and how many use it as primary."""
         result = self.result(self.inquiries.change_keys("list", b"", 0))
         assert (dict(result.keys), dict(result.primary_keys)) == ({fingerprint(OLD): 1}, {fingerprint(OLD): 1})
 
-    def test_a_keyring_that_cannot_be_kept_does_not_count(self) -> None:
-        """Refuse the change, and tell the asking member why."""
-
+    def test_a_keyring_that_cannot_be_saved_is_not_used(self) -> None:
         def full(_: Sequence[bytes]) -> None:
             raise OSError(28, "No space left on device")
 
@@ -153,7 +140,6 @@ class KeyTests(QueriesTestCase):
         assert "No space left" in self.lines[0]
 
     def test_a_disk_that_hangs_blocks_nothing(self) -> None:
-        """Refuse the change after KEEPING_TIME_MAX_S, and write the old keys again when the disk is back."""
         asked = self.inquiries.change_keys("install", NEW, 0)
         self.reactor.advance(KEEPING_TIME_MAX_S)
         self.wait(0.0)
@@ -165,8 +151,7 @@ class KeyTests(QueriesTestCase):
         self.reactor.pool.run()
         assert self.kept == [(OLD, NEW), (OLD,)]
 
-    def test_one_writing_waits_for_the_other_however_long_it_takes(self) -> None:
-        """Write one keyring after the other, so that an older one never replaces a newer one on disk."""
+    def test_keyring_writes_are_serialized(self) -> None:
         self.inquiries.change_keys("install", NEW, 0)
         self.reactor.advance(KEEPING_TIME_MAX_S)
         self.wait(0.0)
@@ -180,12 +165,10 @@ class KeyTests(QueriesTestCase):
         assert self.kept[-1] == self.keys()
         assert OTHER in self.keys()
 
-    def test_a_node_that_keeps_nothing_changes_at_once(self) -> None:
-        """Use changed keys at once with --no-journal."""
+    def test_without_a_journal_keys_change_immediately(self) -> None:
         self.inquiries = self.make(None)
         assert self.result(self.inquiries.change_keys("install", NEW, 0)).complete
 
     def result(self, asked: Deferred[KeyResult]) -> KeyResult:
-        """Return what a key request has fired with."""
         result: KeyResult = self.successResultOf(asked)
         return result

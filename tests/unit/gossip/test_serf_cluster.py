@@ -66,7 +66,7 @@ class MembershipTests(SynchronousTestCase):
         assert [member(net.serfs[name], "n2").tags for name in net.names] == [{"role": "db"}] * 4
 
     @takes_long
-    def test_a_node_that_starts_anew_with_incarnation_one_is_alive_again_for_all(self) -> None:
+    def test_a_node_that_restarts_with_incarnation_one_becomes_alive_everywhere(self) -> None:
         for away_s, leaves in [(0.2, False), (20.0, False), (20.0, True)]:
             self._check_restart(away_s, leaves=leaves)
 
@@ -119,7 +119,7 @@ class ReconnectTests(SynchronousTestCase):
         net.heal()
         assert net.run_until(lambda: net.all_see(ALIVE, net.names), 90.0), left
 
-    def test_an_isolated_node_keeps_dialling_whom_it_lost_beyond_the_time_to_reap_them(self) -> None:
+    def test_an_isolated_node_keeps_dialling_failed_members_past_the_reap_timeout(self) -> None:
         settings = SerfSettings(reconnect_timeout_s=60.0)
         serf = make_serf(1, settings=settings, swim_settings=replace(LAN, tcp_pings=False))
         serf.start(0.0)
@@ -182,7 +182,7 @@ class EventTests(SynchronousTestCase):
         (all_of_them,) = net.emitted("n4", UserEvents)
         assert [each.payload for each in all_of_them.events] == [b"0", b"1", b"2"]
 
-    def test_a_held_event_goes_no_further_than_it_is_sent(self) -> None:
+    def test_a_held_event_is_gossiped_only_by_its_sender(self) -> None:
         net = SerfNet(3, held_events=["onevalue"])
         net.join_all()
         net.run(3.0)

@@ -155,7 +155,7 @@ class HostileTests(SynchronousTestCase):
         assert me.coordinate == new.coordinate
         assert me.resets == 1
 
-    def test_lies_are_outlived(self) -> None:
+    def test_estimates_recover_from_a_false_coordinate(self) -> None:
         """A hundred honest updates correct any single false coordinate.
 
         Gravity either pulls the coordinate back, or makes it infinite, which resets it to the origin.

@@ -57,7 +57,7 @@ class RingTests(SynchronousTestCase):
         self.ring = LamportRing(self.clock, time_of(5))
         assert [self._offer(4, "a"), self._offer(5, "a")] == [TOO_OLD, NEW]
 
-    def test_a_time_out_of_range_is_nonsense_and_changes_nothing(self) -> None:
+    def test_a_time_out_of_range_is_refused_and_changes_nothing(self) -> None:
         with pytest.raises(RemoteProtocolError):
             self._offer(LAMPORT_TIME_MAX + 1, "a")
         assert self.clock.time == 1

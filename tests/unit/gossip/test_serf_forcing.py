@@ -75,7 +75,7 @@ class ForceLeaveTests(SynchronousTestCase):
         assert self.seen(net, "nobody") == [FORGOTTEN] * 3
         assert not any(net.emitted(at, MemberReap) for at in net.names)
 
-    def test_a_member_that_starts_anew_is_alive(self) -> None:
+    def test_a_restarted_member_is_alive(self) -> None:
         for prune in (False, True):
             net = self.cluster()
             net.crash("n4")

@@ -198,7 +198,7 @@ class PartitionTests(SynchronousTestCase):
             assert [event.error for event in net.emitted("n1", events.JoinDone)] == [error]
             assert (net.status("n1", "n2") is ALIVE) == (error is None)
 
-    def test_a_lost_member_that_starts_anew_is_found(self) -> None:
+    def test_a_lost_member_that_restarts_is_found(self) -> None:
         net = cluster(3, SHORT)
         net.crash("n3")
         net.run(60.0)

@@ -203,7 +203,7 @@ class PollTests(SynchronousTestCase):
         assert list(summary.messages) == ["m1", "m2", "m4"]
         assert (summary.messages["m1"], summary.messages["m2"]) == ("only some", "no")
 
-    def test_remembered_state_is_bounded(self) -> None:
+    def test_collected_messages_and_keys_are_bounded(self) -> None:
         violations = [encode_key_response(KeyResponse(result=False, message="no"))] * (MESSAGES_MAX + 5)
         listed = [encode_key_response(KeyResponse(True, "", (f"k{n}",), f"k{n}")) for n in range(KEYS_LISTED_MAX + 5)]
         summary = self.outcome(violations)
@@ -275,7 +275,7 @@ class RequestTests(SynchronousTestCase):
         assert emitted(serf) == []
         assert [response.result for response in self.answers(serf, envelope)] == [True] * CHANGES_MAX
 
-    def test_nonsense_is_refused(self) -> None:
+    def test_malformed_key_requests_are_refused(self) -> None:
         envelope = sealed(OLD)
         serf = self.serf(envelope)
         self.asked(serf, KeyAction.INSTALL, b"\x07\xff")

@@ -53,7 +53,7 @@ def receive_failure(serf: Serf, _: object, now: float) -> None:
 
 
 class DisputeTests(SynchronousTestCase):
-    def test_members_keep_to_the_node_that_they_know_and_both_nodes_go_on(self) -> None:
+    def test_members_keep_the_known_node_and_both_nodes_keep_running(self) -> None:
         net = cluster(4)
         begin_second(net)
         net.run(10.0)
@@ -178,7 +178,7 @@ class AnswerTests(SynchronousTestCase):
     def test_the_status_is_encoded_with_serfs_numbers(self) -> None:
         assert [_STATUS_NUMBERS[status] for status in Status] == [1, 2, 3, 4]
 
-    def test_a_node_says_whom_it_knows_and_is_silent_about_itself(self) -> None:
+    def test_a_node_votes_on_other_members_but_not_on_itself(self) -> None:
         serf = make_serf(1)
         serf.start(0.0)
         receive_alive(serf, "n2", 2)

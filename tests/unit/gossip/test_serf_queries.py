@@ -92,7 +92,7 @@ class AnswerTests(SynchronousTestCase):
             serf.respond(event.received, bytes(1000), 0.0)
         assert sent(serf) == []
 
-    def test_filters_decide_who_answers_but_not_who_passes_on(self) -> None:
+    def test_filters_select_responders_but_do_not_stop_gossip(self) -> None:
         for filters, fits in [
             ([encode_filter(NodeFilter(("n1", "n2")))], True),
             ([encode_filter(NodeFilter(("n2",)))], False),

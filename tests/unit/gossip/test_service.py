@@ -164,7 +164,7 @@ class StartTests(GossipTestCase):
 
 
 class RefusedTests(GossipTestCase):
-    def test_the_core_hears_whether_a_host_has_refused(self) -> None:
+    def test_a_refused_connection_is_reported_to_the_core(self) -> None:
         self.gossip._driver.stream_ended(1, Failure(ConnectionRefusedError()))
         self.gossip._driver.stream_ended(2, Failure(ConnectionAborted()))
         assert self.serf.refusals == [True, False]
@@ -296,7 +296,7 @@ class StopTests(GossipTestCase):
         self.check_stopped(stopped)
         assert self.reactor.udp_ports[0].written
 
-    def test_stopping_twice_does_no_harm(self) -> None:
+    def test_stopping_is_idempotent(self) -> None:
         self.gossip.startService()
         self.receive_alive_of("n2")
         first = self.gossip.stopService()
@@ -421,7 +421,7 @@ class JoinTests(GossipTestCase):
         self.names.answer(1, OTHER[0], "10.0.0.3")
         assert [client[0] for client in self.reactor.tcpClients] == ["10.0.0.3"]
 
-    def test_a_join_counts_who_answered(self) -> None:
+    def test_a_join_returns_the_number_of_responders(self) -> None:
         self.gossip.startService()
         joined = self.gossip.join(["10.0.0.2", "10.0.0.3:1:2", ""])
         for _ in range(110):

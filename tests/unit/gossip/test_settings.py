@@ -1,4 +1,4 @@
-"""Settings are checked when they are made; an error names the field."""
+"""Settings are validated on construction, and an error names the field."""
 
 from dataclasses import FrozenInstanceError, fields
 from math import inf, nan
@@ -36,10 +36,7 @@ EDGES: list[tuple[Settings, str, list[float], list[float]]] = [
 
 
 class ConfigTests(SynchronousTestCase):
-    """Each constraint, at its edges."""
-
     def test_the_edges_of_each_constraint(self) -> None:
-        """Accept the values at the edges, and refuse the next ones with the name of the field and the value."""
         for settings, name, admitted, refused in EDGES:
             for value in admitted:
                 assert getattr(settings(**{name: value}), name) == value
@@ -48,7 +45,6 @@ class ConfigTests(SynchronousTestCase):
                     settings(**{name: value})
 
     def test_seconds_and_rates_are_finite_and_above_zero(self) -> None:
-        """Refuse other values of each field that ends in _s. Only the reclaim time may be 0, which is off."""
         for settings in ALL:
             for name in [field.name for field in fields(settings) if field.name.endswith("_s")]:
                 for value in (-1.0, inf, nan, *([] if name == "dead_node_reclaim_s" else [0.0])):
@@ -64,7 +60,6 @@ class ConfigTests(SynchronousTestCase):
                 assert bounded or field.type is bool, field.name
 
     def test_settings_do_not_change(self) -> None:
-        """Refuse to set a field later, when nothing would check it."""
         for settings in ALL:
             one = settings()
             with pytest.raises(FrozenInstanceError):

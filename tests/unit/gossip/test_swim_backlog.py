@@ -109,7 +109,7 @@ class BacklogTests(SynchronousTestCase):
 
 
 class TimersTests(SynchronousTestCase):
-    def test_a_run_has_a_bound_and_the_next_goes_on(self) -> None:
+    def test_timer_actions_are_bounded_per_run_and_continue_in_the_next(self) -> None:
         timers = Timers()
         run: list[int] = []
         count = ACTIONS_PER_RUN_MAX + 50

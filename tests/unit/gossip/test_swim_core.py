@@ -230,7 +230,7 @@ class TimeTests(SynchronousTestCase):
         bench.swim.handle_timer(1e300)
         assert len(bench.swim.datagrams_to_send()) <= 9
 
-    def test_nothing_is_taken_in_before_the_start_and_there_is_one_start(self) -> None:
+    def test_packets_before_the_start_are_dropped_and_a_second_start_raises(self) -> None:
         swim = make_swim("a", addr_of("a"))
         swim.receive_datagram(encode_message(alive("b")), UNKNOWN_ADDRESS, 0.0)
         assert (len(swim.members()), swim.next_deadline(), swim.receive_stream(Ping(SequenceNumber(1), "a"), 0.0)) == (

@@ -253,7 +253,7 @@ class RelayTests(SynchronousTestCase):
         assert ping == Ping(ping.seq_no, "z", addr_of("a"), PORT, "a")
         assert ping.seq_no != 900
 
-    def test_an_ack_goes_on_under_the_requesters_number_without_its_payload(self) -> None:
+    def test_an_ack_is_relayed_with_the_requesters_number_and_no_payload(self) -> None:
         for source, address in [(True, address_of("c")), (False, UNKNOWN_ADDRESS)]:
             bench = Bench()
             ping = self._ask(bench, nack=True, source=source)

@@ -52,7 +52,6 @@ def _record(status: NodeStatus = ALIVE, vsn: bytes = VSN) -> MemberRecord:
 
 
 def _fault(remote: Sequence[NodeState], local: Sequence[MemberRecord]) -> str | None:
-    """Run the version check; return its result."""
     check = version_fault(remote, local)
     while True:
         try:
@@ -69,16 +68,12 @@ def _push_pull(data: Outgoing | None) -> PushPull:
 
 
 class VersionTests(SynchronousTestCase):
-    """The version check."""
-
-    def test_members_that_share_a_range_may_speak(self) -> None:
-        """Accept different ranges if all members speak a version within the common part."""
+    def test_overlapping_version_ranges_are_compatible(self) -> None:
         remote = [_entry("b", vsn=bytes([1, 5, 2, 2, 5, 4])), _entry("c", DEAD, vsn=bytes([2, 3, 2, 4, 4, 4]))]
         assert _fault(remote, [_record(), _record(LEFT)]) is None
         assert _fault([], []) is None
 
     def test_each_version_outside_the_common_range_is_a_fault(self) -> None:
-        """Refuse protocol and delegate versions, of both sides, of alive and dead members, and missing versions."""
         faults: list[tuple[list[NodeState], list[MemberRecord]]] = [
             ([_entry("b", vsn=bytes([1, 5, 6, 2, 5, 5]))], [_record()]),
             ([_entry("b", vsn=bytes([1, 5, 0, 2, 5, 5]))], [_record()]),
@@ -97,7 +92,6 @@ class VersionTests(SynchronousTestCase):
             assert _fault(remote, local) is not None, (remote, local)
 
     def test_a_refused_exchange_changes_nothing_and_notifies_its_initiator(self) -> None:
-        """Merge neither members nor user state, though the reply was sent before the check."""
         bench = Bench("b")
         bad = PushPull(True, (_entry("c"), _entry("d", vsn=bytes([1, 9, 9, 2, 5, 5]))), b"user state")
         reply = _push_pull(bench.swim.receive_stream(bad, 0.0))
@@ -112,17 +106,13 @@ class VersionTests(SynchronousTestCase):
 
 
 class MergeTests(SynchronousTestCase):
-    """Merging the entries."""
-
     def test_each_state_has_its_message(self) -> None:
-        """Merge dead and suspect entries as a suspicion of this node, alive and left ones as they are."""
         assert as_message(_entry("b"), "a") == Alive(Incarnation(1), "b", addr_of("b"), PORT, b"meta", VSN)
         assert as_message(_entry("b", LEFT), "a") == Dead(Incarnation(1), "b", "b")
         for status in (SUSPECT, DEAD):
             assert as_message(_entry("b", status, 4), "a") == Suspect(Incarnation(4), "b", "a")
 
     def test_the_answer_is_the_state_before_the_merge_with_join_copied(self) -> None:
-        """Emit the members in order, then the user state."""
         bench = Bench("bc")
         bench.deliver(Dead(Incarnation(1), "c", "x"))
         bench.events()
@@ -137,7 +127,6 @@ class MergeTests(SynchronousTestCase):
         assert statuses == {"a": ALIVE, "b": SUSPECT, "c": DEAD, "d": ALIVE}
 
     def test_an_answer_is_merged_and_the_request_is_done(self) -> None:
-        """Emit the members, then the user state with the own join flag, then PushPullDone without an error."""
         bench = Bench()
         request_id = bench.swim.join(address_of("b"), 0.0)
         (request,) = bench.swim.streams_to_open()
@@ -154,7 +143,6 @@ class MergeTests(SynchronousTestCase):
         assert bench.swim.last_heard == 0.5
 
     def test_the_own_name_at_another_address_is_a_conflict_though_not_alive_there(self) -> None:
-        """Report it with that address; report nothing for the own address, or while leaving."""
         elsewhere, port = addr_of("q"), PORT + 1
         for addr, claimed_port, leaves, conflict in (
             (elsewhere, PORT, False, (elsewhere, PORT)),
@@ -175,7 +163,6 @@ class MergeTests(SynchronousTestCase):
                 assert bench.swim.counters["conflicts"] == len(emitted)
 
     def test_a_restarted_node_that_others_remember_refutes_upwards(self) -> None:
-        """Refute with a larger incarnation than the entry has, whether that is alive or dead."""
         for status in (ALIVE, SUSPECT, DEAD, LEFT):
             bench = Bench("b")
             about_self = replace(_entry("a", status, 6), meta=b"old")
@@ -184,15 +171,12 @@ class MergeTests(SynchronousTestCase):
 
 
 def _before(bench: Bench) -> list[MemberRecord]:
-    """Return the entries of the bench from before b was suspected and d came."""
     return [replace(record, status=ALIVE if record.name == "b" else record.status) for record in bench.swim.members()][
         :3
     ]
 
 
 class BurstTests(SynchronousTestCase):
-    """Many nodes that ask at one moment."""
-
     def test_a_long_answer_is_encoded_once_for_all(self) -> None:
         """Give all who ask within RESPONSE_AGE_MAX_S the same answer, and then a new one with who has joined."""
         bench = Bench(settings=SLOW)
@@ -205,13 +189,11 @@ class BurstTests(SynchronousTestCase):
         assert {"b", "c"} <= {node.name for node in third.nodes}
 
     def test_a_short_answer_is_always_new(self) -> None:
-        """Tell each node of those that joined just before: in a small cluster their gossip may be over."""
         bench = Bench(settings=SLOW)
         self.ask(bench, [_entry("b")])
         assert [node.name for node in _push_pull(self.ask(bench, [_entry("c")])).nodes] == ["a", "b"]
 
     def ask(self, bench: Bench, nodes: Sequence[NodeState]) -> Outgoing:
-        """Return the answer to a node that joins and knows these."""
         answer = bench.swim.receive_stream(PushPull(True, tuple(nodes)), bench.now)
         assert answer is not None
         return answer
@@ -250,10 +232,7 @@ class UpdateTests(SynchronousTestCase):
 
 
 class RequestTests(SynchronousTestCase):
-    """The end of each request."""
-
     def test_every_other_end_is_an_error_in_words(self) -> None:
-        """Report an error message, a wrong message, a failed connection and the deadline each with a sentence."""
         answers: list[tuple[StreamMessage | None, str]] = [
             (Err("go away"), "go away"),
             (Ack(SequenceNumber(1)), "Ack"),
@@ -271,7 +250,6 @@ class RequestTests(SynchronousTestCase):
             assert words in str(event.error)
 
     def test_a_request_ends_at_its_deadline_and_only_once(self) -> None:
-        """Ignore what the shell reports later."""
         bench = Bench()
         request_id = bench.swim.join(address_of("b"), 0.0)
         bench.wait(9.9)
@@ -284,7 +262,6 @@ class RequestTests(SynchronousTestCase):
         assert (bench.events(), len(bench.swim.members())) == ([], 1)
 
     def test_requests_above_the_bound_fail_at_once(self) -> None:
-        """End them with an event, as all others."""
         bench = Bench()
         for _ in range(STREAM_REQUESTS_MAX + 1):
             last = bench.swim.join(address_of("b"), 0.0)
@@ -293,8 +270,7 @@ class RequestTests(SynchronousTestCase):
         assert event.request_id == last
         assert len(bench.requests) == STREAM_REQUESTS_MAX
 
-    def test_a_random_alive_member_is_met_every_interval(self) -> None:
-        """Begin one push/pull in each interval, without join, and never with members that are gone or suspect."""
+    def test_each_interval_starts_a_push_pull_with_a_random_alive_member(self) -> None:
         bench = Bench("bcd", SwimSettings(push_pull_interval_s=10.0, probe_interval_s=1000.0, probe_timeout_s=1.0))
         bench.deliver(Dead(Incarnation(1), "c", "x"), Dead(Incarnation(1), "d", "d"))
         bench.wait(50.0)

@@ -100,14 +100,14 @@ class ProbeTests(SynchronousTestCase):
         assert bench.swim.counters["probes_failed"] == 0
         assert bench.swim.status()["suspicions"] == 0
 
-    def test_a_late_ack_of_a_dropped_probe_does_no_harm(self) -> None:
+    def test_a_late_ack_of_a_dropped_probe_is_ignored(self) -> None:
         bench, first = self.begun()
         stall_for(bench, 30.0)
         health = bench.swim.health_score
         bench.deliver(Ack(first.seq_no))
         assert bench.swim.health_score == health
 
-    def test_probes_are_not_dropped_for_ever(self) -> None:
+    def test_consecutive_dropped_probes_are_bounded(self) -> None:
         bench, _ = self.begun()
         for _ in range(DROPPED_MAX):
             stall_for(bench, 100.0)

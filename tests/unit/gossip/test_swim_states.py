@@ -84,7 +84,7 @@ class UpdateTests(SynchronousTestCase):
         bench.deliver(Alive(Incarnation(2), "b", addr_of("b"), PORT, b"", VSN))
         assert [type(event) for event in bench.events()] == [MemberJoined, NameConflict]
 
-    def test_a_member_without_a_name_or_an_address_is_none(self) -> None:
+    def test_a_member_without_a_name_or_an_address_is_malformed(self) -> None:
         bench = Bench("b")
         before = bench.swim.members()
         odd = [("", addr_of("c")), ("c", b""), ("b", b"")]
@@ -234,7 +234,7 @@ class LocalTests(SynchronousTestCase):
         bench.deliver(_suspect("a", 1), _dead("a", 1), alive("a", 1), alive("a", 2))
         assert (bench.events(), bench.swim.local.incarnation, bench.swim.health_score) == ([], 2, 1)
 
-    def test_after_the_largest_incarnation_the_counting_begins_anew(self) -> None:
+    def test_the_incarnation_wraps_around_after_the_maximum(self) -> None:
         bench = Bench("b")
         bench.deliver(_suspect("a", INCARNATION_MAX - 1))
         assert bench.swim.local.incarnation == INCARNATION_MAX

@@ -80,17 +80,17 @@ class SwimTests(SynchronousTestCase):
     def ask(self) -> int:
         return self.bench.swim.join(B, self.bench.now)
 
-    def test_a_packet_that_no_key_opens(self) -> None:
+    def test_the_source_of_an_undecryptable_packet_is_recorded(self) -> None:
         self.bench.swim._common.envelope.keyring = Keyring([bytes(32)], bytes)
         theirs = Envelope(keyring=Keyring([bytes([1]) * 32], bytes))
         self.bench.swim.receive_datagram(theirs.seal_packet(b"x"), (f"::ffff:{B[0]}", B[1]), 0.0)
         assert self.why() == OTHER_KEY
 
-    def test_a_stream_of_another_host(self) -> None:
+    def test_only_the_host_of_an_unreadable_stream_is_recorded(self) -> None:
         self.bench.swim.stream_refused(KEY, f"::ffff:{B[0]}", 0.0)
         assert (self.why(), self.why((B[0], ANY_PORT))) == (None, OTHER_KEY)
 
-    def test_an_answer_that_cannot_be_read_until_one_can(self) -> None:
+    def test_each_stream_result_replaces_the_recorded_reason(self) -> None:
         for over in (
             lambda asked: self.bench.swim.stream_answered(asked, Ack(1), 0.0),
             lambda asked: self.bench.swim.stream_failed(asked, "connection refused", 0.0, refused=True),

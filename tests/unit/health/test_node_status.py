@@ -1,4 +1,4 @@
-"""Test what a node answers to the query `onevalue`, and how others read it."""
+"""Encoding and decoding of a node's response to the query `onevalue`."""
 
 import json
 
@@ -17,8 +17,6 @@ from onevalue.store.state import State
 
 
 class HostStatusTests(SynchronousTestCase):
-    """`encode_host_status` and `decode_host_status`."""
-
     def test_a_response_has_the_state_and_its_age(self) -> None:
         state = State(Generation(3), 7, "n2", 1.5)
         assert json.loads(encode_host_status(state, learning=False, held_s=1.23456)) == {
@@ -38,7 +36,6 @@ class HostStatusTests(SynchronousTestCase):
         assert decode_host_status(answer) == HostStatus(state.tag, report, "the disk is full", held_s=2.0)
 
     def test_what_does_not_fit_is_left_out(self) -> None:
-        """Keep the tag in any case, and the reasons of programs and disk, of which a piece is enough."""
         state = State(Generation(2**62), "x" * RESPONSE_SIZE_MAX, "€" * 256, 1.5)
         report = Report("0" * 16, ok=False, reason="\u0001" * REASON_SIZE_MAX)
         for problem, length in (("", 0), ("x" * 500, PROBLEM_SIZE_MAX)):
@@ -49,7 +46,6 @@ class HostStatusTests(SynchronousTestCase):
         assert decode_host_status(encode_host_status(state, learning=False, held_s=0.0, report=report)).report == report
 
     def test_malformed_responses_are_ignored(self) -> None:
-        """Ignore malformed answers: anybody can send them."""
         for payload in (b"", b"\xff", b"[]", b"7", b'{"tag": 7}', b"[" * 5000):
             assert decode_host_status(payload) is None
         for held in (b"true", b'"x"', b"-1", b"NaN", b"Infinity", b"null"):

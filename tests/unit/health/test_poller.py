@@ -16,8 +16,6 @@ from tests.support.web_node import WebNode, logged_errors
 
 
 class PollerTests(SynchronousTestCase):
-    """A node that asks others."""
-
     def setUp(self):
         self.clock = Clock()
         self.node = WebNode(clock=self.clock, serves=False)
@@ -25,11 +23,9 @@ class PollerTests(SynchronousTestCase):
         self.meet("n1", "n2", "n3")
 
     def meet(self, *names):
-        """Let these members be there."""
         self.membership.set_members(*(make_member(name, http="http:8080") for name in names))
 
     def answer(self, **tags):
-        """Answer all questions with these tags."""
         answers = [(name, json.dumps({"tag": tag, "held_s": 0.0}).encode()) for name, tag in tags.items()]
         result = QueryResult((), answers, [self.clock.seconds()] * len(answers))
 
@@ -40,11 +36,9 @@ class PollerTests(SynchronousTestCase):
         self.patch(self.membership, "query", query)
 
     def settle(self, time_max_s=1.0):
-        """Ask until all have the value."""
         return Deferred.fromCoroutine(self.poller.settle(time_max_s))
 
     def test_a_poll_ends_with_the_last_response(self):
-        """Nobody else is asked, and Serf agents answer nothing, so they are not waited for."""
         self.membership.set_members(*self.membership.members(), make_member("agent"))
         tag = self.node.store.current.tag
         self.answer(n2=tag, n3=tag)
@@ -59,7 +53,6 @@ class PollerTests(SynchronousTestCase):
         assert self.membership.queries == []
 
     def test_hosts_that_lack_the_value_are_asked_again(self):
-        """Until all have it, or time is up."""
         tag = self.node.store.current.tag
         self.answer(n2=tag)
         settling = self.settle()
@@ -79,7 +72,6 @@ class PollerTests(SynchronousTestCase):
         assert len(self.membership.queries) < 10
 
     def test_concurrent_callers_share_a_query(self):
-        """It ends when the last of them is gone."""
         ended = []
         self.membership.query_result = Deferred(ended.append)
         one, other = self.poller.ask(), self.poller.ask()
@@ -95,14 +87,12 @@ class PollerTests(SynchronousTestCase):
         assert len(self.membership.queries) == 2
 
     def test_a_failed_query_is_harmless(self):
-        """Log only a fault."""
         for error, logged in ((BusyError("64 queries are under way"), 0), (ZeroDivisionError(), 1)):
             self.patch(self.membership, "query", Mock(side_effect=error))
             self.successResultOf(self.poller.ask())
             assert len(logged_errors(self, ZeroDivisionError)) == logged
 
     def test_a_large_fleet_is_sampled_for_state_and_fully_queried_for_problems(self):
-        """The names of those fit a query."""
         names = [f"host-{number}.shop.example" for number in range(2 * ALL_ASKED_MAX)]
         self.meet("n1", *names)
         self.answer()

@@ -192,7 +192,6 @@ class HeartbeatTests(SynchronousTestCase):
             assert self.progress.state == "idle"
 
     def test_retries_do_not_hide_a_failure(self) -> None:
-        """The time counts from the first one."""
         for _ in range(3):
             self.progress.begin()
             self.progress.end(ok=False)
@@ -200,7 +199,6 @@ class HeartbeatTests(SynchronousTestCase):
         assert self.progress.state == "failing"
 
     def test_the_health_report_follows_the_heartbeats(self) -> None:
-        """An invalid one changes nothing."""
         node = WebNode()
         for state, status, problems in (("busy", 200, 0), ("hung", 200, 1), ("x", 400, 1), ("stopped", 200, 0)):
             body = json.dumps({"id": "1", "program": "apply.sh", "state": state}).encode()
@@ -208,7 +206,6 @@ class HeartbeatTests(SynchronousTestCase):
             assert len(node.get("/v1/status").json["health"]["troubles"]) == problems
 
     def test_a_watcher_reports_its_state_and_signs_off(self) -> None:
-        """From its own thread."""
         sent = SimpleQueue[str]()
 
         def exchange(_url: str, request: Request, *_: object) -> Response:

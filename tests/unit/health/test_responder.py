@@ -1,4 +1,4 @@
-"""Test what this node answers to the query `onevalue`."""
+"""How this node responds to the query `onevalue`."""
 
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
@@ -15,8 +15,6 @@ from tests.support.web_node import WebNode
 
 
 class ResponderTests(SynchronousTestCase):
-    """`StatusResponder`."""
-
     def setUp(self) -> None:
         self.clock, self.journal = Clock(), FailingJournal()
         self.node = WebNode(self.journal, serves=False)
@@ -32,7 +30,6 @@ class ResponderTests(SynchronousTestCase):
         )
 
     def test_reports_the_age_of_the_state(self) -> None:
-        """Count from the last change."""
         held = []
         for generation, pause_s in ((8, 0.0), (8, 2.5), (9, 0.25)):
             self.store.merge(State(Generation(generation), generation), Source.EVENT)
@@ -41,7 +38,6 @@ class ResponderTests(SynchronousTestCase):
         assert held == [0.0, 2.5, 0.25]
 
     def test_reports_a_disk_problem(self) -> None:
-        """All other hosts can show it."""
         problems = []
         for problem in ("the disk is full", None):
             self.journal.fail(problem)
@@ -53,7 +49,6 @@ class ResponderTests(SynchronousTestCase):
         assert decode_host_status(self.own.respond(b"")).warning == "the value file of n1 is old: no such folder"
 
     def test_only_nodes_with_problems_respond_to_the_problem_query(self) -> None:
-        """That is a disk, a copy of the value, a program that failed, or an older state than the one that is named."""
         tag, newer = self.store.current.tag.encode(), State(Generation(9), 9).tag.encode()
         assert [self.own.serve_problem_query(asked) for asked in (tag, b"", b"\xff")] == [b"", b"", b""]
         assert decode_host_status(self.own.serve_problem_query(newer)).tag == self.store.current.tag
@@ -64,7 +59,6 @@ class ResponderTests(SynchronousTestCase):
         assert decode_host_status(self.own.serve_problem_query(tag)).report.reason == "no database"
 
     def test_a_diverged_node_responds_to_the_problem_query(self) -> None:
-        """Whether its generation is the same or higher. But a write that has just come may be on its way to all."""
         self.store.merge(State(Generation(9), "here"), Source.EVENT)
         rival, older = (State(Generation(generation), "there").tag.encode() for generation in (9, 8))
         assert decode_host_status(self.own.serve_problem_query(rival)).tag == self.store.current.tag

@@ -109,7 +109,7 @@ class SnapshotterTests(SynchronousTestCase):
         self.clock.advance(CLOCKS_INTERVAL_S)
         assert self.journal.clocks == [LamportClocks(1, 1, 1)]
 
-    def test_stopping_twice_or_unstarted_does_no_harm(self) -> None:
+    def test_stopping_is_idempotent_and_needs_no_start(self) -> None:
         self.keeper.stopService()
         self.keeper.stopService()
         Snapshotter(

@@ -1,4 +1,4 @@
-"""A node asks the member that made a write what stood before it. The bytes between them are those of POST /notify."""
+"""A node asks the origin of a write for the preceding state, through POST /notify."""
 
 import json
 from random import Random
@@ -28,8 +28,6 @@ SIGNER = Signer(Envelope(), bytes)
 
 
 class Node:
-    """A node without sockets."""
-
     def __init__(self, name: str, clock: Clock) -> None:
         self.store = Store(State(Generation(0), 42))
         self.journal = MemoryJournal()
@@ -47,8 +45,6 @@ class Node:
 
 
 class AskBeforeTests(SynchronousTestCase):
-    """n1 asks n2, which made all writes."""
-
     def setUp(self) -> None:
         self.clock = Clock()
         self.asking, self.writing = Node("n1", self.clock), Node("n2", self.clock)
@@ -69,7 +65,6 @@ class AskBeforeTests(SynchronousTestCase):
         self.is_old = False
 
     def exchange(self, _exchange: Exchange, sync_message: SyncMessage) -> "Deferred[SyncMessage | None]":
-        """Carry bytes to n2 and back. A node of the version before does not know the field."""
         fields = json.loads(encode_sync_message(sync_message))
         if self.is_old:
             fields.pop("before", None)
@@ -78,15 +73,12 @@ class AskBeforeTests(SynchronousTestCase):
         return answered.addCallback(lambda answer: decode_sync_message(answer[0]))
 
     def write(self, value: Value, message: str = "") -> State:
-        """Write at n2."""
         return self.successResultOf(self.writing.writer.write(value, WriteOptions(author="ann", message=message)))
 
     def before(self, write: State) -> State | None:
-        """Return what n1 learns."""
         return self.successResultOf(self.broadcaster.ask_before(write.origin, write.tag))
 
     def test_the_origin_responds(self) -> None:
-        """Return the state with its author and message; None for what n2 does not know."""
         first, second = self.write(1, "INC-1"), self.write(2)
         found = self.before(second)
         assert found is not None
@@ -95,19 +87,16 @@ class AskBeforeTests(SynchronousTestCase):
         assert self.before(State(Generation(2), 3, "n2")) is None
 
     def test_large_values_fit_the_response(self) -> None:
-        """Send the state before whole, and of the present one only the tag."""
         first, second = (self.write(letter * (VALUE_SIZE_MAX - 2)) for letter in "ab")
         assert self.before(second) == first
 
     def test_an_older_release_ignores_the_query(self) -> None:
-        """Learn nothing, and do no harm."""
         self.write(1)
         second = self.write(2)
         self.is_old = True
         assert self.before(second) is None
 
     def test_a_missing_or_silent_member_is_not_an_error(self) -> None:
-        """Return None at once, or after the time of an exchange."""
         self.write(1)
         second = self.write(2)
         assert self.before(second.changed(origin="n9")) is None
@@ -119,7 +108,6 @@ class AskBeforeTests(SynchronousTestCase):
         assert self.successResultOf(asked) is None
 
     def test_the_query_is_also_an_exchange(self) -> None:
-        """Have n2 take a state that only n1 has."""
         second = self.write(1)
         newer = State(Generation(7), 70, "n1")
         self.asking.store.merge(newer, Source.EVENT)

@@ -16,25 +16,19 @@ OLD = {HTTP_TAG: "http:8080"}
 
 
 def tags(token: str = "") -> dict[str, str]:
-    """Return the tags of an upgraded node."""
     return {**OLD, KEYS_TAG: "1", **({CLUSTER_TAG: token} if token else {})}
 
 
 def candidate(name: str, token: str = "") -> Candidate:
-    """Return an upgraded node."""
     return Candidate(name, "10.0.0.9", tags(token))
 
 
 def known(name: str, its_tags: dict[str, str], status: Status = Status.ALIVE) -> Member:
-    """Return a member."""
     return Member(name, "10.0.0.9", 7946, status, suspect=False, tags=its_tags)
 
 
 class MemberTests(SynchronousTestCase):
-    """Members and member lists."""
-
     def test_matching(self) -> None:
-        """Names differ only if both are set. Leniency takes both sides."""
         accepted = {
             ClusterName("me", "prod"): {"", "prod", "prod/any"},
             ClusterName("me", "prod", is_lenient=True): {"", "prod", "prod/any", "stage/any"},
@@ -64,7 +58,6 @@ class MemberTests(SynchronousTestCase):
         assert name.refuse_member(stray)
 
     def test_unnamed_node_adopts_a_name_while_a_member_has_it(self) -> None:
-        """Afterwards it accepts any name again, which is how a cluster is renamed."""
         name = ClusterName("me")
         assert name.refuse_member(candidate("p1", "prod")) is None
         name.members_changed([known("p1", tags("prod"), Status.FAILED)], [])
@@ -82,7 +75,6 @@ class MemberTests(SynchronousTestCase):
         assert one.refuse_message("other", other.token)
 
     def test_refusals_are_logged_once_bounded_and_expire(self) -> None:
-        """Repeating one keeps it in the report."""
         name, logged = ClusterName("me", "prod"), []
         name.on_refused = logged.append
         name.tick(1.0)
@@ -96,7 +88,6 @@ class MemberTests(SynchronousTestCase):
         assert messages == ["me of cluster prod refused s0, which belongs to another cluster, stage"]
 
     def test_members_of_a_serf_agent(self) -> None:
-        """A refused member does not reappear as failed. A node that has only refused members reports them."""
         screened, me = ScreenedMembers("me", ()), known("me", tags("prod"))
         screened.filter = ClusterName("me", "prod")
         screened.update([me, known("s1", tags("stage"))])
@@ -107,8 +98,6 @@ class MemberTests(SynchronousTestCase):
 
 
 class UpgradeTests(SynchronousTestCase):
-    """Leniency."""
-
     def test_name_is_enforced_once_the_cluster_is_upgraded_and_has_one_name(self) -> None:
         """Members that have left count, because they may be restarting."""
         name, now = ClusterName("me", "eu", is_lenient=True), 1.0
@@ -148,14 +137,12 @@ class ReplicationTests(SynchronousTestCase):
     """Sync messages and events, which arrive even if the member was not refused."""
 
     def setUp(self) -> None:
-        """Make a production node and a staging node with a later state."""
         self.production = Node("prod", cluster=ClusterName("prod", "production"))
         self.staging = Node("stage", cluster=ClusterName("stage", "staging"))
         self.staging.write(7)
         self.staging.turn()
 
     def test_request_is_refused_and_the_response_reveals_nothing(self) -> None:
-        """Not even that the state is on disk."""
         replicator = self.production.replicator
         request = decode_sync_message(encode_sync_message(self.staging.replicator.sync_message()))
         assert replicator.receive_sync_message(request, 1.0).refused == "stage belongs to another cluster, staging"
@@ -173,13 +160,11 @@ class ReplicationTests(SynchronousTestCase):
         assert (node.store.current, node.replicator.counters["failures"]) == (state(0, 42), 1)
 
     def test_malformed_name(self) -> None:
-        """It must be a string."""
         fields = json.loads(encode_sync_message(SyncMessage("n", learning=False, state=state(1))))
         with pytest.raises(RemoteProtocolError, match="cluster must be a string"):
             decode_sync_message(json.dumps(fields | {"cluster": 7}).encode())
 
     def test_events_of_each_form_are_dropped(self) -> None:
-        """They are neither applied, fetched nor relayed. A node of the same cluster applies them."""
         for value in {"a": "x" * 1000}, {"a": "x" * 1000, "b": 1}:
             self.staging.write(value)
             self.staging.turn()

@@ -1,4 +1,4 @@
-"""Test anti-entropy: how members are called, which are picked, and how often."""
+"""Anti-entropy: how members are contacted, which are picked, and how often."""
 
 from collections import Counter
 from dataclasses import replace
@@ -16,7 +16,6 @@ SETTINGS = ReplicationSettings()
 
 
 def settled(*names_and_tags: tuple[str, str | None]) -> Node:
-    """Return a node with these members, after its first exchange."""
     node = Node()
     node.meet(*[member(name, tag) for name, tag in names_and_tags])
     for name in list(node.under_way):
@@ -26,15 +25,11 @@ def settled(*names_and_tags: tuple[str, str | None]) -> Node:
 
 
 def newer(old: Member) -> Member:
-    """Return the member after an upgrade to a release that takes calls at the port of gossip."""
     return replace(old, tags={**old.tags, CALLS_TAG: "gossip"})
 
 
 class ContactTests(SynchronousTestCase):
-    """`contact_of`, which reads the tag `http`."""
-
     def test_the_tag_is_scheme_and_port(self) -> None:
-        """Use the member's address as the host, an IPv6 address in brackets."""
         for tag, address, url in (
             ("http:8080", "10.0.0.1", "http://10.0.0.1:8080"),
             ("https:443", "10.0.0.1", "https://10.0.0.1:443"),
@@ -52,12 +47,10 @@ class ContactTests(SynchronousTestCase):
         assert (contact.url, contact.original) == ("http://10.0.0.1:8080", True)
 
     def test_only_a_tag_says_where_it_serves_http(self) -> None:
-        """Show no URL for a member without the tag."""
         urls = [http_url(member("b", tag)) for tag in ("https:443", None, "-", "nonsense")]
         assert urls == ["https://10.0.0.1:443", None, None, None]
 
     def test_a_member_can_be_called_on_its_gossip_port(self) -> None:
-        """Whatever its HTTP is, also none. Programs are sent to its HTTP still."""
         for tag, url in (("http:8080", "http://10.0.0.1:8080"), ("-", None)):
             its = newer(member("b", tag))
             contact = contact_of(its)
@@ -65,13 +58,11 @@ class ContactTests(SynchronousTestCase):
             assert (contact.url, contact.sealed, http_url(its)) == ("http://10.0.0.1:7946", True, url)
 
     def test_https_is_never_downgraded_to_plaintext(self) -> None:
-        """Call a member with HTTPS at its port of gossip only if a key encrypts that."""
         its = newer(member("b", "https:8443"))
         urls = [contact.url for encrypted in (False, True) if (contact := contact_of(its, encrypted=encrypted))]
         assert urls == ["https://10.0.0.1:8443", "http://10.0.0.1:7946"]
 
     def test_a_malformed_tag_gives_no_contact(self) -> None:
-        """Return None for an invalid tag, and for `-`."""
         for tag in (
             *("-", "", ":", "http", "http:", ":8080", "http:0", "http:65536", "http:-1", "http:+80", "http: 80"),
             *("http:80 ", "http:8o", "http:8080:1", "ftp:21", "HTTP:80", "http:\u0661\u0662", "http:" + "9" * 5000),
@@ -85,10 +76,7 @@ class ContactTests(SynchronousTestCase):
 
 
 class PickTests(SynchronousTestCase):
-    """The members that a round picks."""
-
     def test_a_round_asks_some_random_members(self) -> None:
-        """Ask as many as the settings say, and over time all about as often."""
         node = Node()
         node.meet(*members(10))
         node.answer("m00000", state(0, 42))
@@ -103,7 +91,6 @@ class PickTests(SynchronousTestCase):
         assert 60 < min(often.values()) <= max(often.values()) < 140
 
     def test_at_most_one_exchange_runs_per_member(self) -> None:
-        """Pick the member again after the exchange has ended or failed."""
         node = settled(("b", "http:1"), ("c", "http:1"))
         assert sorted(node.round()) == ["b", "c"]
         for _ in range(5):
@@ -116,13 +103,11 @@ class PickTests(SynchronousTestCase):
         assert node.round() == ["c"]
 
     def test_a_round_skips_busy_members(self) -> None:
-        """Ask as many as usual, while there are enough."""
         node = settled(*[(name, "http:1") for name in "bcdef"])
         asked = [*node.round(), *node.round()]
         assert len(asked) == len(dict.fromkeys(asked)) == 2 * SETTINGS.members_to_notify
 
     def test_an_exchange_outlives_its_member(self) -> None:
-        """Do not ask a member twice at once that left and came back."""
         node = settled(("b", "http:1"))
         assert node.round() == ["b"]
         node.meet()
@@ -132,7 +117,6 @@ class PickTests(SynchronousTestCase):
         assert node.round() == ["b"]
 
     def test_the_response_is_merged(self) -> None:
-        """Record anti-entropy as the source, and ignore an older state."""
         node = settled(("b", "http:1"))
         node.round()
         node.answer("b", state(2**40, 5))
@@ -141,7 +125,6 @@ class PickTests(SynchronousTestCase):
         assert (node.store.current, node.sources) == (state(2**40, 5), [Source.ANTI_ENTROPY])
 
     def test_departed_members_and_self_are_skipped(self) -> None:
-        """Ask alive and leaving members."""
         node = Node()
         statuses = {"f": Status.FAILED, "g": Status.LEFT, "h": Status.LEAVING, "i": Status.ALIVE}
         node.meet(*[member(name, status=status) for name, status in statuses.items()])
@@ -156,7 +139,6 @@ class PickTests(SynchronousTestCase):
         assert sorted(dict.fromkeys(asked)) == ["h", "i"]
 
     def test_a_fan_out_of_zero_is_allowed(self) -> None:
-        """Accept an empty cluster, and 0 members to notify."""
         assert settled().round() == []
         node = Node(settings=ReplicationSettings(members_to_notify=0))
         node.meet(member("b"))
@@ -165,10 +147,7 @@ class PickTests(SynchronousTestCase):
 
 
 class FirstContactTests(SynchronousTestCase):
-    """A node that was alone."""
-
     def test_a_node_that_was_alone_asks_at_once(self) -> None:
-        """Ask the first member that appears, each time the node was alone."""
         node = Node()
         node.start(has_peers=False)
         node.meet(member("b"), member("c"))
@@ -182,7 +161,6 @@ class FirstContactTests(SynchronousTestCase):
         assert [name for _, name in node.asked] == ["b", "c"]
 
     def test_plain_members_do_not_count_as_peers(self) -> None:
-        """Wait for the first member that runs OneValue."""
         node = Node()
         node.meet(member("a", None))
         assert node.asked == []
@@ -191,10 +169,7 @@ class FirstContactTests(SynchronousTestCase):
 
 
 class PlainTests(SynchronousTestCase):
-    """Members without the tag."""
-
     def test_a_plain_member_is_tried_once_a_minute(self) -> None:
-        """Go on until the member answers as an original does."""
         node = settled(("plain", None))
         for _ in range(150):
             for name in node.round():
@@ -205,14 +180,12 @@ class PlainTests(SynchronousTestCase):
         assert all(later - at >= SETTINGS.plain_member_retry_s for at, later in pairwise(times))
 
     def test_a_round_tries_one_beside_its_picks(self) -> None:
-        """Ask as many members that answer as usual."""
         node = settled(("b", "http:1"), ("c", "http:1"), *[(f"plain{number}", None) for number in range(50)])
         asked = node.round()
         assert sorted(asked[:2]) == ["b", "c"]
         assert len(asked) == 3
 
     def test_a_confirmed_original_counts_as_a_member(self) -> None:
-        """Pick it in rounds until it fails."""
         node = settled(("old", None))
         assert node.round() == ["old"]
         node.answer("old", None)
@@ -227,7 +200,6 @@ class PlainTests(SynchronousTestCase):
         assert node.round() == ["old"]
 
     def test_no_trials_in_an_encrypted_cluster(self) -> None:
-        """Never send the value unencrypted to members without the tag."""
         node = Node(settings=ReplicationSettings(encrypted=True))
         node.meet(member("b"), *[member(f"agent{number}", None) for number in range(20)])
         node.answer("b", state(0, 42))
@@ -239,8 +211,7 @@ class PlainTests(SynchronousTestCase):
         node.run(2.0)
         assert {name for _, name in node.asked} == {"b"}
 
-    def test_an_original_at_a_new_address_is_tried_anew(self) -> None:
-        """Forget what is known of a member whose address has changed."""
+    def test_an_original_at_a_new_address_is_tried_again(self) -> None:
         node = settled(("old", None))
         node.round()
         node.answer("old", None)
@@ -248,7 +219,6 @@ class PlainTests(SynchronousTestCase):
         assert node.round() == []
 
     def test_a_response_from_the_old_address_confirms_nothing(self) -> None:
-        """Ignore the answer if the member has moved or gone since."""
         for now_there in ([member("old", None, address="10.0.0.2")], []):
             node = settled(("old", None))
             assert node.round() == ["old"]
@@ -258,7 +228,6 @@ class PlainTests(SynchronousTestCase):
             assert node.replicator._contacts.originals == 0
 
     def test_no_trial_is_used_while_the_value_is_not_an_integer(self) -> None:
-        """Try the member as soon as the value is an integer."""
         node = settled(("old", None))
         node.write("v1")
         assert node.round() == []
@@ -274,7 +243,6 @@ class PlainTests(SynchronousTestCase):
         assert node.round() == []
 
     def test_departed_members_are_forgotten(self) -> None:
-        """Keep no memory of them."""
         node = settled(*[(f"plain{number}", None) for number in range(20)])
         for _ in range(20):
             for name in node.round():
@@ -285,10 +253,7 @@ class PlainTests(SynchronousTestCase):
 
 
 class OriginalTests(SynchronousTestCase):
-    """Originals, which know integers only."""
-
     def test_originals_are_skipped_for_a_non_integer_value(self) -> None:
-        """Count the originals that are left out, and tell them the next integer."""
         node = settled(("old", None))
         assert node.round() == ["old"]
         node.answer("old", None)
@@ -299,7 +264,6 @@ class OriginalTests(SynchronousTestCase):
         assert node.round() == ["old"]
 
     def test_a_picked_original_is_dropped_if_the_value_stops_being_an_integer(self) -> None:
-        """Mark the original as idle, and ask the other members."""
         node = settled(("b", "http:1"), ("old", None))
         node.round()
         node.answer("old", None)
@@ -314,7 +278,6 @@ class OriginalTests(SynchronousTestCase):
         assert sorted(node.round()) == ["b", "old"]
 
     def test_a_tie_with_a_string_is_left_alone(self) -> None:
-        """Write nothing: a higher generation would not teach the original a text."""
         node = Node(initial=state(3, "v1"))
         node.meet(member("old", None))
         node.replicator.receive_original(state(3, 5), node.now)

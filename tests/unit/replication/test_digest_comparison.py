@@ -1,4 +1,4 @@
-"""Test how acks of probes save exchanges."""
+"""State digests in probe acks save anti-entropy exchanges."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -10,7 +10,6 @@ WANTED = ReplicationSettings().members_to_notify
 
 
 def _settled(**options: object) -> Node:
-    """Return a node among others, after its first exchange."""
     node = Node(**options)
     node.meet(*members(10))
     for name in list(node.under_way):
@@ -19,10 +18,7 @@ def _settled(**options: object) -> Node:
 
 
 class ComparingTests(SynchronousTestCase):
-    """Acks that say which state a member holds."""
-
     def test_a_round_calls_one_member_less_for_each_that_was_compared(self) -> None:
-        """Call all again if no more acks come."""
         node, called = _settled(), []
         for compared in (0, 1, WANTED, WANTED + 1, 0):
             for each in members(compared):
@@ -34,7 +30,7 @@ class ComparingTests(SynchronousTestCase):
         assert called == [WANTED, WANTED - 1, 0, 0, WANTED]
 
     def test_some_rounds_ignore_the_comparisons(self) -> None:
-        """Or nobody would notice a member that takes no calls."""
+        """Otherwise a member that accepts no calls would go unnoticed."""
         node, called = _settled(), 0
         for _ in range(3 * CALLED_EVERY):
             for each in members(WANTED):
@@ -46,7 +42,6 @@ class ComparingTests(SynchronousTestCase):
         assert called == 3 * WANTED
 
     def test_a_member_that_holds_another_state_is_called_at_once(self) -> None:
-        """Whichever is the newer one: only the exchange tells."""
         for mark in (ack_digest_of(state(7, 1)), b"of a later release"):
             node = _settled()
             before = len(node.asked)
@@ -55,7 +50,6 @@ class ComparingTests(SynchronousTestCase):
             assert [name for _, name in node.asked[before:]] == ["m00003"]
 
     def test_an_ack_shows_who_is_in_sync(self) -> None:
-        """As an exchange does."""
         node = _settled()
         node.write(43)
         assert node.replicator.holds("m00003") is None
@@ -63,7 +57,6 @@ class ComparingTests(SynchronousTestCase):
         assert node.replicator.holds("m00003") is True
 
     def test_ignored_acks(self) -> None:
-        """Ignore members that cannot be called, and all acks while learning or without anti-entropy."""
         foreign, idle = _settled(), _settled(settings=ReplicationSettings(members_to_notify=0))
         foreign.replicator.compare("serf", b"?")
         idle.replicator.compare("m00003", b"?")
@@ -79,7 +72,6 @@ class ComparingTests(SynchronousTestCase):
         assert len(foreign.round()) == WANTED
 
     def test_original_programs_are_called_as_often_as_ever(self) -> None:
-        """They say nothing in acks."""
         node = Node()
         node.meet(member("b"), member("c"), member("old", None))
         node.answer("b", node.store.current)

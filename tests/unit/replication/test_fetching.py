@@ -30,12 +30,10 @@ LARGE = "x" * (STATE_SENT_SIZE_MAX + 1)
 
 
 def large(generation: int, origin: str = "b") -> State:
-    """Return a state that is too large for an event and a statement."""
     return State(Generation(generation), LARGE, origin, 5.0)
 
 
 def node_with(*others: Member, initial: State | None = None) -> Node:
-    """Return a node that has met these members, and has asked the first of them."""
     node = Node(initial=initial)
     node.meet(*others)
     for name in list(node.under_way):
@@ -45,15 +43,11 @@ def node_with(*others: Member, initial: State | None = None) -> Node:
 
 
 def announcement(held: State, *, relay_wanted: bool = True) -> UserEvent:
-    """Return the event that announces a state."""
     return UserEvent(EVENT_NAME, encode_event(held), b"raw", relay_wanted)
 
 
 class EventTests(SynchronousTestCase):
-    """Announcements in value events."""
-
     def test_a_small_value_is_inlined_and_a_large_one_announced(self) -> None:
-        """Never make a payload longer than OWN_EVENT_SIZE_MAX."""
         for size in (1, OWN_EVENT_SIZE_MAX - 80, OWN_EVENT_SIZE_MAX, 60_000):
             held = State(Generation(7), "x" * size, "b", 5.0)
             payload = encode_event(held)
@@ -67,7 +61,6 @@ class EventTests(SynchronousTestCase):
         assert isinstance(decode_event(encode_event(State(Generation(7), "x" * 100))), FullState)
 
     def test_an_announced_state_is_fetched_from_its_origin(self) -> None:
-        """Pass the announcement on at once, and record the event as the source."""
         node = node_with(member("a"), member("b"), member("c"))
         node.replicator.receive_events([announcement(large(3))], node.now)
         node.turn()
@@ -81,7 +74,6 @@ class EventTests(SynchronousTestCase):
         assert node.replicator.next_deadline() is None
 
     def test_a_known_or_older_state_is_neither_fetched_nor_relayed(self) -> None:
-        """Refuse a generation that is too far ahead too."""
         node = node_with(member("b"), initial=large(3))
         for held in (large(3), large(2), State(Generation(2**40), LARGE, "b")):
             node.replicator.receive_events([announcement(held)], node.now)
@@ -90,7 +82,6 @@ class EventTests(SynchronousTestCase):
         assert node.replicator.counters["fetches"] == 0
 
     def test_others_are_queried_if_the_origin_is_silent(self) -> None:
-        """Ask one member at a time, with pauses, until one has the state."""
         node = node_with(*members(5), member("b"))
         node.replicator.receive_events([announcement(large(3))], node.now)
         node.run(WAIT_MAX_S)
@@ -108,7 +99,6 @@ class EventTests(SynchronousTestCase):
         assert all(later - earlier >= PAUSE_S for earlier, later in pairwise(times))
 
     def test_it_gives_up_after_some_members(self) -> None:
-        """Stop after ATTEMPTS_MAX members."""
         node = node_with(*members(5))
         node.replicator.receive_events([announcement(large(3, "gone"))], node.now)
         for _ in range(2 * ATTEMPTS_MAX):
@@ -119,7 +109,6 @@ class EventTests(SynchronousTestCase):
         assert node.replicator.next_deadline() is None
 
     def test_a_missed_state_is_reported_until_it_or_a_newer_one_arrives(self) -> None:
-        """With the time since when, and who has announced it last."""
         node = node_with(member("b"), member("c"))
         assert node.replicator.missed is None
         first = node.now
@@ -135,7 +124,6 @@ class EventTests(SynchronousTestCase):
         assert node.replicator.missed is None
 
     def test_an_unavailable_state_is_ignored_temporarily(self) -> None:
-        """Ignore new announcements for GIVE_UP_S, then try again."""
         node = node_with(*members(5))
         for _ in range(4):
             node.replicator.receive_events([announcement(large(3, "gone"))], node.now)
@@ -150,7 +138,6 @@ class EventTests(SynchronousTestCase):
         assert len(node.asked) > ATTEMPTS_MAX
 
     def test_a_different_state_is_still_fetched_at_once(self) -> None:
-        """Fetch another state of the same generation too."""
         node = node_with(*members(5), member("b"))
         node.replicator.receive_events([announcement(large(3, "gone"))], node.now)
         for _ in range(ATTEMPTS_MAX + 2):
@@ -180,7 +167,6 @@ class EventTests(SynchronousTestCase):
         assert node.store.current == two
 
     def test_a_newer_one_takes_its_place(self) -> None:
-        """Do not fetch a state that came another way."""
         node = node_with(member("a"), member("b"))
         node.replicator.receive_events([announcement(large(3, "a"))], node.now)
         node.replicator.receive_events([announcement(large(4))], node.now)
@@ -193,7 +179,6 @@ class EventTests(SynchronousTestCase):
         assert not node.under_way
 
     def test_an_older_one_does_not_take_its_place(self) -> None:
-        """Do not pass it on either."""
         node = node_with(member("a"), member("b"))
         for held in (large(4), large(3, "a")):
             node.replicator.receive_events([announcement(held)], node.now)
@@ -206,7 +191,6 @@ class EventTests(SynchronousTestCase):
         assert node.under_way == {}
 
     def test_only_a_state_that_is_not_lower_cancels_the_fetch(self) -> None:
-        """Go on if the new state is older, or has another value of the same generation."""
         for learnt, wanted in (
             (state(1, 1), True),
             (state(3, 1), True),
@@ -221,7 +205,6 @@ class EventTests(SynchronousTestCase):
             assert (list(node.under_way) == ["b"]) is wanted, learnt.tag
 
     def test_two_of_one_generation_are_both_over_when_a_higher_one_comes(self) -> None:
-        """Fetch neither of them."""
         node = node_with(member("a"), member("b"))
         for held in (large(3, "a"), State(Generation(3), "z" * 2000, "b", 5.0)):
             node.replicator.receive_events([announcement(held)], node.now)
@@ -231,7 +214,6 @@ class EventTests(SynchronousTestCase):
         assert node.asked == []
 
     def test_fetches_are_jittered(self) -> None:
-        """Wait for up to SPACING_S for each member, and up to WAIT_MAX_S."""
         for count in (10, 5000):
             longest = min(WAIT_MAX_S, SPACING_S * (count + 2))
             waits: list[float] = []
@@ -246,7 +228,6 @@ class EventTests(SynchronousTestCase):
             assert 0.0 <= min(waits) < longest / 2 < max(waits) <= longest
 
     def test_other_holders_are_queried_next(self) -> None:
-        """Ask the known holders in order, each once, and remember a few of them."""
         node = node_with(member("b"), *members(40))
         holders = ["b", "b", "m00007", "m00007", "m00003"]
         for name in holders:
@@ -265,7 +246,6 @@ class EventTests(SynchronousTestCase):
         assert wanted.holders == [each.name for each in members(HOLDERS_MAX)]
 
     def test_a_response_of_another_member_does_not_end_the_query(self) -> None:
-        """Wait for the member that was asked, whatever other exchanges bring."""
         node = node_with(*members(5), member("b"))
         node.replicator.receive_events([announcement(large(3))], node.now)
         node.run(WAIT_MAX_S)
@@ -277,7 +257,6 @@ class EventTests(SynchronousTestCase):
         assert node.replicator.counters["fetches"] == 1
 
     def test_an_equal_generation_is_fetched_once_and_compared(self) -> None:
-        """Keep the larger state, and do not fetch the other one again."""
         for ours, after in ((State(Generation(3), "a" * 2000), LARGE), (State(Generation(3), "z" * 2000), "z" * 2000)):
             node = node_with(member("b"), initial=ours)
             for _ in range(2):
@@ -290,10 +269,7 @@ class EventTests(SynchronousTestCase):
 
 
 class SyncMessageTests(SynchronousTestCase):
-    """Tags in statements."""
-
     def test_a_large_value_is_sent_as_its_tag(self) -> None:
-        """Send a small value in full."""
         message = Node(initial=large(3)).replicator.sync_message()
         announced = decode_sync_message(encode_sync_message(message))
         assert (announced.state, announced.tag, announced.generation) == (None, large(3).tag, 3)
@@ -302,7 +278,6 @@ class SyncMessageTests(SynchronousTestCase):
         assert decode_sync_message(encode_sync_message(Node(initial=small).replicator.sync_message())).state == small
 
     def test_a_lagging_node_gets_the_whole_state_in_the_response(self) -> None:
-        """Answer with the tag if the other node has the same state or a newer one."""
         node = Node(initial=large(3))
         for held, whole in (
             (state(2, 1), True),
@@ -318,7 +293,6 @@ class SyncMessageTests(SynchronousTestCase):
             assert message.tag == large(3).tag
 
     def test_a_newer_tag_is_fetched_from_its_sender(self) -> None:
-        """Answer that nothing has changed yet."""
         node = node_with(member("a"), member("b"))
         outcome = node.replicator.receive_sync_message(Node("b", initial=large(3)).replicator.sync_message(), node.now)
         assert (outcome.changed, outcome.refused) == (False, None)
@@ -328,7 +302,6 @@ class SyncMessageTests(SynchronousTestCase):
         assert (node.store.current, node.sources) == (large(3), [Source.NOTIFY])
 
     def test_an_announcement_too_far_ahead_is_refused(self) -> None:
-        """Ask members for their states, as for any refused push."""
         node = node_with(member("a"), member("b"))
         message = SyncMessage("b", learning=False, state=None, named=f"{2**40}-0123456789abcdef")
         outcome = node.replicator.receive_sync_message(message, node.now)
@@ -341,7 +314,6 @@ class SyncMessageTests(SynchronousTestCase):
         assert node.replicator.counters["fetches"] == 0
 
     def test_two_nodes_converge_on_a_large_value(self) -> None:
-        """Begin with either of them."""
         for first in ("one", "two"):
             one, two = Node("one", initial=large(3)), Node("two", initial=State(Generation(3), "a" * 3000))
             asker, asked = (one, two) if first == "one" else (two, one)
@@ -363,16 +335,12 @@ class SyncMessageTests(SynchronousTestCase):
 
 
 class SendingTests(SynchronousTestCase):
-    """Large values that are sent to a member that cannot fetch them."""
-
     def sent(self, node: Node, name: str) -> bool:
-        """Return whether the node sends its whole state to the member that it asks now."""
         message = node.replicator.request_for(node.under_way[name])
         assert message.tag == node.store.current.tag
         return message.state is not None
 
     def test_pushed_at_the_next_exchange_if_not_fetched(self) -> None:
-        """Send the tag first, then the state, and the tag again when the member has the state."""
         node = Node(initial=large(3))
         node.meet(member("b"))
         for whole, held in ((False, state(0, 42)), (True, large(3)), (False, large(3))):
@@ -382,7 +350,6 @@ class SendingTests(SynchronousTestCase):
             assert not node.under_way
 
     def test_pushed_at_once_if_this_node_is_unreachable(self) -> None:
-        """Send it once, and not again to a member that does not take it."""
         node = Node(initial=large(3))
         node.replicator.members_changed([member("b"), member("me", http="-")], node.now)
         node.turn()
@@ -393,7 +360,6 @@ class SendingTests(SynchronousTestCase):
         assert not node.under_way
 
     def test_a_member_in_sync_is_not_called_again_at_once(self) -> None:
-        """Send nothing to a member with the same state or a newer one."""
         for held in (large(3), large(4)):
             node = Node(initial=large(3))
             node.replicator.members_changed([member("b"), member("me", http="-")], node.now)
@@ -402,7 +368,6 @@ class SendingTests(SynchronousTestCase):
             assert not node.under_way, held.tag
 
     def test_a_fetched_state_is_not_pushed(self) -> None:
-        """Do not send the state to a member that has fetched it."""
         node = node_with(member("b"), initial=large(3))
         node.round()
         node.answer("b", state(0, 42))

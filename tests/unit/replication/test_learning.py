@@ -13,10 +13,7 @@ TIMEOUT_S = ReplicationSettings().join_timeout_s
 
 
 class EndTests(SynchronousTestCase):
-    """The end of learning."""
-
     def test_with_nobody_to_ask_it_never_learns(self) -> None:
-        """Be ready at once, and say why."""
         node = Node()
         node.start(has_peers=False)
         assert not node.replicator.learning
@@ -25,7 +22,6 @@ class EndTests(SynchronousTestCase):
         assert node.replicator.next_deadline() is None
 
     def test_observers_are_notified_of_its_end(self) -> None:
-        """Call each observer once."""
         node = Node()
         reports: list[bool] = []
         node.replicator.observe_ready(lambda: reports.append(node.replicator.learning))
@@ -45,7 +41,6 @@ class EndTests(SynchronousTestCase):
         assert node.store.current == state(8, 80)
 
     def test_it_ends_without_any_input(self) -> None:
-        """End at the time limit, without members and without dialled addresses."""
         node = Node()
         node.replicator.start(node.now, has_peers=True)
         node.turn()
@@ -53,7 +48,6 @@ class EndTests(SynchronousTestCase):
         assert not node.replicator.learning
 
     def test_failures_after_the_end_are_not_recorded(self) -> None:
-        """Keep no memory of it."""
         node = Node()
         node.start()
         node.meet(*members(5))
@@ -63,7 +57,6 @@ class EndTests(SynchronousTestCase):
         assert (node.replicator._learning._silent, node.replicator._learning._not_before) == ({}, {})
 
     def test_a_ready_member_ends_it(self) -> None:
-        """Merge its state first, even if no push could bring that generation."""
         for held in (state(0, 42), state(7, 70), state(2**40, 1), state(PULLED_GENERATION_MAX, 1)):
             node = Node()
             node.start()
@@ -78,7 +71,6 @@ class EndTests(SynchronousTestCase):
             assert "b" in node.replicator.ready_because
 
     def test_a_state_that_is_not_admitted_does_not_end_it(self) -> None:
-        """Ask the member again, as after a failure, and accept another member's answer."""
         node = Node()
         node.start()
         node.meet(member("b"), member("c"))
@@ -91,7 +83,6 @@ class EndTests(SynchronousTestCase):
         assert node.store.current == state(3, 30)
 
     def test_it_ends_when_the_time_is_up_and_not_before(self) -> None:
-        """Check this without members, with plain members, and with a silent one."""
         for others in ([], [member("plain", None)], [member("b")], [member("closed", "-")]):
             node = Node()
             node.start()
@@ -109,7 +100,6 @@ class EndTests(SynchronousTestCase):
             assert "own cluster" in node.replicator.ready_because
 
     def test_it_ends_when_all_addresses_are_its_own(self) -> None:
-        """End at once."""
         node = Node()
         node.start()
         node.replicator.addresses_tried(node.now, nobody_else=True)
@@ -117,7 +107,6 @@ class EndTests(SynchronousTestCase):
         assert node.replicator.next_deadline() is None
 
     def test_a_late_response_is_still_merged(self) -> None:
-        """Merge it after the end too."""
         node = Node()
         node.start()
         node.meet(member("b"))
@@ -126,7 +115,7 @@ class EndTests(SynchronousTestCase):
         assert node.store.current == state(9, 90)
 
     def test_a_push_does_not_end_it(self) -> None:
-        """Merge the state, but go on: its sender may know less than the cluster."""
+        """The sender may be behind the rest of the cluster."""
         node = Node()
         node.start()
         assert node.replicator.receive_original(state(4, 44), node.now).changed
@@ -134,10 +123,7 @@ class EndTests(SynchronousTestCase):
 
 
 class ColdStartTests(SynchronousTestCase):
-    """A cluster in which all nodes start."""
-
     def test_it_ends_when_all_were_asked_twice(self) -> None:
-        """Pause for half a second, so that members can learn from others."""
         node = Node()
         node.start()
         node.meet(member("b"), member("c"))
@@ -156,8 +142,8 @@ class ColdStartTests(SynchronousTestCase):
         assert not node.replicator.learning
         assert node.store.current == state(4, 40)
 
-    def test_not_before_each_address_was_tried(self) -> None:
-        """Wait: a member at an address that was not dialled may have the value."""
+    def test_learning_does_not_end_before_each_address_was_tried(self) -> None:
+        """A member at an address that was not dialled may have the value."""
         node = Node()
         node.start()
         node.meet(member("b"))
@@ -168,8 +154,7 @@ class ColdStartTests(SynchronousTestCase):
         node.replicator.addresses_tried(node.now, nobody_else=False)
         assert not node.replicator.learning
 
-    def test_not_beside_a_member_that_may_be_an_original(self) -> None:
-        """Wait for the time limit, for a ready member, or until the plain member has left."""
+    def test_learning_does_not_end_while_a_member_may_be_an_original(self) -> None:
         for end in ("time", "answer", "gone"):
             node = Node()
             node.start()
@@ -194,7 +179,6 @@ class ColdStartTests(SynchronousTestCase):
             assert not node.replicator.learning
 
     def test_plain_members_are_not_awaited_in_an_encrypted_cluster(self) -> None:
-        """Do not wait for encrypted Serf agents."""
         for encrypted in (False, True):
             node = Node(settings=ReplicationSettings(encrypted=encrypted))
             node.start()
@@ -206,7 +190,7 @@ class ColdStartTests(SynchronousTestCase):
             assert node.replicator.learning is not encrypted
 
     def test_with_plain_members_only_the_timeout_ends_it(self) -> None:
-        """Wait for the time limit: an agent cannot say whether a node comes back."""
+        """A Serf agent cannot report whether a node will return."""
         node = Node(settings=ReplicationSettings(encrypted=True))
         node.start()
         node.meet(member("agent", None))
@@ -218,7 +202,6 @@ class ColdStartTests(SynchronousTestCase):
         assert node.asked == []
 
     def test_members_that_are_silent_twice_are_not_waited_for(self) -> None:
-        """Ask them again after a pause, but decide by those that answer."""
         node = Node()
         node.start()
         node.meet(member("b"), member("dead"))
@@ -232,7 +215,7 @@ class ColdStartTests(SynchronousTestCase):
         assert not node.replicator.learning, "dead was silent, so nobody waits for it"
 
     def test_one_failure_does_not_hide_the_member_that_holds_the_value(self) -> None:
-        """Ask again: a write would be acknowledged here, and then lost."""
+        """Otherwise a write would be acknowledged here and then lost."""
         node = Node()
         node.start()
         node.meet(member("b"), member("holder"))
@@ -247,7 +230,6 @@ class ColdStartTests(SynchronousTestCase):
         assert node.store.current == state(100, 5)
 
     def test_only_failures_in_a_row_count(self) -> None:
-        """Wait for a member that answers now and then."""
         node = Node()
         node.start()
         node.meet(member("b"), member("holder"))
@@ -266,7 +248,6 @@ class ColdStartTests(SynchronousTestCase):
         assert node.store.current == state(100, 5)
 
     def test_a_silent_member_that_answers_counts_again(self) -> None:
-        """Accept its state if it is ready."""
         node = Node()
         node.start()
         node.meet(member("b"))
@@ -277,7 +258,6 @@ class ColdStartTests(SynchronousTestCase):
         assert node.store.current == state(5, 50)
 
     def test_when_all_are_silent_only_the_timeout_ends_it(self) -> None:
-        """Do not take silence for "all are learning"."""
         node = Node()
         node.start()
         node.meet(member("b"))
@@ -286,7 +266,6 @@ class ColdStartTests(SynchronousTestCase):
         assert node.replicator.learning
 
     def test_a_member_that_appears_is_asked_at_once(self) -> None:
-        """Wait for its answer."""
         node = Node()
         node.start()
         node.meet(member("b"))
@@ -301,7 +280,6 @@ class ColdStartTests(SynchronousTestCase):
         assert node.store.current == state(8, 80)
 
     def test_two_that_start_together_become_ready_with_one_value(self) -> None:
-        """Keep the larger state on both, long before the time limit."""
         pair = {"b": Node("b", initial=state(3, 30)), "c": Node("c", initial=state(5, 50))}
         for name, other in (("b", "c"), ("c", "b")):
             pair[name].start()
@@ -321,10 +299,7 @@ class ColdStartTests(SynchronousTestCase):
 
 
 class QueryTests(SynchronousTestCase):
-    """Limits of the questions."""
-
     def test_parallel_queries_are_bounded(self) -> None:
-        """Ask the next member when one has answered."""
         node = Node()
         node.start()
         node.meet(*members(10))
@@ -336,7 +311,6 @@ class QueryTests(SynchronousTestCase):
         assert len(node.under_way) == PARALLEL_MAX
 
     def test_plain_and_unreachable_members_are_not_asked(self) -> None:
-        """Skip them: they cannot answer with a state."""
         node = Node()
         node.start()
         node.meet(member("plain", None), member("closed", "-"))
@@ -344,7 +318,6 @@ class QueryTests(SynchronousTestCase):
         assert node.asked == []
 
     def test_a_failing_member_is_asked_once_a_pause(self) -> None:
-        """Pause even if the member fails at once."""
         node = Node()
         node.start()
         node.meet(member("b"))
@@ -355,7 +328,6 @@ class QueryTests(SynchronousTestCase):
         assert len(node.asked) <= TIMEOUT_S / PAUSE_S + 1
 
     def test_a_response_without_a_state_is_a_failure(self) -> None:
-        """Ask it again after the pause."""
         node = Node()
         node.start()
         node.meet(member("b"))
@@ -366,7 +338,6 @@ class QueryTests(SynchronousTestCase):
         assert list(node.under_way) == ["b"]
 
     def test_queries_end_with_learning(self) -> None:
-        """Ask no member after the end."""
         node = Node()
         node.start()
         node.meet(*members(8))
@@ -379,7 +350,6 @@ class QueryTests(SynchronousTestCase):
         assert node.replicator.next_deadline() is None
 
     def test_a_due_tie_does_not_spin_while_learning(self) -> None:
-        """Write nothing while learning, and name no deadline that is past."""
         node = Node(initial=state(3, 30), settings=ReplicationSettings(join_timeout_s=10.0, tie_patience_s=1.0))
         node.start()
         node.replicator.receive_original(state(3, 29), node.now)
@@ -389,7 +359,6 @@ class QueryTests(SynchronousTestCase):
         assert [one for _, one in node.raised] == [state(3, 30)]
 
     def test_a_tie_is_dealt_with_when_learning_ends_early(self) -> None:
-        """Name the deadline of the tie after the end."""
         node = Node(initial=state(3, 30))
         node.start()
         node.replicator.receive_original(state(3, 29), node.now)

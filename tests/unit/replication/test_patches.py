@@ -33,7 +33,6 @@ FIRST = State(Generation(100_000), DOCUMENT, WRITER, 5.0)
 
 
 def pair(initial: State = FIRST) -> tuple[Node, Node]:
-    """Return a writer and a reader that hold the same state."""
     writer, reader = Node(WRITER, initial=initial), Node("reader", initial=initial)
     writer.now = reader.now = 1.7e9 + 0.1234567
     for node, other in (writer, reader), (reader, writer):
@@ -44,14 +43,12 @@ def pair(initial: State = FIRST) -> tuple[Node, Node]:
 
 
 def last_event(node: Node) -> UserEvent:
-    """Return the last event that a node has created."""
     node.turn()
     payload = [rumour.payload for _, rumour in node.rumours if rumour.payload][-1]
     return UserEvent(EVENT_NAME, payload, payload, relay_wanted=True)
 
 
 def write(node: Node, value: Value, author: str = "", message: str = "") -> UserEvent:
-    """Write a value once the rate limit allows another event, and return that event."""
     node.run(1.0)
     base = node.store.current
     state = State(Generation(base.generation + 1), value, node.replicator.name, node.now, author, message)
@@ -60,24 +57,20 @@ def write(node: Node, value: Value, author: str = "", message: str = "") -> User
 
 
 def limit(number: Value) -> Value:
-    """Return the document with another value at PATH."""
     return with_key(DOCUMENT, PATH, number)
 
 
 def deliver(node: Node, *events: UserEvent) -> None:
-    """Deliver events within one turn of the reactor."""
     for event in events:
         node.replicator.receive_events([event], node.now)
     node.turn()
 
 
 def edited(event: UserEvent, **fields: Value) -> UserEvent:
-    """Return an event with other fields."""
     return UserEvent(EVENT_NAME, canonical(json.loads(event.payload) | fields), b"raw", relay_wanted=True)
 
 
 def assert_in_sync_without_fetch(writer: Node, reader: Node) -> None:
-    """Assert that value, metadata and causal context are equal, and that the reader never fetches."""
     reader.run(10.0)
     assert reader.store.current.json_for(RULES) == writer.store.current.json_for(RULES)
     assert (reader.asked, reader.replicator.missed) == ([], None)
@@ -95,8 +88,6 @@ def random_value(rng: Random, depth: int) -> Value:
 
 
 class FormatTests(SynchronousTestCase):
-    """`make_patch` and `apply_patch`."""
-
     def test_round_trip(self) -> None:
         """Also for null, empty containers, and 0, 0.0 and false, which Python considers equal."""
         rng = Random(1)
@@ -107,7 +98,6 @@ class FormatTests(SynchronousTestCase):
             assert canonical(old) == before
 
     def test_edited_json_is_canonical(self) -> None:
-        """Even though the same keys and values occur in many places."""
         rng, edited = Random(2), 0
         for _ in range(3000):
             old, key = {name: random_value(rng, 2) for name in "abc"}, rng.choice("abc")
@@ -126,7 +116,6 @@ class FormatTests(SynchronousTestCase):
         assert make_patch(old, new) == expected
 
     def test_mismatch_is_an_error(self) -> None:
-        """No other exception escapes."""
         patches: list[Value] = [None, [], {"a": 1}, [0, 1, []], [1, 2]]
         for patch in patches:
             with pytest.raises(RemoteProtocolError):
@@ -134,8 +123,6 @@ class FormatTests(SynchronousTestCase):
 
 
 class DeliveryTests(SynchronousTestCase):
-    """A receiver that holds the base."""
-
     def test_nested_key_with_author_and_message(self) -> None:
         """A long host name, a deep path and a typical message fit together."""
         writer, reader = pair()
@@ -208,7 +195,6 @@ class DeliveryTests(SynchronousTestCase):
         assert_in_sync_without_fetch(writer, reader)
 
     def test_wrong_patch_costs_a_fetch(self) -> None:
-        """The store does not change."""
         nested: Value = 1
         for _ in range(VALUE_DEPTH_MAX + 1):
             nested = [nested]
@@ -220,15 +206,12 @@ class DeliveryTests(SynchronousTestCase):
             assert (reader.store.current, [name for _, name in reader.asked]) == (FIRST, [WRITER]), fields
 
     def test_patch_cannot_exceed_the_size_limit(self) -> None:
-        """Not even with the right tag."""
         base = State(Generation(1), {"a": "x" * (VALUE_SIZE_MAX - 8)})
         result = State(Generation(2), with_key(base.whole, ("b",), 1))
         assert Patched(result.tag, State(Generation(2), None), {"b": 1}, None).applied_to(base) is None
 
 
 class MissingBaseTests(SynchronousTestCase):
-    """A receiver that lacks the base."""
-
     def test_reordered_burst_needs_no_fetch(self) -> None:
         """Kept patches apply when their base arrives."""
         writer, reader = pair()
@@ -239,7 +222,6 @@ class MissingBaseTests(SynchronousTestCase):
         assert_in_sync_without_fetch(writer, reader)
 
     def test_kept_patches_are_bounded(self) -> None:
-        """The oldest is dropped, so the node fetches."""
         writer, reader = pair()
         first, *rest = [write(writer, limit(number + 1)) for number in range(PATCHES_KEPT_MAX + 2)]
         deliver(reader, *rest, first)
@@ -258,7 +240,6 @@ class MissingBaseTests(SynchronousTestCase):
         assert reader.store.current.value == limit(6)
 
     def test_pushed_base_releases_a_patch(self) -> None:
-        """Anti-entropy can deliver the base too."""
         writer, reader = pair()
         write(writer, limit(1))
         base = writer.store.current
@@ -267,7 +248,6 @@ class MissingBaseTests(SynchronousTestCase):
         assert_in_sync_without_fetch(writer, reader)
 
     def test_slice_head_relays_every_patch(self) -> None:
-        """Also without the base and out of order. Only the newest is gossiped."""
         writer, _ = pair()
         _, second, third = [write(writer, limit(number)) for number in (1, 2, 3)]
         everybody = members(200)

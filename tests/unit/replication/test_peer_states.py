@@ -9,10 +9,7 @@ from tests.support.replication_node import Node, member, state
 
 
 class PeerStatesTests(SynchronousTestCase):
-    """`PeerStates`, by itself and in exchanges."""
-
     def test_exchanges_reveal_who_is_in_sync(self) -> None:
-        """Return None for members that have not answered."""
         holdings, old, now, more = (
             PeerStates(),
             State(Generation(1), 1),
@@ -28,7 +25,6 @@ class PeerStatesTests(SynchronousTestCase):
         assert [holdings.holds(name, now) for name in names] == [True, False, False, None, None, None]
 
     def test_members_that_are_gone_are_forgotten(self) -> None:
-        """Keep no memory of them."""
         node = Node(initial=state(1, 1))
         node.meet(member("b"), member("c"))
         for name in ("b", "c"):

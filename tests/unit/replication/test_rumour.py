@@ -1,4 +1,4 @@
-"""Test rumours: which states leave as value events, how fast, and which events are passed on."""
+"""Which states are sent as value events, at which rate, and which events are relayed."""
 
 import json
 import math
@@ -34,25 +34,20 @@ ALL_STRAIGHT = ReplicationSettings(direct_members_max=1000)
 
 
 def event(one: State, *, relay_wanted: bool = True, name: str = EVENT_NAME) -> UserEvent:
-    """Return the value event of a state, as it comes by gossip."""
     payload = encode_event(one)
     return UserEvent(name, payload, b"raw" + payload, relay_wanted)
 
 
 def decode_state(payload: bytes) -> State:
-    """Return the state in the payload of an event."""
     decoded = decode_event(payload)
     assert isinstance(decoded, FullState)
     return decoded.state
 
 
 class EventTests(SynchronousTestCase):
-    """The payload of a value event."""
-
     @LAW
     @given(states)
     def test_a_round_trip_keeps_all_fields(self, one: State) -> None:
-        """Keep generation, value, origin and time."""
         announced = decode_event(encode_event(one))
         assert isinstance(announced, FullState)
         assert announced.state.to_json() == one.to_json()
@@ -60,19 +55,16 @@ class EventTests(SynchronousTestCase):
     @LAW
     @given(st.binary(max_size=64))
     def test_arbitrary_bytes_parse_or_are_refused(self, payload: bytes) -> None:
-        """Raise nothing but RemoteProtocolError."""
         try:
             decode_event(payload)
         except RemoteProtocolError:
             return
 
     def test_an_event_with_a_value_is_always_a_full_state(self) -> None:
-        """Ignore a tag beside the value, which a later version may send."""
         fields = {**state(7, 70).to_json(), "tag": state(7, 70).tag}
         assert decode_state(json.dumps(fields).encode()) == state(7, 70)
 
     def test_a_payload_that_is_too_long_is_refused(self) -> None:
-        """Refuse valid JSON too."""
         payload = encode_event(state(1))
         padded = payload.ljust(EVENT_SIZE_MAX)
         assert decode_state(padded) == state(1)
@@ -80,7 +72,6 @@ class EventTests(SynchronousTestCase):
             decode_event(padded + b" ")
 
     def test_the_longest_own_event_fits(self) -> None:
-        """Stay within Serf's limit with the longest name, all escaped, and the largest numbers."""
         largest = State(GENERATION_MAX, VALUE_MIN, '"' * NAME_LENGTH_MAX, 1234567890.1234567)
         payload = encode_event(largest)
         message = encode_serf(UserEventMessage(LAMPORT_TIME_MAX, EVENT_NAME, payload))
@@ -88,7 +79,6 @@ class EventTests(SynchronousTestCase):
         assert len(message) <= SerfSettings().user_event_size_max
 
     def test_a_malformed_event_is_counted_and_changes_nothing(self) -> None:
-        """Take the other events of the same push/pull."""
         node = Node()
         node.meet(member("b"))
         bad = UserEvent(EVENT_NAME, b"{", b"raw", relay_wanted=True)
@@ -99,7 +89,6 @@ class EventTests(SynchronousTestCase):
         assert node.replicator.counters["events_malformed"] == 2
 
     def test_events_of_a_push_pull_are_validated_individually(self) -> None:
-        """Skip foreign, malformed and refused events, and take the next one."""
         node = Node()
         bad = [
             event(state(9, 9), name="deploy"),
@@ -113,7 +102,6 @@ class EventTests(SynchronousTestCase):
         assert (node.replicator.counters["events_malformed"], node.replicator.counters["states_refused"]) == (1, 1)
 
     def test_events_of_other_names_are_ignored(self) -> None:
-        """Change nothing, and count nothing."""
         node = Node()
         node.replicator.receive_events([event(state(1, 1), name="deploy")], node.now)
         node.turn()
@@ -122,10 +110,7 @@ class EventTests(SynchronousTestCase):
 
 
 class OwnEventTests(SynchronousTestCase):
-    """Events of this node's own writes."""
-
     def test_a_write_leaves_at_once_to_all(self) -> None:
-        """Send it in the same turn, by gossip and directly to each member."""
         node = Node()
         node.meet(member("b"), member("c"))
         node.write(7)
@@ -141,14 +126,12 @@ class OwnEventTests(SynchronousTestCase):
         assert sorted(one.name for one in rumour.direct) == ["b", "c"]
 
     def test_a_single_node_still_queues_the_event(self) -> None:
-        """Let gossip carry it to members that appear soon."""
         node = Node()
         node.write(7)
         node.turn()
         assert [(rumour.payload is not None, rumour.direct) for _, rumour in node.rumours] == [(True, ())]
 
     def test_1000_writes_in_a_second_leave_burst_and_rate_events(self) -> None:
-        """Send the newest state last."""
         node = Node()
         node.meet(member("b"))
         begun = node.now
@@ -165,7 +148,6 @@ class OwnEventTests(SynchronousTestCase):
         assert node.replicator.next_deadline() is None
 
     def test_a_superseded_local_state_makes_no_event(self) -> None:
-        """Leave the event to the node that wrote the newer state."""
         node = Node()
         node.meet(member("b"))
         node.write(7)
@@ -174,7 +156,6 @@ class OwnEventTests(SynchronousTestCase):
         assert node.rumours == []
 
     def test_superseded_while_rate_limited(self) -> None:
-        """Drop an event that waited for a token if its state is no longer the newest."""
         node = Node()
         node.meet(member("b"))
         for value in range(SETTINGS.events_burst + 1):
@@ -188,7 +169,6 @@ class OwnEventTests(SynchronousTestCase):
         assert node.replicator.next_deadline() is None
 
     def test_a_learnt_state_makes_no_own_event(self) -> None:
-        """Make events of this node's own writes only."""
         node = Node()
         node.meet(member("b"))
         node.replicator.receive_original(state(1, 1), node.now)
@@ -199,10 +179,7 @@ class OwnEventTests(SynchronousTestCase):
 
 
 class RelayTests(SynchronousTestCase):
-    """Events of other nodes."""
-
     def test_a_new_event_is_merged_and_relayed(self) -> None:
-        """Pass on the same bytes by gossip. In a small cluster, send no direct copies."""
         node = Node()
         node.meet(member("b"), member("c"))
         one = event(State(state(1).generation, 1, "b", 5.0))
@@ -213,7 +190,6 @@ class RelayTests(SynchronousTestCase):
         assert node.sources == [Source.EVENT]
 
     def test_a_known_state_is_relayed(self) -> None:
-        """Pass it on, because other members may not have the state yet."""
         node = Node()
         node.replicator.receive_original(state(1, 1), node.now)
         node.replicator.receive_events([event(state(1, 1))], node.now)
@@ -221,7 +197,6 @@ class RelayTests(SynchronousTestCase):
         assert len(node.rumours) == 1
 
     def test_a_superseded_event_is_dropped(self) -> None:
-        """Pass on the newest state only."""
         node = Node(initial=state(3, 30))
         for old in (state(2, 99), state(3, 29)):
             node.replicator.receive_events([event(old)], node.now)
@@ -229,7 +204,6 @@ class RelayTests(SynchronousTestCase):
         assert (node.rumours, node.store.current) == ([], state(3, 30))
 
     def test_of_two_events_in_one_turn_the_newer_is_relayed(self) -> None:
-        """Accept them in any order."""
         for order in ((state(1, 1), state(2, 2)), (state(2, 2), state(1, 1))):
             node = Node()
             for one in order:
@@ -238,7 +212,6 @@ class RelayTests(SynchronousTestCase):
             assert [rumour.raw for _, rumour in node.rumours] == [event(state(2, 2)).raw]
 
     def test_a_refused_event_is_not_relayed(self) -> None:
-        """Count it as refused if it is more than GENERATION_LEAP_MAX ahead."""
         node = Node()
         node.replicator.receive_events([event(state(GENERATION_LEAP_MAX + 1))], node.now)
         node.turn()
@@ -246,7 +219,6 @@ class RelayTests(SynchronousTestCase):
         assert node.replicator.counters["states_refused"] == 1
 
     def test_only_the_maximum_of_a_push_pull_is_merged_and_none_is_relayed(self) -> None:
-        """Make one change of them, without those that are refused."""
         node = Node()
         seen = [state(2, 2), state(5, 50), state(5, 49), state(GENERATION_LEAP_MAX * 2), state(1, 1)]
         node.replicator.receive_events([event(one, relay_wanted=False) for one in seen], node.now)
@@ -255,10 +227,7 @@ class RelayTests(SynchronousTestCase):
 
 
 class CopyTests(SynchronousTestCase):
-    """Direct copies."""
-
     def test_copies_are_bounded_and_reach_each_member_once(self) -> None:
-        """Keep to burst and rate at all times, and do not delay gossip."""
         node = Node(settings=ALL_STRAIGHT)
         others = members(1000)
         node.meet(*others)
@@ -280,7 +249,6 @@ class CopyTests(SynchronousTestCase):
         assert node.replicator.next_deadline() is None
 
     def test_a_newer_event_ends_the_copies_of_the_one_before(self) -> None:
-        """Begin the copies of the newer event at a random member."""
         first = []
         for seed in range(4):
             node = Node(seed=seed, settings=ALL_STRAIGHT)
@@ -297,7 +265,6 @@ class CopyTests(SynchronousTestCase):
         assert len(dict.fromkeys(first)) > 1, "always the same would be starved by many writes"
 
     def test_copies_go_on_while_the_next_event_has_to_wait(self) -> None:
-        """Wake for the copies first."""
         node = Node(settings=ALL_STRAIGHT)
         node.meet(*members(900))
         for value in range(SETTINGS.events_burst + 1):
@@ -309,7 +276,6 @@ class CopyTests(SynchronousTestCase):
         assert 0.08 * SETTINGS.direct_copies_per_s < more <= 0.1 * SETTINGS.direct_copies_per_s + 1
 
     def test_departed_members_get_no_copy(self) -> None:
-        """Skip failed and left members, but not leaving ones."""
         node = Node()
         node.meet(
             member("alive"),
@@ -324,8 +290,6 @@ class CopyTests(SynchronousTestCase):
 
 
 class BucketTests(SynchronousTestCase):
-    """`TokenBucket`."""
-
     @LAW
     @given(
         st.floats(0.5, 5000.0),
@@ -335,7 +299,6 @@ class BucketTests(SynchronousTestCase):
     def test_it_never_gives_more_than_burst_and_rate(
         self, rate: float, burst: int, course: list[tuple[float, int]]
     ) -> None:
-        """Give no tokens for a clock that stands still or goes back."""
         bucket, now, elapsed, taken = TokenBucket(rate, burst), 1.7e9, 0.0, 0
         for step, most in course:
             now += step
@@ -348,7 +311,6 @@ class BucketTests(SynchronousTestCase):
     @LAW
     @given(st.floats(0.5, 5000.0), st.integers(1, 100), st.floats(0.0, 3.0))
     def test_an_empty_bucket_refills(self, rate: float, burst: int, later: float) -> None:
-        """Name a time after now at which there is a token."""
         bucket, now = TokenBucket(rate, burst), 1.7e9
         bucket.take(burst, now)
         now += later / rate
@@ -362,14 +324,12 @@ class BucketTests(SynchronousTestCase):
         raise AssertionError("no token came")
 
     def test_after_a_rest_there_is_one_burst_and_no_more(self) -> None:
-        """Do not save more tokens than one burst."""
         bucket, now = TokenBucket(5.0, 5), 1.7e9
         for _ in range(3):
             assert bucket.take(1000, now) == 5
             now += 3600.0
 
     def test_the_rate_is_reached(self) -> None:
-        """Give all tokens of a minute at the times that `next_token` names."""
         for rate, burst in ((0.5, 1), (3.0, 1), (5.0, 5), (2000.0, 100)):
             bucket, now, taken = TokenBucket(rate, burst), 1.7e9, 0
             begun = now

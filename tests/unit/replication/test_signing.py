@@ -21,30 +21,25 @@ NONCE = bytes(range(NONCE_SIZE)).hex()
 
 
 def signer(*keys: bytes, label: bytes = b"", incoming: bool = True, outgoing: bool = True) -> Signer:
-    """Return a signer with these keys, the primary first."""
     return Signer(envelope(*keys, label=label, incoming=incoming, outgoing=outgoing), os.urandom)
 
 
 def ask(asker: Signer, body: bytes = BODY) -> tuple[str | None, str | None]:
-    """Return the nonce and the signature of a request."""
     headers = asker.request(body)
     return headers.get(NONCE_HEADER), headers.get(SIGNATURE_HEADER)
 
 
 def reply(answerer: Signer, nonce: str | None, body: bytes = BODY) -> str | None:
-    """Return the signature of an answer."""
     return answerer.sign_response(nonce, body).get(SIGNATURE_HEADER)
 
 
 def refused(check: Callable[[str | None, str | None, bytes], None], *given: object) -> str:
-    """Return why this is refused. Fail if it is not."""
     with pytest.raises(UndecipherableError) as caught:
         check(*given)
     return str(caught.value)
 
 
 def flipped(data: bytes) -> list[bytes]:
-    """Yield the data with each of its bits changed."""
     return [
         data[:index] + bytes([data[index] ^ 1 << bit]) + data[index + 1 :]
         for index in range(len(data))
@@ -53,10 +48,7 @@ def flipped(data: bytes) -> list[bytes]:
 
 
 class SignedTests(SynchronousTestCase):
-    """Nodes with a key."""
-
     def test_a_signed_request_and_response_verify(self) -> None:
-        """Check this with and without a label, and with bodies of all sizes."""
         for label in (b"", b"blue", bytes(LABEL_SIZE_MAX)):
             for body in (BODY, b"", bytes(70000)):
                 a, b = signer(OLD, label=label), signer(OLD, label=label)
@@ -76,7 +68,6 @@ class SignedTests(SynchronousTestCase):
         }
 
     def test_every_bit_is_covered(self) -> None:
-        """Refuse any change of body, nonce or signature, and any byte more or less."""
         one = signer(OLD)
         nonce, made = ask(one)
         assert nonce is not None
@@ -92,14 +83,12 @@ class SignedTests(SynchronousTestCase):
                 refused(check, nonce, other.hex(), BODY)
 
     def test_the_direction_is_covered(self) -> None:
-        """Refuse a request as an answer, and an answer as a request."""
         one = signer(OLD)
         nonce, signature = ask(one)
         refused(one.check_response, nonce, signature, BODY)
         refused(one.check_request, nonce, reply(one, nonce), BODY)
 
     def test_the_nonce_is_covered(self) -> None:
-        """Refuse the answer to an earlier request with the same body."""
         one = signer(OLD)
         earlier, _ = ask(one)
         nonce, _ = ask(one)
@@ -107,7 +96,6 @@ class SignedTests(SynchronousTestCase):
         refused(one.check_response, nonce, reply(one, earlier), BODY)
 
     def test_the_label_is_covered(self) -> None:
-        """Refuse another key or label, also if a part of the label is moved into the body."""
         for other in (
             signer(NEW, label=b"blue"),
             signer(OLD, label=b"red"),
@@ -122,7 +110,6 @@ class SignedTests(SynchronousTestCase):
             refused(ours.check_response, nonce, reply(other, nonce), BODY)
 
     def test_a_missing_or_malformed_header_is_named(self) -> None:
-        """Accept no header that a stranger may write, of any length."""
         one = signer(OLD)
         nonce, signature = ask(one)
         assert nonce is not None
@@ -152,7 +139,6 @@ class SignedTests(SynchronousTestCase):
     def test_only_keys_of_the_ring_verify(
         self, label: bytes, other_label: bytes, body: bytes, other_body: bytes, keys: list[bytes], ring: list[bytes]
     ) -> None:
-        """For any label, body and keys, accept exactly what the cluster has signed."""
         sender, receiver = signer(*keys, label=label), signer(*ring, label=other_label)
         ours = (label, body) == (other_label, other_body) and keys[0] in ring
         nonce, signature = ask(sender, body)
@@ -166,7 +152,6 @@ class SignedTests(SynchronousTestCase):
     @LAW
     @given(st.none() | st.text(max_size=70), st.none() | st.text(max_size=70), st.binary(max_size=70))
     def test_arbitrary_headers_are_refused(self, nonce: str | None, signature: str | None, body: bytes) -> None:
-        """Raise nothing but UndecipherableError."""
         one = signer(OLD)
         refused(one.check_request, nonce, signature, body)
         refused(one.check_response, nonce, signature, body)
@@ -174,10 +159,7 @@ class SignedTests(SynchronousTestCase):
 
 
 class RingTests(SynchronousTestCase):
-    """Keys that change while nodes run."""
-
     def test_any_key_of_the_ring_verifies(self) -> None:
-        """Sign with the primary key."""
         for sender, receiver in ((signer(OLD, NEW), signer(NEW, OLD)), (signer(NEW), signer(OLD, NEW))):
             nonce, signature = ask(sender)
             receiver.check_request(nonce, signature, BODY)
@@ -185,7 +167,6 @@ class RingTests(SynchronousTestCase):
         refused(signer(NEW).check_request, nonce, signature, BODY)
 
     def test_a_rotation_does_not_break_requests_in_flight(self) -> None:
-        """Accept an answer under the new key to a request under the old one."""
         ours, theirs = envelope(OLD, NEW), envelope(OLD, NEW)
         a, b = Signer(ours, os.urandom), Signer(theirs, os.urandom)
         nonce, signature = ask(a)
@@ -200,7 +181,6 @@ class RingTests(SynchronousTestCase):
         b.check_request(*ask(a), BODY)
 
     def test_a_removed_key_no_longer_verifies(self) -> None:
-        """Refuse its signatures from the next call on."""
         ours = envelope(NEW, OLD)
         receiver = Signer(ours, os.urandom)
         nonce, signature = ask(signer(OLD))
@@ -211,10 +191,7 @@ class RingTests(SynchronousTestCase):
 
 
 class MigrationTests(SynchronousTestCase):
-    """A cluster that moves from plain to signed while it runs."""
-
     def test_without_a_key_nothing_is_signed_or_checked(self) -> None:
-        """Accept everything."""
         plain = signer()
         assert plain.request(BODY) == {}
         assert plain.sign_response(NONCE, BODY) == {}
@@ -224,7 +201,6 @@ class MigrationTests(SynchronousTestCase):
             plain.check_response(*given_headers, BODY)
 
     def test_anything_is_accepted_while_verification_is_off(self) -> None:
-        """Accept unsigned bodies, other keys and malformed headers."""
         moving = signer(OLD, incoming=False)
         assert not moving.requires_signatures
         for given_headers in ((None, None), (NONCE, "no"), ask(signer(NEW))):
@@ -232,19 +208,17 @@ class MigrationTests(SynchronousTestCase):
             moving.check_response(*given_headers, BODY)
 
     def test_while_outgoing_is_not_verified_nothing_is_signed(self) -> None:
-        """Send a nonce all the same, so that the answer can be signed."""
+        """A nonce is still sent, so that the response can be signed."""
         silent = signer(OLD, outgoing=False)
         nonce, signature = ask(silent)
         assert (signature, reply(silent, NONCE)) == (None, None)
         silent.check_response(nonce, reply(signer(OLD), nonce), BODY)
 
     def test_the_response_to_a_node_without_a_key_is_unsigned(self) -> None:
-        """Sign nothing without a valid nonce."""
         for nonce in (None, "", NONCE[:-1], NONCE.replace("a", "A"), "0" * 10**6):
             assert signer(OLD, incoming=False).sign_response(nonce, BODY) == {}
 
     def test_adjacent_migration_steps_interoperate(self) -> None:
-        """Check each step with the next one, in both directions."""
         steps = [
             signer(),
             signer(OLD, incoming=False, outgoing=False),

@@ -1,4 +1,4 @@
-"""Test ties with the original program, which never takes another value of its own generation."""
+"""Ties with the original program, which never accepts another value at its own generation."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -14,16 +14,13 @@ class TieTests(SynchronousTestCase):
     """A node that holds 30 at generation 3, and an original that holds 29."""
 
     def setUp(self) -> None:
-        """Make the node."""
         self.node = Node(initial=state(3, 30))
         self.begun = self.node.now
 
     def push(self, one: State) -> PushOutcome:
-        """Let the original push its state."""
         return self.node.replicator.receive_original(one, self.node.now)
 
     def test_a_tie_is_broken_after_its_timeout(self) -> None:
-        """Write the same value once, and not before."""
         assert not self.push(state(3, 29)).changed
         assert self.node.replicator.next_deadline() == self.begun + PATIENCE_S
         self.node.run(PATIENCE_S - 0.01)
@@ -39,29 +36,25 @@ class TieTests(SynchronousTestCase):
             self.node.run(1.0)
         assert [at for at, _ in self.node.raised][:1] == [self.begun + PATIENCE_S]
 
-    def test_if_the_write_fails_the_next_push_begins_anew(self) -> None:
-        """Try at most once in each `tie_patience_s`."""
+    def test_the_next_push_restarts_the_timeout_after_a_failed_write(self) -> None:
         for _ in range(21):
             self.push(state(3, 29))
             self.node.run(1.0)
         assert 2 <= len(self.node.raised) <= 4
 
     def test_cases_that_are_not_ties(self) -> None:
-        """Do nothing for an older generation, the same state, or a larger value."""
         for pushed in (state(2, 99), state(3, 30), state(3, 31), state(4, 0)):
             self.push(pushed)
             self.node.run(PATIENCE_S + 1)
         assert self.node.raised == []
 
     def test_onevalue_nodes_cause_no_ties(self) -> None:
-        """Do nothing: they take our state from the answer."""
         message = Node("other", initial=state(3, 29)).replicator.sync_message()
         self.node.replicator.receive_sync_message(message, self.node.now)
         self.node.run(PATIENCE_S + 1)
         assert self.node.raised == []
 
     def test_a_change_ends_it(self) -> None:
-        """Do nothing if a new generation has come, which the original takes."""
         self.push(state(3, 29))
         self.node.run(1.0)
         self.node.replicator.receive_sync_message(
@@ -71,7 +64,6 @@ class TieTests(SynchronousTestCase):
         assert self.node.raised == []
 
     def test_a_greater_value_at_the_same_generation_restarts_the_timeout(self) -> None:
-        """Count from the new value."""
         self.push(state(3, 29))
         self.node.run(4.0)
         self.push(state(3, 35))
@@ -82,7 +74,6 @@ class TieTests(SynchronousTestCase):
         assert [one for _, one in self.node.raised] == [state(3, 35)]
 
     def test_concurrent_tie_breaks_produce_the_same_state(self) -> None:
-        """Cause no new conflict."""
         nodes = [Node("b", initial=state(3, 30)), Node("c", initial=state(3, 30))]
         for node in nodes:
             node.meet(member("old", None))

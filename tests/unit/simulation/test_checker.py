@@ -77,14 +77,14 @@ class CheckerTests(SynchronousTestCase):
         self.wait(15)
         assert (self.checker.violation, self.checker.unsettled()) == (None, None)
 
-    def test_a_visible_generation_must_not_go_back(self) -> None:
+    def test_the_visible_generation_must_be_monotonic(self) -> None:
         self.write(self.host, 1)
         self.check_violation("went from 1 at 1 back to 7 at 0", lambda: self.corrupt_current(state(0)))
 
     def corrupt_current(self, spoilt: State) -> None:
         self.node.parts.store._current = spoilt
 
-    def test_a_durable_state_must_not_go_back(self) -> None:
+    def test_the_durable_state_must_be_monotonic(self) -> None:
         self.write(self.host, 1)
 
         def corrupt() -> None:
@@ -92,7 +92,7 @@ class CheckerTests(SynchronousTestCase):
 
         self.check_violation("the disk of n00002 went from 1 at 1 to 7 at 0", corrupt)
 
-    def test_the_own_incarnation_must_not_go_back(self) -> None:
+    def test_the_own_incarnation_must_be_monotonic(self) -> None:
         states = self.node.embedded.serf.swim._states
 
         def corrupt() -> None:

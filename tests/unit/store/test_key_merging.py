@@ -34,19 +34,16 @@ def write(*arguments: Any, **options: Any) -> State:
 
 
 def expire(base: State, host: str = "a") -> State:
-    """Return the state after the next expiry."""
     timer = min(context_of(base).timers, key=lambda each: each.until)
     state = State(Generation(base.generation + 1), after_expiry(base, timer), host, timer.until)
     return apply_write(base, state, host, Intent(expires=timer))
 
 
 def course(state: State) -> list[Any]:
-    """Return the value now and after each expiry."""
     return [state.value, *(course(expire(state)) if context_of(state).timers else ())]
 
 
 def partition(first: Any, left: Any, right: Any, left_s: float = 0.0, right_s: float = 0.0) -> State:
-    """Return the merge of two concurrent writes."""
     base = write(EMPTY, first)
     sides = write(base, left, "l", 2.0, left_s), write(base, right, "r", 3.0, right_s)
     assert merge(*sides).digest == merge(*reversed(sides)).digest
@@ -54,14 +51,11 @@ def partition(first: Any, left: Any, right: Any, left_s: float = 0.0, right_s: f
 
 
 def conflicts(state: State) -> dict[str, bytes | None]:
-    """Return the overwritten values by path."""
     assert not context_of(state).possibly_lost
     return {path_text(each.lost.path): each.lost.text for each in conflict_reports(state)}
 
 
 class RegisterTests(SynchronousTestCase):
-    """Permanent writes."""
-
     def test_keys_merge_at_any_depth(self):
         def limits(**keys):
             return {"pay": {"limits": keys}}
@@ -158,8 +152,6 @@ class RegisterTests(SynchronousTestCase):
 
 
 class OverrideTests(SynchronousTestCase):
-    """Writes with a TTL."""
-
     def test_concurrent_writes_of_one_key(self):
         for left, left_s, right, right_s, expected in (
             (1, HOUR, 2, HOUR, [2, 2, 0]),

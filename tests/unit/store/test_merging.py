@@ -1,4 +1,4 @@
-"""Test how two states become one. tests/simulation/merging plays whole clusters."""
+"""Merging two states. tests/simulation/merging runs whole clusters."""
 
 from typing import Any
 
@@ -24,16 +24,12 @@ objects = st.fixed_dictionaries(
 
 
 def write(base: State, at: str, value: Any, time: float = 1.0, author: str = "") -> State:
-    """Return the state that a write makes."""
     made = State(Generation(base.generation + 1), value, at, time, author or f"{at}'s")
     return apply_write(base, made, at)
 
 
 class MergeTests(SynchronousTestCase):
-    """Two states, and what follows."""
-
     def test_each_side_keeps_its_keys(self) -> None:
-        """Whoever wrote more often has no advantage."""
         ann = write(FIRST, "n1", {"a": 1, "b": {"x": 0}})
         bob = write(write(FIRST, "n2", {"a": 0, "b": {"x": 1}}), "n2", {"a": 0, "b": {"x": 2}}, 2.0)
         both = merge(ann, bob)
@@ -43,7 +39,6 @@ class MergeTests(SynchronousTestCase):
         assert conflict_reports(both) == []
 
     def test_values_that_python_considers_equal_still_differ(self) -> None:
-        """From 0 to false, say, however deep in a part."""
         for old, new in [({"on": 0}, {"on": False}), ([1], [True]), ([{"n": 1}], [{"n": 1.0}]), (0.0, -0.0)]:
             base = write(FIRST, "n1", {"a": 0, "b": {"x": old}})
             ann = write(base, "n1", {"a": 0, "b": {"x": new}})
@@ -51,14 +46,12 @@ class MergeTests(SynchronousTestCase):
             assert merge(ann, bob).text == canonical({"a": 2, "b": {"x": new}})
 
     def test_key_order_is_not_a_change(self) -> None:
-        """So a document that somebody's editor has sorted takes nothing from the other side."""
         base = write(FIRST, "n1", {"a": 0, "b": {"x": {"on": True, "for": 5}}})
         ann = write(base, "n1", {"a": 0, "b": {"x": {"on": False, "for": 5}}})
         bob = write(base, "n2", {"b": {"x": {"for": 5, "on": True}}, "a": 1}, 2.0)
         assert merge(ann, bob).text == b'{"a":1,"b":{"x":{"for":5,"on":false}}}'
 
     def test_last_write_wins(self) -> None:
-        """Name the other, also one that was removed."""
         ann, bob = write(FIRST, "n1", {"b": {"x": 0}}), write(FIRST, "n2", {"a": 5, "b": {"x": 0}}, 2.0)
         both = merge(ann, bob)
         assert both.value == {"a": 5, "b": {"x": 0}}
@@ -69,7 +62,6 @@ class MergeTests(SynchronousTestCase):
         assert is_intact(bob, "n2", both)
 
     def test_clock_skew_does_not_spread_to_later_writes(self) -> None:
-        """Keep the order of the changes by their marks alone: each state has the time of its own clock, for people."""
         ahead = write(FIRST, "n1", {"a": 1, "b": {"x": 0}}, 9000.0)
         ann = write(write(ahead, "n2", {"a": 3, "b": {"x": 0}}, 4.5), "n2", {"a": 2, "b": {"x": 0}}, 5.0)
         assert ann.time == 5.0
@@ -78,7 +70,6 @@ class MergeTests(SynchronousTestCase):
         assert (both.value, both.time, both.author) == ({"a": 2, "b": {"x": 1}}, 5.0, "n2's")
 
     def test_a_descendant_state_is_kept_as_is(self) -> None:
-        """Return the very same object, so that nobody is told of news."""
         ann = write(FIRST, "n1", {"a": 1})
         later = write(ann, "n2", {"a": 2})
         assert merge(ann, later) is later
@@ -86,7 +77,7 @@ class MergeTests(SynchronousTestCase):
         assert merge(later, later) is later
 
     def test_across_eras_and_releases_the_greater_state_wins_whole(self) -> None:
-        """Strict states have no past, and what an earlier release sends has none."""
+        """Strict states and those of earlier releases have no causal context."""
         ann = write(FIRST, "n1", {"a": 1})
         strict = State(Generation(EPOCH_SIZE + 1), 7)
         assert merge(ann, strict) is strict
@@ -100,7 +91,6 @@ class MergeTests(SynchronousTestCase):
     @LAW
     @given(st.lists(st.tuples(st.integers(0, 2), objects, st.integers(1, 3)), max_size=6), st.randoms())
     def test_replicas_converge(self, writes: list[tuple[int, Value, int]], rng: Any) -> None:
-        """Come to one state in whatever order they exchange theirs, and stay there."""
         heads = [FIRST] * 3
         for at, value, time in writes:
             heads[at] = write(heads[at], f"n{at}", value, time)

@@ -1,4 +1,4 @@
-"""Test the journal's file: what it keeps, in which order, and which damage stops a start and is left untouched."""
+"""The journal's file: its contents and their order, and the damage that stops a start."""
 
 import itertools
 import os
@@ -39,7 +39,6 @@ PAGE_SIZE = 4096
 
 
 def state(generation: int, value: Value = 0, origin: str = "n1", time: float = 1.5) -> State:
-    """Make a state with an origin and a time."""
     return State(Generation(generation), value, origin, time)
 
 
@@ -52,7 +51,6 @@ def write(
     *,
     source: Source = Source.SET,
 ) -> None:
-    """Write one transaction, and close the file."""
     entries = [HistoryEntry(each, source) for each in states]
     with closing(sqlite_file.connect(path)) as connection:
         sqlite_file.write(connection, Transaction(entries, peers, clocks), history_max)
@@ -60,14 +58,12 @@ def write(
 
 
 def read_generation(path: Path) -> int:
-    """Return the generation of the current state."""
     current = sqlite_file.open_file(path).state
     assert current is not None
     return current.generation
 
 
 def read_history(path: Path) -> list[HistoryEntry]:
-    """Return the whole history, newest first."""
     with closing(sqlite_file.connect(path)) as connection:
         return sqlite_tables.read_history(connection, 2 * HISTORY_MAX_DEFAULT)
 
@@ -83,14 +79,10 @@ class DirectoryTestCase(SynchronousTestCase):
 
 
 class PersistenceTests(DirectoryTestCase):
-    """What the file keeps."""
-
     def test_a_new_file_holds_nothing(self) -> None:
-        """Return no state, no peers and no clocks."""
         assert sqlite_file.open_file(self.path) == Contents(None, (), None)
 
     def test_directory_and_file_are_private(self) -> None:
-        """Make the folder with mode 0700, and the file with 0600."""
         directory = self.directory / "deep" / "er"
         os.close(lock_directory(directory))
         sqlite_file.open_file(directory / FILE_NAME)
@@ -98,7 +90,6 @@ class PersistenceTests(DirectoryTestCase):
         assert oct((directory / FILE_NAME).stat().st_mode)[-3:] == "600"
 
     def test_a_committed_state_is_there_after_reopening(self) -> None:
-        """Read generation, value, origin and time as they were, also at the limits."""
         sqlite_file.open_file(self.path)
         table: list[State] = [
             state(0, VALUE_MIN),
@@ -116,7 +107,6 @@ class PersistenceTests(DirectoryTestCase):
             assert (got, got.origin, got.time) == (want, want.origin, want.time)
 
     def test_the_current_state_only_moves_up(self) -> None:
-        """Keep the largest state as the current one, in any order, written together or one by one."""
         states = [state(1, 9), state(2, -5), state(2, 3), state(2, "text")]
         for number, order in enumerate(itertools.permutations(states)):
             for together in (False, True):
@@ -127,7 +117,6 @@ class PersistenceTests(DirectoryTestCase):
                 assert sqlite_file.open_file(path).state == state(2, "text")
 
     def test_the_history_has_the_accepted_states_newest_first(self) -> None:
-        """Keep learnt states above the current one, and all own writes."""
         sqlite_file.open_file(self.path)
         learnt = [state(1), state(3), state(2), state(3)]
         write(self.path, learnt, source=Source.EVENT)
@@ -137,7 +126,6 @@ class PersistenceTests(DirectoryTestCase):
         assert read_generation(self.path) == 4
 
     def test_the_file_records_when_the_value_last_changed(self) -> None:
-        """Return the oldest state of the last ones with this value, as far as they are kept."""
         sqlite_file.open_file(self.path)
         changes: list[tuple[Value, int]] = [(0, 1), (1, 2), (1, 2), ({"a": 1}, 4), (1, 5), (1, 5), (1, 5)]
         for generation, (value, changed) in enumerate(changes, 1):
@@ -149,7 +137,6 @@ class PersistenceTests(DirectoryTestCase):
         assert sqlite_file.open_file(self.path).changed is None
 
     def test_the_newest_thousand_are_kept(self) -> None:
-        """Keep HISTORY_MAX_DEFAULT states, written together or one by one."""
         sqlite_file.open_file(self.path)
         write(self.path, [state(generation) for generation in range(HISTORY_MAX_DEFAULT + 20)])
         write(self.path, [state(HISTORY_MAX_DEFAULT + 20)])
@@ -157,7 +144,6 @@ class PersistenceTests(DirectoryTestCase):
         assert generations == list(range(HISTORY_MAX_DEFAULT + 20, 20, -1))
 
     def test_fewer_may_be_kept(self) -> None:
-        """Remove the older states with the first transaction that has a smaller `history_max`."""
         sqlite_file.open_file(self.path)
         write(self.path, [state(generation) for generation in range(10)])
         write(self.path, clocks=LamportClocks(1, 2, 3), history_max=3)
@@ -167,14 +153,12 @@ class PersistenceTests(DirectoryTestCase):
             assert [entry.state.generation for entry in read_history(self.path)] == kept
 
     def test_a_read_stops_at_the_size_limit(self) -> None:
-        """Return the newest states, up to the one that passes the bound."""
         sqlite_file.open_file(self.path)
         size = HISTORY_READ_SIZE_MAX // 4
         write(self.path, [state(generation, "x" * size) for generation in range(1, 9)])
         assert [entry.state.generation for entry in read_history(self.path)] == [8, 7, 6, 5]
 
     def test_a_read_skips_damaged_entries(self) -> None:
-        """Return all others, whichever column is damaged."""
         sqlite_file.open_file(self.path)
         write(self.path, [state(generation, "text") for generation in range(1, 9)])
         damages = ["value = '7'", "value = '\"te'", "value = CAST(X'22ff22' AS TEXT)", "source = 'x'", "origin = 5"]
@@ -184,7 +168,6 @@ class PersistenceTests(DirectoryTestCase):
         assert [entry.state.generation for entry in read_history(self.path)] == [8, 7, 1]
 
     def test_an_empty_transaction_still_writes(self) -> None:
-        """Write to the disk, and change nothing of the contents."""
         sqlite_file.open_file(self.path)
         with closing(sqlite_file.connect(self.path)) as connection:
             sqlite_file.write(connection, Transaction())
@@ -193,7 +176,6 @@ class PersistenceTests(DirectoryTestCase):
         assert sqlite_file.open_file(self.path) == Contents(None, (), None)
 
     def test_a_rollback_leaves_no_trace(self) -> None:
-        """Keep nothing of a transaction without commit, and all of the next one on the same connection."""
         sqlite_file.open_file(self.path)
         with closing(sqlite_file.connect(self.path)) as connection:
             sqlite_file.write(connection, Transaction([HistoryEntry(state(7), Source.SET)]))
@@ -203,7 +185,6 @@ class PersistenceTests(DirectoryTestCase):
         assert sqlite_file.open_file(self.path).state == state(5)
 
     def test_peers_and_clocks_are_replaced_whole(self) -> None:
-        """Keep the last ones, in their order, with names that are no UTF-8 and Lamport times of 64 bits."""
         sqlite_file.open_file(self.path)
         peers = (Peer("b\udcff", "::1", 7946, "http:8080"), Peer("a", "127.0.0.1", 1))
         clocks = LamportClocks(2**64 - 1, 0, 5)
@@ -213,14 +194,13 @@ class PersistenceTests(DirectoryTestCase):
         assert sqlite_file.open_file(self.path) == Contents(state(1), peers, clocks, state(1))
 
     def test_a_bounded_number_of_peers_is_kept(self) -> None:
-        """Keep the first PEERS_MAX of a longer list."""
         sqlite_file.open_file(self.path)
         peers = [Peer(str(number), "127.0.0.1", number) for number in range(PEERS_MAX + 1)]
         write(self.path, [], peers)
         assert sqlite_file.open_file(self.path).peers == tuple(peers[:PEERS_MAX])
 
     def test_a_commit_is_on_the_disk_itself(self) -> None:
-        """Wait for the disk at each commit (2: FULL). On macOS have it empty its memory, too."""
+        """FULL (2) syncs each commit. macOS also needs the drive's cache flushed."""
         sqlite_file.open_file(self.path)
         with closing(sqlite_file.connect(self.path)) as connection:
             asked = [connection.execute(f"PRAGMA {name}").fetchone()[0] for name in ("synchronous", "fullfsync")]
@@ -228,10 +208,7 @@ class PersistenceTests(DirectoryTestCase):
 
 
 class MigrationTests(DirectoryTestCase):
-    """From one schema to the next."""
-
     def test_an_older_file_is_migrated(self) -> None:
-        """Make the missing steps, and keep the contents."""
         sqlite_file.open_file(self.path)
         write(self.path, [state(3)])
         steps = (*sqlite_file.MIGRATIONS, ("CREATE TABLE more (a)",))
@@ -242,7 +219,6 @@ class MigrationTests(DirectoryTestCase):
             assert connection.execute("PRAGMA user_version").fetchone() == (len(steps),)
 
     def test_a_file_of_the_first_schema_keeps_its_peers(self) -> None:
-        """Leave open where they serve HTTP."""
         with mock.patch.object(sqlite_file, "MIGRATIONS", sqlite_file.MIGRATIONS[:1]), pytest.raises(JournalError):
             sqlite_file.open_file(self.path)  # which made it, and cannot read it by today's columns
         with closing(sqlite_file.connect(self.path)) as connection, connection:
@@ -251,7 +227,6 @@ class MigrationTests(DirectoryTestCase):
         assert sqlite_file.open_file(self.path).peers == (Peer("n2", "10.0.0.2", 7946),)
 
     def test_a_migration_that_fails_changes_nothing(self) -> None:
-        """Make a step whole or not at all, and name the file."""
         sqlite_file.open_file(self.path)
         write(self.path, [state(3)])
         steps = (*sqlite_file.MIGRATIONS, ("CREATE TABLE more (a)", "CREATE TABLE current (a)"))
@@ -261,7 +236,6 @@ class MigrationTests(DirectoryTestCase):
         assert sqlite_file.open_file(self.path).state == state(3)
 
     def test_a_file_that_another_program_has_open_is_refused(self) -> None:
-        """Refuse to migrate such a file, and say which program to end."""
         sqlite_file.open_file(self.path)
         with closing(sqlite3.connect(self.path)) as other:
             other.execute("SELECT * FROM current").fetchall()
@@ -276,7 +250,6 @@ class MigrationTests(DirectoryTestCase):
         assert "have room" not in str(error.value)
 
     def test_an_interrupted_start_is_harmless(self) -> None:
-        """Make the file again if it was never renamed."""
         for name in (".new", ".new-journal", ".new-wal"):
             self.path.with_name(FILE_NAME + name).write_bytes(b"half")
         sqlite_file.open_file(self.path)
@@ -284,16 +257,12 @@ class MigrationTests(DirectoryTestCase):
 
 
 class RefusalTests(DirectoryTestCase):
-    """Files that stop the start, and stay as they are."""
-
     def setUp(self) -> None:
-        """Make a journal with many pages."""
         super().setUp()
         sqlite_file.open_file(self.path)
         write(self.path, [state(generation, generation) for generation in range(500)])
 
     def assert_refused(self, *words: str) -> None:
-        """Check that the error names the file and has these words, and that no byte of the folder has changed."""
         before = {each.name: each.read_bytes() for each in sorted(self.directory.iterdir())}
         with pytest.raises(JournalError) as error:
             sqlite_file.open_file(self.path)
@@ -302,24 +271,21 @@ class RefusalTests(DirectoryTestCase):
         assert {each.name: each.read_bytes() for each in sorted(self.directory.iterdir())} == before
 
     def test_garbage_is_refused(self) -> None:
-        """Call a file damaged that is no database."""
         self.path.write_bytes(random.Random(1).randbytes(3 * PAGE_SIZE))
         self.assert_refused("damaged", "move it away")
 
     def test_an_empty_file_is_refused(self) -> None:
-        """Call an empty file damaged. SQLite would take it for a new database, but ours are never empty."""
+        """SQLite would take it for a new database, but a journal is never empty."""
         self.path.write_bytes(b"")
         self.assert_refused("damaged", "empty")
 
     def test_a_truncated_file_is_refused(self) -> None:
-        """Find the damage at the end of a page and within one."""
         whole = self.path.read_bytes()
         for size in (1, 99, 100, 1000, PAGE_SIZE, 2 * PAGE_SIZE, 5 * PAGE_SIZE + 7, len(whole) - PAGE_SIZE):
             self.path.write_bytes(whole[:size])
             self.assert_refused("damaged")
 
     def test_a_page_of_zeros_is_refused(self) -> None:
-        """Find the damage in whichever page it is."""
         whole = self.path.read_bytes()
         assert len(whole) > 8 * PAGE_SIZE
         for start in range(0, len(whole), PAGE_SIZE):
@@ -327,14 +293,12 @@ class RefusalTests(DirectoryTestCase):
             self.assert_refused("damaged")
 
     def test_a_changed_value_is_refused(self) -> None:
-        """Compare the current value with its tag: one changed digit is enough."""
         for damage in ("'498'", "CAST(X'22ff22' AS TEXT)"):
             with closing(sqlite_file.connect(self.path)) as connection:
                 connection.execute(f"UPDATE current SET value = {damage}")
             self.assert_refused("damaged", "tag")
 
     def test_damage_beside_a_log_leaves_both_alone(self) -> None:
-        """Write nothing of a crashed node's log into the damaged file."""
         connection = sqlite_file.connect(self.path)
         self.addCleanup(connection.close)
         sqlite_file.write(connection, Transaction([HistoryEntry(state(1000), Source.SET)]))
@@ -350,25 +314,22 @@ class RefusalTests(DirectoryTestCase):
         self.assert_refused("damaged")
 
     def test_a_log_without_its_file_is_refused(self) -> None:
-        """Make no new file, which would take over the pages of the old log."""
+        """A new file would adopt the pages of the old log."""
         self.path.rename(self.path.with_name(f"{FILE_NAME}-wal"))
         self.assert_refused("is missing")
 
     def test_the_file_of_another_program_is_refused(self) -> None:
-        """Refuse a database with another application id."""
         self.path.unlink()
         with closing(sqlite3.connect(self.path)) as connection:
             connection.execute("CREATE TABLE current (a)")
         self.assert_refused("another program")
 
     def test_a_newer_schema_is_refused(self) -> None:
-        """Leave the file to the newer version."""
         with closing(sqlite_file.connect(self.path)) as connection:
             connection.execute(f"PRAGMA user_version={len(sqlite_file.MIGRATIONS) + 1}")
         self.assert_refused("schema version", "newer")
 
     def test_a_path_that_is_not_a_file_is_refused(self) -> None:
-        """Refuse a folder in the place of the file."""
         self.path.unlink()
         self.path.mkdir()
         with pytest.raises(JournalError) as error:
@@ -377,10 +338,7 @@ class RefusalTests(DirectoryTestCase):
 
 
 class LockTests(DirectoryTestCase):
-    """One process a folder, and who may write there."""
-
     def test_a_directory_is_locked_once(self) -> None:
-        """Refuse a second lock, and name the folder, until the first is closed."""
         lock = lock_directory(self.directory)
         with pytest.raises(JournalError) as error:
             lock_directory(self.directory)
@@ -389,14 +347,12 @@ class LockTests(DirectoryTestCase):
         os.close(lock_directory(self.directory))
 
     def test_a_directory_that_cannot_be_created_is_refused(self) -> None:
-        """Name the file that is in its place."""
         self.path.write_text("in the way")
         with pytest.raises(JournalError) as error:
             lock_directory(self.path)
         assert str(self.path) in str(error.value)
 
     def test_an_unwritable_directory_is_refused(self) -> None:
-        """Name the folder, and the user who must be able to write there."""
         self.directory.chmod(0o555)
         with pytest.raises(JournalError) as error, as_nobody():
             lock_directory(self.directory)
@@ -404,20 +360,17 @@ class LockTests(DirectoryTestCase):
         assert "permissions" in str(error.value)
 
     def test_our_directory_loses_write_access_for_others(self) -> None:
-        """Take away their right to write, but not to read."""
         for mode, fixed_mode in [(0o777, 0o755), (0o770, 0o750), (0o755, 0o755), (0o700, 0o700)]:
             self.directory.chmod(mode)
             assert close_to_writers(self.directory) is None
             assert stat.S_IMODE(self.directory.stat().st_mode) == fixed_mode
 
     def test_a_shared_directory_is_left_unchanged(self) -> None:
-        """Warn of a folder such as /tmp, where others need to write."""
         self.directory.chmod(0o1777)
         assert f"{self.directory}: other users can write" in str(close_to_writers(self.directory))
         assert stat.S_IMODE(self.directory.stat().st_mode) == 0o1777
 
     def test_a_directory_of_another_user_is_left_unchanged(self) -> None:
-        """Warn, and name the owner."""
         if os.geteuid() != 0:
             raise SkipTest("only root can have a folder of another user here")
         self.directory.chmod(0o777)
@@ -426,7 +379,6 @@ class LockTests(DirectoryTestCase):
         assert stat.S_IMODE(self.directory.stat().st_mode) == 0o777
 
     def test_a_file_that_is_not_readable_is_refused(self) -> None:
-        """Name the file."""
         sqlite_file.open_file(self.path)
         self.directory.chmod(0o755)
         self.path.chmod(0)

@@ -25,15 +25,11 @@ from tests.support.journals import MemoryJournal
 
 
 def state(generation: int, value: Value, origin: str = "n1") -> State:
-    """Make a state that a node wrote."""
     return State(Generation(generation), value, origin)
 
 
 class UndoTests(SynchronousTestCase):
-    """A node n1 with a history; n2 knows its own writes."""
-
     def make(self, *history: State) -> None:
-        """Make a node that has accepted these states."""
         self.store = Store(state(0, 42, ""))
         journal = MemoryJournal()
         for each in history:
@@ -49,41 +45,34 @@ class UndoTests(SynchronousTestCase):
         self.undo = Undo("n1", 42, self.store, journal, ask, Countdown(self.store, float, float, ""))
 
     def propose(self, tag: str | None = None) -> Reversal:
-        """Return what the undo would write."""
         return self.successResultOf(Deferred.fromCoroutine(self.undo.propose(tag)))
 
     def refusal(self, tag: str | None = None, kind: type[Exception] = CannotUndoError) -> Exception:
-        """Return why there is no undo."""
         failed = Deferred.fromCoroutine(self.undo.propose(tag))
         return self.failureResultOf(failed, kind).value
 
     def test_the_last_write_is_reverted(self) -> None:
-        """Bring back the value before; at the first write that is the initial one."""
         self.make(state(1, 43), state(2, 44))
         assert self.propose() == Reversal(state(2, 44), state(2, 44), state(1, 43), 43)
         self.make(state(1, 43))
         assert self.propose().value == 42
 
     def test_a_new_strict_era_is_not_a_write(self) -> None:
-        """Take back the last write before it."""
         self.make(state(4, 44), state(5, 55), state(5, 55).in_next_strict_epoch())
         assert self.propose().value == 44
         self.make(state(4, 44), state(5, 55).in_next_strict_epoch(), state(EPOCH_SIZE + 6, 66))
         assert self.propose().value == 55
 
     def test_undoing_an_undo_restores_the_value(self) -> None:
-        """Treat an undo as any other write."""
         self.make(state(1, 43), state(2, 42))
         assert self.propose().value == 43
 
     def test_writes_that_changed_nothing_are_skipped(self) -> None:
-        """Take back the last write that changed the value."""
         self.make(state(1, 43), state(2, 44), state(3, 44), state(4, 44))
         found = self.propose()
         assert (found.undoes, found.value) == (state(2, 44), 43)
 
     def test_repeated_identical_writes_cost_one_query(self) -> None:
-        """Ask only about the write that seems to have changed the value, and where the own history has a hole."""
         self.make(
             state(1, 43, "n2"), *(state(generation, 44, "n2") for generation in range(2, 900) if generation != 500)
         )
@@ -95,7 +84,6 @@ class UndoTests(SynchronousTestCase):
         check_wording(self.refusal())
 
     def test_queries_are_bounded_if_the_history_is_all_gaps(self) -> None:
-        """Give up after some questions."""
         self.make(state(900, 44, "n2"))
         for generation in range(2, 901):
             self.known_elsewhere[state(generation, 44).tag] = state(generation - 1, 44, "n2")
@@ -103,7 +91,6 @@ class UndoTests(SynchronousTestCase):
         assert len(self.asked) == QUERIES_MAX
 
     def test_later_changes_of_other_keys_stay(self) -> None:
-        """Take back only what the named write changed."""
         states = [state(1, {"a": 1}), state(2, {"a": 1, "b": 2}), state(3, {"a": 9, "b": 2}), state(4, {"b": 2})]
         self.make(*states)
         assert self.propose(states[1].tag).value == {}
@@ -111,31 +98,26 @@ class UndoTests(SynchronousTestCase):
         assert str(self.refusal(states[2].tag)) == f".a was changed again after {states[2].tag}"
 
     def test_untouched_keys_can_be_reverted_individually(self) -> None:
-        """Say how it was before; null removes a part that was not there."""
         before, written = {"a": 1, "b": {"c": True}}, {"a": 2, "b": {"c": False}, "d": 4}
         self.make(state(1, before), state(2, written), state(3, {**written, "a": 3}))
         assert self.refusal(state(2, written).tag).parts == {".b.c": True, ".d": None}
 
     def test_a_similar_value_still_counts_as_changed(self) -> None:
-        """False is not 0, and a part that is gone is not null."""
         written = state(2, {"a": 0, "b": None, "c": 2})
         self.make(state(1, {"a": 1, "b": 1, "c": 1}), written, state(3, {"a": False, "c": 2}))
         assert self.refusal(written.tag).parts == {".c": 1}
 
     def test_an_overwritten_write_cannot_be_reverted(self) -> None:
-        """Say so, instead of writing the present value again."""
         self.make(state(1, 43), state(2, 42))
         assert "already been reverted" in str(self.refusal(state(1, 43).tag))
 
     def test_the_origin_knows_the_previous_state(self) -> None:
-        """Ask it, since this node may have missed a state."""
         write, missed = state(7, 70, "n2"), state(6, 60, "n2")
         self.make(state(5, 50), write)
         self.known_elsewhere[write.tag] = missed
         assert self.propose().value == 60
 
     def test_without_the_origin_a_gapless_local_history_is_used(self) -> None:
-        """Offer earlier states where it does not count."""
         self.make(state(5, 50), state(6, 60, "n2"))
         assert self.propose().value == 50
         self.make(*(state(generation, generation) for generation in range(1, 20)), state(21, 21, "n2"))
@@ -145,7 +127,6 @@ class UndoTests(SynchronousTestCase):
         assert [each.generation for each in error.candidates] == [*range(19, 19 - CANDIDATES_MAX, -1)]
 
     def test_the_newest_change_of_a_merged_state_is_reverted(self) -> None:
-        """Ask the node of the side where it was made, or look into the own history."""
         first = with_context(state(1, {"a": 0, "b": 0}))
         ann = apply_write(first, State(Generation(2), {"a": 1, "b": 0}, "n1", 1.0), "n1")
         bob = apply_write(first, State(Generation(2), {"a": 0, "b": 2, "c": 3}, "n2", 2.0), "n2")
@@ -161,7 +142,6 @@ class UndoTests(SynchronousTestCase):
         check_wording(self.refusal())
 
     def test_the_tag_of_a_merged_state_means_what_the_history_shows(self) -> None:
-        """Take back all that the other side has brought, and nothing of this side; also after later writes."""
         first = with_context(state(1, {"a": 0, "b": 0}))
         ann = apply_write(first, State(Generation(2), {"a": 1, "b": 0}, "n1", 1.0, "ann"), "n1")
         bob = apply_write(first, State(Generation(2), {"a": 0, "b": 1}, "n2", 2.0, "bob"), "n2")
@@ -176,7 +156,6 @@ class UndoTests(SynchronousTestCase):
             assert self.propose(both.tag).value == {**ours.value, "c": 3}
 
     def test_undo_restores_the_overwritten_concurrent_change(self) -> None:
-        """That was on all other hosts: a kill switch, say."""
         first = with_context(state(1, {"checkout": True}))
         ann = apply_write(first, State(Generation(2), {"checkout": False}, "n1", 1.0), "n1")
         bob = apply_write(first, State(Generation(2), {"checkout": "beta"}, "n2", 2.0), "n2")
@@ -187,20 +166,17 @@ class UndoTests(SynchronousTestCase):
         assert self.propose(self.store.current.tag).value == {"checkout": False}
 
     def test_an_error_offers_each_earlier_value_once(self) -> None:
-        """Leave out the present value: to write it again changes nothing."""
         self.make(*(state(generation, generation % 3) for generation in range(1, 9)), state(10, 1, "n2"))
         error = self.refusal()
         assert isinstance(error, CannotUndoError)
         assert error.candidates == [state(8, 2), state(6, 0)]
 
     def test_nothing_to_undo(self) -> None:
-        """Refuse at generation 0, and for a state that the history does not have."""
         self.make()
         assert "nothing to undo" in str(self.refusal())
         self.refusal(state(3, 3).tag, UnknownStateError)
 
     def test_the_previous_state_is_the_greatest_of_the_previous_generation(self) -> None:
-        """Know nothing of a write that is not in the history."""
         history = [state(7, 1), state(6, 2), state(6, 1), state(5, 9)]
         assert state_before(history, state(7, 1).tag) == state(6, 2)
         assert state_before(history, state(5, 9).tag) is None

@@ -1,4 +1,4 @@
-"""Test the writer: own writes pass store and journal, in order, with group commit."""
+"""The writer passes local writes through the store and the journal in order, with group commit."""
 
 import sqlite3
 from collections.abc import Callable
@@ -30,10 +30,7 @@ FULL = sqlite3.OperationalError("the disk is full")
 
 
 class WriterTests(WriterRig):
-    """A write is acknowledged when it is durable, or refused."""
-
     def test_a_write_is_acknowledged_when_it_is_durable(self) -> None:
-        """Show nobody the write before, and return it with origin and time."""
         done = self.writer.write(60)
         self.pending(done)
         assert (self.store.current, self.disk.commits) == (state(5, 50), [[state(6, 60)]])
@@ -43,7 +40,6 @@ class WriterTests(WriterRig):
         assert self.store.current == made
 
     def test_each_result_is_counted_once(self) -> None:
-        """Count as metrics show it, also writes that are refused at once."""
         for value in (60, 70):
             self.writer.write(value)
         self.disk.end()
@@ -57,7 +53,6 @@ class WriterTests(WriterRig):
         assert {result: count for result, count in self.writer.results.items() if count} == ended
 
     def test_close_rejects_new_writes_and_finishes_pending_ones(self) -> None:
-        """Refuse new writes, of which a stopping node could tell nobody."""
         first = self.writer.write(1)
         self.writer.close()
         assert "stopping" in str(self.writer.not_ready)
@@ -67,7 +62,6 @@ class WriterTests(WriterRig):
         assert self.disk.commits == [[state(6, 1)]]
 
     def test_writes_of_one_turn_share_a_commit(self) -> None:
-        """Begin the commit in the next turn, and count as busy until then."""
         later: list[Callable[[], None]] = []
         self.make(self.disk, later.append)
         done = [self.writer.write(value) for value in (60, 70, 80)]
@@ -81,7 +75,6 @@ class WriterTests(WriterRig):
         self.successResultOf(idle)
 
     def test_writes_during_a_commit_share_the_next(self) -> None:
-        """Give each write its own generation, and acknowledge them in order."""
         order: list[int] = []
         for number in range(5):
             self.writer.write(number).addCallback(lambda _, number: order.append(number), number)
@@ -94,7 +87,6 @@ class WriterTests(WriterRig):
         assert self.store.current == state(10, 4)
 
     def test_a_failing_journal_refuses_all_that_wait(self) -> None:
-        """Give its reason, and try again with the next write."""
         refused = [self.writer.write(60), self.writer.write(70)]
         self.disk.end(FULL)
         for done in refused:
@@ -106,7 +98,6 @@ class WriterTests(WriterRig):
         assert self.successResultOf(done) == state(6, 80)
 
     def test_a_disk_failure_during_the_commit_leaves_its_writes_in_doubt(self) -> None:
-        """Report the writes of the commit as in doubt, and those behind it as refused."""
         upon = Condition.of(state(5, 50).tag)
         first, behind = self.writer.write(60, WriteOptions(upon)), [self.writer.write(70), self.writer.write(80)]
         self.disk.end()
@@ -155,7 +146,6 @@ class WriterTests(WriterRig):
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 2
 
     def test_a_conditional_write_that_comes_too_late_is_refused(self) -> None:
-        """Refuse the write at once, without the journal."""
         self.refused(self.writer.write(60, WriteOptions(Condition.of(state(5, 49).tag))), ConflictError)
         assert self.disk.commits == []
         done = self.writer.write(60, WriteOptions(Condition.of(state(5, 50).tag)))
@@ -163,7 +153,6 @@ class WriterTests(WriterRig):
         assert self.successResultOf(done) == state(6, 60)
 
     def test_a_larger_state_of_another_node_does_not_disturb_the_commit(self) -> None:
-        """Acknowledge the write, though readers see the larger state."""
         done = self.writer.write(60, WriteOptions(Condition.of(state(5, 50).tag)))
         self.store.merge(state(9, 90), Source.NOTIFY)
         self.pending(done)
@@ -171,7 +160,6 @@ class WriterTests(WriterRig):
         assert (self.successResultOf(done), self.store.current) == (state(6, 60), state(9, 90))
 
     def test_while_learning_no_write_is_made(self) -> None:
-        """Say how long to wait, and take writes afterwards."""
         self.replicator.start(self.clock.seconds(), has_peers=True)
         self.clock.advance(2.0)
         error = self.refused(self.writer.write(60), NotReadyError)
@@ -184,7 +172,6 @@ class WriterTests(WriterRig):
         assert self.disk.commits == [[state(6, 60)]]
 
     def test_too_many_writes_are_refused(self) -> None:
-        """Make those that wait."""
         self.writer.write(0)
         waiting = [self.writer.write(number) for number in range(WAITING_WRITES_MAX)]
         self.refused(self.writer.write(1), NotDurableError)
@@ -193,7 +180,6 @@ class WriterTests(WriterRig):
         assert self.successResultOf(waiting[-1]) == self.store.current
 
     def test_too_many_bytes_are_refused(self) -> None:
-        """Writes that have ended, well or not, make room again."""
         large = "x" * (VALUE_SIZE_MAX - 2)
         for error in (None, FULL):
             ended = [self.writer.write(0)]
@@ -209,7 +195,6 @@ class WriterTests(WriterRig):
         self.pending(self.writer.write(large, WriteOptions(force=True)))
 
     def test_of_two_conditional_writes_one_succeeds(self) -> None:
-        """The other hears of it when readers see what was in its way."""
         upon = Condition.of(state(6, 0).tag)
         self.writer.write(0)
         first, second, third = (
@@ -227,7 +212,6 @@ class WriterTests(WriterRig):
         assert seen == [state(8, 80)]
 
     def test_above_the_largest_generation_nothing_is_written(self) -> None:
-        """Make the write that still has room."""
         self.store.merge(state(GENERATION_MAX - 2), Source.JOIN)
         done = [self.writer.write(value) for value in (1, 2, 3)]
         self.disk.end()
@@ -236,8 +220,6 @@ class WriterTests(WriterRig):
         self.refused(done[2], ExhaustedError)
 
     def test_many_slow_changes_are_split_into_several_commits(self) -> None:
-        """Reads get their turn between them."""
-
         def slow(value: Value) -> Value:
             self.clock.rightNow += VALIDATION_TIME_MAX_S  # the time moves on while this computes
             return value
@@ -249,7 +231,6 @@ class WriterTests(WriterRig):
         assert len(self.disk.commits[1]) == 2
 
     def test_a_cancelled_write_does_not_affect_the_others(self) -> None:
-        """Make a write although its client no longer waits."""
         impatient, patient = self.writer.write(60), self.writer.write(70)
         impatient.addErrback(lambda _: None)
         impatient.cancel()
@@ -258,7 +239,6 @@ class WriterTests(WriterRig):
         assert self.successResultOf(patient) == self.store.current == state(7, 70)
 
     def test_idle_means_nothing_is_running_or_queued(self) -> None:
-        """Fire at once without writes; else after the last commit, also one that failed."""
         self.successResultOf(self.writer.when_idle())
         for error in (None, FULL):
             self.writer.write(60).addErrback(lambda _: None)
@@ -272,7 +252,6 @@ class WriterTests(WriterRig):
                 self.successResultOf(one)
 
     def test_an_immediate_rewrite_joins_the_next_commit(self) -> None:
-        """Make one commit for all clients that do so."""
         self.writer.write(0)
         again: list[Deferred[State]] = []
         for number in range(1, 4):
@@ -286,7 +265,6 @@ class WriterTests(WriterRig):
         assert [self.successResultOf(one).value for one in again] == [11, 12, 13]
 
     def test_without_a_journal_a_write_is_made_at_once(self) -> None:
-        """Make many writes one after the other, each from the callback of the last."""
         self.make(MemoryStorage(0))
         assert self.successResultOf(self.writer.write(60)) == state(6, 60)
         done = self.writer.write(0)
@@ -297,16 +275,12 @@ class WriterTests(WriterRig):
 
 
 class ChangeTests(WriterRig):
-    """A change is computed from the newest value."""
-
     def change(self, more: int = 1, condition: Condition | None = None) -> "Deferred[State]":
-        """Add a number to the value."""
         return Deferred.fromCoroutine(
             self.writer.change(lambda value: int(str(value)) + more, WriteOptions(condition, author="me"))
         )
 
     def test_local_changes_are_serialized(self) -> None:
-        """Compute each from the write that waits before it."""
         done = [self.change() for _ in range(10)]
         self.disk.end()
         self.disk.end()
@@ -314,7 +288,6 @@ class ChangeTests(WriterRig):
         assert self.store.current.author == "me"
 
     def test_a_remote_state_makes_the_change_recompute(self) -> None:
-        """Lose neither, whether the state comes before the commit or during it."""
         first, second = self.change(), self.change()
         self.store.merge(state(9, 90), Source.EVENT)
         self.disk.end()
@@ -323,7 +296,6 @@ class ChangeTests(WriterRig):
         assert self.store.current == state(11, 92)
 
     def test_a_state_that_came_before_the_commit_is_not_undone(self) -> None:
-        """It has the generation of the change that waits, and is the smaller of the two."""
         first, second = self.change(), self.change()
         self.store.merge(state(7, 10), Source.EVENT)
         self.disk.end()
@@ -331,20 +303,17 @@ class ChangeTests(WriterRig):
         assert {self.successResultOf(each).value for each in (first, second)} == {11, 12}
 
     def test_a_condition_is_about_the_state_that_the_client_saw(self) -> None:
-        """Refuse the change if there is another one, and do not compute it anew."""
         self.refused(self.change(1, Condition.of(state(5, 49).tag)), ConflictError)
         done = self.change(1, Condition.of(state(5, 50).tag))
         self.disk.end()
         assert self.successResultOf(done) == state(6, 51)
 
     def test_a_node_that_is_not_ready_computes_nothing(self) -> None:
-        """Refuse it first: the value may not be that of the cluster yet. Count the refusal."""
         self.writer.close()
         self.refused(Deferred.fromCoroutine(self.writer.change(lambda _: 1 // 0)), NotReadyError)
         assert self.writer.results["not_ready"] == 1
 
     def test_retries_are_bounded(self) -> None:
-        """Acknowledge the last attempt, which was made, and superseded like the others."""
         done = self.change()
         for generation in range(1, CHANGE_ATTEMPTS_MAX + 1):
             self.pending(done)

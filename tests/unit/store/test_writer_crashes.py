@@ -1,4 +1,4 @@
-"""Test what a crash leaves: all that was acknowledged, and nothing that was refused. The history has the same."""
+"""A crash keeps every acknowledged write and no refused one, also in the history."""
 
 from collections.abc import Callable
 from random import Random
@@ -32,8 +32,6 @@ RUNS = 60
 
 
 class Host:
-    """The store, writer and keeper of a node, with the real journal and a simulated disk."""
-
     def __init__(self, seed: int, work: Callable[[NodeClock, Random], Storage] | None = None) -> None:
         self.clock = Clock()
         self.node = NodeClock(self.clock)
@@ -54,11 +52,9 @@ class Host:
         self.client_outcome: str | None = None
 
     def run_for(self, seconds: float) -> None:
-        """Let time pass."""
         self.clock.run_until(self.clock.now + seconds)
 
     def write(self, value: int, upon: State | None = None) -> "Deferred[State]":
-        """Write as a client; `told` says how the write ended."""
         self.client_outcome = None
 
         def record(result: object) -> None:
@@ -71,17 +67,13 @@ class Host:
         return done
 
     def crash(self) -> State | None:
-        """End the process; return the state with which the next one would start."""
         self.node.is_dead = True
         self.run_for(1.0)
         return self.disk.state
 
 
 class CrashTests(SynchronousTestCase):
-    """A crash at any moment, while a larger state of another node comes."""
-
     def test_what_was_acknowledged_survives(self) -> None:
-        """Crash at many moments of a commit."""
         seen: set[tuple[str | None, int | None]] = set()
         for seed in range(RUNS):
             for step in range(CRASHES):
@@ -95,7 +87,6 @@ class CrashTests(SynchronousTestCase):
         assert seen == {(None, 6), ("made", 6), ("made", 9)}  # the larger state reaches the disk later
 
     def test_no_write_waits_indefinitely(self) -> None:
-        """End the wait for a state that nobody has given to the journal."""
         host = Host(1)
         waiting = host.journal.when_durable(state(9, 90))
         host.run_for(DURABLE_TIME_MAX_S - 0.1)
@@ -105,14 +96,11 @@ class CrashTests(SynchronousTestCase):
 
 
 class SlowMemory(MemoryStorage):
-    """A database in memory that takes some time for each transaction."""
-
     def __init__(self, clock: NodeClock, rng: Random) -> None:
         super().__init__(HISTORY_MAX_DEFAULT)
         self._clock, self._rng = clock, rng
 
     def write(self, transaction: Transaction) -> "Deferred[None]":
-        """See Storage."""
         written: Deferred[None] = Deferred()
 
         def write() -> None:
@@ -124,16 +112,12 @@ class SlowMemory(MemoryStorage):
 
 
 def note(failure: Failure, values: list[int], value: int) -> None:
-    """Note a value whose write was refused."""
     failure.trap(ConflictError)
     values.append(value)
 
 
 class HistoryTests(SynchronousTestCase):
-    """What clients hear of their writes, and what the history says, while others write too."""
-
     def test_the_history_has_what_was_acknowledged_and_nothing_that_was_refused(self) -> None:
-        """Mix writes and learnt states in many ways."""
         ends = {"made": 0, "refused": 0}
         for seed in range(RUNS):
             host, rng = Host(seed, SlowMemory), Random(seed)

@@ -159,7 +159,7 @@ class ChallengeTests(SynchronousTestCase):
         response = ask(with_tokens(BOTH), "PUT", "/v1/value", f"Bearer {READ}")
         assert response.headers["www-authenticate"] == f'{REALM}, error="insufficient_scope"'
 
-    def test_two_tokens_are_none(self) -> None:
+    def test_two_authorization_headers_are_refused(self) -> None:
         """Refuse two Authorization headers: a proxy might take the other one."""
         node = with_tokens(BOTH)
         head = f"Host: n1\r\nAuthorization: Bearer {WRITE}\r\n".encode()

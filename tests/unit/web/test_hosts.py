@@ -104,7 +104,7 @@ class HostTests(SynchronousTestCase):
         for header in (*BROWSERS, *PROGRAMS):
             assert self.ask("db.example.org", UNIXAddress(b"/run/x"), header=header) == 200
 
-    def test_a_page_gets_no_answer_that_is_remembered_for_a_program(self) -> None:
+    def test_a_page_does_not_get_a_response_that_was_cached_for_a_program(self) -> None:
         twins = Twins()
         number = twins.connect()
         for header in (*PROGRAMS, *BROWSERS) * 2:
@@ -120,14 +120,14 @@ class HostTests(SynchronousTestCase):
 
 
 class OwnNameTests(SynchronousTestCase):
-    def test_names_in_a_line_with_ours_are_ours(self) -> None:
+    def test_aliases_in_the_hosts_file_are_accepted(self) -> None:
         text = (
             "127.0.0.1 localhost\n127.0.1.1\tdb.example DB # evil.example\n127.0.0.1 ads.example\n\n# 1 db x\n::1 db d6"
         )
         assert names_beside("db", text) == ["db.example", "d6"]
         assert names_beside("other", text) == []
 
-    def test_the_host_name_is_ours(self) -> None:
+    def test_the_host_name_is_always_accepted(self) -> None:
         for path in (Path("/nowhere/hosts"), Path("/dev/null"), Path("/"), Path("/etc/hosts")):
             self.patch(hosts, "HOSTS_FILE", path)
             assert names_of_this_host()[0] == socket.gethostname()

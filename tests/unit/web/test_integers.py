@@ -23,7 +23,7 @@ class IntegerTests(SynchronousTestCase):
         ]:
             assert parse_integer(text, "the value", LOW, HIGH) == number, text[:40]
 
-    def test_anything_else_is_none(self) -> None:
+    def test_other_strings_are_not_integers(self) -> None:
         for text in ["", "+", "-", "--1", "abc", " 5", "5 ", "5\n", "1_000", "٤٢", "²", "0x10", "1.0", "1e3", "+-1"]:
             with pytest.raises(RemoteProtocolError) as caught:
                 parse_integer(text, "the value", LOW, HIGH)

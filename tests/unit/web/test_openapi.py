@@ -119,7 +119,7 @@ class RouteTests(SynchronousTestCase):
 
 
 class ServedTests(SynchronousTestCase):
-    def test_it_is_served(self) -> None:
+    def test_the_description_is_served(self) -> None:
         response = WebNode(value_size_max=1000).get("/v1/openapi.json")
         assert (response.status, response.headers["content-type"]) == (200, "application/json")
         served = response.json
@@ -159,7 +159,7 @@ class AnswerTests(SynchronousTestCase):
             assert set(status) - set(schema["properties"]) == set()
             jsonschema_rs.validate({**schema, "components": components}, status)
 
-    def test_answers_to_readers(self) -> None:
+    def test_read_responses_match_the_description(self) -> None:
         node = WebNode(state=State(Generation(3), {"a": [1, None]}, "n2", 12.5))
         node.membership.set_members(make_member("n1", http="http:8080"), make_member("n2", "10.0.0.2"))
         node.membership.contact_s = 0.25
@@ -191,7 +191,7 @@ class AnswerTests(SynchronousTestCase):
         ]:
             self.described(status, "GET", path, ask(node, "GET", path + url, b"", headers))
 
-    def test_answers_to_writers(self) -> None:
+    def test_write_responses_match_the_description(self) -> None:
         node, last, learner = (
             WebNode(value_size_max=100),
             WebNode(state=State(Generation(GENERATION_MAX), 1)),
@@ -234,7 +234,7 @@ class AnswerTests(SynchronousTestCase):
             self.described(status, "GET", "/set/{newVal}", ask(asked, "GET", f"/set/{value}", b"", headers))
         self.described(503, "GET", "/readyz", ask(learner, "GET", "/readyz"))
 
-    def test_answers_to_writers_who_wait_for_others(self) -> None:
+    def test_ack_responses_match_the_description(self) -> None:
         held, above, missing, lost = Cluster("n2"), Cluster("n2"), Cluster("n2"), Cluster("n2")
         wires = [each.put("?ack=2&timeout=2") for each in (held, above, missing, lost)]
         held.respond()
@@ -246,7 +246,7 @@ class AnswerTests(SynchronousTestCase):
             [response] = wire.take_responses()
             self.described(status, "PUT", "/v1/value", response)
 
-    def test_answers_to_nodes(self) -> None:
+    def test_sync_responses_match_the_description(self) -> None:
         node, sealed = WebNode(), WebNode(envelope=Envelope(keyring=Keyring([bytes(16)], bytes)))
         small = encode_sync_message(SyncMessage("n2", learning=False, state=State(Generation(3), 30, "n2")))
         named = encode_sync_message(SyncMessage("n2", learning=False, state=None, named="3-0123456789abcdef"))
@@ -263,7 +263,7 @@ class AnswerTests(SynchronousTestCase):
         ]:
             self.described(status, "GET", path, ask(asked, "GET", url))
 
-    def test_answers_about_the_cluster(self) -> None:
+    def test_cluster_responses_match_the_description(self) -> None:
         node, busy = WebNode(), WebNode()
         node.membership.set_members(make_member("n1"), make_member("n2"))
         node.membership.query_result = succeed(QueryResult(("n1",), (("n1", b"x"), ("n2", b"\xff"))))
@@ -281,7 +281,7 @@ class AnswerTests(SynchronousTestCase):
         ]:
             self.described(status, "POST", path, ask(asked, "POST", path, body, headers))
 
-    def test_answers_about_keys(self) -> None:
+    def test_key_responses_match_the_description(self) -> None:
         for status, result in [
             (200, KeyResult(2, 2, 0, {}, {"0123456789abcdef": 2}, {"0123456789abcdef": 2})),
             (409, KeyResult(2, 2, 1, {"n2": "no"}, {}, {})),
@@ -297,7 +297,7 @@ class AnswerTests(SynchronousTestCase):
         self.described(400, "POST", "/v1/keys/{action}", ask(node, "POST", "/v1/keys/use", b"{}"))
         self.described(403, "GET", "/v1/keys", node.get("/v1/keys"))
 
-    def test_answers_to_what_goes_wrong(self) -> None:
+    def test_error_responses_match_the_description(self) -> None:
         node = WebNode()
         slow = [node.dial(f"GET {path} HTTP/1.1\r\nX: ".encode()) for path in ("/v1/value", "/get")]
         node.clock.advance(REQUEST_TIME_MAX_S + 1)

@@ -135,7 +135,7 @@ class NotifyTests(SynchronousTestCase):
         assert node.get("/get").body == b"7"
         assert r"NewVal: 7 Gen: 3 Notifier: old\none" in lines
 
-    def test_a_smaller_state_is_answered_with_ours(self) -> None:
+    def test_a_smaller_state_gets_the_local_state_in_response(self) -> None:
         node = WebNode(state=State(Generation(9), 5))
         for method in ["GET", "POST", "PUT"]:
             answer = node.request(method, "/notify/7/3").json
@@ -157,7 +157,7 @@ class NotifyTests(SynchronousTestCase):
         assert (response.json["changed"], response.json["refused"]) == (True, None)
         assert (node.store.current.value, node.store.current.origin) == (8, "n2")
 
-    def test_a_malformed_statement_is_400(self) -> None:
+    def test_a_malformed_sync_message_is_400(self) -> None:
         node = WebNode()
         for body in [b"", b"{", b"[]", b'{"name":"n2"}', b"\xff", b"[" * 60000, b" " * 500_000]:
             headers = {"Content-Type": "application/x-www-form-urlencoded"}

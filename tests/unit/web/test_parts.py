@@ -125,7 +125,7 @@ class UndoTests(KeysTestCase):
         assert answer.status == status, answer.body
         return answer.json
 
-    def test_an_undo_names_what_it_takes_back(self) -> None:
+    def test_an_undo_names_the_write_that_it_reverts(self) -> None:
         self.change({"percent": 6})
         wrong = self.change({"percent": 7}).json["tag"]
         self.change({"new": 1})

@@ -87,7 +87,7 @@ class LongPollTests(ReadTestCase):
         self.node.clock.pump([0.0] * 3)
         assert wire.take_bytes() == b""
 
-    def test_a_client_that_goes_leaves_nothing_behind(self) -> None:
+    def test_a_disconnect_frees_the_slot_and_the_timer(self) -> None:
         wire = self.ask("wait=30", known=self.tag)
         assert self.node.site.traffic.watchers == 1
         wire.lose()
@@ -116,7 +116,7 @@ class LongPollTests(ReadTestCase):
 
 
 class GenerationTests(ReadTestCase):
-    def test_a_generation_that_is_there_is_answered_at_once(self) -> None:
+    def test_a_reached_generation_is_returned_immediately(self) -> None:
         self.change(43)
         assert [self.read(f"min_generation={n}&wait=5").json["generation"] for n in (0, 1)] == [1, 1]
 

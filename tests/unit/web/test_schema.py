@@ -25,7 +25,7 @@ class SchemaTests(RolloutTestCase):
             assert answer.json["detail"].startswith(".percent must be at most 100, not 250 (schema).")
         assert self.node.store.current.generation == 5
 
-    def test_force_writes_all_the_same(self) -> None:
+    def test_force_overrides_the_schema(self) -> None:
         for method, path, body in WAYS:
             answer = self.send(method, f"{path}?force=true&message=INC-412", body)
             assert (answer.status, answer.json["message"]) == (200, "INC-412 (schema ignored)")

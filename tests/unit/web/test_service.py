@@ -90,7 +90,7 @@ class ServiceTests(SynchronousTestCase):
         assert all(wire.lost for wire in wires)
         assert not node.clock.getDelayedCalls()
 
-    def test_stopping_twice_does_no_harm(self) -> None:
+    def test_stopping_is_idempotent(self) -> None:
         service, node = self.make(SlowJournal())
         node.start_request("GET", "/set/7")
         stops = [service.stopService(), service.stopService()]

@@ -1,4 +1,4 @@
-"""Pushes between nodes in a cluster with a key: which are taken, and how the others are refused."""
+"""Which pushes between nodes are accepted in a cluster with a key, and how the others are refused."""
 
 import json
 import os
@@ -30,7 +30,6 @@ def push(node: WebNode, sender: Envelope | None = None, **changed: str | None) -
 
 
 def counted(node: WebNode) -> tuple[int, int]:
-    """Return the numbers of refused statements and pushes in /v1/status."""
     replicator = node.get("/v1/status").json["spread"]
     return replicator["statements_unauthenticated"], replicator["originals_refused"]
 
@@ -89,7 +88,7 @@ class SyncMessageTests(SynchronousTestCase):
             assert node.request("POST", "/notify", body, headers).status == 403
         assert node.store.current.generation == 0
 
-    def test_two_signatures_are_none(self) -> None:
+    def test_two_signatures_are_refused(self) -> None:
         """Refuse two signatures, which no node sends."""
         node = WebNode(envelope=envelope(OLD))
         headers = Signer(envelope(OLD), os.urandom).request(BODY)
@@ -100,7 +99,7 @@ class SyncMessageTests(SynchronousTestCase):
         assert response.status == 403
         assert node.store.current.generation == 0
 
-    def test_a_malformed_statement_of_a_member_is_400(self) -> None:
+    def test_a_malformed_signed_sync_message_is_400(self) -> None:
         """Answer 400, as without a key."""
         node = WebNode(envelope=envelope(OLD))
         headers = Signer(envelope(OLD), os.urandom).request(b"{}")
@@ -161,10 +160,7 @@ class SyncMessageTests(SynchronousTestCase):
 
 
 class OriginalTests(SynchronousTestCase):
-    """/notify/{value}/{generation}: an original program cannot sign."""
-
     def test_a_key_shuts_original_peers_out(self) -> None:
-        """Answer 403 with the reason to every method, and change nothing."""
         node = WebNode(envelope=envelope(OLD))
         for method in ("GET", "POST", "PUT"):
             for path in ("/notify/7/3?notifier=old", "/notify/x/y"):
@@ -176,14 +172,12 @@ class OriginalTests(SynchronousTestCase):
         assert counted(node) == (0, 7)
 
     def test_they_are_accepted_during_the_migration_and_without_a_key(self) -> None:
-        """Take pushes of originals until the cluster demands signatures."""
         for one in (envelope(), envelope(OLD, incoming=False), envelope(OLD, incoming=False, outgoing=False)):
             node = WebNode(envelope=one)
             assert node.get("/notify/7/3").json["changed"]
             assert counted(node) == (0, 0)
 
     def test_people_still_read_and_write(self) -> None:
-        """Serve clients without a signature: the key is for nodes."""
         node = WebNode(envelope=envelope(OLD))
         assert [node.get(path).body for path in ("/set/7", "/get")] == [b"7", b"7"]
         assert node.put(b"8").status == 200

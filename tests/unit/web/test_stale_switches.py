@@ -1,4 +1,4 @@
-"""Switches that were left off, as /v1/status tells them."""
+"""Stale switches in /v1/status."""
 
 import json
 from typing import Any
@@ -14,47 +14,37 @@ from tests.support.web_node import WALL_TIME_S, WebNode
 
 
 class HangingJournal(MemoryJournal):
-    """Its disk answers readings when the test says, and counts them."""
-
     def __init__(self) -> None:
         super().__init__()
         self.hangs = False
         self.readings = 0
 
     def read(self, reading: Any) -> Deferred[Any]:
-        """See Journal."""
         self.readings += 1
         return Deferred() if self.hangs else super().read(reading)
 
 
 class LeftOffTests(SynchronousTestCase):
-    """A node whose clock the test turns."""
-
     def setUp(self) -> None:
         self.journal = HangingJournal()
         self.node = WebNode(self.journal)
 
     def write(self, value: Any, query: str = "", **headers: str) -> None:
-        """Write a value, a second after all before."""
         self.later(1)
         answer = self.node.request("PUT", f"/v1/value{query}", json.dumps(value).encode(), headers)
         assert answer.status == 200, answer.body
 
     def listed(self) -> list[dict[str, Any]]:
-        """Return what the status tells."""
         found: list[dict[str, Any]] = self.node.get("/v1/status").json["left_off"]
         return found
 
     def paths(self) -> list[str]:
-        """Return which parts it names."""
         return [each["path"] for each in self.listed()]
 
     def later(self, seconds: float) -> None:
-        """Let so much time pass."""
         self.node.clock.advance(seconds)
 
     def test_a_switch_is_named_from_the_third_day_to_the_thirtieth(self) -> None:
-        """With who turned it off and why. Before, nobody has forgotten it; later, it is meant to be off."""
         self.write({"checkout": True, "new": False})
         self.write({"checkout": False, "new": False}, "?message=INC-412")
         self.later(STALE_AGE_MIN_S - 1)
@@ -67,7 +57,6 @@ class LeftOffTests(SynchronousTestCase):
         assert self.listed() == []
 
     def test_only_what_was_true_before_counts(self) -> None:
-        """Not what began as false, was a number, or came back after it was removed."""
         self.write({"a": {"b.c d": True, "deep": {"on": True, "rest": 1}}, "n": 1, "gone": True, "back": True})
         self.write({"a": {"b.c d": True, "deep": {"on": True, "rest": 1}}, "n": 1})
         self.write({"a": {"b.c d": False, "deep": {"on": False, "rest": 1}}, "n": False, "back": False, "new": False})
@@ -75,7 +64,6 @@ class LeftOffTests(SynchronousTestCase):
         assert self.paths() == ['.a."b.c d"', ".a.deep.on"]
 
     def test_a_switch_that_is_on_again_is_not_named(self) -> None:
-        """By a write, an undo, or a rollout that begins with some hosts; nor one that was removed."""
         on = {"a": True, "b": True, "c": True}
         self.write(on)
         self.write({"a": False, "b": False, "c": False})
@@ -90,14 +78,12 @@ class LeftOffTests(SynchronousTestCase):
         assert self.paths() == []
 
     def test_an_override_is_not_listed(self) -> None:
-        """It ends by itself."""
         self.write({"checkout": True, "debug": False})
         self.write({"checkout": False, "debug": False}, f"?for={STALE_AGE_MIN_S + 10}")
         self.later(STALE_AGE_MIN_S)
         assert self.listed() == []
 
     def test_an_expired_override_is_not_listed(self) -> None:
-        """The part was false before."""
         self.write({"debug": False})
         self.write({"debug": True}, "?for=3600")
         self.later(3600)
@@ -114,7 +100,6 @@ class LeftOffTests(SynchronousTestCase):
         assert self.paths() == ["."]
 
     def test_the_history_is_read_once_a_write(self) -> None:
-        """Many writes are looked up in turns, as own writes wait for the same thread."""
         names = [f"s{number}" for number in range(WRITES_READ_MAX + 1)]
         value = dict.fromkeys(names, True)
         self.write(value)
@@ -128,7 +113,6 @@ class LeftOffTests(SynchronousTestCase):
         assert self.journal.readings == 2
 
     def test_a_disk_that_hangs_does_not_hold_up_the_status(self) -> None:
-        """Once it answers, the status is whole again."""
         self.write({"checkout": True})
         self.write({"checkout": False})
         self.later(STALE_AGE_MIN_S)

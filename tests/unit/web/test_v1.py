@@ -20,7 +20,7 @@ from tests.support.web_node import WALL_TIME_S, WebNode
 
 
 class ContractTests(SynchronousTestCase):
-    def test_the_stand_ins_provide_what_they_stand_in_for(self) -> None:
+    def test_the_fakes_implement_their_interfaces(self) -> None:
         verifyObject(IMembership, FakeMembership())
 
 

@@ -79,7 +79,7 @@ class SlowTests(WatchTestCase):
                 time_ms = handle.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT)
                 assert time_ms == 1000 * UNACKNOWLEDGED_TIME_MAX_S
 
-    def test_a_client_that_only_sends_is_not_read_for_ever(self) -> None:
+    def test_a_watcher_that_only_sends_is_disconnected(self) -> None:
         wire = self.stall()
         for value in range(10):
             self.change(value)
@@ -116,7 +116,7 @@ class BoundTests(WatchTestCase):
         traffic = self.node.get("/v1/status").json["http"]
         assert (traffic["watchers"], traffic["watchers_max"], traffic["watchers_refused"]) == (8, 8, 1)
 
-    def test_an_event_source_comes_back(self) -> None:
+    def test_a_refused_event_source_is_asked_to_retry(self) -> None:
         """Any status but 200 would end an EventSource permanently. Our own clients read the reason from a 503."""
         for _ in range(10 * WATCHERS_PERCENT_MAX // 100):
             self.watch()
@@ -132,7 +132,7 @@ class BoundTests(WatchTestCase):
         assert self.node.request("GET", "/v1/watch", headers={**headers, "User-Agent": "onevalue"}).status == 503
         assert self.node.site.traffic.watchers_refused == 3
 
-    def test_a_client_that_goes_makes_room_at_once(self) -> None:
+    def test_a_disconnect_frees_the_slot_immediately(self) -> None:
         for _ in range(30):
             wire = self.watch()
             assert self.node.site.traffic.watchers == 1

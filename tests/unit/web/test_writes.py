@@ -18,14 +18,14 @@ def only(wire: Wire) -> Response:
 
 
 class AckTests(SynchronousTestCase):
-    def test_one_is_this_node_alone(self) -> None:
+    def test_ack_1_waits_only_for_this_node(self) -> None:
         for query in ("", "?ack=1", "?ack=1&timeout=3"):
             cluster = Cluster("n2")
             response = only(cluster.put(query))
             assert (response.status, "acks" in response.json) == (200, False)
             assert cluster.respond() == 0
 
-    def test_a_number_of_nodes(self) -> None:
+    def test_a_numeric_ack_waits_for_that_many_nodes(self) -> None:
         cluster = Cluster("n2", "n3")
         wire = cluster.put("?ack=2")
         assert wire.take_responses() == []
@@ -36,7 +36,7 @@ class AckTests(SynchronousTestCase):
         assert response.json["acks"]["held"] >= 2
         assert (response.json["value"], "superseded_by" in response.json) == (7, False)
 
-    def test_all_and_the_majority(self) -> None:
+    def test_all_counts_members_and_majority_needs_the_cluster_size(self) -> None:
         cluster = Cluster("n2", "n3")
         wire = cluster.put("?ack=all")
         cluster.respond()

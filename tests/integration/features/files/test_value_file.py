@@ -73,7 +73,7 @@ class ReplaceTests(DirectoryTestCase):
             replace_text(self.path, canonical(22))
         assert (synced, self.path.read_text()) == ([b"22\n"], "22\n")
 
-    def test_what_fails_leaves_the_old_file_and_nothing_else(self) -> None:
+    def test_a_failed_write_leaves_only_the_old_file(self) -> None:
         replace_text(self.path, canonical(1))
         for name in ("os.fsync", "os.fchmod", "pathlib.Path.replace"):
             with (

@@ -30,7 +30,7 @@ class ProblemTests(SynchronousTestCase):
         assert len(problems(holding({"flags": {"shop": {"sale": True}}, "shop": {"sale": False}}))) == 1
         assert problems(holding({"flags": {"shop": {"sale": True}}, "shop": {"checkout": False}})) == []
 
-    def test_a_requested_name_that_flags_hides_is_reported_for_a_while(self):
+    def test_a_requested_name_that_flags_hides_is_reported_temporarily(self):
         node = holding({"flags": {"sale": True}, "shop": {"checkout": False}})
         ask(node, "unknown")
         assert problems(node) == []

@@ -384,7 +384,7 @@ class HoldingTests(LiveTestCase):
         assert conditions(found["hosts"]) == ["has it", "other", "has it", "has it"]
         assert found["history"]["states"][0]["spread_s"] is not None
 
-    def test_a_question_that_cannot_be_asked_does_no_harm(self) -> None:
+    def test_a_failed_poll_is_retried_at_the_usual_time(self) -> None:
         def busy(_: object) -> None:
             raise BusyError("64 queries are under way already")
 

@@ -282,7 +282,7 @@ class ReportTests(IdTestCase):
         self.start(release(3), id="r2")
         assert (self.node.applied.rollout_id, self.node.applied.verdict) == ("r2", None)
 
-    def test_the_remembered_tags_are_bounded(self) -> None:
+    def test_the_recorded_tags_are_bounded(self) -> None:
         self.patch(applied, "SERVED_TAGS_MAX", 2)
         self.start()
         read = self.canary

@@ -1,4 +1,4 @@
-"""Tests of each command of the agent RPC: what it does to the node, and what it answers."""
+"""Each command of Serf's RPC: its effect on the node, and its response."""
 
 from typing import Any
 
@@ -21,20 +21,15 @@ OLD, NEW = bytes(range(32)), bytes(range(100, 116))
 
 
 def names(answer: list[Any]) -> list[str]:
-    """Return the names of the members in an answer."""
     [body] = answer
     return [each["Name"] for each in body["Members"]]
 
 
 class MembersTests(RpcTestCase):
-    """The commands `members`, `members-filtered`, `get-coordinate` and `stats`."""
-
     def filtered(self, name: str = "", status: str = "", **tags: str) -> list[Any]:
-        """Return the answer to a new client that asks for these members."""
         return self.client().ask("members-filtered", 1, rpc.MembersFiltered(tags, status, name))
 
     def test_members_come_with_all_that_serf_knows(self) -> None:
-        """List this node too, and zeros for versions that a member has not told."""
         self.receive_alive_of("n2", role="db")
         protocols = {"ProtocolMin": 1, "ProtocolMax": 5, "ProtocolCur": 2}
         delegates = {"DelegateMin": 2, "DelegateMax": 5, "DelegateCur": 5}
@@ -45,7 +40,6 @@ class MembersTests(RpcTestCase):
         assert self.gossip.serf_side.versions("nobody") == bytes(6)
 
     def test_many_members_come_step_by_step(self) -> None:
-        """Encode MEMBERS_PER_STEP at a time, and keep the order by name."""
         for index in range(3 * MEMBERS_PER_STEP):
             self.receive_alive_of(f"m{index:03}", 3)
         found = names(self.client().ask("members", 1))
@@ -63,7 +57,6 @@ class MembersTests(RpcTestCase):
         assert names(self.filtered(status="failed|left")) == []
 
     def test_an_invalid_expression_closes_the_connection_silently(self) -> None:
-        """Close it also for more or longer expressions than allowed."""
         too_many = {f"t{index}": "x" for index in range(FILTERS_MAX + 1)}
         for body in [
             rpc.MembersFiltered({}, "", "("),
@@ -77,7 +70,6 @@ class MembersTests(RpcTestCase):
             assert client.is_closed
 
     def test_a_known_coordinate_is_returned(self) -> None:
-        """Answer with zeros, and Ok false, for an unknown member."""
         client = self.client()
         [body] = client.ask("get-coordinate", 1, rpc.GetCoordinate("n1"))
         assert body["Ok"]
@@ -86,7 +78,6 @@ class MembersTests(RpcTestCase):
         assert (body["Ok"], body["Coord"]["Height"]) == (False, 0.0)
 
     def test_stats_have_the_names_of_an_agent(self) -> None:
-        """Answer with the same sections and names, and with texts only."""
         self.receive_alive_of("n2")
         [body] = self.client().ask("stats", 1)
         assert list(body) == ["agent", "runtime", "serf", "tags", "event_handlers"]
@@ -101,10 +92,7 @@ class MembersTests(RpcTestCase):
 
 
 class TagTests(RpcTestCase):
-    """The command `tags`."""
-
     def test_deletes_come_before_sets(self) -> None:
-        """Set a tag that is both deleted and set."""
         client = self.client()
         assert client.ask("tags", 1, rpc.Tags({"role": "db", "a": "b"}, ("role", "none"))) == []
         assert self.own_tags() == {"http": "http:8080", "role": "db", "a": "b"}
@@ -112,7 +100,6 @@ class TagTests(RpcTestCase):
         assert self.own_tags() == {"http": "http:8080"}
 
     def test_what_is_refused_changes_nothing(self) -> None:
-        """Refuse the node's own tag, a tag without a name, and more than members can carry."""
         client = self.client()
         for tags, deletes in [
             ({"a": "b"}, ("http",)),
@@ -126,10 +113,7 @@ class TagTests(RpcTestCase):
 
 
 class ForceTests(RpcTestCase):
-    """The commands `force-leave` and `leave`."""
-
     def test_a_member_is_forced_out(self) -> None:
-        """Show the member as leaving, and accept an unknown name."""
         self.receive_alive_of("n2")
         client = self.client()
         assert client.ask("force-leave", 1, rpc.ForceLeave("n2", prune=False)) == []
@@ -137,12 +121,10 @@ class ForceTests(RpcTestCase):
         assert names(client.ask("members-filtered", 3, rpc.MembersFiltered({}, "leaving", ""))) == ["n2"]
 
     def test_this_node_is_not_forced_out(self) -> None:
-        """Refuse, and name the command to use instead."""
         [header] = self.client().ask("force-leave", 1, rpc.ForceLeave("n1", prune=False))
         assert "use leave" in header["Error"]
 
     def test_leave_is_answered_when_the_node_has_left(self) -> None:
-        """Answer when the service stops, and close the connection a little later."""
         client, other = self.client(), self.client()
         assert client.send(b"\x82\xa7Command\xa5leave\xa3Seq\x05") == []
         assert self.leaves == 1
@@ -161,18 +143,13 @@ class ForceTests(RpcTestCase):
 
 
 class JoinTests(RpcTestCase):
-    """The command `join`."""
-
     def join(self, client: Client, *existing: str, replay: bool = False) -> list[Any]:
-        """Return what comes back at once."""
         return client.ask("join", 1, rpc.Join(existing, replay=replay))
 
     def test_joining_no_addresses_succeeds(self) -> None:
-        """Answer with 0, as Serf does."""
         assert self.join(self.client()) == [{"Num": 0}]
 
     def test_a_failed_join_gives_a_reason_per_address(self) -> None:
-        """Give the reason for each address, and the count 0."""
         client = self.client()
         assert self.join(client, "10.0.0.2", "10.0.0.3:99", "no where") == []
         for _, _, factory, _, _ in self.reactor.tcpClients:
@@ -184,7 +161,6 @@ class JoinTests(RpcTestCase):
         assert body == {"Num": 0}
 
     def test_more_addresses_than_can_be_dialled_are_refused(self) -> None:
-        """Dial none of them."""
         header, body = self.join(self.client(), *["10.0.0.2"] * (TARGETS_MAX + 1))
         assert f"at most {TARGETS_MAX}" in header["Error"]
         assert body == {"Num": 0}
@@ -192,10 +168,7 @@ class JoinTests(RpcTestCase):
 
 
 class QueryTests(RpcTestCase):
-    """The command `query`."""
-
     def test_acks_answers_and_the_end_come_one_by_one(self) -> None:
-        """Send records after the response, and the end DONE_PAUSE_S after the last answer."""
         self.gossip.serve_query("uptime", lambda payload: payload + b" days")
         client = self.client()
         found = client.ask("query", 1, rpc.Query("uptime", b"7", request_ack=True))
@@ -210,7 +183,6 @@ class QueryTests(RpcTestCase):
         ]
 
     def test_early_records_follow_the_response(self) -> None:
-        """Hold records back that come while the query is being sent."""
         [port] = self.reactor.udp_ports
         self.patch(port, "write", self.receive)
         self.gossip.serve_query("q", lambda _: b"here")
@@ -222,7 +194,6 @@ class QueryTests(RpcTestCase):
         assert client.protocol._session._queries == {}
 
     def test_a_query_lasts_as_long_as_it_says(self) -> None:
-        """End the query after its timeout if not all members have answered."""
         client = self.client()
         assert client.ask("query", 1, rpc.Query("q", timeout_ns=2_000_000_000)) == []
         self.wait(1.9)
@@ -238,7 +209,6 @@ class QueryTests(RpcTestCase):
         assert client.more()[1:] == [{"From": "", "Payload": None, "Type": "done"}]
 
     def test_a_disconnected_client_gets_no_done_record(self) -> None:
-        """Leave no delayed call behind."""
         self.gossip.serve_query("uptime", lambda _: b"7 days")
         client, before = self.client(), len(self.reactor.getDelayedCalls())
         client.ask("query", 1, rpc.Query("uptime"))
@@ -246,7 +216,6 @@ class QueryTests(RpcTestCase):
         assert len(self.reactor.getDelayedCalls()) == before
 
     def test_members_are_chosen_by_name_and_tag(self) -> None:
-        """Get answers from the chosen members only."""
         self.gossip.serve_query("q", lambda _: b"here")
         for query, answers in [
             (rpc.Query("q", filter_nodes=("n1", "n2")), 1),
@@ -260,7 +229,6 @@ class QueryTests(RpcTestCase):
             assert [each["Type"] for each in [*found, *client.more()][1::2]] == ["response"] * answers + ["done"]
 
     def test_a_rejected_query_is_not_sent(self) -> None:
-        """Refuse Serf's own names, wrong expressions, wrong times and long payloads, and send no record."""
         client = self.client()
         for query, why in [
             (rpc.Query("_serf_list-keys"), "Serf's own"),
@@ -275,7 +243,6 @@ class QueryTests(RpcTestCase):
         assert client.more() == []
 
     def test_concurrent_queries_are_limited(self) -> None:
-        """Allow QUERIES_MAX for each client, and end the queries of a client that goes."""
         client = self.client()
         for seq in range(QUERIES_MAX):
             assert client.ask("query", seq, rpc.Query("q", timeout_ns=60_000_000_000)) == []
@@ -288,16 +255,12 @@ class QueryTests(RpcTestCase):
 
 
 class KeyTests(RpcTestCase):
-    """The commands about keys, on a node with a key."""
-
     keys = (OLD,)
 
     def asked(self, command: str, key: bytes | None = None) -> list[Any]:
-        """Return the answer to a new client."""
         return self.client().ask(command, 1, None if key is None else rpc.Key(encode_key(key)))
 
     def test_keys_are_rotated(self) -> None:
-        """Count the members that did each step, and list the keys themselves, as an agent does."""
         done = {"Messages": {}, "NumNodes": 1, "NumResp": 1, "NumErr": 0, "Keys": None}
         assert self.asked("install-key", NEW) == [done]
         assert self.asked("list-keys") == [{**done, "Keys": {encode_key(OLD): 1, encode_key(NEW): 1}}]
@@ -307,7 +270,6 @@ class KeyTests(RpcTestCase):
         assert self.envelope.keyring.keys == (NEW,)
 
     def test_an_invalid_key_is_rejected(self) -> None:
-        """Ask no member, and do not repeat the text in the error."""
         for text in ("", "xx", "c2hvcnQ=", "0123456789"):
             header, body = self.client().ask("use-key", 1, rpc.Key(text))
             assert "a key must be" in header["Error"]
@@ -315,13 +277,11 @@ class KeyTests(RpcTestCase):
             assert (body["NumNodes"], body["Keys"]) == (0, None)
 
     def test_member_errors_are_reported(self) -> None:
-        """Report a member that keeps its only key."""
         header, body = self.asked("remove-key", OLD)
         assert header["Error"] == "1/1 nodes reported failure"
         assert (body["NumErr"], list(body["Messages"])) == (1, ["n1"])
 
     def test_unresponsive_members_are_reported(self) -> None:
-        """Report how many have answered when the time is up."""
         self.receive_alive_of("n2")
         client = self.client()
         assert client.ask("list-keys", 1) == []
@@ -332,10 +292,7 @@ class KeyTests(RpcTestCase):
 
 
 class NoKeyTests(RpcTestCase):
-    """The same commands on a node without keys."""
-
     def test_a_node_without_keys_says_so(self) -> None:
-        """Report the node as the one member that refused."""
         header, body = self.client().ask("list-keys", 1)
         assert header["Error"] == "1/1 nodes reported failure"
         assert body["Keys"] == {}

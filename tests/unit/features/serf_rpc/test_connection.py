@@ -69,7 +69,7 @@ class HandshakeTests(RpcTestCase):
         ]
         assert client.is_closed
 
-    def test_where_there_is_no_key_only_the_empty_one_is_right(self) -> None:
+    def test_without_a_key_only_the_empty_key_is_accepted(self) -> None:
         client = self.client()
         assert headers(client.ask("auth", 1, rpc.Auth("x"))) == [(ErrorText.INVALID_TOKEN, 1)]
         assert client.ask("auth", 2, rpc.Auth("")) == []
@@ -176,7 +176,7 @@ class RequestTests(RpcTestCase):
 
     @settings(max_examples=200, deadline=None, suppress_health_check=list(HealthCheck))
     @given(st.lists(st.one_of(st.binary(max_size=60), st.sampled_from([HELLO, NOBODY, EVENT])), max_size=6))
-    def test_any_bytes_do_no_harm(self, pieces: list[bytes]) -> None:
+    def test_arbitrary_bytes_are_handled_safely(self, pieces: list[bytes]) -> None:
         client = Client(self)
         for piece in pieces:
             client.send(piece)
@@ -250,7 +250,7 @@ class OrderTests(RpcTestCase):
         assert [seq for _, seq in headers(client.more())] == [1, 9]
         assert client.transport.producerState == "producing"
 
-    def test_a_client_that_goes_away_meanwhile_does_no_harm(self) -> None:
+    def test_a_disconnect_during_a_request_is_harmless(self) -> None:
         client = self.client()
         client.send(encode_request("join", 1, rpc.Join(("somewhere",), replay=False)) + NOBODY)
         client.lose()
@@ -327,7 +327,7 @@ class SlowTests(RpcTestCase):
         client.lose()
         assert self.rpc.commands._subscriptions._streams == {}
 
-    def test_what_is_written_while_it_reads_does_not_count(self) -> None:
+    def test_only_records_written_while_the_client_is_behind_count_as_backlog(self) -> None:
         client = self.client()
         client.ask("stream", 1, rpc.Stream("user"))
         for _ in range(2 * UNSENT_SIZE_MAX >> 20):

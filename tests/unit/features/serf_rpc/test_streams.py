@@ -1,4 +1,4 @@
-"""Tests of the streams of the agent RPC: which events a client gets, and which queries it may answer."""
+"""RPC streams: which events a client receives, and which queries it may answer."""
 
 import pytest
 
@@ -17,10 +17,7 @@ from tests.support.rpc_node import Client, RpcTestCase
 
 
 class FilterTests(RpcTestCase):
-    """The list of kinds in a `stream` command."""
-
     def test_kinds_and_names_are_let_through(self) -> None:
-        """Match the kinds and names of the list, and no others."""
         everything = [*((kind, "") for kind in MEMBER_EVENTS), ("user", "a"), ("user", "b"), ("query", "a")]
         for text, wanted in [
             ("", everything),
@@ -36,17 +33,13 @@ class FilterTests(RpcTestCase):
             assert [each for each in everything if found.matches(*each)] == wanted, text
 
     def test_other_kinds_are_refused(self) -> None:
-        """Refuse the same texts as an agent."""
         for text in ("member", "members", "member-join,", " user", "user, query", "member-join:n1", "nix", "*:a", ","):
             with pytest.raises(LocalProtocolError, match=ErrorText.INVALID_FILTER):
                 EventFilter(text)
 
 
 class StreamTestCase(RpcTestCase):
-    """Streams, and events for them."""
-
     def stream(self, kinds: str, client: Client | None = None, seq: int = 1) -> Client:
-        """Return a client that follows these kinds of events."""
         client = client or self.client()
         assert client.ask("stream", seq, rpc.Stream(kinds)) == []
         return client
@@ -60,15 +53,11 @@ class StreamTestCase(RpcTestCase):
         self.receive_message(UserEventMessage(LamportTime(ltime), name, b"p", coalesce=True))
 
     def event_names(self, client: Client) -> list[str]:
-        """Return kind and name of the records that came."""
         return [f"{each['Event']}:{each.get('Name', '')}" for each in client.more()[1::2]]
 
 
 class RecordTests(StreamTestCase):
-    """The records that a stream sends."""
-
     def test_members_events_and_queries_are_streamed(self) -> None:
-        """Send each record after a header with the seq of the stream."""
         client = self.stream("*")
         self.receive_alive_of("n2", role="db")
         self.receive_event("deploy")
@@ -82,7 +71,6 @@ class RecordTests(StreamTestCase):
         assert {**query, "LTime": 0} == {"Event": "query", "ID": 1, "LTime": 0, "Name": "uptime", "Payload": b"?"}
 
     def test_member_events_have_their_type(self) -> None:
-        """Tell apart new tags, a join, a failure, a leave and a prune."""
         client = self.stream("*")
         self.client().ask("tags", 1, rpc.Tags({"a": "b"}))
         self.receive_alive_of("n2")
@@ -93,7 +81,6 @@ class RecordTests(StreamTestCase):
         ]
 
     def test_local_events_are_streamed(self) -> None:
-        """Send the events of clients, and those that carry the value."""
         client = self.stream("user")
         self.client().ask("event", 1, rpc.Event("deploy", b"7", coalesce=False))
         self.gossip.send_event("shown", b"", coalesce=False)
@@ -107,14 +94,12 @@ class RecordTests(StreamTestCase):
         assert self.event_names(client) == []
 
     def test_the_name_of_value_events_is_reserved(self) -> None:
-        """Refuse an event that its receivers would take for a write."""
         client = self.stream("user")
         [header] = self.client().ask("event", 1, rpc.Event("onevalue", b"{}", coalesce=False))
         assert "carry the value" in header["Error"]
         assert self.event_names(client) == []
 
     def test_only_matching_events_are_streamed(self) -> None:
-        """Filter for each stream, also for two of one client."""
         client = self.stream("user:deploy", self.stream("member-join"), seq=2)
         for name in ("deploy", "other"):
             self.receive_event(name)
@@ -124,7 +109,6 @@ class RecordTests(StreamTestCase):
         assert [each["Event"] for each in found[1::2]] == ["user", "member-join"]
 
     def test_a_stream_ends(self) -> None:
-        """End a stream when it is stopped or its client goes, and observe the engine only while there is a stream."""
         client, gone = self.stream("*"), self.stream("*")
         assert client.ask("stop", 2, rpc.Stop(1)) == []
         assert client.ask("stop", 3, rpc.Stop(1)) == []
@@ -137,7 +121,6 @@ class RecordTests(StreamTestCase):
         assert self.event_names(client) == ["user:again"]
 
     def test_streams_are_unique_per_seq_and_limited(self) -> None:
-        """Refuse a second stream with the same seq, and more than STREAMS_MAX."""
         client = self.client()
         [header] = client.ask("stream", 1, rpc.Stream("nix"))
         assert header["Error"] == ErrorText.INVALID_FILTER
@@ -149,7 +132,6 @@ class RecordTests(StreamTestCase):
         assert str(STREAMS_MAX) in header["Error"]
 
     def test_events_from_before_a_join_need_replay(self) -> None:
-        """Send events that come by gossip meanwhile in any case."""
         side = self.gossip.serf_side
         client = self.stream("user")
         for replay in (False, True):
@@ -169,16 +151,12 @@ class RecordTests(StreamTestCase):
 
 
 class RespondTests(StreamTestCase):
-    """The command `respond`."""
-
     def ask(self, timeout_s: float = 5.0) -> Client:
-        """Return a client that has asked a query."""
         asker = self.client()
         assert asker.ask("query", 1, rpc.Query("uptime", timeout_ns=int(timeout_s * 1e9))) == []
         return asker
 
     def test_a_query_is_answered_once(self) -> None:
-        """Use the id under which this client knows the query."""
         client, other = self.stream("query"), self.stream("query")
         for _ in range(2):
             asker = self.ask()
@@ -190,7 +168,6 @@ class RespondTests(StreamTestCase):
         assert asker.more()[1] == {"From": "n1", "Payload": b"7 days", "Type": "response"}
 
     def test_an_unknown_query_cannot_be_answered(self) -> None:
-        """Refuse also a query that only another client got, and one whose time is up."""
         client = self.stream("query:uptime")
         [header] = client.ask("respond", 2, rpc.Respond(1, b""))
         assert header["Error"] == ErrorText.NO_SUCH_QUERY
@@ -203,7 +180,6 @@ class RespondTests(StreamTestCase):
         assert header["Error"] == ErrorText.NO_SUCH_QUERY
 
     def test_an_answer_that_is_too_long_is_refused_and_another_may_follow(self) -> None:
-        """Send nothing of the long answer."""
         client = self.stream("query")
         asker = self.ask()
         client.more()
@@ -213,7 +189,6 @@ class RespondTests(StreamTestCase):
         assert asker.more()[1]["Payload"] == b"short"
 
     def test_unanswered_queries_are_limited(self) -> None:
-        """Forget queries whose time is up, then the oldest."""
         client = self.stream("query")
         session = client.protocol._session
         self.ask()

@@ -73,7 +73,7 @@ class AskingTests(EngineTestCase):
         ):
             assert "the agent is unavailable" in self.failure_of(asked, AwayError)
 
-    def test_a_query_collects_what_comes_until_it_is_done(self) -> None:
+    def test_a_query_collects_acks_and_responses_until_it_is_done(self) -> None:
         request = QueryRequest("uptime", b"?", ["n2"], {"role": "web"}, ack=True, relay_factor=2, timeout_s=1.5)
         asked = self.engine.query(request)
         self.turn()
@@ -111,7 +111,7 @@ class AskingTests(EngineTestCase):
             self.agent.wire.record("query", rpc.QueryRecord(sender, payload, kind))
         self.turn()
 
-    def test_a_query_fails_when_the_agent_goes(self) -> None:
+    def test_a_query_fails_when_the_agent_disconnects(self) -> None:
         asked = self.engine.query(QueryRequest("uptime"))
         self.turn()
         self.agent.wire.end()

@@ -1,4 +1,4 @@
-"""Tests of how the engine beside a Serf agent meets the agent, and follows its members and events."""
+"""How the agent engine connects to its agent, and follows its members and events."""
 
 import shutil
 import tempfile
@@ -22,32 +22,27 @@ OWN = {HTTP_TAG: "http:8080", VERSION_TAG: __version__, "ov-keys": "1"}
 
 
 class MeetingTests(EngineTestCase):
-    """The beginning of a connection."""
-
     def test_it_is_a_membership(self) -> None:
-        """Provide all of IMembership."""
         assert verifyObject(IMembership, self.engine)
 
     def test_the_members_are_the_agents(self) -> None:
-        """Show addresses and statuses, sorted by name."""
         self.start()
         assert self.statuses() == {"n1": Status.ALIVE, "n2": Status.ALIVE, "n3": Status.FAILED}
         assert [(m.address, m.port) for m in self.engine.members()] == [(f"10.0.0.{n}", 7946) for n in (1, 2, 3)]
         assert self.changes > 0
 
     def test_nothing_is_missed_between_the_list_and_the_stream(self) -> None:
-        """Follow events before listing the members."""
+        """The engine subscribes to events before it lists the members."""
         self.start()
         commands = self.agent.commands()
         assert commands[:5] == ["handshake", "stats", "stream", "members", "tags"]
 
     def test_the_agent_gets_our_tag_and_keeps_its_own(self) -> None:
-        """Add where this node serves HTTP, and its version, to the tags that the agent has."""
         self.start()
         assert self.agent.bodies("tags") == [rpc.Tags(OWN)]
         assert self.engine.members()[0].tags == {"role": "web", **OWN}
 
-    def test_an_agent_without_room_for_the_version_has_the_other_tag(self) -> None:
+    def test_the_http_tag_is_set_even_if_the_version_does_not_fit(self) -> None:
         """Others reach this node by it."""
         self.agent.tags_max = 2
         self.start()
@@ -57,7 +52,6 @@ class MeetingTests(EngineTestCase):
         assert len(self.agent.bodies("tags")) == 2, "it is not asked again and again"
 
     def test_a_tag_that_is_there_already_is_not_set_again(self) -> None:
-        """Spare the cluster a change without effect."""
         self.agent.members[0] = agent_member("n1", 1, **OWN)
         self.start()
         self.wait(30)
@@ -71,8 +65,7 @@ class MeetingTests(EngineTestCase):
         self.wait(TAG_PATIENCE_S + 2 * POLL_S)
         assert self.engine.members()[0].tags == {"role": "web", **OWN}
 
-    def test_an_agent_that_takes_no_tag_is_there_all_the_same(self) -> None:
-        """Follow members and events, and report the trouble until the tag is taken."""
+    def test_an_agent_that_refuses_the_tag_is_still_used(self) -> None:
         self.agent.errors["tags"] = "Encoded length of tags exceeds limit of 512 bytes"
         self.engine.startService()
         self.turn()
@@ -87,7 +80,6 @@ class MeetingTests(EngineTestCase):
         assert self.engine.members()[0].tags["http"] == "http:8080"
 
     def test_another_node_on_the_same_agent_is_reported(self) -> None:
-        """Report that another node changes the tag, after CONTESTED_MAX changes."""
         self.start()
         for _ in range(CONTESTED_MAX):
             assert self.engine.problem() is None
@@ -99,7 +91,6 @@ class MeetingTests(EngineTestCase):
         assert self.engine.problem() is None
 
     def test_an_insecure_agent_is_reported(self) -> None:
-        """Report gossip without encryption, but nothing before that is known."""
         assert self.engine.exposure() == []
         self.agent.stats["encrypted"] = "false"
         self.start()
@@ -110,14 +101,12 @@ class MeetingTests(EngineTestCase):
         assert self.engine.exposure() == []
 
     def test_a_key_is_shown_to_the_agent(self) -> None:
-        """Send the key right after the handshake."""
         self.agent.auth_key = "secret"
         self.engine = self.make(auth_file=self.file("secret"))
         self.start()
         assert self.agent.commands()[:2] == ["handshake", "auth"]
 
     def file(self, key: str) -> AuthFile:
-        """Return a file with this key."""
         if not hasattr(self, "directory"):
             self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
             self.addCleanup(shutil.rmtree, self.directory)
@@ -127,7 +116,6 @@ class MeetingTests(EngineTestCase):
         return auth_file("agent-auth-file", path)
 
     def test_a_wrong_key_is_reported_until_the_file_is_corrected(self) -> None:
-        """Read the file for each attempt, and report what is wrong with it or its key."""
         self.agent.auth_key = "secret"
         self.engine = self.make(auth_file=self.file("wrong"))
         self.engine.startService()
@@ -141,14 +129,12 @@ class MeetingTests(EngineTestCase):
         assert self.engine.problem() is None
 
     def test_a_missing_key_is_reported(self) -> None:
-        """Report the agent's own words, and the option to use."""
         self.agent.auth_key = "secret"
         self.engine.startService()
         self.turn()
         assert f"{rpc.ErrorText.AUTHENTICATION_REQUIRED}: put the agent's rpc_auth into" in str(self.engine.problem())
 
     def test_the_agent_of_another_host_is_refused(self) -> None:
-        """Take nothing from an agent of another name, and say which --name would fit."""
         self.agent.name = "n2"
         self.engine.startService()
         self.turn()
@@ -159,7 +145,6 @@ class MeetingTests(EngineTestCase):
         assert self.engine.last_contact_s() is None
 
     def test_before_the_agent_is_there_this_node_is_alone(self) -> None:
-        """Show this node as the only member, without its address."""
         self.agent.up = False
         self.engine.startService()
         self.turn()
@@ -185,8 +170,6 @@ class MeetingTests(EngineTestCase):
 
 
 class ChangeTests(EngineTestCase):
-    """Changes while the agent is there."""
-
     def setUp(self) -> None:
         super().setUp()
         self.start()
@@ -199,7 +182,6 @@ class ChangeTests(EngineTestCase):
         self.turn()
 
     def test_each_kind_of_event_is_followed(self) -> None:
-        """Follow join, failure, leave and reap, and tell observers of each in words."""
         self.send_event("member-join", agent_member("n4", 4))
         self.send_event("member-failed", agent_member("n2", 2, "failed"))
         self.send_event("member-leave", agent_member("n4", 4, "left"))
@@ -217,21 +199,18 @@ class ChangeTests(EngineTestCase):
         assert self.engine.members() is after
 
     def test_user_events_reach_observers(self) -> None:
-        """Pass on name and payload; the agent relays the event."""
         self.agent.wire.record("stream", rpc.StreamRecord(rpc.USER, ltime=9, name="deploy", payload=b"\0v1"))
         self.turn()
         assert self.events == [UserEvent("deploy", b"\0v1", b"", relay_wanted=False)]
         assert "user event deploy at 9" in self.lines("event")[0]
 
     def test_value_events_are_not_logged(self) -> None:
-        """Pass value events to the node, but not to the list of what happened."""
         self.agent.wire.record("stream", rpc.StreamRecord(rpc.USER, name="onevalue", payload=b"{}"))
         self.turn()
         assert len(self.events) == 1
         assert self.happened == []
 
     def test_queries_of_others_are_answered(self) -> None:
-        """Answer the queries that this node has an answer for, and no others."""
         self.engine.serve_query("onevalue", lambda payload: b"<" + payload + b">")
         for number, name in enumerate(("other", "onevalue"), 41):
             self.agent.wire.record("stream", rpc.StreamRecord(rpc.QUERY, query_id=number, name=name, payload=b"?"))
@@ -239,7 +218,6 @@ class ChangeTests(EngineTestCase):
         assert self.agent.bodies("respond") == [rpc.Respond(42, b"<?>")]
 
     def test_an_answer_that_comes_too_late_harms_nothing(self) -> None:
-        """Go on when the agent refuses an answer."""
         self.engine.serve_query("onevalue", lambda payload: payload)
         self.agent.errors["respond"] = rpc.ErrorText.NO_SUCH_QUERY
         self.agent.wire.record("stream", rpc.StreamRecord(rpc.QUERY, query_id=1, name="onevalue"))
@@ -247,26 +225,22 @@ class ChangeTests(EngineTestCase):
         assert self.engine.problem() is None
 
     def test_polling_finds_changes_that_events_missed(self) -> None:
-        """List the members again when the agent's counts differ."""
         self.agent.members.append(agent_member("n4", 4))
         self.wait(2 * POLL_S)
         assert "n4" in self.statuses()
 
     def test_a_change_that_the_counts_do_not_show_is_found_out_later(self) -> None:
-        """List the members again after RENEW_S in any case."""
         self.agent.members[1] = agent_member("n2", 9)
         self.wait(RENEW_S + 2 * POLL_S)
         assert self.engine.members()[1].address == "10.0.0.9"
 
     def test_the_clocks_are_the_agents_and_never_go_back(self) -> None:
-        """Keep the highest Lamport times that the agent has shown."""
         assert self.engine.clocks() == (7, 5, 3)
         self.agent.stats["member_time"] = "2"
         self.wait(2 * POLL_S)
         assert self.engine.clocks() == (7, 5, 3)
 
     def test_the_node_is_in_contact_while_the_agent_is(self) -> None:
-        """Count the time since the last contact once all others have failed, unless one answers over HTTP."""
         self.wait(4 * POLL_S)
         contact_s = self.engine.last_contact_s()
         assert contact_s is not None
@@ -280,14 +254,11 @@ class ChangeTests(EngineTestCase):
         assert self.engine.last_contact_s() == 0.0
 
     def test_figures_and_status_show_the_agents(self) -> None:
-        """Show the agent's health, its address, and that it is there."""
         figures, status = self.engine.figures(), self.engine.status()
         assert (figures.health_score, figures.agent_connected) == (1, True)
         assert (status["engine"], status["agent"], status["connected"]) == ("agent", "127.0.0.1:7373", True)
 
     def test_an_observer_that_raises_does_not_affect_others(self) -> None:
-        """Log the error, and call the other observers."""
-
         def fault(_: Sequence[UserEvent]) -> None:
             raise ZeroDivisionError
 

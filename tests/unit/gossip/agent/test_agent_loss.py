@@ -78,7 +78,7 @@ class LossTests(EngineTestCase):
         self.wait(PAUSE_MAX_S)
         assert self.reactor.getDelayedCalls() == []
 
-    def test_nonsense_ends_the_connection(self) -> None:
+    def test_malformed_data_closes_the_connection(self) -> None:
         self.start()
         for nonsense in (b"HTTP/1.0 400 Bad Request\r\n\r\n", b"\xc1", b"\x82\xa5Error\xa0\xa3Seq\xcd\x03\xe8"):
             self.agent.up = False

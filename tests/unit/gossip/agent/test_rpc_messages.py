@@ -53,7 +53,7 @@ class VectorTests(SynchronousTestCase):
             assert len(whole) == len(vector["decoded"]["objects"]), vector["name"]
             assert objects(vector, 1) == whole == objects(vector, 7), vector["name"]
 
-    def test_requests_mean_what_they_say_and_come_out_the_same(self) -> None:
+    def test_recorded_requests_decode_and_round_trip(self) -> None:
         count = 0
         for vector in vectors():
             if not vector["name"].endswith("client to agent"):
@@ -68,7 +68,7 @@ class VectorTests(SynchronousTestCase):
                 count += 1
         assert count == 25
 
-    def test_replies_mean_what_they_say_and_come_out_the_same(self) -> None:
+    def test_recorded_replies_decode_and_round_trip(self) -> None:
         kinds = []
         for vector in vectors():
             name = vector["name"].removeprefix("rpc ").partition(",")[0]
@@ -88,7 +88,7 @@ class VectorTests(SynchronousTestCase):
             *("get-coordinate", "install-key", "list-keys", "members-filtered", "remove-key", "stats", "use-key"),
         ]
 
-    def test_records_mean_what_they_say_and_come_out_the_same(self) -> None:
+    def test_recorded_stream_records_decode_and_round_trip(self) -> None:
         found = []
         for vector in vectors():
             for item, meaning in zip(objects(vector), vector["decoded"]["objects"], strict=True):
@@ -133,7 +133,7 @@ class SplitterTests(SynchronousTestCase):
         assert len(list(Splitter(1 << 16).feed(b"\xa3abc" * 100_000))) == 100_000
 
     @given(st.binary(max_size=300))
-    def test_any_bytes_do_no_harm(self, data: bytes) -> None:
+    def test_arbitrary_bytes_are_handled_safely(self, data: bytes) -> None:
         with contextlib.suppress(RemoteProtocolError):
             assert b"".join(Splitter(1000).feed(data)) == data[: sum(map(len, Splitter(1000).feed(data)))]
 
