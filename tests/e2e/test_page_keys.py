@@ -68,7 +68,7 @@ async def test_a_switch_counts_the_hosts_and_can_be_undone(sandbox: Sandbox, bro
 async def test_the_receipt_of_a_switch_ignores_later_writes(sandbox, browser):
     (node,), page = await shop(sandbox, 1), Switchboard(browser)
     command = [sys.executable, "-c", "import onevalue\nfor _ in onevalue.watch(): pass"]
-    program = Process("program", command, {"ONEVALUE_URL": node.url}, sandbox.folder)
+    program = Process("program", command, {"ONEVALUE_URL": node.url}, sandbox.directory)
     try:
         browser.open(node.url)
         await page.shows("#programs", "1 of 1")
