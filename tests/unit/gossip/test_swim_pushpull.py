@@ -178,7 +178,6 @@ def _before(bench: Bench) -> list[MemberRecord]:
 
 class BurstTests(SynchronousTestCase):
     def test_a_long_answer_is_encoded_once_for_all(self) -> None:
-        """Give all who ask within RESPONSE_AGE_MAX_S the same answer, and then a new one with who has joined."""
         bench = Bench(settings=SLOW)
         self.ask(bench, _list("m", MANY_NODES).nodes)
         bench.wait(0.1)

@@ -104,10 +104,7 @@ class MergeTests(SynchronousTestCase):
 
 
 class AttributionTests(SynchronousTestCase):
-    """Who has changed what."""
-
     def test_each_key_has_its_author(self) -> None:
-        """Also those whose write a node has missed."""
         ann = write(FIRST, "n1", {"a": 1, "b": {"x": 0}})
         bob = write(ann, "n2", {"a": 1, "b": {"x": 1}})
         found = {path: stamp.author for path, stamp in credits_between(FIRST, bob).items()}

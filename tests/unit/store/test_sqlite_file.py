@@ -69,8 +69,6 @@ def read_history(path: Path) -> list[HistoryEntry]:
 
 
 class DirectoryTestCase(SynchronousTestCase):
-    """A folder for each test."""
-
     def setUp(self) -> None:
         """Make an empty folder."""
         self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))

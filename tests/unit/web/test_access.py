@@ -160,7 +160,7 @@ class ChallengeTests(SynchronousTestCase):
         assert response.headers["www-authenticate"] == f'{REALM}, error="insufficient_scope"'
 
     def test_two_authorization_headers_are_refused(self) -> None:
-        """Refuse two Authorization headers: a proxy might take the other one."""
+        """A proxy might use the other one."""
         node = with_tokens(BOTH)
         head = f"Host: n1\r\nAuthorization: Bearer {WRITE}\r\n".encode()
         twice = head + f"Authorization: Bearer {READ}\r\n".encode()

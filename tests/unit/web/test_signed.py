@@ -23,7 +23,7 @@ BODY = encode_sync_message(STATEMENT)
 
 
 def push(node: WebNode, sender: Envelope | None = None, **changed: str | None) -> Response:
-    """Send a statement, signed with the key of `sender`, and return the response. `changed` replaces headers."""
+    """Return the response to a sync message that is signed with the key of `sender`. `changed` replaces headers."""
     headers = {} if sender is None else Signer(sender, os.urandom).request(BODY)
     headers |= {name.replace("_", "-"): value or "" for name, value in changed.items()}
     return node.request("POST", "/notify?notifier=n2", BODY, {name: v for name, v in headers.items() if v})
@@ -35,10 +35,7 @@ def counted(node: WebNode) -> tuple[int, int]:
 
 
 class SyncMessageTests(SynchronousTestCase):
-    """POST /notify with a key."""
-
     def test_a_signed_request_is_accepted_and_its_response_signed(self) -> None:
-        """Take a signature by any key of the ring. Sign the answer with the primary key, for this request."""
         node = WebNode(envelope=envelope(NEW, OLD, label=b"blue"))
         sender = Signer(envelope(OLD, NEW, label=b"blue"), os.urandom)
         headers = sender.request(BODY)
@@ -55,7 +52,6 @@ class SyncMessageTests(SynchronousTestCase):
         assert counted(node) == (0, 0)
 
     def test_a_request_without_a_valid_signature_is_403_and_changes_nothing(self) -> None:
-        """Answer 403 with the reason, count it, and show nothing of the state."""
         node = WebNode(envelope=envelope(OLD, label=b"blue"))
         ours = envelope(OLD, label=b"blue")
         before = node.store.current
@@ -81,7 +77,6 @@ class SyncMessageTests(SynchronousTestCase):
         assert counted(node) == (len(cases), 0)
 
     def test_another_body_than_was_signed_is_403(self) -> None:
-        """Refuse a changed body before it is read, even if it means the same."""
         node = WebNode(envelope=envelope(OLD))
         for body in (BODY.replace(b'"value":8', b'"value":9'), json.dumps(json.loads(BODY)).encode(), b"{"):
             headers = Signer(envelope(OLD), os.urandom).request(BODY)
@@ -89,7 +84,6 @@ class SyncMessageTests(SynchronousTestCase):
         assert node.store.current.generation == 0
 
     def test_two_signatures_are_refused(self) -> None:
-        """Refuse two signatures, which no node sends."""
         node = WebNode(envelope=envelope(OLD))
         headers = Signer(envelope(OLD), os.urandom).request(BODY)
         lines = "".join(f"{name}: {value}\r\n" * 2 for name, value in headers.items())
@@ -100,13 +94,11 @@ class SyncMessageTests(SynchronousTestCase):
         assert node.store.current.generation == 0
 
     def test_a_malformed_signed_sync_message_is_400(self) -> None:
-        """Answer 400, as without a key."""
         node = WebNode(envelope=envelope(OLD))
         headers = Signer(envelope(OLD), os.urandom).request(b"{}")
         assert node.request("POST", "/notify", b"{}", headers).status == 400
 
     def test_a_request_that_comes_again_changes_nothing(self) -> None:
-        """Merge an old statement without effect: the current state is larger."""
         node = WebNode(envelope=envelope(OLD))
         headers = Signer(envelope(OLD), os.urandom).request(BODY)
         assert node.request("POST", "/notify", BODY, headers).json["changed"]
@@ -117,7 +109,6 @@ class SyncMessageTests(SynchronousTestCase):
         assert node.store.current is newest
 
     def test_a_key_that_is_changed_counts_from_the_next_request_on(self) -> None:
-        """Use the keys that gossip uses now."""
         ours = envelope(OLD)
         node = WebNode(envelope=ours)
         assert push(node, envelope(NEW)).status == 403
@@ -128,7 +119,6 @@ class SyncMessageTests(SynchronousTestCase):
         assert push(node, envelope(OLD)).status == 403
 
     def test_refusals_are_logged_with_their_reason_at_a_limited_rate(self) -> None:
-        """Log the reason, so that a node with a wrong key is found. Do not let a flood fill the log."""
         lines: list[str] = []
 
         @provider(ILogObserver)
@@ -143,8 +133,7 @@ class SyncMessageTests(SynchronousTestCase):
         refusals = [line for line in lines if line.startswith("POST /notify from 10.0.0.9 was refused: ")]
         assert len(refusals) == LINES_MAX
 
-    def test_during_the_move_anything_is_taken(self) -> None:
-        """Take unsigned statements and unknown signatures. Sign the answer if the request has a nonce."""
+    def test_unsigned_messages_are_accepted_during_the_migration(self) -> None:
         for sender, answer_is_signed in ((None, False), (envelope(NEW), True), (envelope(OLD, outgoing=False), True)):
             node = WebNode(envelope=envelope(OLD, incoming=False))
             response = push(node, sender)
@@ -153,7 +142,6 @@ class SyncMessageTests(SynchronousTestCase):
             assert counted(node) == (0, 0)
 
     def test_without_a_key_signatures_are_ignored(self) -> None:
-        """Ignore signatures, and sign nothing."""
         response = push(WebNode(), envelope(OLD))
         assert response.status == 200
         assert SIGNATURE_HEADER.lower() not in response.headers

@@ -24,7 +24,7 @@ class HangingJournal(MemoryJournal):
         return Deferred() if self.hangs else super().read(reading)
 
 
-class LeftOffTests(SynchronousTestCase):
+class StaleSwitchTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.journal = HangingJournal()
         self.node = WebNode(self.journal)

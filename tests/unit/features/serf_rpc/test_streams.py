@@ -45,11 +45,9 @@ class StreamTestCase(RpcTestCase):
         return client
 
     def receive_message(self, message: SerfMessage) -> None:
-        """Receive a Serf message by gossip."""
         self.receive(encode_message(User(encode_serf(message))))
 
     def receive_event(self, name: str, ltime: int = 5) -> None:
-        """Receive a user event of another member."""
         self.receive_message(UserEventMessage(LamportTime(ltime), name, b"p", coalesce=True))
 
     def event_names(self, client: Client) -> list[str]:

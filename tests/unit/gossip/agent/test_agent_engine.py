@@ -43,7 +43,6 @@ class MeetingTests(EngineTestCase):
         assert self.engine.members()[0].tags == {"role": "web", **OWN}
 
     def test_the_http_tag_is_set_even_if_the_version_does_not_fit(self) -> None:
-        """Others reach this node by it."""
         self.agent.tags_max = 2
         self.start()
         assert self.engine.members()[0].tags == {"role": "web", "http": "http:8080"}
@@ -177,7 +176,6 @@ class ChangeTests(EngineTestCase):
         self.changes = 0
 
     def send_event(self, event: str, *members: rpc.RpcMember) -> None:
-        """Send this event from the agent."""
         self.agent.wire.record("stream", rpc.StreamRecord(event, members))
         self.turn()
 
