@@ -118,11 +118,11 @@ class Run:
         for timer in context_of(state).timers:
             self._begun.setdefault(timer, self.cluster.clock.now)
 
-    def _expiring(self, expire, timer, **keywords):
+    def _expiring(self, expire, timer, options):
         """Record an expiry that a node attempts before the TTL has passed in true time."""
         if (early_s := self._begun[timer] + timer.for_s - self.cluster.clock.now) > 1e-6:
             self._early.append(f"{timer} expired {early_s:g} s early")
-        return expire(timer, **keywords)
+        return expire(timer, options)
 
     def _write_something(self):
         if self._writing:
