@@ -15,8 +15,7 @@ from onevalue.store.state import State
 
 VALUE_SHOWN_MAX = 40
 
-CHANGES_SHOWN_MAX = 5
-"""Changes listed per write. The rest are counted."""
+CHANGES_SHOWN_MAX = 5  # Changes listed per write. The rest are counted.
 
 
 def changes(old: Value, new: Value, others: Mapping[Path, str] | None = None) -> list[str]:

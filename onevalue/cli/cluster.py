@@ -21,11 +21,8 @@ from onevalue.common.limits import QUERY_TIME_MAX_S
 from onevalue.common.members import CALLS_TAG, CLUSTER_TAG, KEYS_TAG, VERSION_TAG, reported_version
 from onevalue.common.text_files import text_of
 
-PAYLOAD_SIZE_MAX = 65536
-"""Bytes of payload read from standard input. Nodes enforce a lower limit, and report it."""
-
-KEYS_TIME_MAX_S = 25.0
-"""Deadline for all members to respond to a key request."""
+PAYLOAD_SIZE_MAX = 65536  # Bytes of payload read from standard input. Nodes enforce a lower limit, and report it.
+KEYS_TIME_MAX_S = 25.0  # deadline for all members to respond to a key request
 
 KEY_INPUT_SIZE_MAX = 16384
 """Bytes of key input read from standard input, including comments. Key files have the same limit."""

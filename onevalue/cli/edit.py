@@ -35,8 +35,7 @@ WAIT_FLAGS = {
 }
 """Flags that make GUI editors block. Otherwise they return immediately, and the edits are lost."""
 
-SCHEMA_VIOLATION = 422
-"""HTTP status for a value that the node's schema rejects."""
+SCHEMA_VIOLATION = 422  # HTTP status for a value that the node's schema rejects
 
 
 def add_edit_options(parser: argparse.ArgumentParser) -> None:

@@ -4,11 +4,8 @@ import re
 import shutil
 from pathlib import Path
 
-FIRST_LINE_MAX = 256
-"""Bytes of a script's `#!` line that the kernel reads."""
-
-NOT_FOUND = 127
-"""Exit status of `env` and shells when a program is not found."""
+FIRST_LINE_MAX = 256  # bytes of a script's `#!` line that the kernel reads
+NOT_FOUND = 127  # exit status of `env` and shells when a program is not found
 
 
 def why_missing(program: str) -> str | None:

@@ -16,8 +16,7 @@ from onevalue.store.crdt.registers import leaves
 
 WARNING_LENGTH_MAX = 500
 
-REPLACED_FLAGS_MAX = 10
-"""Maximum number of warnings about flags that plain values have replaced."""
+REPLACED_FLAGS_MAX = 10  # maximum number of warnings about flags that plain values have replaced
 
 
 def warn_about_flags(

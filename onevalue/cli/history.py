@@ -27,8 +27,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.paths import Path, path_text
 from onevalue.store.state import State
 
-LIMIT_MAX = 10_000
-"""Maximum number of entries that a node returns."""
+LIMIT_MAX = 10_000  # maximum number of entries that a node returns
 
 
 def add_history_options(parser: argparse.ArgumentParser) -> None:

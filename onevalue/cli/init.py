@@ -19,8 +19,7 @@ from onevalue.common.option_text import items
 KEY_SIZE = 32  # AES-256
 TOKEN_SIZE = 32
 
-SERVICE_DIRECTORY = Path("/etc")
-"""Where deploy/onevalue.service looks for both files."""
+SERVICE_DIRECTORY = Path("/etc")  # where deploy/onevalue.service looks for both files
 
 TOKENS = """\
 # This token allows writing the value, sending events and removing members. A name after it, as in "write TOKEN ann",

@@ -25,8 +25,7 @@ from onevalue.common.errors import (
     UnreachableError,
 )
 
-RUN = "run"
-"""The subcommand that starts a node. It shares the options of `twistd onevalue`, so Twisted parses them."""
+RUN = "run"  # The subcommand that starts a node. It shares the options of `twistd onevalue`, so Twisted parses them.
 
 SUBCOMMANDS: dict[str, tuple[str, str, str]] = {
     "get": ("onevalue.cli.get", "GET", "print the value, or one key"),

@@ -27,23 +27,17 @@ from onevalue.document.paths import differences, path_text, with_key_from
 from onevalue.document.values import Value, is_same
 from onevalue.store.state import State
 
-LIMIT_MIN = 8
-"""History entries to fetch at first. More are fetched if all of them are new."""
+LIMIT_MIN = 8  # History entries to fetch at first. More are fetched if all of them are new.
 
 SEEN_MAX = 2 * LIMIT_MAX
 """Maximum number of writes that are remembered as seen: twice the length of the longest history."""
 
 LINE_SHOWN_MAX = 200
 
-CURSOR_SIZE_MAX = 512
-"""Bytes of the cursor file to read. A cursor has under 100, so a longer file is something else."""
-
+CURSOR_SIZE_MAX = 512  # Bytes of the cursor file to read. A cursor has under 100, so a longer file is something else.
 DECIDED_POLLS_MAX = 20
-DECIDED_PAUSE_S = 0.05
-"""The pause between polls for a consensus write, whose event can arrive before its history entry."""
-
-Key = tuple[str, float]
-"""Tag and time of a write. The tag alone can repeat after a cluster reset."""
+DECIDED_PAUSE_S = 0.05  # the pause between polls for a consensus write, whose event can arrive before its history entry
+Key = tuple[str, float]  # Tag and time of a write. The tag alone can repeat after a cluster reset.
 
 
 @dataclass(frozen=True)

@@ -13,11 +13,8 @@ from onevalue.client.responses import Reading
 from onevalue.common.escaping import escape_controls
 from onevalue.health.progress import Progress
 
-STOP_TIME_MAX_S = 10
-"""Grace period between SIGTERM and SIGKILL."""
-
-GROUP_POLL_INTERVAL_S = 0.05
-"""Interval between checks for whether all processes of a run have exited."""
+STOP_TIME_MAX_S = 10  # grace period between SIGTERM and SIGKILL
+GROUP_POLL_INTERVAL_S = 0.05  # interval between checks for whether all processes of a run have exited
 
 ENVIRONMENT_VALUE_MAX = 64 * 1024
 """Maximum size of ONEVALUE_VALUE, in bytes (Linux allows 128 KiB). Larger values are only on standard input."""

@@ -22,9 +22,7 @@ from onevalue.document.diffs import clipped
 from onevalue.document.paths import command_for, path_text
 from onevalue.store.stage import plain
 
-CHECK_TIME_S = 5.0
-"""How long `--check` waits for all hosts to be in sync, so that a slow host does not page anyone."""
-
+CHECK_TIME_S = 5.0  # how long `--check` waits for all hosts to be in sync, so that a slow host does not page anyone
 STALE_SWITCHES_SHOWN_MAX = 3
 
 DEPARTED_SHOWN_MAX = 5

@@ -29,11 +29,8 @@ from onevalue.common.errors import ClientError, RemoteProtocolError, Unreachable
 
 ROUTE = "/v1/tasks"
 
-CANNOT_RUN = 126
-"""Exit status of shells when a program cannot be executed."""
-
-SIGNAL_BASE = 128
-"""A shell reports a process killed by a signal with this exit status plus the signal's number."""
+CANNOT_RUN = 126  # exit status of shells when a program cannot be executed
+SIGNAL_BASE = 128  # a shell reports a process killed by a signal with this exit status plus the signal's number
 
 
 class TaskRunner:

@@ -33,8 +33,7 @@ from onevalue.document.paths import Path, find, patched, path_of, text_at, with_
 from onevalue.document.values import is_same
 from onevalue.store.crdt.rebasing import overlaps
 
-UNDO_OF = "undo of "
-"""Prefix of an undo's message, here and on the live page."""
+UNDO_OF = "undo of "  # prefix of an undo's message, here and on the live page
 
 
 def add_undo_options(parser: argparse.ArgumentParser) -> None:

@@ -11,9 +11,7 @@ from onevalue.document.formats.conversion import TOML_EXTENSIONS, YAML_EXTENSION
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, parse_value
 
-FILE_MARK = "@"
-"""Prefix of a file name, as in curl. JSON never starts with it."""
-
+FILE_MARK = "@"  # Prefix of a file name, as in curl. JSON never starts with it.
 _MEANT_AS_JSON = re.compile(r"""'?[\[{"\u201c]|-?[0-9]+\Z""")  # an integer gets here only if it is too large
 _KEYWORD = re.compile("true|false|yes|no|on|off|null|none|nil|undefined|nan", re.IGNORECASE)
 """Booleans and nulls of other languages. As strings, most programs would read all of them as true."""

@@ -14,9 +14,7 @@ from onevalue.document.json_patch import is_json_patch
 from onevalue.document.paths import ABSENT, Path, differences, find, similar_path
 from onevalue.document.values import Value
 
-DROPPED_MIN = 5
-"""A write that removes fewer keys than this is never questioned, however small the value."""
-
+DROPPED_MIN = 5  # a write that removes fewer keys than this is never questioned, however small the value
 TYPE_WARNINGS_MAX = 10
 
 

@@ -35,8 +35,7 @@ from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX
 SILENCE_MAX_S = 2.0
 """If the node has had no peer contact for this long, even non-interactive writes wait to check replication."""
 
-ATTEMPTS_MAX = 10
-"""How often to try a write that the user has confirmed, while concurrent writes change unrelated keys."""
+ATTEMPTS_MAX = 10  # how often to try a write that the user has confirmed, while concurrent writes change unrelated keys
 
 
 def add_message_option(parser: argparse.ArgumentParser) -> None:

@@ -45,8 +45,7 @@ from onevalue.common.http_client import QuietPool, Url, read_body
 from onevalue.common.types import Rng
 from onevalue.document.values import Value
 
-TIMEOUT_S = 10.0
-"""Timeout per node, in addition to any time spent waiting for `ack`."""
+TIMEOUT_S = 10.0  # timeout per node, in addition to any time spent waiting for `ack`
 
 CONNECT_SHARE = 0.5
 """Fraction of the timeout allowed for connecting. A request that fails to connect was certainly not sent."""

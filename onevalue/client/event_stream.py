@@ -14,21 +14,14 @@ from onevalue.common.backoff import Backoff
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Rng
 
-SILENCE_MAX_S = 45.0
-"""Idle timeout of a stream. Nodes send a heartbeat every 15 s."""
-
-RETRY_MIN_S = 0.25
-"""The maximum reconnection delay after the first failure."""
+SILENCE_MAX_S = 45.0  # Idle timeout of a stream. Nodes send a heartbeat every 15 s.
+RETRY_MIN_S = 0.25  # the maximum reconnection delay after the first failure
 
 PAUSE_MAX_S = 2.0
 """Maximum delay after repeated failures. It bounds how long a program misses a change once its node is back."""
 
-RETRY_MAX_S = 15.0
-"""The longest reconnection delay that a node can request."""
-
-EVENT_SIZE_MAX = 8 * 1024 * 1024
-"""Maximum size of a line, and of an event's data, in bytes."""
-
+RETRY_MAX_S = 15.0  # the longest reconnection delay that a node can request
+EVENT_SIZE_MAX = 8 * 1024 * 1024  # maximum size of a line, and of an event's data, in bytes
 _LINE_END = re.compile(rb"\r\n|\r|\n")
 _BOM = b"\xef\xbb\xbf"
 

@@ -8,9 +8,7 @@ from onevalue.document.audiences import Audience
 from onevalue.document.flag_export import Export, export
 from onevalue.document.values import Value
 
-NAMES_MAX = 10_000
-"""Maximum number of flag names that are cached, and for which a warning is logged."""
-
+NAMES_MAX = 10_000  # maximum number of flag names that are cached, and for which a warning is logged
 _LOG = logging.getLogger("onevalue")
 
 _Check = bool | Audience | None  # None selects the caller's default

@@ -26,8 +26,7 @@ from onevalue.common.text_files import certificates_in
 
 CHUNK_SIZE = 65536
 PORTS = {"http": 80, "https": 443}
-ATTEMPT_PAUSE_S = 0.25
-"""Delay before also trying a host's next address (Happy Eyeballs, RFC 8305)."""
+ATTEMPT_PAUSE_S = 0.25  # delay before also trying a host's next address (Happy Eyeballs, RFC 8305)
 
 CA_BUNDLE_SIZE_MAX = 16 << 20
 """Maximum size of a client's CA file, in bytes. A system's whole bundle has about 200 KiB."""
@@ -36,8 +35,7 @@ STREAMING: weakref.WeakSet[socket.socket] = weakref.WeakSet()
 
 _CONNECTING = (errno.EINPROGRESS, errno.EWOULDBLOCK)
 TRUNCATED = "the connection was closed in the middle of the response"
-UNKNOWN_AUTHORITY = (18, 19, 20, 21)
-"""OpenSSL's X509_V_ERR codes for an untrusted certificate authority."""
+UNKNOWN_AUTHORITY = (18, 19, 20, 21)  # OpenSSL's X509_V_ERR codes for an untrusted certificate authority
 
 
 class Deadline:

@@ -21,29 +21,20 @@ from onevalue.common.types import Rng
 
 LIVE_INTERVAL_S = 5.0
 
-LIVE_RETRY_S = 1.0
-"""The interval before the next heartbeat, after one has failed."""
-
-SILENCE_MAX_S = 30.0
-"""Time without a heartbeat after which the running host is presumed dead."""
-
-PATIENCE_S = 60.0
-"""Time without a response after which a call gives up."""
+LIVE_RETRY_S = 1.0  # the interval before the next heartbeat, after one has failed
+SILENCE_MAX_S = 30.0  # time without a heartbeat after which the running host is presumed dead
+PATIENCE_S = 60.0  # time without a response after which a call gives up
 
 WITHDRAW_PATIENCE_S = 5.0
 """How long an interrupted `onevalue once` waits for a response when it tries to release its claim on the task."""
 
-QUIET_S = 3.0
-"""Time without a response after which a notice is printed."""
+QUIET_S = 3.0  # time without a response after which a notice is printed
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.2, 5.0
 """Bounds of the interval for polling another host's run. The interval is a tenth of the time waited so far."""
 
-FAILED = 125
-"""Exit status if the task's outcome is unknown, following `timeout` and `docker run`."""
-
-BUSY = 75
-"""Exit status with --no-wait if another host is running the task (EX_TEMPFAIL in sysexits.h)."""
+FAILED = 125  # exit status if the task's outcome is unknown, following `timeout` and `docker run`
+BUSY = 75  # exit status with --no-wait if another host is running the task (EX_TEMPFAIL in sysexits.h)
 
 
 @dataclass(frozen=True)
@@ -85,8 +76,7 @@ class GaveUpError(Exception):
 
 
 Step: TypeAlias = SendRequest | Pause | Start | Wait | Print
-Task: TypeAlias = Mapping[str, Any]
-"""A task's last run, with the fields name, host, run, began, heard and status."""
+Task: TypeAlias = Mapping[str, Any]  # a task's last run, with the fields name, host, run, began, heard and status
 
 
 class TaskAttempt:

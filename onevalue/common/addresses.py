@@ -22,9 +22,7 @@ from onevalue.common.types import GOSSIP_PORT_DEFAULT, Address, host_port, port_
 
 LOOPBACK = "127.0.0.1"
 
-LOOKUP_TIME_MAX_S = 2.0
-"""How long startup waits for DNS. A failing name server can take 30 s to time out."""
-
+LOOKUP_TIME_MAX_S = 2.0  # How long startup waits for DNS. A failing name server can take 30 s to time out.
 EVERYWHERE = "0.0.0.0"  # noqa: S104  # only if a join or advertise address requires it
 
 EVERYWHERE_6 = "::"
@@ -35,8 +33,7 @@ _SERVER_FAILURES = (socket.EAI_AGAIN, socket.EAI_FAIL, socket.EAI_SYSTEM)
 _TRANSIENT = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.ENETDOWN, errno.EADDRNOTAVAIL)
 """Errors that mean the network is down or has no address yet."""
 
-LOOPBACK_CACHE_MAX = 256
-"""Size of the cache of `is_loopback`, which is called for each HTTP request."""
+LOOPBACK_CACHE_MAX = 256  # size of the cache of `is_loopback`, which is called for each HTTP request
 
 
 def split_host_port(text: str, default_port: int) -> tuple[str, int]:

@@ -12,9 +12,7 @@ LOCK_NAME = "lock"
 DIRECTORY_MODE = 0o700
 FILE_MODE = 0o600
 
-OTHER_WRITERS = stat.S_IWGRP | stat.S_IWOTH
-"""Permission bits that would let other users replace the journal."""
-
+OTHER_WRITERS = stat.S_IWGRP | stat.S_IWOTH  # permission bits that would let other users replace the journal
 USABLE = "Nothing was changed. Check its permissions for the user running onevalue, and the free disk space"
 
 

@@ -16,9 +16,7 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 
 from onevalue.common.types import Reactor, host_port
 
-_IP_FREEBIND = 15
-"""Also valid for IPv6. Python has no constant for it before 3.14."""
-
+_IP_FREEBIND = 15  # Also valid for IPv6. Python has no constant for it before 3.14.
 _LOG = Logger(namespace="onevalue")
 
 

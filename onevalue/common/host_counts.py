@@ -3,8 +3,7 @@
 from collections import Counter
 from ipaddress import ip_address
 
-CONNECTIONS_PER_ADDRESS_PERCENT_MAX = 50
-"""The percentage of all connections that one remote address may use."""
+CONNECTIONS_PER_ADDRESS_PERCENT_MAX = 50  # the percentage of all connections that one remote address may use
 
 
 class HostCounts:

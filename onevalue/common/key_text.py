@@ -7,8 +7,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Mapping
 from hashlib import sha256
 
-KEY_SIZES = (16, 24, 32)
-"""The valid key sizes in bytes, for AES-128, AES-192 and AES-256."""
+KEY_SIZES = (16, 24, 32)  # the valid key sizes in bytes, for AES-128, AES-192 and AES-256
 
 KEYS_MAX = 64
 """The maximum number of keys in a keyring. Decrypting a packet may require trying all of them.

@@ -11,13 +11,10 @@ from twisted.python.failure import Failure
 
 from onevalue.common.escaping import escape_controls
 
-LINES_MAX = 200
-"""The default number of lines per period. Further lines are only counted."""
-
+LINES_MAX = 200  # The default number of lines per period. Further lines are only counted.
 PERIOD_S = 10.0
 
-SHOWN_MAX = 200
-"""The maximum length of an untrusted string in a log line: enough for the message attached to a write."""
+SHOWN_MAX = 200  # the maximum length of an untrusted string in a log line: enough for the message attached to a write
 
 
 class LimitedLog:

@@ -7,8 +7,7 @@ from typing import Final, NamedTuple, Protocol
 
 from onevalue.common.types import Address
 
-HTTP_TAG = "http"
-"""Name of the Serf tag that says where a member serves HTTP: `http:8080`, for example."""
+HTTP_TAG = "http"  # name of the Serf tag that says where a member serves HTTP: `http:8080`, for example
 
 VERSION_TAG = "ov"
 """Name of the Serf tag that says which version of OneValue a member runs. Releases before 0.2.0 have none."""
@@ -19,20 +18,14 @@ CALLS_TAG = "ov-calls"
 CALLS_AT_GOSSIP = (CALLS_TAG, "gossip")
 """The tag and value with which a node advertises that it accepts HTTP calls on its gossip port."""
 
-KEYS_TAG = "ov-keys"
-"""Name of the Serf tag of members that merge concurrent writes key by key, at any nesting depth."""
+KEYS_TAG = "ov-keys"  # name of the Serf tag of members that merge concurrent writes key by key, at any nesting depth
 
 MERGES_BY_KEY = (KEYS_TAG, "1")
 """The tag and value with which a node advertises that it merges concurrent writes key by key."""
 
-CLUSTER_TAG = "ov-cluster"
-"""Name of the Serf tag with a member's cluster name (replication/cluster_name.py)."""
-
-UNREACHABLE = "-"
-"""The value of HTTP_TAG if other members cannot reach the HTTP service."""
-
-EVENT_NAME = "onevalue"
-"""Name of the Serf user events that carry the value."""
+CLUSTER_TAG = "ov-cluster"  # name of the Serf tag with a member's cluster name (replication/cluster_name.py)
+UNREACHABLE = "-"  # the value of HTTP_TAG if other members cannot reach the HTTP service
+EVENT_NAME = "onevalue"  # name of the Serf user events that carry the value
 
 
 class Status(Enum):
@@ -44,8 +37,7 @@ class Status(Enum):
     FAILED = "failed"
 
 
-PRESENT: Final = (Status.ALIVE, Status.LEAVING)
-"""The statuses of members that still respond."""
+PRESENT: Final = (Status.ALIVE, Status.LEAVING)  # the statuses of members that still respond
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,9 +89,7 @@ class MemberFilter(Protocol):
         """Return why a whole member list must be ignored; None if `refuse_member` decides about each entry."""
 
 
-OTHER_CLUSTER = "belongs to another cluster"
-"""The prefix of each reason for refusing a node of another cluster."""
-
+OTHER_CLUSTER = "belongs to another cluster"  # the prefix of each reason for refusing a node of another cluster
 NOT_JOINED = "has not joined"
 HAS_LEFT = "has left"
 NOT_FOUND = "cannot be found: its name does not resolve"

@@ -2,8 +2,7 @@
 
 from typing import NamedTuple
 
-NAMED_MAX = 3
-"""The maximum number of hosts that a message lists by name. Any further hosts are only counted."""
+NAMED_MAX = 3  # The maximum number of hosts that a message lists by name. Any further hosts are only counted.
 
 
 class Problem(NamedTuple):

@@ -20,8 +20,7 @@ from onevalue.common.types import Reactor
 
 T = TypeVar("T")
 
-DONE_PER_TURN = 100
-"""Clients served per reactor turn, which takes 3 ms for streams and 15 ms for long polls."""
+DONE_PER_TURN = 100  # clients served per reactor turn, which takes 3 ms for streams and 15 ms for long polls
 
 PAUSE_PER_WATCHER_S = 0.00002
 """After all clients are notified, the fan-out pauses this long for each client.
@@ -29,8 +28,7 @@ PAUSE_PER_WATCHER_S = 0.00002
 The pause roughly equals the time spent notifying, which leaves half of the time for other tasks.
 """
 
-TURN_TIME_S = 0.005
-"""The budget per reactor turn for one kind of work: task steps, or HTTP requests."""
+TURN_TIME_S = 0.005  # the budget per reactor turn for one kind of work: task steps, or HTTP requests
 
 HALF_TURN_S = TURN_TIME_S / 2
 """The HTTP time budget is reset only once this much is used: most turns are short, and a reset needs a timer."""
@@ -38,8 +36,7 @@ HALF_TURN_S = TURN_TIME_S / 2
 CACHED_TIME_S = 0.00001
 """The time charged for serving a cached response. Measuring the real time would slow serving by 10%."""
 
-ONE_REQUEST_S = 0.000001
-"""The budget of a queued connection: enough to start one request, but not a second."""
+ONE_REQUEST_S = 0.000001  # the budget of a queued connection: enough to start one request, but not a second
 
 Pace = Callable[[int], tuple[int, float]]
 """A function from the number of items in a fan-out round to (items per reactor turn, pause after the round)."""
@@ -103,8 +100,7 @@ class FanOut(Generic[T]):
             self._call_item(self._left.pop())
 
 
-Step = Callable[[], bool]
-"""A function that does a few milliseconds of a task's work, and returns whether more remains."""
+Step = Callable[[], bool]  # a function that does a few milliseconds of a task's work, and returns whether more remains
 
 
 class Scheduler:

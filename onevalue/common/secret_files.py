@@ -21,8 +21,7 @@ from onevalue.common.text_files import text_of
 
 T = TypeVar("T")
 
-OTHERS_MODE = 0o077
-"""Permission bits that a secret file must not have."""
+OTHERS_MODE = 0o077  # permission bits that a secret file must not have
 
 HANDED_OVER_MODE = 0o037
 """Permission bits that are forbidden on a root-owned secret file, whose mode this process cannot change.

@@ -28,8 +28,7 @@ from onevalue.common.metrics import ClientFigures
 from onevalue.common.scheduler import cancel
 from onevalue.common.types import Address, Reactor, host_port
 
-STOP_GRACE_S = 1.0
-"""How long connected clients have to read their responses when a service stops."""
+STOP_GRACE_S = 1.0  # how long connected clients have to read their responses when a service stops
 
 ACCEPT_QUEUE_MAX = 1024
 """The listen backlog.
@@ -48,9 +47,7 @@ class ListeningService(Service):
     Unlike `StreamServerEndpointService`, which only logs the error, this service fails to start if it cannot listen.
     """
 
-    stop_time_s: float
-    """The longest time that a stop may take."""
-
+    stop_time_s: float  # the longest time that a stop may take
     _log: Logger
 
     _factory: IProtocolFactory
@@ -125,9 +122,7 @@ class ClientsService(ListeningService, ServerFactory):
     stop_time_s = STOP_GRACE_S
     _log = Logger()
 
-    meaning: str
-    """The server's name in messages, such as "agent RPC"."""
-
+    meaning: str  # the server's name in messages, such as "agent RPC"
     name: str
     requests: dict[str, int]
 

@@ -11,9 +11,7 @@ from pathlib import Path
 from onevalue.common.logs import shown
 from onevalue.common.secret_files import SecretFile, content_lines
 
-TOKENS_MAX = 64
-"""The most tokens in a file. Each request is compared with all of them."""
-
+TOKENS_MAX = 64  # The most tokens in a file. Each request is compared with all of them.
 TOKEN_LENGTH_MIN = 16  # 96 bits of entropy, in random base64
 TOKEN_LENGTH_MAX = 256
 TOKEN_FILE_SIZE_MAX = 65536  # enough for TOKENS_MAX of the longest tokens, plus comments

@@ -19,11 +19,8 @@ RELEASE = "0.4.0"
 SAME_TIME_COMMITS_MAX = 1000
 """How many recent commits are searched for commits with the same time, which need a `+N` suffix."""
 
-ARCHIVED_AT = "$Format:%ct$"
-"""The commit's Unix time, which `git archive` fills in (.gitattributes)."""
-
-RECORD = "VERSION"
-"""The file that holds the version in an installed package."""
+ARCHIVED_AT = "$Format:%ct$"  # the commit's Unix time, which `git archive` fills in (.gitattributes)
+RECORD = "VERSION"  # the file that holds the version in an installed package
 
 
 @cache

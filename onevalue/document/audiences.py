@@ -21,9 +21,7 @@ from onevalue.document.flag_rules import PERCENT, shown
 from onevalue.document.values import Value
 
 BUCKETS = 100_000
-USER_LENGTH = 64
-"""Number of characters at the end of a user's name that select the bucket."""
-
+USER_LENGTH = 64  # number of characters at the end of a user's name that select the bucket
 NAMES_SHOWN_MAX = 5
 
 _USER = "targetingKey"

@@ -8,9 +8,7 @@ from onevalue.document.values import Value, canonical
 
 T = TypeVar("T")
 
-VALUE_SHOWN_MAX = 80
-"""Maximum number of characters of a value, or of a path, in the report of a conflict."""
-
+VALUE_SHOWN_MAX = 80  # maximum number of characters of a value, or of a path, in the report of a conflict
 DIFFERENCES_SHOWN_MAX = 5
 
 _CONTEXT_LENGTH = 20

@@ -23,8 +23,7 @@ FLAG_FIELDS: Mapping[str, tuple[type, ...]] = {
 }
 """The fields of a flag, and their types. Other fields are ignored."""
 
-CHARACTERS_DIFFERENT_MAX = 3
-"""A name and its misspelling differ by at most this many distinct characters."""
+CHARACTERS_DIFFERENT_MAX = 3  # a name and its misspelling differ by at most this many distinct characters
 
 
 def flag_warnings(value: Value, exported: Export | None = None) -> list[str]:

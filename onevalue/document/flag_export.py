@@ -17,11 +17,8 @@ from onevalue.document.flag_rules import Rules
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value, is_same
 
-PATH_DEPTH_MAX = 8
-"""Maximum number of keys in a flag's name. Each level of groups repeats its content."""
-
-PATH_LENGTH_MAX = 200
-"""Maximum number of characters in the name of a nested flag."""
+PATH_DEPTH_MAX = 8  # Maximum number of keys in a flag's name. Each level of groups repeats its content.
+PATH_LENGTH_MAX = 200  # maximum number of characters in the name of a nested flag
 
 EXPORT_SIZE_MAX = 3 * 1024 * 1024
 """Maximum bytes of flags in `flagd_json`. gRPC clients reject a message of over 4 MiB."""

@@ -15,15 +15,9 @@ from onevalue.document.values import Value, canonical
 
 SHOWN_LENGTH_MAX = 40
 
-WEIGHTS_MAX = 2**31 - 1
-"""Maximum sum of the weights in `fractional`."""
-
-PERCENT = 100
-"""The sum of weights that users assume when they write a weight such as 10 to mean 10 %."""
-
-WHOLE_MAX = 2.0**53
-"""Above this, floats cannot represent every integer."""
-
+WEIGHTS_MAX = 2**31 - 1  # maximum sum of the weights in `fractional`
+PERCENT = 100  # the sum of weights that users assume when they write a weight such as 10 to mean 10 %
+WHOLE_MAX = 2.0**53  # above this, floats cannot represent every integer
 _MANY = 1 << 20
 _TESTS = {
     **dict.fromkeys(("==", "===", "!=", "!==", "in", "all", "none", "some", "starts_with", "ends_with"), (2, 2)),

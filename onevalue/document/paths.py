@@ -14,12 +14,8 @@ from typing import Any, Final, TypeAlias
 from onevalue.common.errors import OneValueError
 from onevalue.document.values import Value, canonical, is_same
 
-Path: TypeAlias = tuple[str, ...]
-"""Field names and list indices (as strings), outermost first."""
-
-ABSENT: Final[Any] = object()
-"""Sentinel for a missing key, since null is a valid value."""
-
+Path: TypeAlias = tuple[str, ...]  # field names and list indices (as strings), outermost first
+ABSENT: Final[Any] = object()  # sentinel for a missing key, since null is a valid value
 SIMILARITY_MIN = 0.8
 
 _Object: TypeAlias = dict[str, Value]

@@ -36,9 +36,7 @@ VALUE_DEPTH_MAX = 64
 
 NAME_SHOWN_MAX = 40
 
-USE_STRING = "write it as a string"
-"""Advice for a number that many programs would misread."""
-
+USE_STRING = "write it as a string"  # advice for a number that many programs would misread
 _INTEGER_LENGTH_MAX = 20  # digits and sign of 64 bits
 _STRINGS = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"', re.DOTALL)
 _SURROGATE = re.compile(rb"\\u[dD][89a-fA-F]")

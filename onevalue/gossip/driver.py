@@ -23,11 +23,8 @@ from onevalue.gossip.transport import Transport
 from onevalue.gossip.wire.memberlist_messages import StreamMessage
 from onevalue.gossip.wire.streams import Outgoing
 
-TIMER_PAUSE_MIN_S = 0.001
-"""Shortest timer, so that a deadline that is always in the past does not spin the reactor."""
-
-FAULT_PAUSE_S = 1.0
-"""Shortest timer after an exception, so that a recurring one does not fill the log."""
+TIMER_PAUSE_MIN_S = 0.001  # shortest timer, so that a deadline that is always in the past does not spin the reactor
+FAULT_PAUSE_S = 1.0  # shortest timer after an exception, so that a recurring one does not fill the log
 
 
 class Driver:

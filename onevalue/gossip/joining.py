@@ -20,8 +20,7 @@ from onevalue.common.logs import LimitedLog
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, Address, Reactor
 from onevalue.gossip.serf.join_addresses import Dialler
 
-RESOLVE_TIME_MAX_S = 5.0
-"""The timeout of a DNS lookup."""
+RESOLVE_TIME_MAX_S = 5.0  # the timeout of a DNS lookup
 
 LOOKUPS_MAX = 6
 """The most concurrent lookups. Further ones fail at once.
@@ -30,16 +29,11 @@ Each lookup occupies one of the reactor's ten threads, for 30 s if the name serv
 needed to decode large gossip messages.
 """
 
-LOOKUP_FORGOTTEN_S = 60.0
-"""After this time, an unfinished lookup no longer counts towards LOOKUPS_MAX."""
-
-SETTLING_TIME_MAX_S = 1.0
-"""How long a stopping node waits for joins that it has just started."""
-
+LOOKUP_FORGOTTEN_S = 60.0  # after this time, an unfinished lookup no longer counts towards LOOKUPS_MAX
+SETTLING_TIME_MAX_S = 1.0  # how long a stopping node waits for joins that it has just started
 _UNRESOLVED = "its name does not resolve"
 
-Errors = list[str | None]
-"""The results of several push/pulls: None for a success, otherwise the error."""
+Errors = list[str | None]  # the results of several push/pulls: None for a success, otherwise the error
 
 
 class Joiner:

@@ -25,16 +25,14 @@ from onevalue.gossip.serf.keys import KeyAction, add_answer
 from onevalue.gossip.serf.own_queries import OutgoingQuery
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter
 
-KEEPING_TIME_MAX_S = 10.0
-"""The timeout for saving a keyring. When it expires, the key change is rejected."""
+KEEPING_TIME_MAX_S = 10.0  # The timeout for saving a keyring. When it expires, the key change is rejected.
 
 Keep = Callable[[Sequence[bytes]], None]
 """A function that writes a keyring to disk. It runs in a thread, and may raise OSError."""
 
 T = TypeVar("T")
 
-QueryNews = events.QueryAcked | events.QueryAnswered | events.QueryDone
-"""An event of one of this node's queries."""
+QueryNews = events.QueryAcked | events.QueryAnswered | events.QueryDone  # an event of one of this node's queries
 
 
 class QueryManager:

@@ -15,15 +15,9 @@ from onevalue.gossip.swim.events import MemberSuspected, NameConflict, PacketRef
 from onevalue.gossip.swim.members import to_address
 from onevalue.gossip.wire.encryption import Envelope
 
-PAYLOAD_SHOWN_MAX = 128
-"""Bytes of a user event's payload that a line shows."""
-
-UNREACHED_AFTER = 2
-"""This node reports itself unreachable after refuting this many suspicions without receiving a ping."""
-
-Line = tuple[str, dict[str, object]]
-"""A log line: a format string and its fields."""
-
+PAYLOAD_SHOWN_MAX = 128  # bytes of a user event's payload that a line shows
+UNREACHED_AFTER = 2  # this node reports itself unreachable after refuting this many suspicions without receiving a ping
+Line = tuple[str, dict[str, object]]  # a log line: a format string and its fields
 _MemberEvent = events.MemberJoin | events.MemberLeave | events.MemberFailed | events.MemberUpdate | events.MemberReap
 
 _WORDS: dict[type, str] = {

@@ -28,8 +28,7 @@ from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import StreamMessage
 from onevalue.gossip.wire.streams import Outgoing
 
-RECEIVE_BUFFER = 65536
-"""The size of the largest datagram that can be received without truncation, in bytes."""
+RECEIVE_BUFFER = 65536  # the size of the largest datagram that can be received without truncation, in bytes
 
 UDP_BUFFER = 2 * 1024 * 1024
 """The UDP receive buffer to request, as in memberlist. The default 208 KiB hold only about 200 packets.
@@ -37,8 +36,7 @@ UDP_BUFFER = 2 * 1024 * 1024
 The kernel caps it at `net.core.rmem_max`.
 """
 
-ACCEPT_QUEUE_MAX = 1024
-"""The listen backlog. After a power loss, all hosts dial the same few join addresses at once."""
+ACCEPT_QUEUE_MAX = 1024  # The listen backlog. After a power loss, all hosts dial the same few join addresses at once.
 
 TURN_TIME_MAX_S = 0.01
 """The time spent on packets per reactor turn, plus at most one packet. Twisted limits only the bytes."""

@@ -23,9 +23,7 @@ if TYPE_CHECKING:
     from onevalue.common.membership import IMembership
     from onevalue.replication.core import Replicator
 
-ALL_ASKED_MAX = 100
-"""Up to this many hosts, all are queried for their state. A larger fleet is sampled."""
-
+ALL_ASKED_MAX = 100  # Up to this many hosts, all are queried for their state. A larger fleet is sampled.
 RESPONSES_KEPT_MAX = 1000
 
 RESPONSE_AGE_MAX_S = 60.0

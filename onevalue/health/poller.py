@@ -24,8 +24,7 @@ RESPONSE_TIME_MAX_S = 1.0
 PAUSE_MIN_S = 0.02
 """The first pause before lagging hosts are polled again, enough for a healthy fleet to converge. Each pause doubles."""
 
-NAMES_SIZE_MAX = 700
-"""The maximum total size of the host names in a filtered query, which must fit Serf's size limit."""
+NAMES_SIZE_MAX = 700  # the maximum total size of the host names in a filtered query, which must fit Serf's size limit
 
 
 class FleetPoller:

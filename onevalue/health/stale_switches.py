@@ -19,11 +19,8 @@ from onevalue.store.journal.sqlite_rows import from_blob, has_table
 from onevalue.store.stage import plain
 from onevalue.store.state import State, context_of
 
-STALE_AGE_MIN_S = 3 * 86400.0
-"""A switch that has been off this long may have been forgotten."""
-
-STALE_AGE_MAX_S = 30 * 86400.0
-"""A switch that has been off this long is assumed to be off on purpose."""
+STALE_AGE_MIN_S = 3 * 86400.0  # a switch that has been off this long may have been forgotten
+STALE_AGE_MAX_S = 30 * 86400.0  # a switch that has been off this long is assumed to be off on purpose
 
 
 class TurnedOff(NamedTuple):

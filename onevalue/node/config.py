@@ -51,9 +51,7 @@ CLUSTER_SIZE_MAX = 100_000
 
 VOTERS_MIN = 3
 
-HOST_NAMES_MAX = 64
-"""Maximum number of entries in --host-names, and in --cors-origin."""
-
+HOST_NAMES_MAX = 64  # maximum number of entries in --host-names, and in --cors-origin
 PROFILES = {"lan": LAN, "wan": WAN, "local": LOCAL}
 
 RPC_PORT_DEFAULT = 7373

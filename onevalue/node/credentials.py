@@ -19,12 +19,8 @@ from onevalue.common.secret_files import named
 from onevalue.common.text_files import text_of
 from onevalue.common.tokens import parse_tokens
 
-TOKENS = "onevalue.tokens"
-"""The one credential that every node re-reads at SIGHUP."""
-
-PLACEHOLDER = b"none"
-"""The credential that the unit supplies when its source file does not exist."""
-
+TOKENS = "onevalue.tokens"  # the one credential that every node re-reads at SIGHUP
+PLACEHOLDER = b"none"  # the credential that the unit supplies when its source file does not exist
 _SETTING = re.compile(r"^[ \t]*LoadCredential(?:Encrypted)?[ \t]*=(.*)$", re.MULTILINE)
 
 

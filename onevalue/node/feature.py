@@ -14,8 +14,7 @@ from twisted.application.service import Service
 from onevalue.node.config import OPTIONS, NodeConfig
 from onevalue.web.extension import Extension
 
-EVERY_NODE = ("ttl", "rollouts", "tokens", "metrics", "page", "audit", "backup")
-"""The features that are always enabled."""
+EVERY_NODE = ("ttl", "rollouts", "tokens", "metrics", "page", "audit", "backup")  # the features that are always enabled
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -10,17 +10,10 @@ from onevalue.common.services import RepeatingService
 PROBE_INTERVAL_S = 0.5
 """The probe interval. A stall this long is always detected; the shorter a stall, the likelier it is missed."""
 
-STALL_MIN_S = 0.25
-"""Lag that counts as a stall and is logged: half the probe timeout on a LAN."""
-
-PEAK_AGE_MAX_S = 60.0
-"""How long the largest lag is remembered."""
-
-LINE_PAUSE_S = 10.0
-"""Minimum time between two stall warnings, unless the second stall is at least twice as long."""
-
-BUCKETS_S = (0.001, 0.005, 0.02, 0.1, 0.25, 1.0, 5.0)
-"""Upper bounds of the histogram's buckets."""
+STALL_MIN_S = 0.25  # lag that counts as a stall and is logged: half the probe timeout on a LAN
+PEAK_AGE_MAX_S = 60.0  # how long the largest lag is remembered
+LINE_PAUSE_S = 10.0  # minimum time between two stall warnings, unless the second stall is at least twice as long
+BUCKETS_S = (0.001, 0.005, 0.02, 0.1, 0.25, 1.0, 5.0)  # upper bounds of the histogram's buckets
 
 
 class LagProbe(RepeatingService):

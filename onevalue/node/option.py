@@ -27,9 +27,7 @@ from onevalue.store.schema_files import SCHEMA_SIZE_MAX
 T = TypeVar("T")
 Number = TypeVar("Number", int, float)
 
-NAME_LENGTH_MAX = 128
-"""Maximum length of a node's name, in bytes."""
-
+NAME_LENGTH_MAX = 128  # maximum length of a node's name, in bytes
 _SETTINGS = {each.name: each.default for kind in (SwimSettings, SerfSettings) for each in fields(kind)}
 _YES, _NO = ("yes", "true", "1", "on", "y", "t"), ("no", "false", "0", "off", "n", "f")
 _HOST_NAME = re.compile(r"[A-Za-z0-9._-]{1,253}")

@@ -29,9 +29,7 @@ from onevalue.node.value_paths import check_copies, refuse_overwriting
 
 LONGEST_HTTP_TAG = "https:65535"
 
-OF_THE_COMMAND = ("ONEVALUE_URL", "ONEVALUE_TOKEN")
-"""Variables that only the client subcommands read."""
-
+OF_THE_COMMAND = ("ONEVALUE_URL", "ONEVALUE_TOKEN")  # variables that only the client subcommands read
 _LINK = re.compile(r"\[([^][]*)\]\([^)]*\)")
 
 
@@ -44,8 +42,7 @@ class Options(usage.Options):
         "in the environment as ONEVALUE_ and its name in upper case, e.g. ONEVALUE_DATA_DIR."
     )
     help_command = "twistd onevalue --help"
-    debug_interval_s: ClassVar[float] = 5.0
-    """The default of --debug-interval."""
+    debug_interval_s: ClassVar[float] = 5.0  # the default of --debug-interval
 
     def __init__(self, environ: Mapping[str, str] | None = None) -> None:
         super().__init__()

@@ -24,8 +24,7 @@ from onevalue.node.config import NodeConfig
 CHECK_INTERVAL_S = 2.0
 """Interval between checks. Each takes about 30 microseconds and sends nothing, unless it must resolve a name."""
 
-ROUTES_MAX = 8
-"""The maximum number of members, and of join addresses, whose routes are looked up in one check."""
+ROUTES_MAX = 8  # the maximum number of members, and of join addresses, whose routes are looked up in one check
 
 
 def own_address(config: NodeConfig, reactor: Reactor, engine: IEngine) -> Sequence["OwnAddress"]:

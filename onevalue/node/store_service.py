@@ -15,8 +15,7 @@ from onevalue.store.journal.records import state_at_start
 from onevalue.store.state import State
 from onevalue.store.store import Store
 
-RUN_ID_LENGTH = 4
-"""Random characters that distinguish the runs of one node in version vectors."""
+RUN_ID_LENGTH = 4  # random characters that distinguish the runs of one node in version vectors
 
 
 class StoreService(Service):

@@ -21,17 +21,10 @@ from onevalue.node.assembly import Parts
 READY_TIME_MAX_S = 30.0
 """Time after which a node reports ready even while still syncing, so that systemd does not kill it. Reads work."""
 
-READY_INTERVAL_S = 0.1
-"""Interval between readiness checks."""
-
-STATUS_INTERVAL_S = 2.0
-"""Interval between checks for a changed status line."""
-
-VALUE_SHOWN_MAX = 40
-"""Characters of the value in the status line."""
-
-WATCHDOG_S_MIN = 0.01
-"""A shorter WATCHDOG_USEC is assumed to be a mistake, and ignored."""
+READY_INTERVAL_S = 0.1  # interval between readiness checks
+STATUS_INTERVAL_S = 2.0  # interval between checks for a changed status line
+VALUE_SHOWN_MAX = 40  # characters of the value in the status line
+WATCHDOG_S_MIN = 0.01  # a shorter WATCHDOG_USEC is assumed to be a mistake, and ignored
 
 
 @dataclass(frozen=True, slots=True)

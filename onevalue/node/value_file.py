@@ -31,9 +31,7 @@ from onevalue.store.journal.storage import daemon_thread_pool
 from onevalue.store.state import State
 from onevalue.store.store import Store
 
-MODE = 0o644
-"""The permissions of a new file: world-readable, regardless of the umask."""
-
+MODE = 0o644  # the permissions of a new file: world-readable, regardless of the umask
 RETRY_MIN_S = 0.5
 RETRY_MAX_S = 30.0
 """Backoff after a failure doubles from RETRY_MIN_S up to this limit. A new value is attempted immediately."""
@@ -43,12 +41,8 @@ CHECK_INTERVAL_S = 3.0
 
 REMEDY = "Check that onevalue's user can write there and that the disk is not full"
 
-SLOW_S = 10.0
-"""If disk I/O takes longer than this, the file is reported as unhealthy until the I/O completes."""
-
-NOTIFY_DELAY_MAX_S = 0.5
-"""Maximum time that a change notification is held back while the file is being written."""
-
+SLOW_S = 10.0  # if disk I/O takes longer than this, the file is reported as unhealthy until the I/O completes
+NOTIFY_DELAY_MAX_S = 0.5  # maximum time that a change notification is held back while the file is being written
 HEALTHY_HELP = "1 if the last attempt to write the value there succeeded."
 
 
@@ -66,8 +60,7 @@ class FileResult(Enum):
     KEPT = auto()  # an existing file was kept, because no value has been written yet
 
 
-Fingerprint: TypeAlias = tuple[object, ...]
-"""File metadata that changes when the file is modified or replaced."""
+Fingerprint: TypeAlias = tuple[object, ...]  # file metadata that changes when the file is modified or replaced
 
 
 class ValueFile(Service):

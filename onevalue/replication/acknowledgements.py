@@ -16,17 +16,10 @@ from onevalue.store.crdt.causal import RULES
 from onevalue.store.crdt.merging import contains, is_intact
 from onevalue.store.state import State
 
-CONFIRMATIONS_MAX = 256
-"""The most writes that may await confirmation at once."""
-
-PARALLEL_MAX = 16
-"""The most members that are queried concurrently."""
-
-SPARE = 1
-"""Extra members to query, so that a single slow one does not delay a write."""
-
-PAUSE_S = 0.2
-"""The pause before retrying a member that did not confirm."""
+CONFIRMATIONS_MAX = 256  # the most writes that may await confirmation at once
+PARALLEL_MAX = 16  # the most members that are queried concurrently
+SPARE = 1  # extra members to query, so that a single slow one does not delay a write
+PAUSE_S = 0.2  # the pause before retrying a member that did not confirm
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,8 +7,7 @@ it. These limits apply before the merge (docs/crdt.md).
 from onevalue.common.types import Generation
 from onevalue.store.state import GENERATION_MAX
 
-GENERATION_LEAP_MAX = 2**32
-"""The maximum amount by which a pushed state's generation can exceed ours."""
+GENERATION_LEAP_MAX = 2**32  # the maximum amount by which a pushed state's generation can exceed ours
 
 PULLED_GENERATION_MAX = GENERATION_MAX - GENERATION_LEAP_MAX
 """The highest generation accepted in a state that this node requested. It leaves room for 2**32 more writes."""

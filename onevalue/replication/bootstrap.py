@@ -17,8 +17,7 @@ from collections.abc import Callable, Sequence
 from onevalue.gossip.settings import ReplicationSettings
 from onevalue.replication.peers import Contact
 
-PARALLEL_MAX = 3
-"""The most members that are queried concurrently."""
+PARALLEL_MAX = 3  # the most members that are queried concurrently
 
 PAUSE_S = 0.5
 """The pause before a member is queried again. Meanwhile that member may get the value from peers that only it knows."""

@@ -28,14 +28,9 @@ from onevalue.store.store import Condition, Source
 from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 
-EXCHANGE_TIME_MAX_S = 2.0
-"""The deadline of one exchange, from dialling to the last byte of the response."""
-
-TIMER_PAUSE_MIN_S = 0.001
-"""The shortest timer, so that a deadline in the past cannot make the reactor spin."""
-
-FAULT_PAUSE_S = 1.0
-"""The pause after an unexpected error, so that a recurring one does not flood the log."""
+EXCHANGE_TIME_MAX_S = 2.0  # the deadline of one exchange, from dialling to the last byte of the response
+TIMER_PAUSE_MIN_S = 0.001  # the shortest timer, so that a deadline in the past cannot make the reactor spin
+FAULT_PAUSE_S = 1.0  # the pause after an unexpected error, so that a recurring one does not flood the log
 
 ExchangeStates = Callable[[Exchange, SyncMessage], "Deferred[SyncMessage | None]"]
 """The type of `http_exchange.exchange_states`, with its client and signer bound."""

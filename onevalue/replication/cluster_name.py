@@ -33,14 +33,12 @@ LENIENT = "/any"
 NAME_SIZE_MAX = 48
 """The maximum bytes of a cluster name in a tag. Longer names are cut and end in a hash, as all tags share 512 bytes."""
 
-HASH_LENGTH = 8
-"""The number of hex digits in the hash that represents the cluster name in a value event."""
+HASH_LENGTH = 8  # the number of hex digits in the hash that represents the cluster name in a value event
 
 SETTLE_S = 600.0
 """Seconds before an upgraded node enforces its cluster name, in case a member with another name is restarting."""
 
-REFUSED_MAX = 16
-"""The maximum number of refused nodes remembered for `status`. On overflow, the oldest is dropped."""
+REFUSED_MAX = 16  # The maximum number of refused nodes remembered for `status`. On overflow, the oldest is dropped.
 
 REFUSED_S = 120.0
 """Seconds for which a refusal is reported. A refused node dials its join addresses at least twice a minute."""

@@ -17,11 +17,8 @@ from onevalue.replication.http_exchange import CallResponse, call
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import NONCE_HEADER, Signer
 
-CALL_TIME_MAX_S = 1.0
-"""How long a member may take to respond."""
-
-RESPONSE_SIZE_MAX = 3 * VALUE_SIZE_MAX
-"""The largest response, in bytes. It may contain two values."""
+CALL_TIME_MAX_S = 1.0  # how long a member may take to respond
+RESPONSE_SIZE_MAX = 3 * VALUE_SIZE_MAX  # The largest response, in bytes. It may contain two values.
 
 
 class CallMember(Protocol):

@@ -21,8 +21,7 @@ from onevalue.store.store import Source
 SPACING_S = 0.002
 """The jitter before the first query, per cluster member. The sender then gets about 500 queries per second."""
 
-WAIT_MAX_S = 1.0
-"""The longest jitter before the first query."""
+WAIT_MAX_S = 1.0  # the longest jitter before the first query
 
 REORDER_S = 0.1
 """The extra delay before fetching when a patch arrives before its base state. The base is usually still in transit."""
@@ -39,11 +38,8 @@ LATE_S = 1.0
 PATIENCE_S then restarts, because merging without the context may lose local changes.
 """
 
-PAUSE_S = 0.25
-"""The pause before the next member is queried."""
-
-ATTEMPTS_MAX = 12
-"""The most members to query for one state. After that it is left to anti-entropy."""
+PAUSE_S = 0.25  # the pause before the next member is queried
+ATTEMPTS_MAX = 12  # The most members to query for one state. After that it is left to anti-entropy.
 
 GIVE_UP_S = 30.0
 """After ATTEMPTS_MAX failures, announcements of the same state are ignored for this long.
@@ -51,8 +47,7 @@ GIVE_UP_S = 30.0
 During anti-entropy, a member that has the state will notice that this node is behind, and push the state.
 """
 
-HOLDERS_MAX = 8
-"""The maximum number of members remembered as having a wanted state. They are queried first."""
+HOLDERS_MAX = 8  # The maximum number of members remembered as having a wanted state. They are queried first.
 
 
 @dataclass(slots=True)

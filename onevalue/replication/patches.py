@@ -65,17 +65,10 @@ class Patched:
 
 
 class PatchResult(Enum):
-    NEWEST = auto()
-    """The patch changed the store or produced its current state, and no later patch is known."""
-
-    SUPERSEDED = auto()
-    """The patch was applied, but a later state is known."""
-
-    KEPT = auto()
-    """The patch was kept for later, because the state that it applies to is missing."""
-
-    WRONG = auto()
-    """The patch did not produce the announced tag."""
+    NEWEST = auto()  # the patch changed the store or produced its current state, and no later patch is known
+    SUPERSEDED = auto()  # the patch was applied, but a later state is known
+    KEPT = auto()  # the patch was kept for later, because the state that it applies to is missing
+    WRONG = auto()  # the patch did not produce the announced tag
 
 
 class IncomingPatches:

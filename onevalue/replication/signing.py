@@ -19,8 +19,7 @@ NONCE_HEADER = "OneValue-Nonce"
 SIGNATURE_HEADER = "OneValue-Signature"
 """The header that carries the signature of a request or response: 64 lowercase hex digits."""
 
-NONCE_SIZE = 16
-"""Random bytes in a nonce, enough that none ever repeats."""
+NONCE_SIZE = 16  # random bytes in a nonce, enough that none ever repeats
 
 PURPOSE = b"onevalue notify"
 """The HKDF `info` (RFC 5869), which separates the signing keys from any other use of a gossip key."""

@@ -4,9 +4,7 @@ import heapq
 from collections.abc import Callable
 from typing import Any
 
-WALL_CLOCK_START_S = 1.7e9
-"""The Unix time at which the simulated wall clocks start."""
-
+WALL_CLOCK_START_S = 1.7e9  # the Unix time at which the simulated wall clocks start
 _TIMERS_FIRST, _IN_TURN = 0, 1
 
 

@@ -45,18 +45,12 @@ from onevalue.store.state import State
 from onevalue.tap import service_tree
 from onevalue.web.extension import calls_of
 
-Known = tuple[KnownMembers, Mapping[str, SerfMember]]
-"""A preloaded member list, in SWIM's and in Serf's representation."""
-
-ADDRESSES_PER_HOST = 1 << 16
-"""The offset that is added to a host's IP address each time the address changes."""
+Known = tuple[KnownMembers, Mapping[str, SerfMember]]  # a preloaded member list, in SWIM's and in Serf's representation
+ADDRESSES_PER_HOST = 1 << 16  # the offset that is added to a host's IP address each time the address changes
 
 
-STRICT_TIME_MAX_S = 10.0
-"""The deadline of a consensus call. A voter decides a forwarded write before it responds."""
-
-PATH = "path"
-"""The header that routes a feature's call. Requests without it go to `POST /notify`."""
+STRICT_TIME_MAX_S = 10.0  # The deadline of a consensus call. A voter decides a forwarded write before it responds.
+PATH = "path"  # The header that routes a feature's call. Requests without it go to `POST /notify`.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

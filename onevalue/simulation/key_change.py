@@ -14,14 +14,9 @@ from onevalue.simulation.planning import Plan
 WRITES = 5
 """The number of writes of each kind. The time to reach the last node varies widely, so one sample is not enough."""
 
-PAUSE_S = 1.0
-"""Virtual seconds between the arrival of one write at the last node and the next write."""
-
-SPREAD_TIME_MAX_S = 60.0
-"""Virtual seconds after which a write counts as not having reached all nodes."""
-
-STEP_S = 0.1
-"""Virtual seconds between two checks whether a write has reached all nodes."""
+PAUSE_S = 1.0  # virtual seconds between the arrival of one write at the last node and the next write
+SPREAD_TIME_MAX_S = 60.0  # virtual seconds after which a write counts as not having reached all nodes
+STEP_S = 0.1  # virtual seconds between two checks whether a write has reached all nodes
 
 
 @dataclass(frozen=True, slots=True)

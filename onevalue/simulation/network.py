@@ -24,17 +24,10 @@ from onevalue.gossip.wire.memberlist_messages import StreamMessage
 from onevalue.gossip.wire.streams import StreamDecoder
 from onevalue.simulation.clock import Clock, NodeClock
 
-IP_AND_UDP_HEADERS = 28
-"""The overhead per packet, in bytes."""
-
-RETRANSMISSION_S = 0.2
-"""TCP's initial retransmission timeout. It doubles with each loss."""
-
-BUFFERED_MAX = 256
-"""The packets that the kernel buffers for a stalled process. Further ones are dropped."""
-
-TRIPS_PER_REQUEST = 3
-"""One-way trips until a request arrives: two for the handshake, one for the request."""
+IP_AND_UDP_HEADERS = 28  # the overhead per packet, in bytes
+RETRANSMISSION_S = 0.2  # TCP's initial retransmission timeout. It doubles with each loss.
+BUFFERED_MAX = 256  # The packets that the kernel buffers for a stalled process. Further ones are dropped.
+TRIPS_PER_REQUEST = 3  # one-way trips until a request arrives: two for the handshake, one for the request
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,8 +71,7 @@ class Link:
     spike_s: float = 0.5
 
 
-HttpResponse = tuple[int, dict[str, str], bytes]
-"""A simulated HTTP response: status, headers and body."""
+HttpResponse = tuple[int, dict[str, str], bytes]  # a simulated HTTP response: status, headers and body
 
 
 class HttpServer(Protocol):

@@ -12,25 +12,17 @@ from onevalue.gossip.serf import events
 from onevalue.simulation.cluster import Cluster, Host, Settings, SimNode, known_to_all
 from onevalue.simulation.network import LATENCIES, Link
 
-SEEDS_TO_JOIN = 3
-"""In a cold start, every node joins this many of the first hosts."""
-
-WRITE_AT = 1 / 6
-"""The time of the write, as a fraction of the duration."""
-
-CRASH_AT = 1 / 2
-"""The time of the crash, as a fraction of the duration."""
-
+SEEDS_TO_JOIN = 3  # in a cold start, every node joins this many of the first hosts
+WRITE_AT = 1 / 6  # the time of the write, as a fraction of the duration
+CRASH_AT = 1 / 2  # the time of the crash, as a fraction of the duration
 VALUE = 4711
 
-COLD_START_S = 1.0
-"""A cold start is spread over this time."""
+COLD_START_S = 1.0  # a cold start is spread over this time
 
 INCIDENT_S = 30.0
 """If a running member is declared failed several times within this interval, that counts as one incident."""
 
-HEALTHY_S = 30.0
-"""A node counts as healthy again this long after a stall."""
+HEALTHY_S = 30.0  # a node counts as healthy again this long after a stall
 
 PLAIN_EVENT = "plain"
 """The name of an ordinary user event, which spreads by gossip alone, without a value event's direct copies."""

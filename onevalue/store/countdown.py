@@ -17,8 +17,7 @@ from onevalue.store.crdt.stamps import Timer
 from onevalue.store.state import context_of
 from onevalue.store.store import Store
 
-Remainders = Mapping[str, float]
-"""The remaining seconds of timers, by `timer_id`."""
+Remainders = Mapping[str, float]  # the remaining seconds of timers, by `timer_id`
 
 ENDED_MAX = 256
 """Maximum number of ended timers that keep counting down, in case an undo recreates them. The oldest are dropped."""

@@ -10,8 +10,7 @@ from onevalue.store.state import State, shortened
 REASON_SIZE_MAX = 120
 """Maximum bytes that a node keeps of a report's failure reason, which must fit in a query response."""
 
-EVERYWHERE = "on all hosts"
-"""The description of a rollout's last step, which gives the new value to all hosts."""
+EVERYWHERE = "on all hosts"  # the description of a rollout's last step, which gives the new value to all hosts
 
 
 @dataclass(frozen=True, slots=True)

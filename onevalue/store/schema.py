@@ -22,11 +22,8 @@ if TYPE_CHECKING:
     _Fault = tuple[Path, ValidationError]  # a path in the value, and its violation
 
 
-FAULT_LENGTH_MAX = 300
-"""The longest description of a violation, in characters."""
-
-SHOWN_LENGTH_MAX = 60
-"""Maximum number of characters of a value or limit to quote in a message."""
+FAULT_LENGTH_MAX = 300  # the longest description of a violation, in characters
+SHOWN_LENGTH_MAX = 60  # maximum number of characters of a value or limit to quote in a message
 
 _MUST = {
     "type": "be of type {}",

@@ -9,11 +9,8 @@ from onevalue.common.escaping import escape_controls
 from onevalue.document.formats.conversion import json_of
 from onevalue.document.values import parse_json
 
-SCHEMA_SIZE_MAX = 1 << 20
-"""Maximum size of a schema in bytes, and of the files that it references together."""
-
-BASE_URI = "onevalue:///schema-directory/"
-"""What references are relative to, unless the schema has an absolute `$id`."""
+SCHEMA_SIZE_MAX = 1 << 20  # maximum size of a schema in bytes, and of the files that it references together
+BASE_URI = "onevalue:///schema-directory/"  # what references are relative to, unless the schema has an absolute `$id`
 
 
 def parse_schema(text: bytes, path: str) -> Any:

@@ -21,11 +21,8 @@ from onevalue.document.paths import Path
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_deeper, require_size, tag_of
 from onevalue.store.crdt.stamps import NO_STAMP, Stamp
 
-ROLLOUT = "$rollout"
-"""The key that describes a rollout. Programs never see it."""
-
-STAGE_PATH: Path = (ROLLOUT,)
-"""The path of the rollout stage within the replicated document."""
+ROLLOUT = "$rollout"  # The key that describes a rollout. Programs never see it.
+STAGE_PATH: Path = (ROLLOUT,)  # the path of the rollout stage within the replicated document
 
 
 class UnfitRolloutError(OneValueError):

@@ -16,23 +16,15 @@ from onevalue.store.state import State, with_context
 
 
 class Source(Enum):
-    SET = "set"
-    """A client wrote it here."""
+    SET = "set"  # a client wrote it here
 
     NOTIFY = "notify"
     """Another node pushed it over HTTP, either during anti-entropy or because it runs the original OneValue program."""
 
-    EVENT = "event"
-    """It arrived by gossip."""
-
-    ANTI_ENTROPY = "anti-entropy"
-    """A peer sent it in response to this node's anti-entropy request."""
-
-    VOTE = "vote"
-    """Voters decided it, and this node was the proposer or one of the voters."""
-
-    JOIN = "join"
-    """It was received during the initial sync."""
+    EVENT = "event"  # it arrived by gossip
+    ANTI_ENTROPY = "anti-entropy"  # a peer sent it in response to this node's anti-entropy request
+    VOTE = "vote"  # voters decided it, and this node was the proposer or one of the voters
+    JOIN = "join"  # it was received during the initial sync
 
     COPY = "copy"
     """It came with a copied data directory, and the cluster had another value. Occurs only in the history."""

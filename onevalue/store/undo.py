@@ -28,14 +28,9 @@ from onevalue.store.stage import STAGE_PATH, is_same_stage
 from onevalue.store.state import EPOCH_SIZE, State, context_of, generation_of
 from onevalue.store.store import Source, Store
 
-CANDIDATES_MAX = 10
-"""The most states that an error suggests as alternatives."""
-
-ANY_VALUE = "0" * 16
-"""A wildcard for the hash in a tag, when the value is unknown."""
-
-QUERIES_MAX = 10
-"""The most queries to other members for one undo. Each may take as long as an exchange."""
+CANDIDATES_MAX = 10  # the most states that an error suggests as alternatives
+ANY_VALUE = "0" * 16  # a wildcard for the hash in a tag, when the value is unknown
+QUERIES_MAX = 10  # The most queries to other members for one undo. Each may take as long as an exchange.
 
 
 @dataclass(frozen=True, slots=True)

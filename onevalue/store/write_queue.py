@@ -29,8 +29,7 @@ from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.write_options import WriteOptions
 
-WAITING_WRITES_MAX = 4096
-"""Maximum number of writes waiting for the disk."""
+WAITING_WRITES_MAX = 4096  # maximum number of writes waiting for the disk
 
 WAITING_SIZE_MAX = 8 * 1024 * 1024
 """Maximum bytes of canonical JSON in all waiting writes. In memory, nested arrays take over twenty times as much."""

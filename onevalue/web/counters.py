@@ -33,9 +33,7 @@ class Traffic:
     watchers_max: int = 0
 
 
-UNROUTED: Final = "none"
-"""The route label of requests that were answered before routing."""
-
+UNROUTED: Final = "none"  # the route label of requests that were answered before routing
 _METHODS: Final = frozenset([b"GET", b"HEAD", b"POST", b"PUT", b"DELETE", b"PATCH", b"OPTIONS"])
 
 

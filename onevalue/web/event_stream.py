@@ -15,8 +15,7 @@ from zope.interface import implementer
 
 from onevalue.web.server.request import LimitedRequest
 
-RETRY_MS = 2000
-"""The delay before a client reconnects."""
+RETRY_MS = 2000  # the delay before a client reconnects
 
 UNSENT_SIZE_MAX = 512
 """The transport pauses a stream when more than this many bytes are unsent. Twisted's default is 64 KiB.
@@ -27,8 +26,7 @@ TLS connections keep that default.
 SEND_BUFFER_SIZE = 32768
 """A stream's approximate kernel send buffer. The default would let megabytes of outdated states pile up."""
 
-BEHIND_TIME_MAX_S = 30.0
-"""The time after which a client that does not read is disconnected."""
+BEHIND_TIME_MAX_S = 30.0  # the time after which a client that does not read is disconnected
 
 UNACKNOWLEDGED_TIME_MAX_S = 60.0
 """The time without a TCP acknowledgement after which the kernel closes the connection.

@@ -17,9 +17,7 @@ from onevalue.web.responses import ProblemError
 
 # Query parameters ---------------------------------------------------------------------------------------------------
 
-Parameters = Mapping[bytes, Sequence[bytes]]
-"""A query string as Twisted parses it."""
-
+Parameters = Mapping[bytes, Sequence[bytes]]  # a query string as Twisted parses it
 _SECONDS = re.compile(r"[0-9]{1,40}(?:\.[0-9]{1,40})?(?:[eE][+-]?[0-9]{1,3})?")  # a JSON number; float() takes 1_0 too
 _INTEGER = re.compile(r"[0-9]{1,19}")  # 2**63 has 19 digits
 _UNPRINTABLE = ("Cc", "Zl", "Zp")  # not "Cf" nor "Zs": emoji and Japanese have such characters
@@ -84,9 +82,7 @@ def is_true(args: Parameters, name: str) -> bool:
 
 # Entity tags in If-Match and If-None-Match (RFC 9110, 13.1) ---------------------------------------------------------
 
-TAGS_MAX = 16
-"""The maximum number of tags in one conditional header. A request with more gets status 400."""
-
+TAGS_MAX = 16  # The maximum number of tags in one conditional header. A request with more gets status 400.
 _TAG = r'(?:W/)?"[\x21\x23-\x7e\x80-\xff]*"'
 _TAG_LIST = re.compile(rf"[\s,]*{_TAG}(?:\s*,[\s,]*{_TAG})*[\s,]*")  # RFC 9110, 5.6.1.2: ignore empty elements
 _TAGS = re.compile(_TAG)
@@ -142,8 +138,7 @@ CONTENT_TYPES = (b"application/json", b"application/x-www-form-urlencoded")
 """Content types that are parsed as JSON. The second is the default of `curl -d`."""
 
 
-MERGE_PATCH = "application/merge-patch+json"
-"""Type of a JSON merge patch (RFC 7396)."""
+MERGE_PATCH = "application/merge-patch+json"  # type of a JSON merge patch (RFC 7396)
 
 
 def require_json(request: IRequest, special: str | None = None) -> None:

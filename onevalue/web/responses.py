@@ -94,11 +94,8 @@ def facts_of(state: State) -> dict[str, object]:
 
 PROBLEM_JSON = b"application/problem+json"
 
-ERRORS_LOGGED_MAX = 10
-"""The number of unexpected errors logged per period; further ones are only counted."""
-
-ERROR_LOG_PERIOD_S = 60.0
-"""The period over which at most ERRORS_LOGGED_MAX unexpected errors are logged."""
+ERRORS_LOGGED_MAX = 10  # the number of unexpected errors logged per period; further ones are only counted
+ERROR_LOG_PERIOD_S = 60.0  # the period over which at most ERRORS_LOGGED_MAX unexpected errors are logged
 
 _STATUS: dict[type, int] = {
     RemoteProtocolError: 400,

@@ -30,8 +30,7 @@ from onevalue.web.counters import Traffic
 from onevalue.web.responses import ProblemError, respond_problem
 from onevalue.web.router import FLAGS_PREFIX, routed_path
 
-Check = Callable[[IRequest], None]
-"""Raises ProblemError to reject a request."""
+Check = Callable[[IRequest], None]  # raises ProblemError to reject a request
 
 
 class Guard(Resource):
@@ -69,9 +68,7 @@ def log_refusal(log: LimitedLog, request: IRequest, detail: str) -> None:
 # Host names ---------------------------------------------------------------------------------------------------------
 
 HOSTS_FILE = Path("/etc/hosts")
-HOSTS_FILE_SIZE_MAX = 1 << 20
-"""How many characters of /etc/hosts are searched for other names of this host."""
-
+HOSTS_FILE_SIZE_MAX = 1 << 20  # how many characters of /etc/hosts are searched for other names of this host
 _SENT_BY_BROWSERS = (b"Accept-Language", b"Origin", b"Referer", b"Sec-Fetch-Site")
 
 
@@ -210,8 +207,7 @@ def _origin(referer: bytes) -> bytes:
 
 # Reads by other sites -----------------------------------------------------------------------------------------------
 
-PREFLIGHT_TIME_S = 600
-"""The time for which a browser may cache a preflight response."""
+PREFLIGHT_TIME_S = 600  # the time for which a browser may cache a preflight response
 
 
 class CorsResource(Resource):

@@ -34,8 +34,7 @@ from onevalue.web.views.stale_switches import StaleSwitches
 from onevalue.web.watch import WATCHERS_PERCENT_MAX, Watchers
 from onevalue.web.writes import Writes
 
-STOP_GRACE_S = 1.0
-"""The time that requests in progress get to finish when the service stops."""
+STOP_GRACE_S = 1.0  # the time that requests in progress get to finish when the service stops
 
 
 class WebService(ListeningService):

@@ -31,12 +31,8 @@ from onevalue.web.server.request import LimitedRequest
 WATCHERS_PERCENT_MAX = 80
 """The share of connections that may be watchers; further ones get 503. The rest is reserved for other requests."""
 
-RETRY_AFTER_S = 5
-"""The Retry-After header for a rejected watcher."""
-
-HEARTBEAT_INTERVAL_S = 15.0
-"""The interval between comments on each stream, because proxies close idle connections."""
-
+RETRY_AFTER_S = 5  # the Retry-After header for a rejected watcher
+HEARTBEAT_INTERVAL_S = 15.0  # the interval between comments on each stream, because proxies close idle connections
 PREAMBLE = b": each event is the state of the value\n"
 
 T = TypeVar("T")

@@ -16,9 +16,7 @@ from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, parse_js
 YAML_EXTENSIONS = (".yaml", ".yml")
 TOML_EXTENSIONS = (".toml",)
 
-AMBIGUITIES_MAX = 10
-"""Maximum number of warnings about the literals of one file."""
-
+AMBIGUITIES_MAX = 10  # maximum number of warnings about the literals of one file
 _JSON_START = re.compile(rb'\s*(?:$|[{"]|\[\s*[-0-9"{])')
 _EXTENSION_RULE = "Only files named *.yaml, *.yml or *.toml are read as YAML or TOML, and all others as JSON"
 

@@ -34,8 +34,7 @@ from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, can
 ALIASED_SIZE_MAX = 8 * VALUE_SIZE_MAX
 """Maximum bytes of JSON that all aliases of a file expand to. Nested aliases grow exponentially."""
 
-NODES_MAX = VALUE_SIZE_MAX // 2
-"""Maximum number of keys and values in a file. No value has more, and parsing is slow."""
+NODES_MAX = VALUE_SIZE_MAX // 2  # Maximum number of keys and values in a file. No value has more, and parsing is slow.
 
 _CONSTANTS: dict[str, Value] = {
     **dict.fromkeys(("", "~", "null", "Null", "NULL")),

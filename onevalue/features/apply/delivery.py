@@ -13,8 +13,7 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, reading_of
 from onevalue.common.errors import ClientError, OutcomeOpenError, RemoteProtocolError, UnconfirmedError
 
-ACK_WAIT_S = 2.0
-"""How long to wait for acknowledgements. An undetected dead host makes the wait this long."""
+ACK_WAIT_S = 2.0  # How long to wait for acknowledgements. An undetected dead host makes the wait this long.
 
 
 def deliver(write: Write, nodes: Nodes, host_count: int) -> tuple[Reading, str]:

@@ -20,8 +20,7 @@ MARKS = {Action.ADD: "+", Action.CHANGE: "~", Action.REMOVE: "-", Action.KEEP: "
 
 _STYLES = {Action.KEEP: Style.WARNING, Action.CONFLICT: Style.BAD}
 
-PATH_COLUMN_MAX = 40
-"""Longer paths do not widen the column."""
+PATH_COLUMN_MAX = 40  # longer paths do not widen the column
 
 
 @dataclass(frozen=True, slots=True)

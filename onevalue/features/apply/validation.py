@@ -15,8 +15,7 @@ from onevalue.document.values import Value, canonical
 from onevalue.features.apply.plan import Step
 from onevalue.store.crdt.registers import value_at
 
-PREVIEWS_MAX = 100
-"""The most top-level keys to preview. For each, the node validates the whole document."""
+PREVIEWS_MAX = 100  # The most top-level keys to preview. For each, the node validates the whole document.
 
 
 def schema_refusal(nodes: Nodes, steps: Sequence[Step], new: Value) -> str | None:

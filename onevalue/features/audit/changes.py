@@ -26,11 +26,8 @@ KEY_SIZE_MAX = 1024
 TEXT_SIZE_MAX = 4096
 """The most bytes of JSON logged for a value. Of a longer one, the part around the first difference is kept."""
 
-HOSTS_MAX = 16
-"""The most host names logged for a rollout stage. `hosts_count` has the full number."""
-
-_CONTEXT_SIZE = 20
-"""Bytes before the first difference that an excerpt includes."""
+HOSTS_MAX = 16  # The most host names logged for a rollout stage. `hosts_count` has the full number.
+_CONTEXT_SIZE = 20  # bytes before the first difference that an excerpt includes
 
 
 class Change(NamedTuple):

@@ -37,11 +37,8 @@ from onevalue.document.paths import ABSENT, Path, find, path_text, similar_path
 from onevalue.features.audit.cursor_file import CursorFile, split_id
 from onevalue.features.audit.records import LIMIT_MAX, POSITIONS_PER_S, TIME_MAX_S, Event, Query
 
-VALUE_SHOWN_MAX = 40
-"""Maximum length of a value in the table, in characters. `--json` prints all that was logged."""
-
-HOSTS_SHOWN_MAX = 3
-"""Hosts that are named for a rollout stage, or for one kind of gap. The rest are counted."""
+VALUE_SHOWN_MAX = 40  # Maximum length of a value in the table, in characters. `--json` prints all that was logged.
+HOSTS_SHOWN_MAX = 3  # Hosts that are named for a rollout stage, or for one kind of gap. The rest are counted.
 
 _NOTES: Mapping[str, str] = {
     Event.UNCHANGED: "unchanged",

@@ -17,8 +17,7 @@ from onevalue.store.crdt.stamps import Stamp
 SETTLE_S = 2.0
 """How long its origin may take to log a write that voters have decided, and that other nodes already have."""
 
-_PRECISION_S = 0.01
-"""The tolerance when comparing times of writes, which gossip events round."""
+_PRECISION_S = 0.01  # the tolerance when comparing times of writes, which gossip events round
 
 
 class Reason(StrEnum):

@@ -12,8 +12,7 @@ from typing import Self, TextIO
 
 from onevalue.cli.subcommand import UsageError
 
-FILE_SIZE_MAX = 16 * 1024 * 1024
-"""Bytes of the file to read. A longer file is something else."""
+FILE_SIZE_MAX = 16 * 1024 * 1024  # Bytes of the file to read. A longer file is something else.
 
 
 def split_id(entry_id: str) -> tuple[str, int]:

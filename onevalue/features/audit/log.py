@@ -19,17 +19,13 @@ from onevalue.store.crdt.causal import WRITERS_MAX
 from onevalue.store.journal.records import OwnWrite, Transaction
 from onevalue.store.journal.sqlite_rows import has_table
 
-LOG_SIZE_MAX = 64 * 1024 * 1024
-"""Bytes of entries that a host keeps. Beyond that, some are pruned, whatever their age."""
-
-MEMORY_LOG_SIZE_MAX = 2 * 1024 * 1024
-"""The same for a node without a journal on disk."""
+LOG_SIZE_MAX = 64 * 1024 * 1024  # Bytes of entries that a host keeps. Beyond that, some are pruned, whatever their age.
+MEMORY_LOG_SIZE_MAX = 2 * 1024 * 1024  # the same for a node without a journal on disk
 
 PAGE_SIZE_MAX = 192 * 1024
 """A page ends after this many bytes of entries, so that it fits in a response to another node."""
 
-RUNS_MAX = WRITERS_MAX
-"""The most runs that a log remembers besides its first. A version vector names no more."""
+RUNS_MAX = WRITERS_MAX  # The most runs that a log remembers besides its first. A version vector names no more.
 
 SCAN_ROWS_MAX = 20_000
 """About the most entries that one read examines. Commits wait meanwhile, so a longer search takes several reads."""
@@ -37,8 +33,7 @@ SCAN_ROWS_MAX = 20_000
 _ROWS_PER_INSERT = 64
 """Rows are inserted together, because the thread must regain the GIL after each statement. SQLite binds 999 values."""
 
-_ROW_OVERHEAD = 80
-"""Bytes of numbers, headers and index that SQLite needs for an entry besides its strings."""
+_ROW_OVERHEAD = 80  # bytes of numbers, headers and index that SQLite needs for an entry besides its strings
 
 _SCHEMA = (
     # `start` is the size that the log had before the entry.

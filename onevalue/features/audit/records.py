@@ -13,14 +13,12 @@ LIMIT_DEFAULT = 100
 
 LIMIT_MAX = 1000
 
-TIME_MAX_S = 2**37
-"""The latest time in a query, in seconds since 1970."""
+TIME_MAX_S = 2**37  # the latest time in a query, in seconds since 1970
 
 POSITIONS_PER_S = 1_000_000
 """An entry's position counts microseconds, so that it keeps growing after a host has lost its disk."""
 
-ID = re.compile(r"([0-9]{1,18})@(.+)", re.DOTALL)
-"""The format of an entry's id: its position and host."""
+ID = re.compile(r"([0-9]{1,18})@(.+)", re.DOTALL)  # the format of an entry's id: its position and host
 
 CURSOR = re.compile(rf"([0-9]{{1,12}}\.[0-9]{{6}})/{ID.pattern}", re.DOTALL)
 """The format of a cursor: an entry's time and id."""

@@ -11,12 +11,8 @@ import sqlite3
 
 from onevalue.store.journal.sqlite_rows import has_table
 
-LARGE_SHARE = 1 / 16
-"""The share of the log above which a group is pruned before all others."""
-
-STEP_SHARE = 1 / 128
-"""The share of the log that is freed at a time, so that most writes need not prune."""
-
+LARGE_SHARE = 1 / 16  # the share of the log above which a group is pruned before all others
+STEP_SHARE = 1 / 128  # the share of the log that is freed at a time, so that most writes need not prune
 _OWNER = "CASE {0}.event WHEN 'action' THEN '@' ELSE substr({0}.author, 1, instr({0}.author || '@', '@') - 1) END"
 _ADD = "ON CONFLICT (owner) DO UPDATE SET size = size + excluded.size"
 

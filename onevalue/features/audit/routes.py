@@ -10,8 +10,7 @@ from onevalue.web.context import Context
 from onevalue.web.requests import Parameters, integer, note, seconds, text
 from onevalue.web.responses import ProblemError, respond_json
 
-AUDITS_MAX = 8
-"""The most audits that a node runs at a time. Further requests get status 503."""
+AUDITS_MAX = 8  # The most audits that a node runs at a time. Further requests get status 503.
 
 
 class AuditRoutes:

@@ -27,8 +27,7 @@ LINEAGE_CALL = b'{"ask":"lineage",'
 The rest of the call is an ordinary read (`look`) from epoch 0, so older releases respond too.
 """
 
-RETRY_S = 0.5
-"""Delay between attempts to determine whether the stored vote belongs to this cluster."""
+RETRY_S = 0.5  # delay between attempts to determine whether the stored vote belongs to this cluster
 
 
 class VoterAdmission(Service):

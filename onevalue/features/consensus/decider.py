@@ -58,8 +58,7 @@ nothing.
 GATHER_TIME_MAX_S = 0.01
 """How long a round is delayed while the responses to the previous round's clients wait for the disk."""
 
-FINISH_S = 1.0
-"""Minimum delay before a voter completes a round that appears to be abandoned."""
+FINISH_S = 1.0  # minimum delay before a voter completes a round that appears to be abandoned
 
 SKIPPED_S = 5.0
 """How long a voter is skipped after forwarding to it has failed.
@@ -67,14 +66,12 @@ SKIPPED_S = 5.0
 Detecting a failure can take a second, which leaves a write time to try several others.
 """
 
-CHANGE_ATTEMPTS_MAX = 100
-"""Maximum attempts at a read-modify-write that conflicts with writes on other nodes."""
+CHANGE_ATTEMPTS_MAX = 100  # maximum attempts at a read-modify-write that conflicts with writes on other nodes
 
 PAUSE_EVERY = 32
 """A node with queued changes pauses for three rounds after this many, or those of other nodes could lose every race."""
 
-NONCES_MAX = 4096
-"""Maximum number of members whose nonce a voter remembers. An evicted member simply forwards again."""
+NONCES_MAX = 4096  # Maximum number of members whose nonce a voter remembers. An evicted member simply forwards again.
 
 
 class Decider(Service):

@@ -16,12 +16,8 @@ from onevalue.store.crdt.overrides import Layers
 from onevalue.store.journal.journal import Journal
 from onevalue.store.state import State
 
-OLD_SHOWN_MAX = 3
-"""Maximum number of keys that a warning lists."""
-
-COMMAND_SHOWN_MAX = 300
-"""Maximum length of a command in a warning."""
-
+OLD_SHOWN_MAX = 3  # maximum number of keys that a warning lists
+COMMAND_SHOWN_MAX = 300  # maximum length of a command in a warning
 SILENT_HELP = "Voters of a strict cluster that are not responding."
 
 

@@ -14,8 +14,7 @@ from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import state_at_start
 from onevalue.store.store import Source
 
-CONNECT_TIME_MAX_S = 1.0
-"""Connect timeout for checking that no other member is still running."""
+CONNECT_TIME_MAX_S = 1.0  # connect timeout for checking that no other member is still running
 
 
 def forget_voters(journal: Journal, members: Sequence[str] = ()) -> None:

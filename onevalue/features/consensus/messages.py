@@ -32,8 +32,7 @@ from onevalue.store.crdt.registers import diff, overlay, patch_from_json, patch_
 from onevalue.store.state import EPOCH_SIZE, GENERATION_MAX, ORIGIN_LENGTH_MAX, State, is_text, state_from_json
 from onevalue.store.store import Condition
 
-TAGS_MAX = 20
-"""Maximum number of tags in the condition of a forwarded write."""
+TAGS_MAX = 20  # maximum number of tags in the condition of a forwarded write
 
 PATCHES_SIZE_MIN = 4096
 """Bytes for reverse patches that fit beside the largest value, in a response that every release accepts."""

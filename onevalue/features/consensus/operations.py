@@ -12,17 +12,13 @@ from onevalue.features.consensus.messages import size_of
 from onevalue.features.consensus.rounds import OPERATIONS_MAX, Operation, OperationResult
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
 
-OPERATION_TIME_MAX_S = 4.0
-"""Timeout for an operation that does not reach a majority."""
+OPERATION_TIME_MAX_S = 4.0  # timeout for an operation that does not reach a majority
 
 FORWARD_TIME_MAX_S = OPERATION_TIME_MAX_S + CALL_TIME_MAX_S
 """Timeout for a forwarded operation. It exceeds the leader's timeout, so the leader can report an unknown outcome."""
 
-FORWARD_SIZE_MAX = 96 * 1024
-"""Maximum size of a forwarded batch, in bytes of JSON. A single operation may exceed it."""
-
-RETRY_AFTER_S = 1.0
-"""The retry delay that is suggested to rejected clients."""
+FORWARD_SIZE_MAX = 96 * 1024  # Maximum size of a forwarded batch, in bytes of JSON. A single operation may exceed it.
+RETRY_AFTER_S = 1.0  # the retry delay that is suggested to rejected clients
 
 
 @dataclass(eq=False)

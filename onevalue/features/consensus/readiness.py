@@ -28,8 +28,7 @@ class Messages:
     remove: str = "everything"
 
 
-WRITES = Messages()
-"""The wording for messages about the voters that decide writes (`--voters`)."""
+WRITES = Messages()  # the wording for messages about the voters that decide writes (`--voters`)
 
 
 class Readiness:

@@ -15,8 +15,7 @@ from onevalue.features.consensus.register import Accept, Call, Epoch, Prepare, P
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Condition
 
-OPERATIONS_MAX = 64
-"""Maximum number of operations in a round. The rest wait for the next one."""
+OPERATIONS_MAX = 64  # Maximum number of operations in a round. The rest wait for the next one.
 
 
 @dataclass(eq=False)

@@ -33,9 +33,7 @@ from onevalue.store.state import State
 DATA = "..data"
 DIRECTORY_MODE = 0o755
 
-LEFT_OUT_SHOWN_MAX = 10
-"""Maximum number of skipped keys that /v1/status lists."""
-
+LEFT_OUT_SHOWN_MAX = 10  # maximum number of skipped keys that /v1/status lists
 _NAME = re.compile(r"(?!\.\.|\.\Z)[-._a-zA-Z0-9]{1,253}")  # a valid ConfigMap key
 _DATED = re.compile(r"\.\.\d{4}(_\d\d){5}\.\d{9}")
 

@@ -22,14 +22,9 @@ from onevalue.document.values import Value
 RULES_TIME_MAX_S = 0.05
 """Maximum CPU time for evaluating one flag's targeting rule. Nested loops could otherwise stall the reactor."""
 
-REQUEST_TIME_MAX_S = 0.2
-"""CPU time after which a bulk evaluation starts no further rule. The cheapest rules go first."""
-
-BYTE_COST_S = 1e-7
-"""Estimated CPU time per byte of a rule without loops, until it has been measured."""
-
-TICK_S = 0.005
-"""Interval between repeated attempts to interrupt rules that have exceeded their time limit."""
+REQUEST_TIME_MAX_S = 0.2  # CPU time after which a bulk evaluation starts no further rule. The cheapest rules go first.
+BYTE_COST_S = 1e-7  # estimated CPU time per byte of a rule without loops, until it has been measured
+TICK_S = 0.005  # interval between repeated attempts to interrupt rules that have exceeded their time limit
 
 ERROR_CODES = {ErrorCode.PARSE_ERROR, ErrorCode.INVALID_CONTEXT, ErrorCode.FLAG_NOT_FOUND}
 """Error codes that are passed on to clients. All others become GENERAL."""
@@ -39,8 +34,7 @@ logging.getLogger("openfeature.contrib").addHandler(logging.NullHandler())
 
 _MAY_BE_SLOW = re.compile(r"'(map|filter|reduce|all|some|none|\$ref)':")
 
-Response = tuple[int, bytes]
-"""HTTP status and JSON body."""
+Response = tuple[int, bytes]  # HTTP status and JSON body
 
 
 class Flag:

@@ -17,11 +17,8 @@ from onevalue.store.crdt.registers import is_broken_flag
 from onevalue.store.flag_guards import hidden_by_flags
 from onevalue.store.state import State
 
-HIDDEN_MAX = 20
-"""Number of requested names that `flags` hides which a node remembers."""
-
-HIDDEN_REPORTED_S = 600.0
-"""How long such a name is reported after its last request."""
+HIDDEN_MAX = 20  # number of requested names that `flags` hides which a node remembers
+HIDDEN_REPORTED_S = 600.0  # how long such a name is reported after its last request
 
 
 class FlagHealth:

@@ -35,8 +35,7 @@ REQUEST_SIZE_MAX = 16 * 1024
 
 EVENTS = "/ofrep/v1/events"
 PREAMBLE = b": each event says that the value has changed\n"
-PAUSE_IN_BACKGROUND_S = 120
-"""Time after which a hidden browser tab closes its event stream."""
+PAUSE_IN_BACKGROUND_S = 120  # time after which a hidden browser tab closes its event stream
 
 
 class Refetch:

@@ -25,9 +25,7 @@ from onevalue.health.programs import Programs, Version
 
 METHODS: Final = ("SyncFlags", "FetchAllFlags")
 
-CALLS_MAX: Final = 32
-"""Concurrent calls per connection. The providers of one process may share a connection."""
-
+CALLS_MAX: Final = 32  # Concurrent calls per connection. The providers of one process may share a connection.
 HEADERS_SIZE_MAX: Final = 8192
 REQUEST_SIZE_MAX: Final = 1024
 FRAME_SIZE_MAX: Final = 16384

@@ -25,9 +25,7 @@ from onevalue.node.http_endpoint import endpoint_of
 from onevalue.node.world import World
 from onevalue.web.context import Context
 
-SELECTORS_MAX: Final = 256
-"""Selectors whose documents are cached. Each holds a subtree of one export."""
-
+SELECTORS_MAX: Final = 256  # Selectors whose documents are cached. Each holds a subtree of one export.
 TICK_S: Final = 1.0
 
 REFUSAL_SHOWN_S: Final = 120.0  # providers may wait that long before they retry

@@ -12,11 +12,8 @@ from urllib.parse import unquote
 
 from onevalue.document.paths import PathError, find, path_of_pointer
 
-SUBSCHEMAS_MAX = 32
-"""The most subschemas that are collected for one key. References can form a cycle."""
-
-_Located = tuple[str, Mapping[str, Any]]
-"""A subschema, and the name of the file that contains it."""
+SUBSCHEMAS_MAX = 32  # The most subschemas that are collected for one key. References can form a cycle.
+_Located = tuple[str, Mapping[str, Any]]  # a subschema, and the name of the file that contains it
 
 
 class Annotations:

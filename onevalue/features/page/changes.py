@@ -10,11 +10,8 @@ from onevalue.store.reports import step_between
 from onevalue.store.state import State
 from onevalue.store.timer_changes import timer_changes
 
-DIFFERENCES_LISTED_MAX = 5
-"""The number of differences shown per state; the rest are only counted."""
-
-DIFFERENCE_SIZE_MAX = 80
-"""Maximum bytes of JSON shown for each changed key."""
+DIFFERENCES_LISTED_MAX = 5  # the number of differences shown per state; the rest are only counted
+DIFFERENCE_SIZE_MAX = 80  # maximum bytes of JSON shown for each changed key
 
 
 def serialize_change(

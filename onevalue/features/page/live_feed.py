@@ -38,8 +38,7 @@ PREAMBLE = b": what the page at / shows: access, state, hosts, history\n"
 BEAT_INTERVAL_S = 5.0
 """The interval between heartbeats on a page's stream. A page reconnects after missing two of them."""
 
-PAUSE_S = 0.4
-"""The minimum interval between two events of a topic."""
+PAUSE_S = 0.4  # the minimum interval between two events of a topic
 
 
 Compose = Callable[[], Coroutine[Any, Any, Mapping[str, object]]]

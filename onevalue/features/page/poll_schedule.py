@@ -2,14 +2,9 @@
 
 from math import inf
 
-ASK_SOON_S = 0.02
-"""The delay from a change of the value to the next poll. A healthy cluster has converged by then."""
-
-ASK_PAUSE_S = 2.0
-"""The minimum interval between polls, since each is a broadcast that all members respond to."""
-
-ASK_INTERVAL_S = 10.0
-"""The interval between polls when nothing changes."""
+ASK_SOON_S = 0.02  # The delay from a change of the value to the next poll. A healthy cluster has converged by then.
+ASK_PAUSE_S = 2.0  # the minimum interval between polls, since each is a broadcast that all members respond to
+ASK_INTERVAL_S = 10.0  # the interval between polls when nothing changes
 
 
 class PollSchedule:

@@ -25,8 +25,7 @@ from onevalue.web.views.stale_switches import StaleSwitches
 
 HISTORY_SENT_MAX = 20
 
-RESPONSE_TIME_MAX_S = 10.0
-"""How long to wait for a member to report when it received a change: about five polls."""
+RESPONSE_TIME_MAX_S = 10.0  # how long to wait for a member to report when it received a change: about five polls
 
 
 @dataclass(slots=True)

@@ -23,8 +23,7 @@ from onevalue.features.redis.text import parse_text
 from onevalue.store.state import State, author_named
 from onevalue.store.write_options import WriteOptions
 
-REDIS_VERSION: Final = "7.4.0"
-"""The version reported to clients. redis-py requires it for client-side caching."""
+REDIS_VERSION: Final = "7.4.0"  # The version reported to clients. redis-py requires it for client-side caching.
 
 LARGE_VALUE_SIZE: Final = 16 * 1024
 """From this size on, a SET goes through the scheduler like a large HTTP body, because parsing can take 50 ms."""

@@ -32,8 +32,7 @@ from onevalue.features.rollouts.writes import rollback_request
 from onevalue.store.crdt.rebasing import is_promoted
 from onevalue.store.state import State
 
-BACK_ATTEMPTS_MAX = 5
-"""Maximum attempts at a rollback that keeps conflicting with writes on other nodes."""
+BACK_ATTEMPTS_MAX = 5  # maximum attempts at a rollback that keeps conflicting with writes on other nodes
 
 
 def add_rollout_options(parser: argparse.ArgumentParser) -> None:

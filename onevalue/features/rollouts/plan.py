@@ -21,18 +21,13 @@ TAKEN_BACK = "rollout taken back: "
 FAILS = "does not work with the new value"
 """The text that follows a host's name in a message when a program on that host has reported a failure."""
 
-RESPONSE_TIME_MAX_S = 10.0
-"""Time that a stage's hosts get to confirm that they work with the new value."""
+RESPONSE_TIME_MAX_S = 10.0  # time that a stage's hosts get to confirm that they work with the new value
 
 RESPONSE_AGE_MAX_S = 6.0
 """How long a response stays valid. With packet loss, hundreds of hosts rarely all respond to the same query."""
 
-QUERY_TIME_S = 2.0
-"""Timeout of each query."""
-
-ASK_PAUSE_S = 0.5
-"""Delay before each query."""
-
+QUERY_TIME_S = 2.0  # timeout of each query
+ASK_PAUSE_S = 0.5  # delay before each query
 _PERCENT = re.compile(r"([1-9][0-9]?|100)%")
 
 

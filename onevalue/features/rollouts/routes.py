@@ -24,11 +24,8 @@ from onevalue.web.responses import ProblemError, respond_json
 from onevalue.web.write_request import condition_of, forced
 from onevalue.web.writes import Write, Writes
 
-ETAG = r'^(W/)?"?[0-9a-f]{16}"?$'
-"""The format of /v1/value.json's ETag, with optional quotes."""
-
-ID = r"^[A-Za-z0-9_-]{1,32}$"
-"""The format of a rollout id, which must fit in a query response."""
+ETAG = r'^(W/)?"?[0-9a-f]{16}"?$'  # the format of /v1/value.json's ETag, with optional quotes
+ID = r"^[A-Za-z0-9_-]{1,32}$"  # the format of a rollout id, which must fit in a query response
 
 
 class RolloutRoutes:

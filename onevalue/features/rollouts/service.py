@@ -17,8 +17,7 @@ from onevalue.store.store import Store
 from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 
-RETRY_S = 1.0
-"""Delay before retrying a rollback, for example after a disk error or a competing write."""
+RETRY_S = 1.0  # delay before retrying a rollback, for example after a disk error or a competing write
 
 ANONYMOUS_REASON = "a client without a token reported a failure; see that node's log"
 """The text that replaces an anonymous report's reason in the history, where only clients with a token may write."""

@@ -13,11 +13,8 @@ from zope.interface import implementer
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.types import Reactor
 
-LINES_MAX: Final = 512
-"""Number of recent log lines that are kept for new `serf monitor` clients."""
-
-LINE_LENGTH_MAX: Final = 1024
-"""Longer messages are truncated to this many characters."""
+LINES_MAX: Final = 512  # number of recent log lines that are kept for new `serf monitor` clients
+LINE_LENGTH_MAX: Final = 1024  # longer messages are truncated to this many characters
 
 LEVELS: Final = ("TRACE", "DEBUG", "INFO", "WARN", "ERR")
 """Serf's log levels, in increasing severity. A watcher receives its level and above."""

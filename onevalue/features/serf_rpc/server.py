@@ -36,8 +36,7 @@ CONNECTIONS_MAX: Final = 32
 DEPARTURE (rpc-clients): Serf limits neither clients nor handshake time, and drops records for a slow client.
 """
 
-HANDSHAKE_TIME_MAX_S: Final = 10.0
-"""Time allowed for the handshake and, if required, authentication."""
+HANDSHAKE_TIME_MAX_S: Final = 10.0  # time allowed for the handshake and, if required, authentication
 
 LEFT_PAUSE_S: Final = 0.5
 """Delay between the response to `leave` and closing the connection.
@@ -45,9 +44,7 @@ LEFT_PAUSE_S: Final = 0.5
 The `serf` CLI sometimes reports a failure if the connection closes right after the response.
 """
 
-LEAVE_TIME_MAX_S: Final = 30.0
-"""Timeout for `leave`."""
-
+LEAVE_TIME_MAX_S: Final = 30.0  # timeout for `leave`
 INTERNAL_ERROR: Final = "internal error; see the node's log"
 
 EVENTS: Final = (

@@ -20,17 +20,13 @@ from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.serf_tools import ObservedEvent, SerfSide
 from onevalue.gossip.wire.serf_messages import UserEventMessage
 
-STREAMS_MAX = 64
-"""Maximum streams per client."""
-
-QUERIES_MAX = 16
-"""Maximum concurrent queries per client. The node-wide limit is somewhat higher."""
+STREAMS_MAX = 64  # maximum streams per client
+QUERIES_MAX = 16  # Maximum concurrent queries per client. The node-wide limit is somewhat higher.
 
 RECEIVED_MAX = 512
 """Maximum number of incoming queries that are kept for a client to respond to. The oldest is evicted first."""
 
-Stop = Callable[[], None]
-"""Ends a stream, monitor or query, so that it sends no more records."""
+Stop = Callable[[], None]  # ends a stream, monitor or query, so that it sends no more records
 
 
 class RpcSession:

@@ -12,11 +12,8 @@ from onevalue.node.world import World
 from onevalue.replication.feature_calls import MemberCalls
 from onevalue.store.journal.opening import memory_journal, open_journal
 
-PATH = "/strict/tasks"
-"""The route for calls between nodes."""
-
-DIRECTORY = "tasks"
-"""The subdirectory of the data directory that holds the task journal. Only voters have it."""
+PATH = "/strict/tasks"  # the route for calls between nodes
+DIRECTORY = "tasks"  # The subdirectory of the data directory that holds the task journal. Only voters have it.
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:

@@ -39,8 +39,7 @@ WORDS = Messages(
     "`tasks`",
 )
 
-RETRY_AFTER_S = 1.0
-"""The retry delay that is suggested to clients, for example under contention."""
+RETRY_AFTER_S = 1.0  # the retry delay that is suggested to clients, for example under contention
 
 PREFIX = b"tasks "
 """Prefix of every call between task voters. It keeps such calls from being replayed to the voters of the value."""

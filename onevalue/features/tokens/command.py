@@ -32,12 +32,8 @@ from onevalue.document.paths import ABSENT, find, path_text
 from onevalue.document.values import Value, canonical
 from onevalue.features.tokens.grants import BY_DIGEST, EXPIRES_MAX_S, PREFIX, SECRET_SIZE
 
-PUSH_WAIT_S = 20.0
-"""How long a node may take to notify all other hosts."""
-
-INPUT_SIZE_MAX = 1024
-"""Bytes of standard input from which `revoke -` reads a token."""
-
+PUSH_WAIT_S = 20.0  # how long a node may take to notify all other hosts
+INPUT_SIZE_MAX = 1024  # bytes of standard input from which `revoke -` reads a token
 _TOKEN = re.compile(f"{PREFIX}[0-9a-f]{{{2 * SECRET_SIZE}}}")
 
 

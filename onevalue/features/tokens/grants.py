@@ -10,17 +10,10 @@ from onevalue.document.values import Value, canonical
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@+-]{0,63}")
 """The format of a token's name, which becomes the author of its writes."""
 
-PREFIX = "ovt_"
-"""The start of every token, by which people and secret scanners recognize it."""
-
-SECRET_SIZE = 24
-"""Random bytes in a token."""
-
-BY_DIGEST = "sha256:"
-"""Precedes a token's digest in hex, where that is given instead of its name."""
-
-EXPIRES_MAX_S = 10 * 366 * 86400
-"""The longest lifetime of a token that expires."""
+PREFIX = "ovt_"  # the start of every token, by which people and secret scanners recognize it
+SECRET_SIZE = 24  # random bytes in a token
+BY_DIGEST = "sha256:"  # precedes a token's digest in hex, where that is given instead of its name
+EXPIRES_MAX_S = 10 * 366 * 86400  # the longest lifetime of a token that expires
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -21,11 +21,8 @@ from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import Action, Row
 from onevalue.web.access import Access, IssuedToken
 
-FEATURE = "tokens"
-"""The name of the ledger in the journal and in sync messages."""
-
-EXPIRY_CHECK_S = 1.0
-"""The longest time between two checks for expired tokens, because the wall clock may jump."""
+FEATURE = "tokens"  # the name of the ledger in the journal and in sync messages
+EXPIRY_CHECK_S = 1.0  # the longest time between two checks for expired tokens, because the wall clock may jump
 
 
 class Registry(Service):

@@ -23,8 +23,7 @@ from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, respond_json
 from onevalue.web.write_request import with_client
 
-_PATTERN = re.compile("[*?,]")
-"""Characters by which a key looks like a wildcard, or like a list of keys."""
+_PATTERN = re.compile("[*?,]")  # characters by which a key looks like a wildcard, or like a list of keys
 
 
 class TokenRoutes:

@@ -9,11 +9,8 @@ from collections.abc import Callable, Collection, Iterator
 
 from onevalue.common.problems import Problem
 
-SKEW_MAX_S = 300.0
-"""The largest difference between wall clocks that is not reported."""
-
-SAMPLES_MAX = 5
-"""Maximum number of peers whose last clock reading is kept."""
+SKEW_MAX_S = 300.0  # the largest difference between wall clocks that is not reported
+SAMPLES_MAX = 5  # maximum number of peers whose last clock reading is kept
 
 
 class ClockSkew:

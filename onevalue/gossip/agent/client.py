@@ -31,23 +31,15 @@ from onevalue.common.types import Reactor
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.flow import Incoming
 
-CONNECT_TIME_MAX_S: Final = 5.0
-"""The connect timeout. A running local agent accepts at once."""
-
-PAUSE_MIN_S: Final = 0.25
-"""The first delay between connection attempts. It doubles each time."""
-
-PAUSE_MAX_S: Final = 5.0
-"""The longest delay between connection attempts."""
+CONNECT_TIME_MAX_S: Final = 5.0  # The connect timeout. A running local agent accepts at once.
+PAUSE_MIN_S: Final = 0.25  # The first delay between connection attempts. It doubles each time.
+PAUSE_MAX_S: Final = 5.0  # the longest delay between connection attempts
 
 REQUEST_TIME_MAX_S: Final = 10.0
 """The request timeout. When it expires, the agent counts as unavailable and the connection is closed."""
 
-REQUESTS_MAX: Final = 256
-"""The most pending requests per connection."""
-
-APART_MAX: Final = 8
-"""The maximum number of concurrent slow requests, each of which gets a dedicated connection."""
+REQUESTS_MAX: Final = 256  # the most pending requests per connection
+APART_MAX: Final = 8  # the maximum number of concurrent slow requests, each of which gets a dedicated connection
 
 LARGE: Final = 1 << 15
 """Bodies of this size or more are decoded in a thread. A list of thousands of members takes a second."""

@@ -41,17 +41,10 @@ from onevalue.gossip.agent.requests import AgentRequests
 from onevalue.gossip.agent.screened import ScreenedMembers
 from onevalue.gossip.agent.views import AgentMembers, AgentStats
 
-POLL_S: Final = 2.0
-"""The interval for polling the agent's stats, which also serves as a liveness check."""
-
-RENEW_S: Final = 60.0
-"""The interval for relisting all members, even if the stats show no difference."""
-
-PAYLOAD_SHOWN_MAX: Final = 128
-"""Bytes of a user event's payload that the log shows."""
-
-STOP_TIME_MAX_S: Final = 2.0
-"""Seconds for the agent to remove this node's tag when the node stops."""
+POLL_S: Final = 2.0  # the interval for polling the agent's stats, which also serves as a liveness check
+RENEW_S: Final = 60.0  # the interval for relisting all members, even if the stats show no difference
+PAYLOAD_SHOWN_MAX: Final = 128  # bytes of a user event's payload that the log shows
+STOP_TIME_MAX_S: Final = 2.0  # seconds for the agent to remove this node's tag when the node stops
 
 
 @implementer(IEngine)

@@ -21,8 +21,7 @@ UNSENT_SIZE_MAX = 8 << 20
 Serf drops records instead, which the client cannot detect.
 """
 
-BEHIND_TIME_MAX_S = 30.0
-"""A client is disconnected if it does not read its output within this time."""
+BEHIND_TIME_MAX_S = 30.0  # a client is disconnected if it does not read its output within this time
 
 
 class Incoming:

@@ -11,8 +11,7 @@ from onevalue.common.members import CLUSTER_TAG, HTTP_TAG, MERGES_BY_KEY, UNREAC
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.client import AgentConnection
 
-TAG_PATIENCE_S: Final = 10.0
-"""How long to wait for the agent to list a new tag before setting it again."""
+TAG_PATIENCE_S: Final = 10.0  # how long to wait for the agent to list a new tag before setting it again
 
 CONTESTED_MAX: Final = 3
 """The number of times that another client may change the tag in quick succession before this node warns."""

@@ -23,15 +23,9 @@ REQUEST_SIZE_MAX: Final = 1 << 16
 RESPONSE_SIZE_MAX: Final = 1 << 25
 """The maximum size of one object from an agent, in bytes: enough for a list of about 60,000 members."""
 
-REQUEST_ENTRIES_MAX: Final = 1 << 12
-"""The maximum total number of map and array entries in one object from a client."""
-
-RESPONSE_ENTRIES_MAX: Final = 1 << 21
-"""The maximum total number of map and array entries in one object from an agent."""
-
-VERSION: Final = 1
-"""The only version of the agent RPC."""
-
+REQUEST_ENTRIES_MAX: Final = 1 << 12  # the maximum total number of map and array entries in one object from a client
+RESPONSE_ENTRIES_MAX: Final = 1 << 21  # the maximum total number of map and array entries in one object from an agent
+VERSION: Final = 1  # the only version of the agent RPC
 MEMBER_EVENTS: Final = ("member-join", "member-leave", "member-failed", "member-update", "member-reap")
 USER: Final = "user"
 QUERY: Final = "query"

@@ -11,18 +11,10 @@ from onevalue.common.types import Rng, host_port
 from onevalue.gossip.agent.rpc import MEMBER_EVENTS, RpcMember, StreamRecord
 from onevalue.gossip.swim.members import is_addr, to_address
 
-REJOIN_AFTER_S: Final = 10.0
-"""An agent that has had no peers for this long is asked to rejoin some of its former ones."""
-
-REJOIN_PAUSE_S: Final = 30.0
-"""Seconds between two requests to the agent to rejoin its former peers."""
-
-REJOIN_MAX: Final = 3
-"""The maximum number of members in one rejoin request."""
-
-KNOWN_MAX: Final = 256
-"""The maximum number of former members that are remembered for rejoining."""
-
+REJOIN_AFTER_S: Final = 10.0  # an agent that has had no peers for this long is asked to rejoin some of its former ones
+REJOIN_PAUSE_S: Final = 30.0  # seconds between two requests to the agent to rejoin its former peers
+REJOIN_MAX: Final = 3  # the maximum number of members in one rejoin request
+KNOWN_MAX: Final = 256  # the maximum number of former members that are remembered for rejoining
 JOIN, LEAVE, FAILED, UPDATE, REAP = MEMBER_EVENTS
 
 _MEMBER_EVENTS: Mapping[str, tuple[str, str]] = {

@@ -23,34 +23,20 @@ from onevalue.gossip.swim.events import AckReceived
 from onevalue.gossip.swim.members import MEMBERS_MAX
 from onevalue.gossip.wire.serf_messages import DIMENSIONS, Coordinate, decode_coordinate, encode_coordinate
 
-ERROR_MAX: Final = 1.5
-"""The error estimate of a new coordinate, which is also the maximum."""
-
-ERROR_GAIN: Final = 0.25
-"""`ce` of Vivaldi: how far one update moves the error."""
-
-FORCE_GAIN: Final = 0.25
-"""`cc` of Vivaldi: how far one update moves the coordinate."""
-
+ERROR_MAX: Final = 1.5  # the error estimate of a new coordinate, which is also the maximum
+ERROR_GAIN: Final = 0.25  # `ce` of Vivaldi: how far one update moves the error
+FORCE_GAIN: Final = 0.25  # `cc` of Vivaldi: how far one update moves the coordinate
 HEIGHT_MIN_S: Final = 1e-5
 
-NEAR_ZERO: Final = 1e-6
-"""Smallest divisor; smaller distances, round trips and sums of errors are replaced by this."""
-
-LATENCY_SAMPLES: Final = 3
-"""The number of recent round-trip times per member that the median filter uses."""
-
+NEAR_ZERO: Final = 1e-6  # smallest divisor; smaller distances, round trips and sums of errors are replaced by this
+LATENCY_SAMPLES: Final = 3  # the number of recent round-trip times per member that the median filter uses
 ADJUSTMENT_SAMPLES: Final = 20
 
 GRAVITY_RHO: Final = 150.0
 """Controls the pull towards the origin, which keeps the coordinates from drifting. Smaller values pull harder."""
 
-RTT_MAX_S: Final = 10.0
-"""Longer round trips are ignored."""
-
-ORIGIN: Final = Coordinate((0.0,) * DIMENSIONS, ERROR_MAX, 0.0, HEIGHT_MIN_S)
-"""The coordinate of a new node."""
-
+RTT_MAX_S: Final = 10.0  # longer round trips are ignored
+ORIGIN: Final = Coordinate((0.0,) * DIMENSIONS, ERROR_MAX, 0.0, HEIGHT_MIN_S)  # the coordinate of a new node
 _NS = 1e9
 
 Vector = tuple[float, ...]

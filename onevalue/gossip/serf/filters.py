@@ -12,8 +12,7 @@ from typing import Final
 from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
 from onevalue.gossip.wire.internal_queries import NodeFilter, decode_filter
 
-FILTERS_MAX: Final = 8
-"""The maximum number of filters in a query. A query with more filters matches no node."""
+FILTERS_MAX: Final = 8  # The maximum number of filters in a query. A query with more filters matches no node.
 
 EXPRESSION_SIZE_MAX: Final = 512
 """The maximum size of a regular expression in bytes, equal to the limit for all of a node's tags.

@@ -35,9 +35,7 @@ from onevalue.gossip.wire.serf_messages import (
     encode_serf,
 )
 
-EVENTS_PER_BATCH_MAX: Final = 200
-"""The most user events of a push/pull in one UserEvents batch."""
-
+EVENTS_PER_BATCH_MAX: Final = 200  # the most user events of a push/pull in one UserEvents batch
 _JOIN_COST: Final = 0.25
 _LEAVE_COST: Final = 1.0
 _EVENT_COST: Final = 0.5

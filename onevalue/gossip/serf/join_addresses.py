@@ -30,8 +30,7 @@ from onevalue.common.errors import ConfigError
 from onevalue.common.types import Address, Rng
 from onevalue.gossip.settings import SerfSettings
 
-TARGETS_MAX: Final = 1024
-"""The maximum number of distinct join addresses."""
+TARGETS_MAX: Final = 1024  # the maximum number of distinct join addresses
 
 ATTEMPTS_MAX: Final = 32
 """The maximum number of targets dialled at once. Untried targets go first, and join addresses before old peers."""
@@ -48,8 +47,7 @@ ADDRESSES_PER_TARGET_MAX: Final = 32
 REFRESH_NODES_MAX: Final = 8
 """The expected number of nodes in a cluster that re-resolve a DNS join address in each interval."""
 
-REFRESH_DIALS_MAX: Final = 3
-"""The maximum number of addresses, chosen at random, to dial after re-resolving a DNS name."""
+REFRESH_DIALS_MAX: Final = 3  # the maximum number of addresses, chosen at random, to dial after re-resolving a DNS name
 
 
 @dataclass(slots=True)

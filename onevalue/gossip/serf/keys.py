@@ -23,14 +23,12 @@ from onevalue.gossip.wire.internal_queries import (
     encode_key_response,
 )
 
-CHANGES_MAX: Final = 16
-"""The maximum number of keyring changes waiting to be saved."""
+CHANGES_MAX: Final = 16  # the maximum number of keyring changes waiting to be saved
 
 MESSAGES_MAX: Final = 1024
 """The maximum number of members' messages kept per key request. Further responses are only counted."""
 
-KEYS_LISTED_MAX: Final = 1024
-"""The maximum number of distinct keys counted per key request."""
+KEYS_LISTED_MAX: Final = 1024  # the maximum number of distinct keys counted per key request
 
 
 class KeyAction(Enum):

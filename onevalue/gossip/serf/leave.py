@@ -27,8 +27,7 @@ class LeaveStage(IntEnum):
     DONE = 4
 
 
-INTENT_SENT: Final = "leave intent"
-"""The token that identifies this node's leave intent in the broadcast queue."""
+INTENT_SENT: Final = "leave intent"  # the token that identifies this node's leave intent in the broadcast queue
 
 
 class Leaving:

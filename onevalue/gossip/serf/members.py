@@ -30,8 +30,7 @@ REMEMBERED_MAX: Final = 2 * MEMBERS_MAX
 DEPARTURE (roster-max): Serf has none of the limits in this module.
 """
 
-LOST_MAX: Final = 256
-"""The maximum number of lost (failed and forgotten) members. On overflow, the oldest is dropped."""
+LOST_MAX: Final = 256  # The maximum number of lost (failed and forgotten) members. On overflow, the oldest is dropped.
 
 RECENT_INTENTS_MAX: Final = 4096
 """The maximum number of unknown nodes whose newest intent is buffered. On overflow, the oldest is dropped."""

@@ -38,14 +38,9 @@ QUIET_S: Final = 180.0
 REPORT_AGAIN_S: Final = 300.0
 """A lasting conflict is reported again after this time, not for every message that shows it."""
 
-CONFLICTS_MAX: Final = 256
-"""The maximum number of name conflicts that are remembered."""
-
-ASK_PAUSE_S: Final = 2.0
-"""The delay before this node checks the name at another address, and between two checks."""
-
-ASK_AGAIN_S: Final = 60.0
-"""The interval for rechecking the same address."""
+CONFLICTS_MAX: Final = 256  # the maximum number of name conflicts that are remembered
+ASK_PAUSE_S: Final = 2.0  # the delay before this node checks the name at another address, and between two checks
+ASK_AGAIN_S: Final = 60.0  # the interval for rechecking the same address
 
 ASKED_PER_S: Final = 50.0
 """The target rate of name checks at one address, per second, when all members notice a conflict at once."""

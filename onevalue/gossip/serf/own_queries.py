@@ -14,33 +14,20 @@ from onevalue.gossip.swim.members import MEMBERS_MAX
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter, encode_filter
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, encode_serf
 
-QUERIES_MAX: Final = 64
-"""The maximum number of concurrent queries started by clients."""
-
-INTERNAL_QUERIES_MAX: Final = 16
-"""The most concurrent internal key queries. They do not count towards QUERIES_MAX."""
-
+QUERIES_MAX: Final = 64  # the maximum number of concurrent queries started by clients
+INTERNAL_QUERIES_MAX: Final = 16  # The most concurrent internal key queries. They do not count towards QUERIES_MAX.
 INTERNAL_PREFIX: Final = "_serf_"
-PING: Final = "_serf_ping"
-"""The only internal query that clients may ask."""
-
-QUERY_TIME_MAX_S: Final = 600.0
-"""The maximum duration of a query, whichever node started it."""
+PING: Final = "_serf_ping"  # the only internal query that clients may ask
+QUERY_TIME_MAX_S: Final = 600.0  # the maximum duration of a query, whichever node started it
 
 ANSWERS_MAX: Final = MEMBERS_MAX
 """The maximum number of acks, and of responses, that one query accepts. Sender names can be forged."""
 
 RELAY_FACTOR_MAX: Final = 255
 
-ACK_WANTED: Final = 1
-"""The query flag that asks each matching member to send an ack."""
-
-NO_REBROADCAST: Final = 2
-"""The query flag that tells members not to re-gossip the query."""
-
-IS_ACK: Final = 1
-"""The flag that marks a query response as only an ack."""
-
+ACK_WANTED: Final = 1  # the query flag that asks each matching member to send an ack
+NO_REBROADCAST: Final = 2  # the query flag that tells members not to re-gossip the query
+IS_ACK: Final = 1  # the flag that marks a query response as only an ack
 _IDS: Final = 2**31
 _NS: Final = 1_000_000_000
 

@@ -50,8 +50,7 @@ _STATUS_NUMBERS: Final = {Status.ALIVE: 1, Status.LEAVING: 2, Status.LEFT: 3, St
 FILTER_COST: Final = 25.0
 """Cost of matching one filter, for `WorkBacklog`: a hostile filter may take 11 ms (filters.py)."""
 
-DIRECT_MAX: Final = 100
-"""How many members get a query directly. Gossip carries it to the rest."""
+DIRECT_MAX: Final = 100  # How many members get a query directly. Gossip carries it to the rest.
 
 CONCERNED_MAX: Final = 1000
 """In a cluster larger than this, a query never ends early, since counting the matching members would be too slow."""

@@ -16,8 +16,7 @@ from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.swim.events import PushPullDone
 from onevalue.gossip.wire.serf_messages import LeaveIntent, encode_serf
 
-REMINDERS_MAX: Final = 8
-"""The maximum number of leaving members that are sent their leave intent again in one `_reap`."""
+REMINDERS_MAX: Final = 8  # the maximum number of leaving members that are sent their leave intent again in one `_reap`
 
 ACCUSED_MAX: Final = 256
 """The maximum number of failed members that are told again, in one `_reap`, that they are suspected."""

@@ -42,8 +42,7 @@ COUNTER_NAMES: Final = (
 )
 
 
-UNREADABLE: Final = "unreadable"
-"""The kind of a packet without any readable message."""
+UNREADABLE: Final = "unreadable"  # the kind of a packet without any readable message
 
 _IN_PACKETS: Final = (
     *(MessageId.PING, MessageId.INDIRECT_PING, MessageId.ACK, MessageId.NACK),

@@ -63,8 +63,7 @@ URGENT_ROUNDS: Final = 2
 """Immediate gossip rounds for another member's urgent message. With one round and 5% packet loss, 1 member in
 300 would not get the message."""
 
-URGENT_ROUND_PAUSE_S: Final = 0.05
-"""Shortest time between urgent rounds, however many urgent messages arrive."""
+URGENT_ROUND_PAUSE_S: Final = 0.05  # shortest time between urgent rounds, however many urgent messages arrive
 
 
 class Gossip:

@@ -28,9 +28,7 @@ REPEATED_AFTER_S: Final = (1.0, 3.0)
 ANNOUNCEMENT_S: Final = 5.0
 """How long an address change is announced. A member that still has the old address is then corrected individually."""
 
-PACKET_COST: Final = 1.0
-"""The cost of sending one packet, counted against the budget of a `WorkBacklog` slice."""
-
+PACKET_COST: Final = 1.0  # the cost of sending one packet, counted against the budget of a `WorkBacklog` slice
 _TIMER: Final = "moving"
 
 

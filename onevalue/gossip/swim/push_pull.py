@@ -35,9 +35,7 @@ new node's queries.
 RESPONSE_AGE_MAX_S: Final = 0.2
 """How long a cached push/pull response is reused. Members that join in the meantime are spread by gossip."""
 
-CHECK_COST: Final = 0.05
-"""Cost of checking the versions of one member, relative to merging one."""
-
+CHECK_COST: Final = 0.05  # cost of checking the versions of one member, relative to merging one
 _SCALE_FROM_NODES: Final = 32
 _ANSWER: Final = "push/pull answer"
 _TICK: Final = "push/pull tick"

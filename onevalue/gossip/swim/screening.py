@@ -9,8 +9,7 @@ from onevalue.gossip.swim.members import is_addr, to_address
 from onevalue.gossip.wire.memberlist_messages import Alive, NodeState, NodeStatus
 from onevalue.gossip.wire.serf_messages import decode_tags
 
-DECODED_MAX: Final = 64
-"""The number of decoded tag sets to cache. Most members of a cluster have the same tags."""
+DECODED_MAX: Final = 64  # The number of decoded tag sets to cache. Most members of a cluster have the same tags.
 
 SAMPLED_MAX: Final = 2048
 """The entries sampled, in one reactor turn, to accept or refuse a whole push/pull. Merging still checks every entry."""

@@ -13,8 +13,7 @@ from onevalue.gossip.swim.common import SwimShared
 from onevalue.gossip.wire.memberlist_messages import Err, StreamMessage
 from onevalue.gossip.wire.streams import Outgoing
 
-STREAM_REQUESTS_MAX: Final = 128
-"""The most concurrent requests. A further one fails immediately."""
+STREAM_REQUESTS_MAX: Final = 128  # The most concurrent requests. A further one fails immediately.
 
 
 @dataclass(frozen=True, slots=True)

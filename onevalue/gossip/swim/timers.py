@@ -14,9 +14,7 @@ from typing import Final, TypeAlias
 ACTIONS_PER_RUN_MAX: Final = 200
 """The maximum number of timer actions per run, since thousands of suspicions may be due at once. The rest wait."""
 
-_STALE_MAX: Final = 64
-"""How many replaced or cancelled timers can stay in the heap, in addition to one per live timer."""
-
+_STALE_MAX: Final = 64  # how many replaced or cancelled timers can stay in the heap, in addition to one per live timer
 Action = Callable[[float], None]
 
 
@@ -70,8 +68,7 @@ class Timers:
 SLICE_COST: Final = 40
 """The work budget of one slice. Merging one push/pull entry costs 1, and takes 50 to 130 microseconds."""
 
-SLICE_PAUSE_S: Final = 0.001
-"""Pause between slices, in which other events are handled."""
+SLICE_PAUSE_S: Final = 0.001  # pause between slices, in which other events are handled
 
 BACKLOG_ENTRIES_MAX: Final = 1 << 16
 """The most entries that may wait. If the backlog is empty, one job of any size is accepted.

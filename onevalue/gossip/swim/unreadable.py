@@ -9,8 +9,7 @@ from onevalue.common.errors import MislabelledError, RemoteProtocolError, Undeci
 from onevalue.common.types import Address
 from onevalue.gossip.wire.encryption import NO_KEY, NOT_ENCRYPTED
 
-UNREADABLE_MAX: Final = 256
-"""The maximum number of addresses to remember. On overflow, the oldest is dropped."""
+UNREADABLE_MAX: Final = 256  # The maximum number of addresses to remember. On overflow, the oldest is dropped.
 
 UNREADABLE_S: Final = 600.0
 """An address is forgotten after this long without an unreadable message. Nodes redial join addresses twice a minute."""

@@ -29,15 +29,9 @@ LABEL_SIZE_MAX = 255
 
 NONCE_SIZE = 12
 
-OVERHEAD = 29
-"""Bytes that encryption adds to a packet: version, nonce and tag."""
-
-STREAM_HEAD_SIZE = 5
-"""The size of the header (id and length) before the encrypted part of a stream, in bytes."""
-
-DERIVED_SIZE = 32
-"""The size of a key derived from a gossip key, in bytes."""
-
+OVERHEAD = 29  # bytes that encryption adds to a packet: version, nonce and tag
+STREAM_HEAD_SIZE = 5  # the size of the header (id and length) before the encrypted part of a stream, in bytes
+DERIVED_SIZE = 32  # the size of a key derived from a gossip key, in bytes
 NO_KEY = "the stream is encrypted, and this node has no key"
 
 NOT_ENCRYPTED = "the stream is not encrypted, and this node has a key"

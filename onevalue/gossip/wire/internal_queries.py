@@ -16,9 +16,7 @@ from onevalue.gossip.wire.serf_messages import SerfMessageId, serf_message_name
 KEY_SIZE_MAX = 32
 """The maximum size of a key, in bytes. Real keys have 16, 24 or 32, and a request to list keys carries none."""
 
-TEXT_SIZE_MAX = 1 << 16
-"""The maximum size in bytes of a response's message, a base64 key, or a filter's expression."""
-
+TEXT_SIZE_MAX = 1 << 16  # the maximum size in bytes of a response's message, a base64 key, or a filter's expression
 _NODE_FILTER = 0
 _TAG_FILTER = 1
 

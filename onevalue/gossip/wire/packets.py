@@ -31,8 +31,7 @@ COMPOUND_PARTS_MAX = 127
 COMPOUND_PART_SIZE_MAX = (1 << 16) - 1
 """The maximum size of a message inside a compound message, whose table stores each size in two bytes."""
 
-CRC_HEADER_SIZE = 5
-"""Bytes that a checksum adds to a packet."""
+CRC_HEADER_SIZE = 5  # bytes that a checksum adds to a packet
 
 PACKET_DECOMPRESSED_MAX = 64 * 1024
 """The maximum total size of a packet's compressed parts after decompression, in bytes.
@@ -40,14 +39,12 @@ PACKET_DECOMPRESSED_MAX = 64 * 1024
 DEPARTURE (packet-bounds): memberlist allows 40 MiB for each, any depth, and any number of parts.
 """
 
-PACKET_DEPTH_MAX = 8
-"""The maximum nesting depth of compound and compressed messages. Real nodes use two levels."""
+PACKET_DEPTH_MAX = 8  # The maximum nesting depth of compound and compressed messages. Real nodes use two levels.
 
 PACKET_PARTS_MAX = 256
 """The maximum total number of parts in all compound messages of a packet. Recent Serf agents send at most 255."""
 
-COMPRESSED_SIZE_MAX = 8 * 1024 * 1024
-"""The maximum size of the data in a compress message, in bytes."""
+COMPRESSED_SIZE_MAX = 8 * 1024 * 1024  # the maximum size of the data in a compress message, in bytes
 
 _HINTS: dict[int, str] = {
     MessageId.PUSH_PULL: "belongs on a stream",

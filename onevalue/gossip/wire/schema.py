@@ -25,15 +25,9 @@ NAME_LENGTH_MAX = 512
 DEPARTURE (name-length): memberlist has no bound unless it is set to check names, and then allows 128.
 """
 
-META_SIZE_MAX = 512
-"""The maximum size of a node's metadata, in bytes (memberlist's MetaMaxSize)."""
-
-VSN_SIZE = 6
-"""Bytes of a node's protocol versions."""
-
-FIELD_KEY_SIZE_MAX = 1 << 16
-"""The maximum size of a field's key in a decoded map, in bytes. Real keys have at most 14."""
-
+META_SIZE_MAX = 512  # the maximum size of a node's metadata, in bytes (memberlist's MetaMaxSize)
+VSN_SIZE = 6  # bytes of a node's protocol versions
+FIELD_KEY_SIZE_MAX = 1 << 16  # The maximum size of a field's key in a decoded map, in bytes. Real keys have at most 14.
 _T = TypeVar("_T")
 _U = TypeVar("_U")
 

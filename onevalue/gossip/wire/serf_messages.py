@@ -19,8 +19,7 @@ from onevalue.gossip.wire import schema
 from onevalue.gossip.wire.msgpack_dialect import Reader, pack
 from onevalue.gossip.wire.schema import META_SIZE_MAX, Addr, Flag, Int64, Name, Struct, UInt8, UInt16, UInt32
 
-BODY_SIZE_MAX = 1 << 16
-"""The maximum size of a name or payload in a message, in bytes."""
+BODY_SIZE_MAX = 1 << 16  # the maximum size of a name or payload in a message, in bytes
 
 STATE_ENTRIES_MAX = 1 << 17
 """The maximum total number of map and array entries in Serf's push/pull state: names, times, slots and events.
@@ -28,11 +27,8 @@ STATE_ENTRIES_MAX = 1 << 17
 DEPARTURE (state-entries): Serf limits only the size of the stream.
 """
 
-KNOWN_MAX = 128
-"""The number of decoded messages to cache, since gossip delivers each message many times."""
-
-KNOWN_SIZE_MAX = 1400
-"""The size of the largest message that is cached, in bytes."""
+KNOWN_MAX = 128  # the number of decoded messages to cache, since gossip delivers each message many times
+KNOWN_SIZE_MAX = 1400  # the size of the largest message that is cached, in bytes
 
 KEY_QUERIES = ("_serf_install-key", "_serf_use-key", "_serf_remove-key", "_serf_list-keys")
 """Serf's own queries that carry a key request (gossip-wire.md 5.10)."""
@@ -273,9 +269,7 @@ _READERS: dict[int, Callable[[Reader], SerfMessage]] = {
 
 # Tags -----------------------------------------------------------------------------------------------------------------
 
-TAGS_BYTE = 0xFF
-"""The first byte of a member's metadata if it holds tags."""
-
+TAGS_BYTE = 0xFF  # the first byte of a member's metadata if it holds tags
 _ROLE = "role"  # the one tag of protocol 2, whose meta is the bare value
 
 

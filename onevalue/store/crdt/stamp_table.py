@@ -13,12 +13,8 @@ from onevalue.document.values import Value
 from onevalue.store.crdt.registers import value_at
 from onevalue.store.crdt.stamps import NO_STAMP, Stamp
 
-LOG_LENGTH_MAX = 128
-"""The number of updates that a table remembers."""
-
-LOGGED_PATHS_MAX = 64
-"""An update of more paths empties the log, so that the next comparison reads the whole table."""
-
+LOG_LENGTH_MAX = 128  # the number of updates that a table remembers
+LOGGED_PATHS_MAX = 64  # an update of more paths empties the log, so that the next comparison reads the whole table
 _CHECKSUM_SIZE = 8
 _MODULUS = 1 << 8 * _CHECKSUM_SIZE
 

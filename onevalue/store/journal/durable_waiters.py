@@ -9,8 +9,7 @@ from onevalue.common.errors import JournalError
 from onevalue.common.types import Reactor
 from onevalue.store.state import State
 
-DURABLE_WAITERS_MAX = 4096
-"""The most callers that may wait for durability. It equals the limit on queued writes."""
+DURABLE_WAITERS_MAX = 4096  # The most callers that may wait for durability. It equals the limit on queued writes.
 
 
 class DurableWaiters:

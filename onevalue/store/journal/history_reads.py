@@ -14,8 +14,7 @@ from onevalue.store.journal.storage import Storage
 
 T = TypeVar("T")
 
-HISTORY_READS_MAX = 16
-"""The most reads that may wait for the disk. Further ones fail immediately."""
+HISTORY_READS_MAX = 16  # The most reads that may wait for the disk. Further ones fail immediately.
 
 
 class HistoryReads:

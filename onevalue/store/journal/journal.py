@@ -51,18 +51,13 @@ LAZY_S = 1.0
 """Delay before peers and clocks get a transaction of their own. They change often, and losing a second is harmless."""
 
 RETRY_MIN_S = 0.5
-RETRY_MAX_S = 30.0
-"""Bounds of the backoff after a failed transaction. Clients' writes do not wait for it."""
-
-STALL_S = 10.0
-"""A transaction that takes this long has stalled: pending and new requests fail."""
+RETRY_MAX_S = 30.0  # Bounds of the backoff after a failed transaction. Clients' writes do not wait for it.
+STALL_S = 10.0  # a transaction that takes this long has stalled: pending and new requests fail
 
 DURABLE_TIME_MAX_S = 2 * STALL_S
 """Timeout of `when_durable`. The current transaction and the next one either end or stall within this time."""
 
-CLOSE_TIMEOUT_S = 2.0
-"""How long `close` waits for the disk."""
-
+CLOSE_TIMEOUT_S = 2.0  # how long `close` waits for the disk
 _REPAIR = "Free space, make the file writable or repair the disk; the node keeps retrying"
 _STALLED = f"the disk has not responded for {STALL_S:g} s. Repair it; the node keeps waiting"
 

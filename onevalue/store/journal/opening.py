@@ -11,8 +11,7 @@ from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT
 from onevalue.store.journal.storage import FileStorage, MemoryStorage
 
-MEMORY_HISTORY_MAX = 100
-"""The history length of an in-memory journal, which then takes at most 13 MB."""
+MEMORY_HISTORY_MAX = 100  # the history length of an in-memory journal, which then takes at most 13 MB
 
 
 def open_journal(directory: Path, reactor: Reactor, history_max: int = HISTORY_MAX_DEFAULT) -> Journal:

@@ -14,17 +14,13 @@ from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State, state_from_json
 from onevalue.store.store import Source
 
-HISTORY_MAX_DEFAULT = 1000
-"""The default number of states in the history. Each transaction prunes older ones."""
-
-HISTORY_MAX_LIMIT = 10000
-"""The longest history that can be configured."""
+HISTORY_MAX_DEFAULT = 1000  # The default number of states in the history. Each transaction prunes older ones.
+HISTORY_MAX_LIMIT = 10000  # the longest history that can be configured
 
 HISTORY_READ_SIZE_MAX = 4 * 1024 * 1024
 """A history read stops after this many bytes of canonical JSON, because its result is held in memory."""
 
-PEERS_MAX = 1000
-"""The most peers that are stored. A longer list is truncated."""
+PEERS_MAX = 1000  # The most peers that are stored. A longer list is truncated.
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,8 +115,7 @@ class Contents:
     rows: tuple[Row, ...] = ()
 
 
-EMPTY = Contents(state=None, peers=(), clocks=None)
-"""The contents of a new journal."""
+EMPTY = Contents(state=None, peers=(), clocks=None)  # the contents of a new journal
 
 
 def state_at_start(contents: Contents) -> State | None:

@@ -22,11 +22,8 @@ from onevalue.store.journal.records import Transaction
 
 T = TypeVar("T")
 
-RESTART = "Restart the node: it then learns the value from its cluster"
-"""The advice to the operator after a GoneError."""
-
-_REMOVED = (0, 0)
-"""The device and inode that stand for a missing file. No real file has them."""
+RESTART = "Restart the node: it then learns the value from its cluster"  # the advice to the operator after a GoneError
+_REMOVED = (0, 0)  # The device and inode that stand for a missing file. No real file has them.
 
 
 class Storage(Protocol):

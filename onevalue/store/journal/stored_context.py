@@ -20,14 +20,9 @@ from onevalue.store.crdt.upgrade import older_conflicts
 from onevalue.store.journal.sqlite_rows import has_table
 from onevalue.store.state import CONTEXT_NAMES, State, context_of, with_context
 
-INLINE_STAMPS_MAX = 8
-"""Up to this many stamps are cheaper to rewrite than to log."""
-
-ROW_OVERHEAD = 4
-"""The number of entries that a row of the log counts for, besides its own."""
-
-LOG_GROWTH_MAX = 4
-"""The log starts over when it has this many times the entries of the table."""
+INLINE_STAMPS_MAX = 8  # up to this many stamps are cheaper to rewrite than to log
+ROW_OVERHEAD = 4  # the number of entries that a row of the log counts for, besides its own
+LOG_GROWTH_MAX = 4  # the log starts over when it has this many times the entries of the table
 
 _CONTEXT = (
     "CREATE TABLE IF NOT EXISTS context (one INTEGER PRIMARY KEY CHECK (one = 1), tag TEXT NOT NULL,"

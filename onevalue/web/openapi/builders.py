@@ -7,8 +7,7 @@ from typing import Any, TypeAlias
 from onevalue.document.values import VALUE_MAX, VALUE_MIN
 from onevalue.store.state import GENERATION_MAX
 
-Part: TypeAlias = dict[str, Any]
-"""A piece of the description, as JSON."""
+Part: TypeAlias = dict[str, Any]  # a piece of the description, as JSON
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -109,8 +109,7 @@ REASONS = {
 }
 """Description of each error status."""
 
-ANYWHERE = (400, 408, 413, 414, 421, 431, 500)
-"""Errors that any request may get, most of them before a route runs."""
+ANYWHERE = (400, 408, 413, 414, 421, 431, 500)  # errors that any request may get, most of them before a route runs
 
 
 def errors() -> Part:

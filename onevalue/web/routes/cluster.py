@@ -21,12 +21,8 @@ from onevalue.replication.peers import http_url
 from onevalue.web.requests import Body, text
 from onevalue.web.responses import ProblemError, respond_json, respond_json_bytes
 
-MEMBERS_PER_TURN = 500
-"""Members encoded per turn of the reactor, since there may be thousands."""
-
-MISSING_SHOWN_MAX = 5
-"""The number of failed members named when a key cannot be removed."""
-
+MEMBERS_PER_TURN = 500  # members encoded per turn of the reactor, since there may be thousands
+MISSING_SHOWN_MAX = 5  # the number of failed members named when a key cannot be removed
 KEY_ACTIONS = ("install", "use", "remove")
 
 

@@ -13,8 +13,7 @@ SETTLE_TIME_S = 1.0
 
 SETTLE_TIME_MAX_S = 10.0
 
-RECEIPTS_PER_S = 1000
-"""Programs are told to pause between receipts, so that frequent writes cause about this many."""
+RECEIPTS_PER_S = 1000  # programs are told to pause between receipts, so that frequent writes cause about this many
 
 
 class FleetRoutes:

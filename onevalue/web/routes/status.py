@@ -17,8 +17,7 @@ from onevalue.web.views.merges import serialize_conflicts
 from onevalue.web.views.overrides import serialize_overrides
 from onevalue.web.views.stale_switches import StaleSwitches
 
-STATUS_VALUE_SIZE_MAX = 1024
-"""The largest value that /v1/status includes. For a larger one it shows only the size."""
+STATUS_VALUE_SIZE_MAX = 1024  # The largest value that /v1/status includes. For a larger one it shows only the size.
 
 NULL_WHEN_OFF = ("strict", "value_file", "rpc", "redis", "flagd")
 """Fields of /v1/status that clients expect even when their feature is disabled."""

@@ -212,8 +212,7 @@ def _select(value: Value, pointer: str) -> Value:
         raise ProblemError(404, str(error)) from None
 
 
-HISTORY_LIMIT_DEFAULT = 100
-"""The number of entries returned by default."""
+HISTORY_LIMIT_DEFAULT = 100  # the number of entries returned by default
 
 HISTORY_RESPONSE_SIZE_MAX = HISTORY_READ_SIZE_MAX
 """The size limit of a response's entries. Older entries that do not fit are omitted, and `truncated` is set.

@@ -33,11 +33,8 @@ HEADER_LINE_SIZE_MAX = 8192
 HEADERS_SIZE_MAX = 16384
 """The maximum total size in bytes of the request line and all headers. A larger request gets status 431."""
 
-HEADERS_MAX = 100
-"""The maximum number of headers in a request. A request with more gets status 431."""
-
-REQUEST_TIME_MAX_S = 10.0
-"""The maximum time from a request's first byte to its last. A slower request gets status 408."""
+HEADERS_MAX = 100  # The maximum number of headers in a request. A request with more gets status 431.
+REQUEST_TIME_MAX_S = 10.0  # The maximum time from a request's first byte to its last. A slower request gets status 408.
 
 RESPONSE_TIME_MAX_S = 30.0
 """The time limit for responding, and for the client to read the last response. Long polls and streams get more."""

@@ -22,11 +22,8 @@ from onevalue.web.server.response_cache import ResponseCache
 CONNECTIONS_MAX = 10_000
 """The maximum number of client connections, if the open-file limit permits. Further ones are closed immediately."""
 
-CALLERS_MAX = 256
-"""The maximum number of connections for calls from other nodes. Further ones are closed immediately."""
-
-CALLERS_SHARE = 8
-"""Under a low file limit, one in this many connections is reserved for calls from other nodes."""
+CALLERS_MAX = 256  # The maximum number of connections for calls from other nodes. Further ones are closed immediately.
+CALLERS_SHARE = 8  # under a low file limit, one in this many connections is reserved for calls from other nodes
 
 FILES_RESERVED = 224
 """File descriptors reserved for uses other than HTTP connections: gossip, outgoing calls, journal and log."""
@@ -34,8 +31,7 @@ FILES_RESERVED = 224
 SPARE_FILES_MAX = 18_000
 """Files beyond all of these, which let a member serve 20,000 flagd streams if its file limit permits."""
 
-SWEEP_INTERVAL_S = 1.0
-"""Interval at which deadlines are checked."""
+SWEEP_INTERVAL_S = 1.0  # interval at which deadlines are checked
 
 
 class Channel(Protocol):

@@ -23,8 +23,7 @@ LARGE_BODY_SIZE = 16 * 1024
 BODIES_SIZE_MAX = 64 * 1024 * 1024
 """The limit on the total body bytes of all unanswered requests. A request that exceeds it gets status 503."""
 
-ANY_PATH = b"*"
-"""The target of a server-wide OPTIONS request (RFC 9112, 3.2.4)."""
+ANY_PATH = b"*"  # the target of a server-wide OPTIONS request (RFC 9112, 3.2.4)
 
 
 class LimitedRequest(Request):

@@ -21,9 +21,7 @@ from onevalue.web.context import Context
 
 MEMBERS_LISTED_MAX = 400
 
-MEMBERS_PER_TURN = 50
-"""Members encoded per turn of the reactor, which takes about 2 ms."""
-
+MEMBERS_PER_TURN = 50  # members encoded per turn of the reactor, which takes about 2 ms
 URGENT = ("down", "suspect", "behind", "leaving")
 
 
