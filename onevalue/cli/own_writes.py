@@ -57,7 +57,6 @@ class LocalWrite:
 
     @property
     def document(self) -> dict[str, object]:
-        """The write and its changed keys, as the program's JSON input."""
         old, new = self._old_and_new()
         changed = [((), {"new": new})] if self.before is None else differences(old, new, in_lists=False)
         keys = [{"path": path_text(path), **sides} for path, sides in changed]

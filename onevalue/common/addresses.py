@@ -284,7 +284,6 @@ class HttpAddress:
 
     @property
     def open_to_others(self) -> bool:
-        """Whether the HTTP service may be reachable from other hosts."""
         return self.host != "localhost" and not is_loopback(self.host)
 
     def tag(self, advertise_host: str) -> str:
@@ -317,7 +316,6 @@ def is_loopback(host: str) -> bool:
 
 
 def is_numeric(host: str) -> bool:
-    """Return whether a host is an IP address rather than a name."""
     return _numeric(host) is not None
 
 

@@ -40,8 +40,6 @@ class Histogram:
 
 @dataclass(frozen=True, slots=True)
 class LagFigures:
-    """The reactor's lag: how late it runs its timers."""
-
     lag_s: float
     lag_max_s: float
     stalls: int

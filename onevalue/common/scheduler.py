@@ -203,7 +203,6 @@ class RequestTime:
         self.mark_next()
 
     def stop(self) -> None:
-        """Discard the queue of waiting connections."""
         self._waiting.clear()
         cancel(self._call)
         self._call = None

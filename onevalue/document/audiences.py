@@ -161,7 +161,6 @@ class Audience:
 
     @cached_property
     def size(self) -> int:
-        """The number of bytes in `tests`."""
         return len(json.dumps(self.tests, separators=(",", ":")))
 
     def describe(self) -> str:

@@ -62,7 +62,6 @@ def path_of(text: str) -> Path:
 
 
 def path_text(path: Path) -> str:
-    """Format a path in dotted form. The inverse of `path_of`."""
     plain = (name if _STEP.fullmatch(f".{name}") and not name.startswith('"') else _quoted(name) for name in path)
     return "".join(f".{name}" for name in plain) or "."
 

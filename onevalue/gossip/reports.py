@@ -141,7 +141,6 @@ def unreached(serf: Serf, own: Sequence[Address], lacks: str | None = None) -> s
 
 
 def figures_of(serf: Serf) -> EngineFigures:
-    """Return what the core has measured, for metrics."""
     return EngineFigures(
         health_score=serf.swim.health_score,
         counters=serf.counters,

@@ -115,7 +115,6 @@ class SerfSide:
         return self._serf.swim.local.address
 
     def move(self, host: str, http_tag: str) -> None:
-        """Announce a new address and HTTP tag to all members."""
         address, now = (host, self.address[1]), self._reactor.seconds()
         self._serf.move(address, {**self.tags, HTTP_TAG: http_tag}, now)
         self._serf.swim.refuted_before = self._serf.swim.counters[
@@ -191,7 +190,6 @@ class SerfSide:
     # Queries and keys -----------------------------------------------------------------------------------------------
 
     def ask(self, question: OutgoingQuery, notify: Callable[[QueryNews], None]) -> Callable[[], None]:
-        """Send a query, see `QueryManager.ask`."""
         return self._queries.ask(question, notify)
 
     def respond(self, received: ReceivedQuery, payload: bytes) -> None:

@@ -107,7 +107,6 @@ class MessageReader(Protocol):
         self.gone.callback(None)
 
     def _leave(self) -> None:
-        """Unregister this stream, and cancel its timeout."""
         cancel(self._deadline)
         if self in self._open_streams:
             self._open_streams.remove(self)
@@ -179,7 +178,6 @@ class MessageReader(Protocol):
             self._fail("the connection ended early")
 
     def _broken(self, failure: Failure) -> None:
-        """Log an internal error, and abort the connection."""
         self._log.failure("a gossip stream failed and was closed", failure)
         self.abort()
 
@@ -242,7 +240,6 @@ class InboundStream(MessageReader):
         protocol.dataReceived(data)
 
     def message_received(self, message: StreamMessage) -> None:
-        """Respond to the request, and close the connection."""
         reply = self._answer(message)
         if reply is None:
             self.close()

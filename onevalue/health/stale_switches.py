@@ -75,7 +75,6 @@ def _value_before(connection: sqlite3.Connection, number: int) -> Value:
 
 
 def _messages(connection: sqlite3.Connection) -> Callable[[int, str], str]:
-    """Return a function that looks up a state's message."""
     if not has_table(connection, "credits"):
         return lambda _, __: ""
 

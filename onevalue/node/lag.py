@@ -36,7 +36,6 @@ class LagProbe(RepeatingService):
         self._suppressed = 0
 
     def figures(self) -> LagFigures:
-        """Return the measurements so far."""
         return LagFigures(self._lag_s, self._peaks[0][1] if self._peaks else 0.0, self._stalls, self._lags)
 
     def _tick(self) -> None:

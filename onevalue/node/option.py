@@ -295,7 +295,6 @@ def initial_value(text: str) -> Value:
 
 
 def member_tag(text: str) -> tuple[str, str]:
-    """Parse KEY=VALUE."""
     key, separator, value = text.partition("=")
     if not separator or not key:
         raise ValueError("is not KEY=VALUE")

@@ -29,8 +29,6 @@ WATCHDOG_S_MIN = 0.01  # a shorter WATCHDOG_USEC is assumed to be a mistake, and
 
 @dataclass(frozen=True, slots=True)
 class NotifySocket:
-    """systemd's notification socket."""
-
     address: str
     watchdog_s: float | None = None
 

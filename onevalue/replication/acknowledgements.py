@@ -151,7 +151,6 @@ class _Waiting:
     winner: State | None = None
 
     def missing(self) -> int:
-        """Return how many more nodes must confirm the write."""
         return self.needed - self.here - len(self.held)
 
     @property
@@ -181,5 +180,4 @@ class _Waiting:
                 self.superseded_by = current
 
     def result(self) -> Confirmed:
-        """Return the result so far."""
         return Confirmed(self.here + len(self.held), self.needed, self.superseded_by, self.winner)

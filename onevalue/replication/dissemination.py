@@ -60,7 +60,6 @@ class Dissemination:
         self.patches = IncomingPatches(store, self._bases)
 
     def is_present(self, name: str) -> bool:
-        """Return whether a member is alive or leaving."""
         return any(member.name == name and member.is_present for member in self.members)
 
     def receive_events(self, events: Sequence[UserEvent], now: float) -> None:

@@ -39,7 +39,6 @@ class MemberCalls:
         return self.call_member(contact, body, once=once)
 
     def is_present(self, name: str) -> bool:
-        """Return whether gossip considers the member alive."""
         return self.replicator.is_present(name)
 
 

@@ -104,7 +104,6 @@ class Contacts:
         self._next_trial = {name: at for name, at in self._next_trial.items() if name in self._contacts}
 
     def tagged(self) -> list[Contact]:
-        """Return the members that run OneValue."""
         return list(self._own)
 
     def tagged_named(self, name: str) -> Contact | None:
@@ -137,7 +136,6 @@ class Contacts:
 
     @property
     def originals(self) -> int:
-        """The number of members known to run the original Go program."""
         return len(self._confirmed)
 
     def pick(self, count: int, now: float, *, originals: bool = True) -> list[Contact]:

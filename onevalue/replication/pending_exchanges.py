@@ -19,7 +19,6 @@ class PendingExchanges:
 
     @property
     def queries(self) -> int:
-        """The number of members being queried for the initial sync."""
         return len(self._queries)
 
     def idle(self) -> list[Contact]:
@@ -32,7 +31,6 @@ class PendingExchanges:
             self._wanted.append(Exchange(contact, source, confirm))
 
     def ask(self, contact: Contact) -> None:
-        """Schedule an exchange for the initial sync."""
         self.want(contact, Source.JOIN)
         self._queries[contact.name] = None
 

@@ -89,8 +89,6 @@ class SimNode:
 
 @dataclass(eq=False)
 class Host:
-    """A machine with a disk."""
-
     index: int
     disk: Disk
     node: SimNode | None = None

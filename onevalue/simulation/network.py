@@ -39,7 +39,6 @@ class Latency:
     sigma: float
 
     def draw(self, rng: Random) -> float:
-        """Return one delay in seconds."""
         return self.floor_s + rng.lognormvariate(log(self.median_s - self.floor_s), self.sigma)
 
     @property
@@ -75,8 +74,6 @@ HttpResponse = tuple[int, dict[str, str], bytes]  # a simulated HTTP response: s
 
 
 class HttpServer(Protocol):
-    """A node's handler for `POST /notify`."""
-
     def __call__(self, headers: dict[str, str], body: bytes) -> Deferred[HttpResponse]:
         """Handle a request, and fire with the response."""
 
@@ -114,7 +111,6 @@ class Endpoint:
 
     @property
     def bytes_sent(self) -> int:
-        """The total bytes sent in packets, streams and HTTP calls."""
         return self.packet_bytes + self.stream_bytes + self.http_bytes
 
     def open(self, receiver: Receiver) -> None:
@@ -174,7 +170,6 @@ class Network:
     # Packets
 
     def send(self, sender: Endpoint, data: bytes, address: Address) -> None:
-        """Send a packet, which may be lost or duplicated."""
         link, rng, source, target = self.link, self._rng, sender.host, address[0]
         if (source, target) in self.cuts or source in self.without_udp or target in self.without_udp:
             return

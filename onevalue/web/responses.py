@@ -88,7 +88,6 @@ def _text(value: object) -> bytes:
 
 
 def facts_of(state: State) -> dict[str, object]:
-    """Return a state's metadata for the page."""
     return {**state.facts(), "tag": state.tag, "size": len(state.text)}
 
 

@@ -333,7 +333,6 @@ class Decider(Service):
         return self._finish_call is None and self.voting.is_unfinished
 
     async def _round(self) -> bool:
-        """Run one round, and return whether it succeeded."""
         waiting = self._operations.for_round()
         operations = [each.operation for each in waiting]
         proposer = self._proposer

@@ -160,7 +160,6 @@ class LiveFeed:
     # Events ---------------------------------------------------------------------------------------------------------
 
     def _touch(self, *topics: LiveTopic) -> None:
-        """Schedule new events for these topics, if a page is open."""
         if self._pages:
             self._touched |= dict.fromkeys(topics)
             if self._making is None:

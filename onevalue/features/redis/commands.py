@@ -271,7 +271,6 @@ class RedisSession(Listener):
         return "OK"
 
     def ping(self, args: Sequence[bytes]) -> Reply:
-        """PING [TEXT]."""
         if self._channels and not self.resp3:
             return [b"pong", args[0] if args else b""]
         return args[0] if args else "PONG"
@@ -299,7 +298,6 @@ class RedisSession(Listener):
         return []
 
     def reset(self, _args: Sequence[bytes]) -> Reply:
-        """RESET: restore the connection's initial state."""
         self.forget()
         self._in_transaction = False
         self._right, self.token = None, b""

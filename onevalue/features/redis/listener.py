@@ -37,11 +37,9 @@ class Listener:
         return self._enter(b"psubscribe", b"pmessage", args)
 
     def unsubscribe(self, args: Sequence[bytes]) -> Reply:
-        """UNSUBSCRIBE [CHANNEL...]."""
         return self._leave(b"unsubscribe", b"message", args)
 
     def punsubscribe(self, args: Sequence[bytes]) -> Reply:
-        """PUNSUBSCRIBE [PATTERN...]."""
         return self._leave(b"punsubscribe", b"pmessage", args)
 
     def _enter(self, command: bytes, kind: bytes, names: Sequence[bytes]) -> Reply:

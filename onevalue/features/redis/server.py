@@ -161,7 +161,6 @@ class Connection(ClientConnection):
                 self._write(pushes)
 
     def finish_up(self) -> None:
-        """Close the connection after the current request, if any."""
         self._session.ended = True
         if not self._busy:
             self._close()

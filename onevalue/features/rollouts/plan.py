@@ -37,8 +37,6 @@ class EmptyStageError(OneValueError):
 
 @dataclass(frozen=True, slots=True)
 class Begin:
-    """Step: give the new value to these hosts."""
-
     on: tuple[str, ...]
 
 
@@ -61,8 +59,6 @@ class Finish:
 
 @dataclass(frozen=True, slots=True)
 class RollBack:
-    """Step: restore the old value on all hosts."""
-
     why: str
 
 

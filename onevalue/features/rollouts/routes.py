@@ -105,7 +105,6 @@ class RolloutRoutes:
         return hosts
 
     def _can_read(self, names: Collection[str]) -> bool:
-        """Return whether any of these hosts runs a node."""
         context, membership = self._context, self._context.membership
         if context.name in names or context.writer.not_ready or membership.problem():
             return True  # it may not know the members yet; the writer reports why

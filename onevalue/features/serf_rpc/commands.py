@@ -57,8 +57,6 @@ class HangUpError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """The response to a command."""
-
     error: str = ""
     body: bytes = b""
     then: Callable[[], object] | None = None

@@ -47,7 +47,6 @@ class LogMonitor:
         self._sending = False
 
     def __call__(self, event: LogEvent) -> None:
-        """Add a log event to the backlog, and send it to the watchers."""
         line = (_level_of_event(event), line_of(event))
         if threading.get_ident() == self._thread:
             self._add(line)

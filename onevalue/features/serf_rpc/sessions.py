@@ -30,8 +30,6 @@ Stop = Callable[[], None]  # ends a stream, monitor or query, so that it sends n
 
 
 class RpcSession:
-    """One client's streams, monitor and queries."""
-
     def __init__(self, send_record: Callable[[int, bytes], None], seconds: Callable[[], float]) -> None:
         self.send_record = send_record
         self._seconds = seconds

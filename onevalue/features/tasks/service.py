@@ -143,7 +143,6 @@ class Tasks(Service):
             self._wake()
 
     def stopService(self) -> Deferred[None]:
-        """Stop voting, and fire when the journal is closed."""
         super().stopService()
         self._admission.stopService()
         if self.decider.running:

@@ -39,7 +39,6 @@ class Grant:
 
     @property
     def scope_text(self) -> str:
-        """The scopes, as the options of `onevalue token create`."""
         scopes = (("--write", self.write), ("--rollout", self.rollout))
         return " ".join(f"{option} {path_text(path)}" for option, paths in scopes for path in paths) or "read-only"
 

@@ -140,7 +140,6 @@ class TokenRoutes:
         return self._with_missing_hosts(unreached)
 
     def _peers(self) -> list[str]:
-        """Return the other hosts that are up and support tokens."""
         context = self._context
         return [each.name for each in context.fleet.up() if each.name != context.name and KEYS_TAG in each.tags]
 

@@ -33,8 +33,6 @@ NEEDS_KEY = "tokens need a cluster key, or anyone could create them. Give all no
 
 
 class LedgerSync(Service):
-    """Sends and serves the calls of PATH."""
-
     name = "token-sync"
     _log = Logger(namespace="onevalue.features.tokens")
 

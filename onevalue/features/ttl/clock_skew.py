@@ -14,8 +14,6 @@ SAMPLES_MAX = 5  # maximum number of peers whose last clock reading is kept
 
 
 class ClockSkew:
-    """The health check for one host's wall clock."""
-
     def __init__(
         self,
         name: str,

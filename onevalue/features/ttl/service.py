@@ -94,7 +94,6 @@ class CountdownSaver(RepeatingService):
             self._tick()
 
     def stopService(self) -> None:
-        """Save the remaining times once more before shutdown."""
         super().stopService()
         self._tick()
 

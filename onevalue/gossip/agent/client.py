@@ -348,7 +348,6 @@ class AgentConnection(Protocol):
         return rpc.RECORDS[followed.command]
 
     def _take(self, header: rpc.ResponseHeader, body: Any) -> None:
-        """Deliver a complete response or record to its caller."""
         waiting = self._waiting.pop(header.seq, None)
         if waiting is None:
             on_record = self._followed[header.seq].on_record

@@ -106,7 +106,6 @@ class AgentEngine(AgentRequests, Observable, Service):
     # The service
 
     def startService(self) -> None:
-        """Connect to the agent, and try again whenever that fails."""
         super().startService()
         self._members_changed()
         self._link.start()

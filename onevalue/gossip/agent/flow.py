@@ -48,7 +48,6 @@ class Incoming:
         self._wake()
 
     def close(self) -> None:
-        """Discard buffered objects, and mark the end of the input."""
         self._objects.clear()
         self.finish()
 
@@ -131,7 +130,6 @@ class ClientOutput:
         self._transport.abortConnection()
 
     def gone(self) -> None:
-        """Record that the connection has closed, and wake any waiter."""
         self._ended = True
         self.resumeProducing()
 

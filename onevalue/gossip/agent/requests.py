@@ -112,7 +112,6 @@ class _Query:
             self.done.callback(QueryResult(tuple(self._acks), tuple(self._answers), tuple(self._times)))
 
     def fail(self, failure: Failure) -> None:
-        """End the query without a result."""
         if not self.done.called:
             self.done.errback(failure)
 

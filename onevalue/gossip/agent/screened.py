@@ -6,8 +6,6 @@ from onevalue.common.members import HTTP_TAG, Candidate, Member, MemberFilter
 
 
 class ScreenedMembers:
-    """The agent's members that belong to this node's cluster."""
-
     def __init__(self, local_name: str, members: Sequence[Member]) -> None:
         self.filter: MemberFilter | None = None
         self.members = members

@@ -159,7 +159,6 @@ class Serf:
         return reply
 
     def stream_answered(self, request_id: int, message: StreamMessage, now: float) -> None:
-        """Complete a stream request with its response."""
         now = self.swim.advance(now)
         self.swim.stream_answered(request_id, message, now)
         self._settle(now)
@@ -171,7 +170,6 @@ class Serf:
         self._settle(now)
 
     def handle_timer(self, now: float) -> None:
-        """Run the timers that are due."""
         now = self.swim.advance(now)
         self.swim.handle_timer(now)
         self._timers.run(now)
@@ -206,7 +204,6 @@ class Serf:
 
     @property
     def remembered(self) -> int:
-        """Number of remembered members."""
         return len(self._roster)
 
     def lost(self) -> list[SerfMember]:
@@ -371,7 +368,6 @@ class Serf:
         return self._broadcasts.take(overhead, space, len(self._roster))
 
     def urgent_broadcasts(self, overhead: int, space: int) -> list[bytes]:
-        """Return the urgent message, if there is one."""
         return self._broadcasts.take_urgent(overhead, space, len(self._roster))
 
     def has_broadcasts(self) -> bool:

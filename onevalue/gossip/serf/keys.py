@@ -52,8 +52,6 @@ _CHANGES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class _Change:
-    """A keyring change that is waiting to be saved."""
-
     received: ReceivedQuery
     action: KeyAction
     key: bytes

@@ -82,8 +82,6 @@ class _Claim:
 
 
 class Names:
-    """Handles name conflicts, and emits the new ones."""
-
     def __init__(self, common: SerfShared, healing: Healing) -> None:
         self.dispute: Dispute | None = None
         self._common = common

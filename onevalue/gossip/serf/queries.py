@@ -187,7 +187,6 @@ class Queries:
         yield FILTER_COST * len(query.filters)
 
     def _match(self, query: Query, now: float) -> None:
-        """Handle a query if its filters match this node."""
         received = self._answering.accept(query, now)
         if received is None:
             return

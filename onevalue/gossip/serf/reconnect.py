@@ -39,7 +39,6 @@ class Healing:
         self._leaving: dict[str, LamportTime] = {}  # at the last `_reap`, with the times of their intents
 
     def start(self, now: float) -> None:
-        """Start the periodic reconnect and reap tasks."""
         self._common.timers.set("reap", now + self._common.settings.reap_interval_s, self._reap)
         delay_s = self._common.rng.uniform(
             0, self._common.settings.reconnect_interval_s

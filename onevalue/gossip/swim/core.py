@@ -215,7 +215,6 @@ class Swim:
         self._states.check_leave_sent()
 
     def stream_refused(self, error: RemoteProtocolError, host: str, now: float) -> None:
-        """Count an unreadable inbound stream, and remember its sender."""
         self._count_refused(error)
         self.unreadable.note(unmapped((host, ANY_PORT)), error, self.advance(now))
 

@@ -29,8 +29,6 @@ class MemberSuspected:
 
 @dataclass(frozen=True, slots=True)
 class SuspicionEnded:
-    """A suspected member has refuted the suspicion, and is alive."""
-
     member: MemberRecord
 
 

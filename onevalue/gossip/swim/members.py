@@ -173,7 +173,6 @@ class MemberTable:
         return self._records[self._order[self._turn - 1]]
 
     def shuffle(self, rng: Rng) -> None:
-        """Begin a new round of probes in a new random order."""
         rng.shuffle(self._order)
         self._turn = 0
 

@@ -86,7 +86,6 @@ def as_message(entry: NodeState, local_name: str) -> Alive | Suspect | Dead:
 
 
 def as_entry(record: MemberRecord) -> NodeState:
-    """Convert a member's record to a push/pull entry."""
     return NodeState(record.name, record.addr, record.port, record.meta, record.incarnation, record.status, record.vsn)
 
 

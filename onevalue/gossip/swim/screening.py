@@ -18,8 +18,6 @@ _tags_in = lru_cache(DECODED_MAX)(decode_tags)
 
 
 class Screening:
-    """Applies a MemberFilter to alive messages and push/pulls."""
-
     def __init__(self) -> None:
         self.filter: MemberFilter | None = None
 

@@ -94,7 +94,6 @@ class Streams:
         return request_id
 
     def reply(self, make: Callable[[], StreamMessage], *, is_long: bool = False) -> Outgoing:
-        """Return the reply for a stream that another member opened."""
         return Outgoing(make, self._common.envelope.seal_reply, self._common.settings.compression, is_long)
 
     def end(self, request_id: int, outcome: StreamOutcome, now: float) -> None:

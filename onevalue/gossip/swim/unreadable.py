@@ -38,7 +38,6 @@ class Unreadable:
             self.note_reason(address, _BY_MESSAGE.get(str(error), OTHER_KEY), now)
 
     def note_reason(self, address: Address, reason: str, now: float) -> None:
-        """Record why the node at `address` cannot become a member."""
         self._seen[address] = reason, now
         if len(self._seen) > UNREADABLE_MAX:
             del self._seen[next(iter(self._seen))]

@@ -72,7 +72,6 @@ class Envelope:
 
     @property
     def is_empty(self) -> bool:
-        """True if there is neither a label nor a key."""
         return not self.label and self.keyring is None
 
     @property
@@ -85,7 +84,6 @@ class Envelope:
 
     @property
     def packet_overhead(self) -> int:
-        """Bytes that label and encryption add to a packet."""
         label = 2 + len(self.label) if self.label else 0
         return label + (OVERHEAD if self.encrypts else 0)
 

@@ -162,8 +162,6 @@ class Err:
 
 @dataclass(frozen=True, slots=True)
 class NodeState:
-    """One member in a push/pull."""
-
     name: Name
     addr: Addr
     port: UInt16

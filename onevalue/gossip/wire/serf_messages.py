@@ -124,7 +124,6 @@ class SerfState:
 
     @property
     def size(self) -> int:
-        """Number of entries in all maps and arrays."""
         events = sum(len(slot.events) for slot in self.events if slot is not None)
         return len(self.status_ltimes) + len(self.left_members) + len(self.events) + events
 
@@ -319,7 +318,6 @@ _COORDINATE = Struct(Coordinate)
 
 
 def encode_coordinate(coordinate: Coordinate) -> bytes:
-    """Encode a network coordinate as the payload of an ack."""
     return bytes([_COORDINATE_VERSION]) + _COORDINATE.pack(coordinate)
 
 

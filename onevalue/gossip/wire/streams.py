@@ -243,7 +243,6 @@ class StreamDecoder:
         return self._read(name, read, start, self._pos)
 
     def _skip(self, name: str) -> _Steps[None]:
-        """Wait until the next object is complete, and skip it."""
         try:
             while (end := self._scanner.end(self._data)) is None:
                 yield

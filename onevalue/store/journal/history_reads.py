@@ -18,8 +18,6 @@ HISTORY_READS_MAX = 16  # The most reads that may wait for the disk. Further one
 
 
 class HistoryReads:
-    """The reads in progress."""
-
     def __init__(self, storage: Storage, reactor: Reactor, timeout_s: float, name: str, timeout_message: str) -> None:
         self._storage = storage
         self._reactor = reactor

@@ -19,7 +19,6 @@ class Description:
 
 
 def ref(name: str, kind: str = "schemas") -> Part:
-    """Return a reference to a component."""
     return {"$ref": f"#/components/{kind}/{name}"}
 
 
@@ -34,12 +33,10 @@ def words(found: Iterable[str]) -> Part:
 
 
 def listed(items: Part, **more: object) -> Part:
-    """Return the schema of an array."""
     return {"type": "array", "items": items, **more}
 
 
 def mapped(values: Part, **more: object) -> Part:
-    """Return the schema of an object with arbitrary keys."""
     return {"type": "object", "additionalProperties": values, **more}
 
 

@@ -93,7 +93,6 @@ def _conflicts() -> Part:
 
 
 def lost(value: Part) -> Part:
-    """Return the schema of the conflict list."""
     return listed(
         record(
             {
@@ -122,7 +121,6 @@ def lost(value: Part) -> Part:
 
 
 def temporary(value: Part) -> Part:
-    """Return the schema of the pending overrides."""
     return listed(
         record(
             {

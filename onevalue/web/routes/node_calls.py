@@ -39,7 +39,6 @@ class CallRoutes:
         self._refusals = LimitedLog(self._log, clock.seconds)
 
     async def notify(self, request: IRequest) -> bytes:
-        """Exchange sync messages with another node."""
         return await self._enveloped(request, self._notify)
 
     async def call_feature(self, request: IRequest) -> bytes:

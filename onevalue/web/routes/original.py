@@ -67,7 +67,6 @@ class OriginalRoutes:
         return respond_json_bytes(request, state_text(self._context.store.current, result))
 
     async def notify(self, request: IRequest) -> bytes:
-        """Exchange sync messages with another node."""
         nonce, signature = header(request, NONCE_HEADER), header(request, SIGNATURE_HEADER)
         context, body = self._context, request.content.read()
         try:
@@ -81,7 +80,6 @@ class OriginalRoutes:
         return respond_json_bytes(request, response)
 
     def _refusal(self, request: IRequest, counter: str, detail: str) -> ProblemError:
-        """Count and log a refusal, and return the error to raise."""
         self._context.replicator.counters[counter] += 1
         log_refusal(self._refusals, request, detail)
         return ProblemError(403, detail)
