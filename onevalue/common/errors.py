@@ -164,8 +164,15 @@ class UnreachableError(ClientError):
         failures: for each node that was tried, the status of its response, or else why there was none.
     """
 
-    def __init__(self, *arguments: Any, failures: Sequence[int | str] = (), **options: Any) -> None:
-        super().__init__(*arguments, **options)
+    def __init__(
+        self,
+        message: str,
+        status: int | None = None,
+        document: Mapping[str, Any] | None = None,
+        *,
+        failures: Sequence[int | str] = (),
+    ) -> None:
+        super().__init__(message, status, document)
         self.failures = failures
 
 
