@@ -57,7 +57,7 @@ setup(
         "google-re2>=1.1",  # tag filters of queries: with Python's re, one pattern could stall the node indefinitely
         "ruamel-yaml>=0.19.1",  # YAML 1.2 files; earlier versions depend on a C extension
         "shtab>=1.14",  # `onevalue completion`; a single file without dependencies, imported only by that command
-        "mmh3>=4",  # percentages of users; flagd-core needs it anyway, and the client also works without it
+        "mmh3>=5",  # percentages of users; flagd-core needs it anyway, and the client also works without it
         # The next three are imported only with their options.
         "openfeature-flagd-core>=2,<3",  # --ofrep; another major version may assign users to different variants
         "h2>=4.3",  # --flagd

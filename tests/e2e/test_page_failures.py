@@ -208,11 +208,11 @@ async def test_a_tab_that_was_hidden_says_how_old_its_value_is(sandbox: Sandbox,
 async def test_saving_an_invalid_flag_shows_a_warning(sandbox: Sandbox, browser: Browser) -> None:
     node = await sandbox.node("n1", options=["--ofrep"]).start()
     flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
-    await node.call("PUT", "/v1/value", json={"flags": {"sale": flag}})
+    await node.call("PUT", "/v1/value", json={"flags": {"sale": {**flag, "state": "DRAFT"}}})  # a valid one is guarded
     browser.open(node.url + JSON_VIEW)
-    await browser.wait_for_text("value", "ENABLED")
+    await browser.wait_for_text("value", "DRAFT")
     browser.press("e")
-    replace(browser, "ENABLED", "enabled")
+    replace(browser, "DRAFT", "enabled")
     await write(browser)
     await browser.wait_for_text("writing-problem", "Saved, but programs cannot use flag sale: state must be ENABLED")
     await browser.wait_for_text("value", "enabled")

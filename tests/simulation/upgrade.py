@@ -21,6 +21,9 @@ from tests.support.releases import PREVIOUS, is_importable, module_of
 DOWNTIME_S = 2.0
 """The longest time between the stop of an old node and the start of the new one."""
 
+OLD_CLASSES = {"ReplicationSettings": "SpreadSettings"}
+NEW_FIELDS = {"spread": "replication"}
+
 old_module = partial(module_of, PREVIOUS)
 
 
@@ -102,8 +105,10 @@ def _old_settings(settings: Any) -> Any:
     """Return settings as the old release's class of the same name, without the fields that came later."""
     if not is_dataclass(settings):
         return settings
-    kind = getattr(old_module(type(settings).__module__.removeprefix("onevalue.")), type(settings).__name__)
-    return kind(**{each.name: _old_settings(getattr(settings, each.name)) for each in fields(kind)})
+    name = type(settings).__name__
+    kind = getattr(old_module(type(settings).__module__.removeprefix("onevalue.")), OLD_CLASSES.get(name, name))
+    names = [each.name for each in fields(kind)]
+    return kind(**{each: _old_settings(getattr(settings, NEW_FIELDS.get(each, each))) for each in names})
 
 
 def _converted_contents(old: Any) -> Contents:
