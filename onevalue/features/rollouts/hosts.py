@@ -8,6 +8,7 @@ from collections.abc import Collection
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
+from onevalue.common.members import EVENT_NAME
 from onevalue.features.rollouts.plan import QUERY_TIME_S
 from onevalue.health.node_status import HostStatus, decode_host_status
 
@@ -26,6 +27,8 @@ def members_of(nodes: Nodes) -> list[Document]:
 def query_hosts(nodes: Nodes) -> dict[str, HostStatus]:
     """Query all members, and return the status of each node that responds. This needs a write token."""
     response = nodes.ask("/v1/rollout/hosts", {}, QUERY_TIME_S)
+    if response.status == 404:  # a release before 0.3.0, on which `apply` still works
+        response = nodes.ask("/v1/query", {"name": EVENT_NAME, "timeout_s": QUERY_TIME_S}, QUERY_TIME_S)
     statuses = document_of(response).get("answers") or ()
     found = {str(each.get("from")): decode_host_status(each.get("payload") or "") for each in statuses}
     return {name: each for name, each in found.items() if each is not None}
