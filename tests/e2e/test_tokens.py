@@ -89,7 +89,7 @@ async def test_a_pipeline_releases_in_stages_of_a_minute(sandbox):
     )
     rollout = ("rollout", ".shop.release=v2", "--stages", "25%", "--check", "true", *token_file(sandbox, "ci", token))
     status, _, errors = await run(n1, sandbox, *rollout, "--every", "1s")
-    assert (status, "a minute apart" in errors, json.loads(await n1.get())) == (1, True, json.loads(VALUE))
+    assert (status, "at least 1m" in errors, json.loads(await n1.get())) == (2, True, json.loads(VALUE))
     command = Command(n3.url, sandbox.directory, *rollout)
     assert await command.ended(150) == 0, command.errors
     assert json.loads(await n3.get())["shop"]["release"] == "v2"
