@@ -218,7 +218,7 @@ def spelt_out(request: bytes) -> bytes:
 
 @pytest.mark.without("key-file", "label")  # the states and packets of the test are not signed
 @ensure_deferred
-async def test_bad_requests_are_answered_with_the_reason_and_change_nothing(sandbox: Sandbox) -> None:
+async def test_bad_requests_are_rejected_with_a_reason_and_change_nothing(sandbox: Sandbox) -> None:
     node = await sandbox.node("n").start()
     await node.set(41)
     before = await tag_of(node)
@@ -245,7 +245,7 @@ async def drip(raw: Raw, data: bytes) -> None:
 
 @ensure_deferred
 @pytest.mark.alone
-async def test_half_sent_requests_are_closed_and_others_are_answered(sandbox: Sandbox) -> None:
+async def test_incomplete_requests_time_out_while_others_are_served(sandbox: Sandbox) -> None:
     node = await sandbox.node("n").start()
     halves = [
         b"GET /get HTTP/1.1\r\nHos",

@@ -64,7 +64,7 @@ async def test_a_cluster_with_tokens_and_a_key(sandbox: Sandbox) -> None:
 
 @pytest.mark.without("key-file")  # the warning is about /notify, which a key closes
 @ensure_deferred
-async def test_tokens_are_read_again_at_sighup(sandbox: Sandbox) -> None:
+async def test_tokens_are_reloaded_on_sighup(sandbox: Sandbox) -> None:
     path = token_file(sandbox, f"write {WRITE}", f"read {READ}")
     node = await sandbox.node("n", options=["--token-file", str(path)]).start()
     assert node.process is not None

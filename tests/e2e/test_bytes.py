@@ -235,7 +235,7 @@ def flood(rng: random.Random) -> list[bytes]:
 
 @pytest.mark.alone
 @ensure_deferred
-async def test_a_flood_of_packets_leaves_the_node_answering(sandbox: Sandbox) -> None:
+async def test_node_stays_responsive_during_a_packet_flood(sandbox: Sandbox) -> None:
     node = await watched(sandbox, members=2)
     process = node.node.process
     assert process is not None

@@ -49,7 +49,7 @@ async def test_get_and_set_at_a_node(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
-async def test_whatever_a_node_holds_can_be_written_back(sandbox: Sandbox) -> None:
+async def test_any_stored_value_round_trips_through_get_and_set(sandbox: Sandbox) -> None:
     """The limit applies to the canonical size, regardless of escapes and indentation."""
     node = await sandbox.node("n").start()
     flags = {f"host{number:05}": {"on": True, "percent": number} for number in range(1500)}

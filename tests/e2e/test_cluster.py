@@ -25,7 +25,7 @@ async def test_a_write_on_one_is_read_on_all(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_a_killed_node_returns_with_what_was_written_meanwhile(sandbox: Sandbox) -> None:
+async def test_a_killed_node_catches_up_after_a_restart(sandbox: Sandbox) -> None:
     one, two, three = await sandbox.cluster(3)
     await three.kill()
     await one.sees({"n3": "failed"}, within_s=30)

@@ -36,7 +36,7 @@ TIME_MAX_S = 600
 
 
 @pytest.mark.parametrize("page", FOLLOWED)
-def test_the_commands_of_a_page_do_what_it_says(page: str, tmp_path: Path) -> None:
+def test_documented_commands_produce_the_documented_output(page: str, tmp_path: Path) -> None:
     skip_if_missing(namespaces.why_not())
     missing = [each for each in NEEDED.get(page, ()) if shutil.which(each, path=namespaces.ENVIRON["PATH"]) is None]
     skip_if_missing(f"install Debian's packages {' '.join(missing)}" if missing else None)
@@ -97,6 +97,6 @@ def test_every_block_of_every_page_has_a_mark(page: str) -> None:
         ("    make\n", "    make\n", "no mark stands above: make"),
     ],
 )
-def test_a_block_and_its_mark_belong_together(page: str, marks: str, problem: str) -> None:
+def test_each_block_matches_its_mark(page: str, marks: str, problem: str) -> None:
     with pytest.raises(PageError, match=problem):
         blocks(page, marks)

@@ -94,7 +94,7 @@ async def shows(program: Process, text: str) -> None:
 
 
 @ensure_deferred
-async def test_programs_in_two_languages_ask_the_nodes_of_their_hosts(sandbox: Sandbox) -> None:
+async def test_programs_in_two_languages_query_their_local_nodes(sandbox: Sandbox) -> None:
     require_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
     (sandbox.directory / "node_modules").symlink_to(node_modules())
     one = await sandbox.node("n1", options=["--ofrep"]).start()
@@ -170,7 +170,7 @@ async def test_programs_on_all_hosts_see_that_a_flag_is_switched_in_their_file(s
 
 
 @ensure_deferred
-async def test_the_line_that_the_command_shows_switches_a_flag_with_rules_for_every_program(sandbox: Sandbox) -> None:
+async def test_the_suggested_command_switches_a_flag_with_rules_for_every_program(sandbox: Sandbox) -> None:
     require_package("openfeature.contrib.provider.flagd", "openfeature-provider-flagd")
     require_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
     file = sandbox.directory / "flags.json"

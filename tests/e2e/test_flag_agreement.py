@@ -169,7 +169,7 @@ def agreed(found, cases):
 
 
 @ensure_deferred
-async def test_all_ways_select_the_same_users(sandbox):
+async def test_all_evaluation_methods_select_the_same_users(sandbox):
     (sandbox.directory / "node_modules").symlink_to(node_modules())
     options = ["--ofrep", "--flags-file", str(sandbox.directory / "agreement.flags")]
     node = sandbox.node("n1")

@@ -156,7 +156,7 @@ def settings(directory, *, tls):
 
 @pytest.mark.parametrize("tls", [False, pytest.param(True, marks=pytest.mark.extended)])
 @ensure_deferred
-async def test_running_programs_never_get_a_wrong_answer(sandbox, tls):
+async def test_running_programs_never_get_a_wrong_flag_value(sandbox, tls):
     """The programs know one address, at which different members listen in turn, as behind a load balancer."""
     (sandbox.directory / "node_modules").symlink_to(node_modules())
     address, environ = settings(sandbox.directory, tls=tls)

@@ -135,7 +135,7 @@ async def test_value_events_of_others_are_delivered(make: Make) -> None:
 
 
 @ensure_deferred
-async def test_queries_are_asked_and_answered(make: Make) -> None:
+async def test_queries_get_responses(make: Make) -> None:
     mine, partner = await make()
     mine.engine.serve_query("onevalue", lambda payload: b"mine says " + payload)
     text, code = await partner.run("query", "-format=json", "-timeout=2s", "onevalue", "what")

@@ -17,7 +17,9 @@ SIZES = (1, 600, 64_000)
 
 @ensure_deferred
 @pytest.mark.parametrize("options", [(), ("--voters", ",".join(NAMES))], ids=["open", "strict"])
-async def test_values_of_all_sizes_are_on_all_disks(sandbox: Sandbox, network: Network, options: Sequence[str]) -> None:
+async def test_values_of_all_sizes_are_persisted_on_every_node(
+    sandbox: Sandbox, network: Network, options: Sequence[str]
+) -> None:
     hosts = [await network.host() for _ in NAMES]
     await network.admit_only(GOSSIP_PORT)
     assert not await hosts[0].reaches(hosts[1].address, HTTP_PORT)

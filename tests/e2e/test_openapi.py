@@ -41,7 +41,7 @@ async def tried(node: Node, *options: str) -> int:
     ("phases", "requests_min"),
     [("examples,fuzzing", 100), pytest.param("examples,coverage,fuzzing", 400, marks=pytest.mark.extended)],
 )
-async def test_a_node_is_as_described(sandbox: Sandbox, phases: str, requests_min: int) -> None:
+async def test_node_responses_match_the_openapi_description(sandbox: Sandbox, phases: str, requests_min: int) -> None:
     node = await sandbox.node("n1", options=["--cluster-size", "1"]).start()
     assert await tried(node, "--phases", phases, "--exclude-path-regex", KEYS) > requests_min
     assert (await node.set(43)).status == 200
@@ -49,7 +49,7 @@ async def test_a_node_is_as_described(sandbox: Sandbox, phases: str, requests_mi
 
 
 @ensure_deferred
-async def test_tasks_are_as_described(sandbox: Sandbox) -> None:
+async def test_task_responses_match_the_openapi_description(sandbox: Sandbox) -> None:
     first, *_ = await sandbox.cluster(3, options=["--task-voters", "n1,n2,n3"])
 
     async def decides() -> bool:
@@ -64,7 +64,7 @@ async def test_tasks_are_as_described(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
-async def test_keys_are_as_described(sandbox: Sandbox) -> None:
+async def test_key_responses_match_the_openapi_description(sandbox: Sandbox) -> None:
     """The node needs a key, or no key operation would succeed."""
     key_file = sandbox.directory / "key"
     key_file.touch(mode=0o600)

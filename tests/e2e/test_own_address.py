@@ -171,7 +171,7 @@ async def test_all_other_ports_wait_for_their_address_too(sandbox: Sandbox, netw
 
 
 @ensure_deferred
-async def test_a_node_begins_before_its_name_has_an_address(sandbox: Sandbox, network: Network) -> None:
+async def test_a_node_starts_before_its_name_resolves(sandbox: Sandbox, network: Network) -> None:
     hosts = [await network.host() for _ in range(2)]
     here, there = (finder(sandbox, host, f"n{i + 1}", [hosts[0].address]) for i, host in enumerate(hosts))
     names = Names(sandbox, hosts[1])
@@ -186,7 +186,7 @@ async def test_a_node_begins_before_its_name_has_an_address(sandbox: Sandbox, ne
 
 
 @ensure_deferred
-async def test_a_name_with_an_ipv6_address_that_is_gone_does_no_harm(sandbox: Sandbox, network: Network) -> None:
+async def test_a_name_with_a_stale_ipv6_address_is_harmless(sandbox: Sandbox, network: Network) -> None:
     hosts = [await network.host() for _ in range(2)]
     here, there = finder(sandbox, hosts[0], "n1", []), finder(sandbox, hosts[1], "n2", ["all.example"])
     here.options = ["--advertise", hosts[0].address]

@@ -45,7 +45,7 @@ async def test_a_read_after_a_write_shows_it_on_every_connection(sandbox: Sandbo
 
 @pytest.mark.long
 @ensure_deferred
-async def test_a_client_that_does_not_read_costs_no_memory_and_gets_all_in_order(sandbox: Sandbox) -> None:
+async def test_a_slow_reader_uses_bounded_memory_and_gets_responses_in_order(sandbox: Sandbox) -> None:
     node = await sandbox.node("n1", keep=False).start()
     assert node.process is not None
     before_mb = resident_mb(node.process.pid)

@@ -123,7 +123,7 @@ async def test_a_release_that_works_reaches_all_hosts_in_stages(sandbox: Sandbox
 
 
 @ensure_deferred
-async def test_a_rollout_runs_on_while_another_team_writes_at_another_node(sandbox: Sandbox) -> None:
+async def test_a_rollout_continues_while_another_team_writes_at_another_node(sandbox: Sandbox) -> None:
     """Canaries see the other keys at once. Neither the promotion nor a rollback reverts one, or ends its TTL."""
     async with fleet(sandbox, await sandbox.cluster(3)) as found:
         n1, n2, n3 = found.nodes

@@ -125,7 +125,7 @@ REFUSALS = [
 
 
 @ensure_deferred
-async def test_every_command_has_the_same_status_and_output(sandbox: Sandbox) -> None:
+async def test_every_command_matches_a_real_agent_in_status_and_output(sandbox: Sandbox) -> None:
     both = await pairs(sandbox)
     for options in MEMBERS:
         await compare(both, "members", *options)
@@ -165,7 +165,7 @@ async def test_join_force_leave_and_leave_match_a_real_agent(sandbox: Sandbox) -
 
 
 @ensure_deferred
-async def test_keys_are_rotated_alike(sandbox: Sandbox) -> None:
+async def test_key_rotation_matches_a_real_agent(sandbox: Sandbox) -> None:
     both = await pairs(sandbox)
     new = base64.b64encode(os.urandom(32)).decode()
     old = (sandbox.directory / "keys").read_text()
@@ -266,7 +266,7 @@ REFUSED = {
 
 
 @ensure_deferred
-async def test_a_client_is_refused_byte_for_byte_as_an_agent_does_it(sandbox: Sandbox, tmp_path: Path) -> None:
+async def test_rejections_match_a_real_agent_byte_for_byte(sandbox: Sandbox, tmp_path: Path) -> None:
     config, file = tmp_path / "agent.json", tmp_path / "auth"
     config.write_text(json.dumps({"rpc_auth": AUTH}))
     file.write_text(f"{AUTH}\n")

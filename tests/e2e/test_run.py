@@ -15,7 +15,7 @@ LINE = re.compile(r"\d\d:\d\d:\d\d \S.*")
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_the_same_line_on_two_hosts_makes_a_cluster(sandbox: Sandbox) -> None:
+async def test_the_same_command_on_two_hosts_forms_a_cluster(sandbox: Sandbox) -> None:
     hosts = [free_address(), free_address()]
     environ = {"HOME": str(sandbox.directory)}
     nodes = []

@@ -157,7 +157,7 @@ class Impostor(Resource):
 
 
 @ensure_deferred
-async def test_forged_and_replayed_answers_of_a_member_change_nothing(sandbox: Sandbox) -> None:
+async def test_forged_and_replayed_responses_change_nothing(sandbox: Sandbox) -> None:
     key = os.urandom(32)
     node = await one_node(sandbox, key)
     host = free_address()

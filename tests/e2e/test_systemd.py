@@ -115,7 +115,7 @@ async def test_readiness_watchdog_reload_and_stop_are_notified(sandbox: Sandbox)
 
 
 @ensure_deferred
-async def test_a_node_that_learns_is_not_ready_yet(sandbox: Sandbox) -> None:
+async def test_a_node_is_not_ready_during_its_initial_sync(sandbox: Sandbox) -> None:
     systemd = Systemd(sandbox.directory)
     node = watched(sandbox, systemd)
     node.join = [f"127.0.0.1:{refusing_port()}"]
@@ -129,7 +129,7 @@ async def test_a_node_that_learns_is_not_ready_yet(sandbox: Sandbox) -> None:
 
 
 @ensure_deferred
-async def test_a_socket_of_systemd_serves_http(sandbox: Sandbox) -> None:
+async def test_http_is_served_on_a_systemd_socket(sandbox: Sandbox) -> None:
     other = await sandbox.node("n2").start()
     node = activated(sandbox, sandbox.node("spare").host, "other:http", "systemd:domain=INET:name=http")
     node.join = [other.host]

@@ -49,7 +49,7 @@ async def test_values_of_any_kind_are_read_on_all(sandbox: Sandbox) -> None:
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_a_large_value_is_soon_everywhere_and_survives_restarts(sandbox: Sandbox) -> None:
+async def test_a_large_value_replicates_quickly_and_survives_restarts(sandbox: Sandbox) -> None:
     nodes = await sandbox.cluster(3, options=["--broadcast-interval", "3600"])
     for count in range(5):
         await write(nodes[0], {**LARGE, "n": count})
@@ -76,7 +76,7 @@ async def test_an_oversized_value_is_413_and_changes_nothing(sandbox: Sandbox) -
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_writes_wait_for_as_many_nodes_as_they_want(sandbox: Sandbox) -> None:
+async def test_writes_wait_for_the_requested_number_of_acks(sandbox: Sandbox) -> None:
     nodes = await sandbox.cluster(3, options=["--cluster-size", "3"])
     for ack, needed in (("all", 3), ("3", 3), ("majority", 2), ("2", 2)):
         for value in (ack, {**LARGE, "ack": ack}):

@@ -82,7 +82,7 @@ async def test_a_write_on_one_node_reaches_a_watcher_of_another(sandbox: Sandbox
 
 @ensure_deferred
 @pytest.mark.alone
-async def test_reads_wait_on_another_node_than_the_write(sandbox: Sandbox) -> None:
+async def test_a_long_poll_sees_a_write_on_another_node(sandbox: Sandbox) -> None:
     one, two = await sandbox.cluster(2)
     tag = (await two.call("GET", "/v1/value")).header("ETag")
     begun = time.monotonic()
@@ -110,7 +110,7 @@ async def test_reads_wait_on_another_node_than_the_write(sandbox: Sandbox) -> No
 
 @pytest.mark.without("value-file", "value-dir", "flags-file")  # hundreds of changes would mostly write files
 @ensure_deferred
-async def test_readers_that_do_not_read_cost_little(sandbox: Sandbox) -> None:
+async def test_stalled_readers_use_bounded_memory(sandbox: Sandbox) -> None:
     node = await sandbox.node("n1", keep=False).start()
     assert node.process is not None
     clients = [stalled(node.host) for _ in range(STALLED)]

@@ -43,7 +43,7 @@ KEPT = Evidence(
 
 
 class InvariantTests(SynchronousTestCase):
-    def test_kept_promises_have_no_faults(self) -> None:
+    def test_a_correct_run_has_no_violations(self) -> None:
         assert faults(KEPT) == []
 
     def test_nodes_must_agree(self) -> None:
@@ -63,7 +63,7 @@ class InvariantTests(SynchronousTestCase):
         assert len(found) == 2
         assert all("below it" in fault for fault in found)
 
-    def test_a_node_may_not_come_back_with_less_than_it_acknowledged(self) -> None:
+    def test_a_restarted_node_must_keep_its_acknowledged_writes(self) -> None:
         [fault] = faults(replace(KEPT, restarts=[Restart("n1", held=(2, 19), acknowledged=(2, 20))]))
         assert "n1 came back" in fault
 
@@ -116,14 +116,14 @@ class ReaderTests(SynchronousTestCase):
         before = reader.tried
         until(lambda: reader.tried > before + 1, WITHIN_S, "it reads on")
 
-    def test_a_step_back_is_found(self) -> None:
+    def test_a_non_monotonic_read_is_detected(self) -> None:
         with self.reading() as reader:
             for generation in (2, 1, 3):
                 self.shows(reader, generation)
         assert len(reader.reads.steps_back) == 1
         assert "from value 5 at generation 2 to 5 at 1" in reader.reads.steps_back[0]
 
-    def test_a_failure_is_found(self) -> None:
+    def test_a_failed_read_is_detected(self) -> None:
         with self.reading() as reader:
             reader.expect_silence()
             self.shows(reader, None)
@@ -132,7 +132,7 @@ class ReaderTests(SynchronousTestCase):
             self.shows(reader, None)
         assert reader.reads.failures
 
-    def test_a_node_that_ended_may_begin_with_less(self) -> None:
+    def test_a_restarted_node_may_serve_an_older_state(self) -> None:
         with self.reading() as reader:
             self.shows(reader, 7)
             reader.expect_silence()
@@ -180,7 +180,7 @@ class ProgramTests(SynchronousTestCase):
         assert status == 0
         assert "absent: skipped: it needs the moon" in output
 
-    def test_an_unknown_name_is_wrong_usage(self) -> None:
+    def test_an_unknown_name_is_a_usage_error(self) -> None:
         with redirect_stderr(StringIO()) as violation, pytest.raises(SystemExit) as ended:
             program.main(["flood"])
         assert ended.value.code == 2

@@ -24,7 +24,7 @@ def careless(document: Document, request: TaskRequest, host: str, now: int) -> D
     return decide({} if request.do == "begin" else document, request, host, now)
 
 
-def test_a_second_run_would_be_found() -> None:
+def test_the_checker_detects_a_second_run() -> None:
     with patch("onevalue.features.tasks.service.decide", careless):
         assert "task-0 has run 5 times" in str(play(0, 1)[1])
 

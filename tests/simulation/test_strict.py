@@ -6,6 +6,6 @@ from tests.simulation.strict import play
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_voters_keep_their_promises(seed: int) -> None:
+def test_voters_violate_no_invariant(seed: int) -> None:
     _, violation, ended, _ = play(seed)
     assert (violation, ended > 50) == (None, True), f"python -m tests.simulation.strict --seeds 1 --first {seed}"

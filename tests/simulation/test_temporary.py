@@ -15,13 +15,13 @@ def test_each_override_expires(seed):
     assert (violation, made > 20) == (None, True), f"python -m tests.simulation.temporary --seeds 1 --first {seed}"
 
 
-def test_a_host_that_forgets_them_is_found():
+def test_the_checker_detects_a_host_that_forgets_overrides():
     """Otherwise the campaign would prove nothing."""
     with patch.object(Expirer, "_tick", lambda _: None):
         assert play(0)[1] is not None
 
 
-def test_a_host_that_counts_by_its_wall_clock_is_found():
+def test_the_checker_detects_expiry_by_wall_clock():
     """The injected bug expires overrides early on hosts whose clock is ahead."""
     track = Countdown._track
 

@@ -235,7 +235,7 @@ class ReactorTests(SynchronousTestCase):
                 assert [each for each in imports(tree) if each.partition(".")[0] == "random"] == [], name
 
 
-class FormTests(SynchronousTestCase):
+class ConventionTests(SynchronousTestCase):
     def test_every_module_has_a_docstring(self) -> None:
         assert [name for name, tree in modules().items() if not ast.get_docstring(tree)] == []
 

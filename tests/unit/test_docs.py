@@ -68,23 +68,23 @@ class DepartureTests(SynchronousTestCase):
 
 
 class NumberTests(SynchronousTestCase):
-    def test_numbers_of_cells_are_read_as_people_do(self) -> None:
+    def test_numbers_in_table_cells_are_parsed(self) -> None:
         cells = ["127", "64 KiB", "8 MiB", "0.25 s", "24 h", "2^63 - 1"]
         assert [meant(cell) for cell in cells] == [127, 65536, 8 * 1024**2, Fraction(1, 4), 86400, 2**63 - 1]
 
-    def test_bounds_have_the_value_that_is_stated(self) -> None:
+    def test_documented_limits_match_the_code(self) -> None:
         stated = {first: second for first, second in rows(REFERENCE) if _CONSTANT.fullmatch(first)}
         assert len(stated) > 30
         wrong = {name: constant(name) for name, cell in stated.items() if meant(cell) != Fraction(str(constant(name)))}
         assert wrong == {}
 
-    def test_bounds_that_are_named_are_stated_too(self) -> None:
+    def test_every_named_limit_has_a_documented_value(self) -> None:
         stated = [first for first, _ in rows(REFERENCE)]
         for name in re.findall(rf"`({_CONSTANT.pattern})`", REFERENCE):
             assert constant(name) is not None
             assert name in stated or not name.endswith(("_MAX", "_MAX_S")), name
 
-    def test_settings_have_the_default_that_is_stated(self) -> None:
+    def test_documented_defaults_match_the_code(self) -> None:
         stated = {first: second for first, second in rows(REFERENCE) if re.fullmatch(r"[a-z_]+", first)}
         defaults = {
             field.name: field.default
@@ -98,7 +98,7 @@ class NumberTests(SynchronousTestCase):
 
 
 class RouteTests(SynchronousTestCase):
-    def test_routes_and_rows_are_the_same(self) -> None:
+    def test_documented_routes_match_the_code(self) -> None:
         routes = WebNode().router.routes.values()
         found = [("any" if each.any_method else each.method, re.sub(r"\{[^}]*\}", "{}", each.path)) for each in routes]
         listed = [(first, re.sub(r"\{[^}]*\}", "{}", second)) for first, second in rows(HTTP)]
@@ -108,7 +108,7 @@ class RouteTests(SynchronousTestCase):
 
 
 class OptionTests(SynchronousTestCase):
-    def test_the_page_of_options_says_what_the_code_declares(self) -> None:
+    def test_documented_options_match_the_code(self) -> None:
         page = (ROOT / "docs" / "options.md").read_text(encoding="utf-8")
         rows = [f"| `{each.usage}` | {each.meaning} | {each.default} |" for each in OPTIONS.values()]
         advice = ["docs/options.md needs, in the order of NodeConfig:", *(row for row in rows if row not in page)]

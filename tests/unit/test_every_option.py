@@ -9,7 +9,7 @@ from tests.support.every_option import APART, every_option, variables
 
 
 class EveryOptionTests(SynchronousTestCase):
-    def test_each_option_is_on_or_has_a_reason(self) -> None:
+    def test_each_option_is_enabled_or_has_an_exemption(self) -> None:
         """A new option must be enabled in all end-to-end tests, or be listed with a reason."""
         with TemporaryDirectory() as directory:
             on = every_option(Path(directory), "n1", "127.0.0.1").keys()

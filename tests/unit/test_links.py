@@ -31,6 +31,6 @@ class LinkTests(SynchronousTestCase):
                     broken.append(f"{page.relative_to(ROOT)}: {link}")
         assert broken == []
 
-    def test_the_list_of_pages_has_all_pages(self) -> None:
+    def test_the_index_lists_every_page(self) -> None:
         listed = re.findall(r"\]\(([\w-]+\.md)\)", (ROOT / "docs" / "README.md").read_text(encoding="utf-8"))
         assert sorted(["README.md", *listed]) == [page.name for page in PAGES if page.parent.name == "docs"]

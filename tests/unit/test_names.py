@@ -25,7 +25,7 @@ class NameTests(SynchronousTestCase):
         for name in ("get", "set", "patch", "watch"):
             assert getattr(handed_on, name) is getattr(aio, name)
 
-    def test_campaigns_and_figures_begin_by_their_old_commands(self) -> None:
+    def test_campaigns_and_figures_keep_their_commands(self) -> None:
         for words in (["-m", "onevalue.simulation"], ["tools/figures.py"]):
             result = subprocess.run([sys.executable, *words, "--help"], cwd=ROOT, capture_output=True, check=True)
             assert b"--seeds" in result.stdout

@@ -15,7 +15,7 @@ from tests.support.metrics_node import full_node
 from tests.support.web_node import WebNode
 
 
-class GoneTests(SynchronousTestCase):
+class RemovalTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.promised = promises.promised()
 
@@ -93,7 +93,7 @@ class GoneTests(SynchronousTestCase):
 
 
 class DifferenceTests(SynchronousTestCase):
-    def test_each_line_is_named_with_what_to_do(self) -> None:
+    def test_each_differing_line_is_reported_with_advice(self) -> None:
         assert promises.difference({"same", "old"}, {"same", "new"}) == (
             "Programs rely on this, and it has gone. Bring it back:\n  old\n"
             "This is new. If it is to be permanent, record it with `make promises`:\n  new"

@@ -146,7 +146,7 @@ class OnceTests(CommandTestCase):
         assert self.run_("once", "--forget", "backup-*", "--older-than", "1s") == (0, "backup-old\n", "")
         assert json.loads(self.asked[1][1].body or b"") == {"do": "forget", "name": "backup-old", "over": ENDED["run"]}
 
-    def test_the_list_says_who_ran_what_and_how_it_ended(self) -> None:
+    def test_the_list_shows_host_command_and_outcome(self) -> None:
         tasks = [{**ENDED, "status": None}, {**ENDED, "name": "b", "status": 3}, ENDED]
         self.script["GET /v1/tasks"] = [answer(200, {"tasks": tasks}), answer(200, {"tasks": []})]
         status, out, _ = self.run_("once", "--list")

@@ -151,7 +151,7 @@ class PlaceTests(SynchronousTestCase):
 
 
 class OwnAddressesTests(SynchronousTestCase):
-    def test_loopback_is_always_there(self) -> None:
+    def test_loopback_is_always_local(self) -> None:
         assert has_address("127.0.0.1")
         assert has_address("0.0.0.0")
 
@@ -175,7 +175,7 @@ class OwnAddressesTests(SynchronousTestCase):
 
 
 class HttpTests(SynchronousTestCase):
-    def test_a_port_on_an_address_of_gossip(self) -> None:
+    def test_a_port_on_a_gossip_address(self) -> None:
         for host, advertised, expected in [
             ("127.0.0.1", "127.0.0.1", "tcp:8080:interface=127.0.0.1"),
             ("0.0.0.0", "192.0.2.1", "tcp:8080:interface=0.0.0.0"),

@@ -49,7 +49,7 @@ class EarlyPortsTests(SynchronousTestCase):
             assert port.socket.getsockopt(socket.IPPROTO_IP, early_ports._IP_FREEBIND) == 1
             assert [event["where"] for event in written if "where" in event] == [f"{HOST}:0"]
 
-    def test_a_port_that_is_taken_is_an_error(self) -> None:
+    def test_a_port_in_use_is_an_error(self) -> None:
         self.patch(Refusing, "error", errno.EADDRINUSE)
         for listen in self.listeners():
             with pytest.raises(CannotListenError):

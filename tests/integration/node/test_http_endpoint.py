@@ -38,7 +38,7 @@ class InheritedTests(SynchronousTestCase):
         endpoint = AdoptedStreamServerEndpoint(None, found.fileno(), found.family if domain is None else domain)
         return inherited(TEXT, endpoint)
 
-    def test_a_socket_is_asked_for_its_address(self) -> None:
+    def test_the_address_is_read_from_the_socket(self) -> None:
         for family, host, is_open in [
             (socket.AF_INET, "127.0.0.1", False),
             (socket.AF_INET, "0.0.0.0", True),
@@ -52,19 +52,19 @@ class InheritedTests(SynchronousTestCase):
             assert http.open_to_others is is_open
             assert http.tag("192.0.2.1") == (f"http:{port}" if is_open else "-")
 
-    def test_a_socket_for_ipv6_alone_is_not_reached_by_ipv4(self) -> None:
+    def test_an_ipv6_only_socket_is_not_reachable_over_ipv4(self) -> None:
         """BindIPv6Only=ipv6-only."""
         http = self.place(self.listening(socket.AF_INET6, "::", v6only=True))
         assert http.tag("192.0.2.1") == "-"
         assert http.tag("2001:db8::1").startswith("http:")
 
-    def test_a_unix_socket_is_for_this_host(self) -> None:
+    def test_a_unix_socket_is_local(self) -> None:
         for address in (str(self.directory / "http"), f"\0onevalue-{os.getpid()}"):
             http = self.place(self.listening(socket.AF_UNIX, address))
             assert not http.open_to_others
             assert http.tag("192.0.2.1") == "-"
 
-    def test_a_socket_that_cannot_serve_is_refused(self) -> None:
+    def test_an_unusable_socket_is_rejected(self) -> None:
         inet = self.listening(socket.AF_INET, "127.0.0.1")
         datagrams = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         deaf = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
@@ -78,7 +78,7 @@ class InheritedTests(SynchronousTestCase):
             with pytest.raises(ValueError, match=words):
                 self.place(found, domain)
 
-    def test_the_socket_itself_is_left_as_it_was(self) -> None:
+    def test_the_inherited_socket_is_not_modified(self) -> None:
         found = self.listening(socket.AF_INET, "127.0.0.1")
         self.place(found)
         with socket.create_connection(found.getsockname()):
@@ -135,7 +135,7 @@ class DescriptionTests(SynchronousTestCase):
         assert read_http("127.0.0.11:8081") == described("tcp:8081:interface=127.0.0.11")
         assert read_http("[::1]:8081") == described(r"tcp6:8081:interface=\:\:1")
 
-    def test_exposure(self) -> None:
+    def test_exposure_of_each_endpoint_is_reported(self) -> None:
         for description, is_open in [
             ("tcp:80", True),
             ("tcp:80:interface=192.0.2.1", True),

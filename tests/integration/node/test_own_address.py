@@ -134,7 +134,7 @@ class OwnAddressTests(SynchronousTestCase):
             self.tick()
             assert engine.serf_side.address == (FIRST, PORT)
 
-    def test_http_that_does_not_listen_there_is_out_of_reach(self) -> None:
+    def test_http_is_unreachable_if_it_does_not_listen_on_the_new_address(self) -> None:
         engine = self.start(replace(self.config, http=http_at(FIRST, 8080)))
         self.add_member(engine, "10.0.0.2")
         self.host = NEXT
@@ -167,7 +167,7 @@ class OwnAddressTests(SynchronousTestCase):
         self.tick()
         assert engine.serf_side.address == (FIRST, PORT)
 
-    def test_a_node_without_ipv6_takes_no_such_address(self) -> None:
+    def test_a_node_without_ipv6_never_advertises_an_ipv6_address(self) -> None:
         engine = self.start(replace(self.config, join=("2001:db8::2",)))
         self.host = "2001:db8::9"
         self.tick()

@@ -101,13 +101,13 @@ class WholeNodeTests(WholeNodeTestCase):
             yield gatherResults([node.stopService() for node in nodes])
 
     @inlineCallbacks
-    def test_it_stops_in_the_turn_in_which_it_started(self) -> Steps:
+    def test_it_can_stop_in_the_reactor_turn_that_started_it(self) -> Steps:
         node = self.start("n", f"--join=127.0.0.1:{refusing_port()}", host="127.0.0.1")
         stops = [node.stopService(), node.stopService()]
         yield gatherResults(stops)
 
     @inlineCallbacks
-    def test_no_thread_of_the_journal_is_left(self) -> Steps:
+    def test_no_journal_thread_outlives_the_node(self) -> Steps:
         for _ in range(2):
             node = self.start("n", host="127.0.0.1")
             before = threading.active_count()
@@ -117,7 +117,7 @@ class WholeNodeTests(WholeNodeTestCase):
             assert threading.active_count() <= before
 
     @inlineCallbacks
-    def test_the_value_file_has_what_the_node_held_last(self) -> Steps:
+    def test_the_value_file_has_the_final_value_after_shutdown(self) -> Steps:
         path = self.directory / "value"
         node = self.start("n", f"--value-file={path}", host="127.0.0.1")
         yield self.until(lambda: path.exists() and path.read_text() == "42\n", "the value is in the file")
@@ -128,7 +128,7 @@ class WholeNodeTests(WholeNodeTestCase):
         assert path.read_text() == "7\n"
 
     @inlineCallbacks
-    def test_clients_of_redis_write_until_the_node_stops(self) -> Steps:
+    def test_redis_clients_can_write_until_the_node_stops(self) -> Steps:
         port = reserve_port()
         node = self.start("n1", f"--redis={port}", host="127.0.0.1")
         with socket.create_connection(("127.0.0.1", port), timeout=60) as client:
@@ -152,7 +152,7 @@ class WholeNodeTests(WholeNodeTestCase):
         yield node.stopService()
 
     @inlineCallbacks
-    def test_tokens_are_read_again(self) -> Steps:
+    def test_tokens_are_reloaded(self) -> Steps:
         path = self.directory / "tokens"
         path.write_text("write token-of-sixteen\nread token-of-seventeen\n")
         path.chmod(0o600)

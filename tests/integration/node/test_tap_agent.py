@@ -69,7 +69,7 @@ class NodeBesideAgentTests(TestCase):
         assert state.value == 7
         assert "is unavailable" in self.part(node, AgentEngine).problem()
 
-    def test_its_keys_are_those_of_the_file_and_read_again_at_sighup(self) -> None:
+    def test_keys_come_from_the_key_file_and_are_reloaded_on_sighup(self) -> None:
         (self.directory / "n1").mkdir(mode=0o700)
         kept = self.directory / "n1" / KEYRING_NAME
         kept.write_text(f'["{b64encode(NEW).decode()}"]')

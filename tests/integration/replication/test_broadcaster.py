@@ -114,7 +114,7 @@ class BroadcasterTests(SynchronousTestCase):
     def faults_logged(self) -> int:
         return len(self.flushLoggedErrors(ZeroDivisionError))
 
-    def test_a_silent_member_is_asked_once_at_a_time(self) -> None:
+    def test_an_unresponsive_member_has_one_request_in_flight_at_most(self) -> None:
         self.broadcaster._rounds.interval = EXCHANGE_TIME_MAX_S / 4
         self.meet("n2")
         assert len(self.client.asked) == 1
@@ -128,7 +128,7 @@ class BroadcasterTests(SynchronousTestCase):
         assert len(self.client.asked) >= 2
         assert self.client.cancelled >= 1
 
-    def test_the_log_says_why_a_member_is_silent(self) -> None:
+    def test_the_log_explains_why_a_member_is_unresponsive(self) -> None:
         self.meet("n2")
         with capturedLogs() as logged:
             self.clock.advance(EXCHANGE_TIME_MAX_S)
@@ -136,7 +136,7 @@ class BroadcasterTests(SynchronousTestCase):
         assert URL in line
         check_wording(line)
 
-    def test_the_log_says_that_a_member_is_refused_though_it_was_silent_first(self) -> None:
+    def test_a_rejection_is_logged_even_after_earlier_timeouts(self) -> None:
         self.meet("n2")
         with capturedLogs() as logged:
             for fault in (None, UndecipherableError("refused"), OSError("away"), UndecipherableError("refused")):
@@ -315,7 +315,7 @@ class ExchangeTests(TestCase):
         yield lost
 
     @inlineCallbacks
-    def test_the_deadline_is_over_the_whole_exchange(self) -> Steps:
+    def test_the_deadline_covers_the_whole_exchange(self) -> Steps:
         for answer in [b"", b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{"]:
             contact, lost = self.serve(answer)
             clock = Clock()

@@ -60,11 +60,11 @@ class AddressTests(TestCase):
         authority = f"[{host}]:{number}" if ":" in host else f"{host}:{number}"
         assert member.asked == [(path, authority.encode())]
 
-    async def test_a_member_is_asked_at_its_ipv4_address(self) -> None:
+    async def test_a_member_is_contacted_at_its_ipv4_address(self) -> None:
         for original in (False, True):
             await self._exchanged("127.0.0.1", original=original)
 
-    async def test_a_member_is_asked_at_its_ipv6_address(self) -> None:
+    async def test_a_member_is_contacted_at_its_ipv6_address(self) -> None:
         try:
             with socket.create_server(("::1", 0), family=socket.AF_INET6):
                 pass
@@ -86,7 +86,7 @@ class _BrokenClient:
 
 
 class FaultTests(SynchronousTestCase):
-    def test_members_are_asked_again_although_the_client_raises(self) -> None:
+    def test_rounds_continue_after_the_client_raises(self) -> None:
         """Count neither this member nor the next ones of the round as busy."""
         clock, client = Clock(), _BrokenClient()
         store = Store(State(Generation(0), 42))

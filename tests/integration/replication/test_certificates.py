@@ -137,7 +137,7 @@ class FileTests(SynchronousTestCase):
         self.addCleanup(shutil.rmtree, self.directory)
         self.path = self.directory / "ca.pem"
 
-    def test_all_certificates_of_a_file_count(self) -> None:
+    def test_every_certificate_in_a_file_is_trusted(self) -> None:
         one, other = (Authority.new(self.directory, name).file.read_text() for name in ("a", "b"))
         self.path.write_text(f"our old one\n{one}\nour new one\n{other}")
         assert len(read_authorities(self.path)) == 2

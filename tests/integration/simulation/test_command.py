@@ -67,7 +67,7 @@ class JsonTests(SynchronousTestCase):
         assert figures("--nodes", "5", "--loss", "0.2", "--seed", "7", "--duration", "20") == first
         assert figures("--nodes", "5", "--loss", "0.2", "--seed", "8", "--duration", "20") != first
 
-    def test_what_was_not_observed_is_null(self) -> None:
+    def test_unobserved_figures_are_null(self) -> None:
         alone = figures("--nodes", "1", "--duration", "5")
         nothing = {"p50": None, "p99": None, "last": None}
         assert (alone["spread_s"], alone["detect_s"]) == (nothing, {"first": None, "last": None})
@@ -178,7 +178,7 @@ class PlanTests(SynchronousTestCase):
         assert 0.2 < last < 3.0
 
     @takes_long
-    def test_a_process_that_is_killed_is_missed_sooner_than_a_host(self) -> None:
+    def test_a_killed_process_is_detected_sooner_than_a_dead_host(self) -> None:
         """Notice refused connections, which a dead host does not send."""
 
         def median(*, power: bool) -> float:

@@ -26,7 +26,7 @@ from tests.support.open_journal import JournalTestCase, Steps, state
 from tests.support.skips import takes_long
 
 
-class DoubtTests(JournalTestCase):
+class DistrustTests(JournalTestCase):
     @inlineCallbacks
     def test_a_lower_state_replaces_a_distrusted_one(self) -> Steps:
         """Say that it is durable only then. Keep what was there in the history, below what came afterwards."""
@@ -147,7 +147,7 @@ class CommitTests(JournalTestCase):
         assert self.journal.contents.state == state(2, 5)
 
     @inlineCallbacks
-    def test_a_saved_vote_is_there_after_reopening(self) -> Steps:
+    def test_a_saved_vote_survives_reopening(self) -> Steps:
         tables = yield self.in_thread(
             lambda connection: connection.execute("SELECT name FROM sqlite_schema").fetchall()
         )
@@ -272,7 +272,7 @@ class BacklogTests(JournalTestCase):
         assert [entry.state for entry in entries] == [state(9), state(1)]
 
     @inlineCallbacks
-    def test_what_is_durable_already_is_not_written_again(self) -> Steps:
+    def test_a_durable_state_is_not_rewritten(self) -> Steps:
         yield self.journal.commit([state(5)])
         self.journal.learn(state(5), Source.EVENT)
         self.journal.learn(state(4), Source.EVENT)
@@ -389,7 +389,7 @@ class MemoryTests(SynchronousTestCase):
         self.successResultOf(journal.close())
         assert clock.getDelayedCalls() == []
 
-    def test_no_history_is_kept_if_none_is_wanted(self) -> None:
+    def test_history_can_be_disabled(self) -> None:
         clock: Any = Clock()
         journal = memory_journal(clock, 0)
         self.successResultOf(journal.commit([state(1)]))

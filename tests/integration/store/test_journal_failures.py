@@ -121,7 +121,7 @@ class DiskFailureTests(FullDiskTestCase):
         assert self.clock.getDelayedCalls() == []
 
     @inlineCallbacks
-    def test_a_connection_that_cannot_be_made_is_tried_again(self) -> Steps:
+    def test_a_failed_database_connection_is_retried(self) -> Steps:
         with self.broken(), pytest.raises(JournalError, match="unable to open"):
             yield self.journal.commit([state(1)])
         yield self.journal.commit([state(1)])
@@ -302,7 +302,7 @@ class CloseTests(FullDiskTestCase):
         assert self.open().contents == Contents(None, (), None)
 
     @inlineCallbacks
-    def test_close_ends_though_the_disk_is_full(self) -> Steps:
+    def test_close_completes_on_a_full_disk(self) -> Steps:
         yield self.journal.commit([state(1)])
         yield self.fill()
         failing = self.journal.commit(large(2))

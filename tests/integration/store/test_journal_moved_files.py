@@ -47,7 +47,7 @@ class MovedFileTests(JournalTestCase):
         yield self.refuses("replaced")
 
     @inlineCallbacks
-    def test_it_works_again_when_its_files_are_back(self) -> Steps:
+    def test_it_recovers_when_its_files_are_restored(self) -> Steps:
         yield self.journal.commit([state(1)])
         away = self.directory.with_name(f"{self.directory.name}-away")
         self.directory.rename(away)

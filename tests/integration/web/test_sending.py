@@ -107,7 +107,7 @@ class SendingTests(SynchronousTestCase):
         assert self.client.recv(4096) == self.answers[NONE] + self.answers[GET]
         assert self.count == 1
 
-    def test_a_slow_client_gets_all_in_order_and_cannot_fill_memory(self) -> None:
+    def test_a_slow_client_gets_responses_in_order_with_bounded_memory(self) -> None:
         requests = [(GET, VALUE, NONE)[number % 3] for number in range(REQUESTS)]
         for request in requests:
             self.client.sendall(request)  # the system holds what the server does not read
@@ -130,7 +130,7 @@ class SendingTests(SynchronousTestCase):
         assert self.client.recv(4096) == b""
         assert self.node.site.traffic.connections == 0
 
-    def test_a_client_that_is_refused_gets_its_answer_while_it_still_sends(self) -> None:
+    def test_a_rejected_client_gets_its_response_while_still_sending(self) -> None:
         """The server keeps reading, because a reset would discard the response in flight."""
         self.client.sendall(b"nonsense\r\n\r\n")
         for _ in range(3):

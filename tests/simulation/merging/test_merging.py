@@ -74,7 +74,7 @@ def test_the_later_change_of_a_key_wins_and_the_conflict_is_reported():
     assert story.lost == {}, "a later write resolves the conflict"
 
 
-def test_an_ended_rollout_does_not_come_back():
+def test_an_ended_rollout_is_not_revived():
     """One side ends a rollout while the other advances it by two stages."""
     story = Story()
     story.write("A", **{ROLLOUT: {"on": 1}})
@@ -199,7 +199,7 @@ def test_the_value_of_an_older_version_wins_whole_if_it_is_larger():
     assert older.old
 
 
-def test_many_events_do_not_drive_out_their_base():
+def test_many_events_do_not_evict_their_base():
     """All hosts concurrently write one key each. Their events share a delta base, and all changes survive."""
     count = 2 * KNOWN_MAX
     names = "".join(chr(ord("A") + number) for number in range(count))
@@ -237,7 +237,7 @@ def test_a_write_concurrent_with_an_expiry_wins():
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, 50))
-def test_random_schedules_break_no_promise(first):
+def test_random_schedules_violate_no_invariant(first):
     """Partitions, crashes, lost disks and events, clock skew, old nodes and failed fetches."""
     assert [error for error in map(play, range(first, first + 50)) if error] == []
 

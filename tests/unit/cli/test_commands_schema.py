@@ -99,7 +99,7 @@ class WriteTests(SchemaTestCase):
         assert self.node.store.current.text == b"42"
         assert self.node.store.current.message == "(schema ignored)"
 
-    def test_edit_asks_again_after_a_refusal(self) -> None:
+    def test_edit_prompts_again_after_a_rejection(self) -> None:
         self.environ |= {"TMPDIR": str(self.directory), "EDITOR": "sed -i 's/250/25/; s/10/250/'"}
         status, _, err = self.at_terminal("edit", types="y\ne\ny\n")
         assert (status, f"Nothing was written: 422 {REFUSAL}" in err) == (0, True)

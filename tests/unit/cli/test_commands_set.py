@@ -20,7 +20,7 @@ class SetTests(CommandTestCase):
         status, out, _ = self.run_("set", "44", "--json")
         assert (status, json.loads(out)["value"], json.loads(out)["tag"]) == (0, 44, self.node.store.current.tag)
 
-    def test_the_value_may_come_in_several_ways(self) -> None:
+    def test_all_input_sources_are_accepted(self) -> None:
         ways: list[tuple[list[str], Value]] = [
             (['{"a": [1, "é"]}'], {"a": [1, "é"]}),
             (["--string", '"quoted"'], '"quoted"'),

@@ -142,7 +142,7 @@ class StatusTests(CommandTestCase):
         assert self.at_terminal("status")[1].splitlines()[1] == "fix      start n2 again"
         assert self.run_("status")[1].splitlines()[1] == "mend     start n2 again"
 
-    def test_any_node_names_the_unhealthy_host(self) -> None:
+    def test_any_node_reports_the_unhealthy_host(self) -> None:
         report = Report(self.node.store.here.value_tag, ok=False, reason="no\x1bdatabase")
         self.others_answer(n2={"trouble": "it is full"}, n3={"applied": report.to_json()})
         disk = "the disk of n2 is not writable: it is full"
@@ -244,7 +244,7 @@ class StatusTests(CommandTestCase):
         assert self.run_("status", "--url", "a,b,c")[0] == 0
         assert [url for url, _, _ in self.asked] == ["http://a:8080", *["http://b:8080"] * 2]
 
-    def test_all_and_json_have_everything(self) -> None:
+    def test_all_and_json_include_every_field(self) -> None:
         status, text, _ = self.run_("status", "--all")
         assert status == 0
         lines = dict(line.split(maxsplit=1) for line in text.splitlines() if " " in line)

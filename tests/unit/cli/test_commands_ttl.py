@@ -103,7 +103,7 @@ class SetTests(TtlTestCase):
         assert "TTL extended for .log.level.app:" in err
         assert (self.after(3599, ".log.level.app"), self.after(2, ".log.level.app")) == ("2", "1")
 
-    def test_a_document_that_is_one_value(self) -> None:
+    def test_a_scalar_document_can_be_overridden(self) -> None:
         self.ok("set", "42")
         self.ok("set", "43", "--for", "10m")
         assert "TTL extended" in self.ok("set", "43", "--for", "1h")
@@ -126,32 +126,32 @@ class UndoTests(TtlTestCase):
         """Check that the override lasts for another 500 s, and then reverts."""
         assert (self.after(499), self.after(2)) == ("override", "original")
 
-    def test_of_the_override(self) -> None:
+    def test_undo_of_an_override(self) -> None:
         """Undoing that undo brings it back."""
         assert "override of .x ended" in self.undo()
         assert (self.after(0), context_of(self.node.store.current).timers) == ("original", {})
         self.undo()
         self.expect_the_original_deadline()
 
-    def test_of_another_permanent_value(self) -> None:
+    def test_undo_of_a_new_permanent_value(self) -> None:
         """The preview and the result both name the deadline."""
         self.ok("set", '.x="other"')
         assert self.undo().count("TTL set for .x: expires at") == 2
         self.expect_the_original_deadline()
 
-    def test_of_making_it_permanent(self) -> None:
+    def test_undo_of_making_an_override_permanent(self) -> None:
         """That write did not change the value."""
         self.ok("set", '.x="override"')
         self.undo()
         self.expect_the_original_deadline()
 
-    def test_of_an_extension(self) -> None:
+    def test_undo_of_an_extension(self) -> None:
         """The earlier deadline applies again."""
         self.ok("set", '.x="override"', "--for", "1h")
         assert "TTL shortened" in self.undo()
         self.expect_the_original_deadline()
 
-    def test_of_a_write_that_ended_two_ttls(self) -> None:
+    def test_undo_of_a_write_that_ended_two_ttls(self) -> None:
         """Each has its own remaining time."""
         self.ok("set", ".log.level.app=2", "--for", "1000s")
         self.ok("set", '.x="other"', ".log.level.app=3")
@@ -159,26 +159,26 @@ class UndoTests(TtlTestCase):
         self.expect_the_original_deadline()
         assert (self.after(498, ".log.level.app"), self.after(2, ".log.level.app")) == ("2", "1")
 
-    def test_after_the_deadline(self) -> None:
+    def test_undo_after_the_deadline(self) -> None:
         """The override would have expired by now, so the original value comes back."""
         self.ok("set", '.x="other"')
         self.after(600)
         self.undo()
         assert self.after(0) == "original"
 
-    def test_of_the_expiry(self) -> None:
+    def test_undo_of_an_expiry(self) -> None:
         """The override starts again in full."""
         assert self.after(501) == "original"
         self.undo()
         assert (self.after(599), self.after(2)) == ("override", "original")
 
-    def test_of_another_key(self) -> None:
+    def test_undo_of_a_write_to_another_key(self) -> None:
         """The override is not affected."""
         self.ok("set", ".log.level.db=2")
         assert "TTL" not in self.undo()
         self.expect_the_original_deadline()
 
-    def test_during_a_rollout_of_another_key(self) -> None:
+    def test_undo_during_a_rollout_of_another_key(self) -> None:
         """The extension is undone, and the rollout goes on."""
         stage = {"id": "r1", "on": ["n1"], "next": {**json.loads(self.run_("get")[1]), "release": 2}}
         assert self.node.request("PUT", "/v1/rollout", json.dumps(stage).encode(), JSON).status == 200
@@ -212,7 +212,7 @@ class UndoTests(TtlTestCase):
         self.node.store.merge(apply_write(base, draft, "n2~1", intent), Source.EVENT)
         assert self.node.store.current.is_merged
 
-    def test_after_a_merge_of_deep_keys(self) -> None:
+    def test_undo_after_a_merge_of_nested_keys(self) -> None:
         base = self.node.store.current
         self.ok("set", ".log.level.app=2")
         self.merge(base, {"app": 1, "db": 3}, Intent())
@@ -220,7 +220,7 @@ class UndoTests(TtlTestCase):
         assert (self.after(0, ".log.level.app"), self.after(0, ".log.level.db")) == ("2", "1")
         self.expect_the_original_deadline()
 
-    def test_after_a_merge_with_an_override(self) -> None:
+    def test_undo_after_a_merge_with_an_override(self) -> None:
         base = self.node.store.current
         self.ok("set", ".log.level.app=2")
         self.merge(base, {"app": 1, "db": 3}, Intent(for_s=3600))

@@ -94,7 +94,7 @@ class UndoTests(PromptTestCase):
         assert (status, out, err.splitlines()[-1].endswith(f": onevalue undo {tag} --yes")) == (1, "", True)
         assert self.node.store.current.tag == tag
 
-    def test_after_a_partition_it_does_what_was_shown(self) -> None:
+    def test_undo_after_a_partition_matches_its_preview(self) -> None:
         """Only the newest change is reverted. The tag would select the other side's change."""
         store = self.node.store
         other = store.current

@@ -35,7 +35,7 @@ class ArgumentTests(ShopTestCase):
         for command in (*commands, "get", "dismiss", "edit", "history", "audit"):
             assert "empty" in self.usage(*command.split(), "")
 
-    def test_options_may_stand_between_arguments(self):
+    def test_options_may_appear_between_arguments(self):
         self.set(".a=1", "-m", "INC-412", ".b=-2", "--for", "1h", "--", ".c=3")
         assert (self.value, self.node.store.current.message[:7]) == (VALUE | {"a": 1, "b": -2, "c": 3}, "INC-412")
         for command in ("token create --write .shop ann", "event deploy --json 7"):
@@ -62,7 +62,7 @@ class ArgumentTests(ShopTestCase):
 class SimilarKeyTests(ShopTestCase):
     TYPED = (".shop.chekout", ".checkout", "/shop/checkout", ".shp.checkout", ".shop_checkout", ".a.shop.checkout")
 
-    def test_a_terminal_asks(self):
+    def test_a_terminal_gets_a_prompt(self):
         for typed in self.TYPED:
             status, _, err = self.at_terminal("set", f"{typed}=false", types="\n")
             assert (status, "resembles .shop.checkout\n" in err, self.value) == (1, True, VALUE), typed
@@ -72,7 +72,7 @@ class SimilarKeyTests(ShopTestCase):
             assert ".shop.checkout is still true" in self.set(f"{typed}=false"), typed
             self.set(json.dumps(VALUE))
 
-    def test_unrelated_keys_a_renaming_and_yes_need_no_answer(self):
+    def test_no_prompt_for_unrelated_keys_a_rename_or_yes(self):
         for words in (".shop.banner=1", ".search.caches=1 .search.cache=null", ".checkout=false --yes"):
             assert self.at_terminal("set", *words.split())[0] == 0
 

@@ -211,7 +211,7 @@ class ValueTests(InputTestCase):
 
 
 class DestructiveWriteTests(InputTestCase):
-    def test_a_terminal_asks_before_most_keys_are_removed(self) -> None:
+    def test_a_terminal_prompts_before_most_keys_are_removed(self) -> None:
         for answer, status, value in (("\n", 1, SETTINGS), ("n\n", 1, SETTINGS), ("y\n", 0, 0)):
             self.hold(SETTINGS)
             assert (self.at_terminal("set", "0", types=answer)[0], self.holds(value)) == (status, True)
@@ -221,14 +221,14 @@ class DestructiveWriteTests(InputTestCase):
     def test_a_script_is_warned(self) -> None:
         assert (self.set_("0", SETTINGS), self.holds(0)) == ((0, "onevalue: this write removes 60 of 60 keys\n"), True)
 
-    def test_yes_skips_the_question(self) -> None:
+    def test_yes_skips_the_prompt(self) -> None:
         self.hold(SETTINGS)
         assert (self.at_terminal("set", "0", "--yes")[::2], self.holds(0)) == ((0, ""), True)
 
-    def test_removing_half_of_the_keys_is_not_questioned(self) -> None:
+    def test_removing_half_of_the_keys_needs_no_confirmation(self) -> None:
         assert self.set_(" ".join(f".key{number}=null" for number in range(30)), SETTINGS) == (0, "")
 
-    def test_a_json_patch_is_questioned(self) -> None:
+    def test_a_json_patch_needs_confirmation(self) -> None:
         self.hold({"a": 1})
         status, _, err = self.at_terminal("set", '[{"op": "remove", "path": "/a"}]', types="n\n")
         assert (status, "JSON Patch" in err, self.holds({"a": 1})) == (1, True, True)

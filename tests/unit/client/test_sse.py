@@ -77,7 +77,7 @@ class ParsingTests(SynchronousTestCase):
 
 
 class BoundTests(SynchronousTestCase):
-    def test_a_line_has_a_bound(self) -> None:
+    def test_line_length_is_bounded(self) -> None:
         for pieces in [[b"data: 12345"], [b"dat", b"a: 1", b"2345"], [b":" + b"x" * 10]]:
             parser = EventParser(10)
             for piece in pieces[:-1]:
@@ -86,7 +86,7 @@ class BoundTests(SynchronousTestCase):
                 parser.receive(pieces[-1])
         assert EventParser(10).receive(b"data: 1234\n\n") == [ServerSentEvent("message", "1234", "")]
 
-    def test_an_event_has_a_bound(self) -> None:
+    def test_event_size_is_bounded(self) -> None:
         parser = EventParser(10)
         assert len(parser.receive(b"data:1\n\n" * 100)) == 100
         with pytest.raises(RemoteProtocolError):

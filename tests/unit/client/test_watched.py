@@ -63,7 +63,7 @@ class WatchedTests(SynchronousTestCase):
             self.net.advance(pause_s)
         assert (len(self.net.tcpClients), self.watched.trouble) == (6, None)
 
-    def test_a_node_that_asks_for_no_receipts_gets_none(self) -> None:
+    def test_receipts_are_sent_only_if_the_node_requests_them(self) -> None:
         self.net.accept().stream(event(5, 1))
         self.net.advance(1)
         assert len(self.net.tcpClients) == 1
@@ -99,7 +99,7 @@ class WatchedTests(SynchronousTestCase):
         self.net.accept().stream(event(5, {"a": 1}), event(6, stage), event(7, {"a": 1}), event(8, {"a": 2}))
         assert (seen, self.watched.generation) == ([{"a": 1}, {"a": 2}], 8)
 
-    def test_changed_fires_once_with_the_next(self) -> None:
+    def test_changed_fires_once_with_the_next_value(self) -> None:
         peer = self.net.accept()
         peer.stream(event(5, 1))
         first, second, third = (self.watched.changed() for _ in range(3))

@@ -6,7 +6,7 @@ from onevalue.common.caching import cached_property
 
 
 class CachedPropertyTests(SynchronousTestCase):
-    def test_it_is_computed_once_for_each_object(self):
+    def test_it_is_computed_once_per_instance(self):
         computed = []
 
         class Thing:

@@ -19,7 +19,7 @@ class CertificateTests(SynchronousTestCase):
         self.path = Path(directory.name, "ca.pem")
         self.one, self.other = (Authority.new(Path(directory.name), name).file.read_text() for name in ("a", "b"))
 
-    def test_the_certificates_are_the_same_however_the_file_is_saved(self) -> None:
+    def test_all_file_encodings_yield_the_same_certificates(self) -> None:
         text = f"Unsere Behörde\n{self.one}\n# and a new one\n{self.other}"
         saved = {
             "notepad": text.encode("utf-8-sig"),
@@ -30,10 +30,10 @@ class CertificateTests(SynchronousTestCase):
         for how, data in saved.items():
             assert certificates_in(data) == self.one + self.other, how
 
-    def test_windows_exports_one_certificate_in_der(self) -> None:
+    def test_a_der_certificate_exported_by_windows_is_accepted(self) -> None:
         assert certificates_in(ssl.PEM_cert_to_DER_cert(self.one)) == self.one
 
-    def test_a_file_without_one_is_an_error(self) -> None:
+    def test_a_file_without_a_certificate_is_an_error(self) -> None:
         """Python would trust all authorities of the system."""
         for content in (b"", b"no certificate", b"-----BEGIN PRIVATE KEY-----\n-----END PRIVATE KEY-----\n"):
             self.path.write_bytes(content)

@@ -69,7 +69,7 @@ class DirectoryTestCase(SynchronousTestCase):
                 assert key.hex()[:8] not in shown
 
 
-class FormTests(DirectoryTestCase):
+class FormatTests(DirectoryTestCase):
     def test_one_key_per_line(self) -> None:
         for text in (text_of(NEW, OLD), f"# new\n\n  {encode_key(NEW)}\t\r\n   # \u00e4\n{encode_key(OLD)}"):
             self.put(text)
@@ -77,12 +77,12 @@ class FormTests(DirectoryTestCase):
         self.put(text_of(OTHER).encode() + b"# \xff\xfe")
         assert key_file(self.path).read() == (OTHER,)
 
-    def test_the_keyring_file_of_serf(self) -> None:
+    def test_a_serf_keyring_file_is_accepted(self) -> None:
         for indent in (None, 2):
             self.put(" \n" + json.dumps([encode_key(NEW), encode_key(OLD)], indent=indent) + "\n")
             assert key_file(self.path).read() == (NEW, OLD)
 
-    def test_each_key_counts_once(self) -> None:
+    def test_duplicate_keys_are_ignored(self) -> None:
         self.put(text_of(NEW, OLD, NEW, OTHER, OLD))
         assert key_file(self.path).read() == (NEW, OLD, OTHER)
 
@@ -196,13 +196,13 @@ class AccessTests(DirectoryTestCase):
         self.seen_as_owned_by(OTHER_UID + 1)
         self.assert_refused(f"belongs to user {OTHER_UID + 1}", f"chown {OTHER_UID} {self.path}")
 
-    def test_root_does_not_take_the_keys_of_others(self) -> None:
+    def test_root_rejects_key_files_of_other_users(self) -> None:
         if os.geteuid() != 0:
             raise SkipTest("only root can give a file away")
         os.chown(self.path, OTHER_UID, -1)
         self.assert_refused(f"belongs to user {OTHER_UID}", f"chown 0 {self.path}")
 
-    def test_a_link_to_a_good_file_is_good(self) -> None:
+    def test_a_symlink_to_a_valid_file_is_accepted(self) -> None:
         target, link = self.path, self.directory / "link"
         link.symlink_to(target)
         assert key_file(link).read() == (OLD,)
@@ -254,7 +254,7 @@ class AccessTests(DirectoryTestCase):
         ):
             self.ring.load()
 
-    def test_nothing_stays_open(self) -> None:
+    def test_no_file_descriptor_leaks(self) -> None:
         before = open_files()
         self.ring.save([OLD])
         key_file(self.path).read()
@@ -275,7 +275,7 @@ class AccessTests(DirectoryTestCase):
         assert KeyringFile(self.directory / "no" / "keys").load() is None
 
 
-class KeepingTests(DirectoryTestCase):
+class SavedKeyringTests(DirectoryTestCase):
     def test_a_saved_keyring_is_loaded(self) -> None:
         for keys in ([OLD], [NEW, OLD, OTHER], many(KEYS_MAX), [OTHER]):
             self.ring.save(keys)
@@ -287,7 +287,7 @@ class KeepingTests(DirectoryTestCase):
         self.ring.save([NEW, OLD])
         assert json.loads(self.path.read_text()) == [b64encode(NEW).decode(), b64encode(OLD).decode()]
 
-    def test_it_is_for_its_owner_only(self) -> None:
+    def test_a_saved_keyring_is_readable_only_by_its_owner(self) -> None:
         self.addCleanup(os.umask, os.umask(0))
         self.path = self.directory / "deep" / "er" / "keys"
         KeyringFile(self.path).save([OLD])
@@ -367,7 +367,7 @@ class KeepingTests(DirectoryTestCase):
         assert victim.read_text() == "mine"
 
 
-class ChoiceTests(SynchronousTestCase):
+class PrecedenceTests(SynchronousTestCase):
     def test_the_key_file_is_used_without_a_saved_keyring(self) -> None:
         assert choose_keys((NEW, OLD), None) == ((NEW, OLD), None)
         assert choose_keys((), None) == ((), None)

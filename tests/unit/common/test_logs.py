@@ -38,7 +38,7 @@ class LogLinesTests(SynchronousTestCase):
         self.log.info("heard")
         assert self.events[-1]["log_format"] == "heard"
 
-    def test_failures_count_too(self) -> None:
+    def test_failures_are_rate_limited_too(self) -> None:
         for _ in range(LINES_MAX + 1):
             self.log.failure("{what} failed", Failure(ValueError()), what="it")
         assert len(self.events) == LINES_MAX

@@ -29,7 +29,7 @@ class MemberNotifierTests(SynchronousTestCase):
             self.clock.turn()
         assert self.calls == [*"abcabc"]
 
-    def test_with_many_each_observer_has_its_turn_and_there_is_a_pause(self) -> None:
+    def test_with_many_members_observers_are_notified_in_separate_turns_with_a_pause(self) -> None:
         pause_s = PAUSE_PER_MEMBER_S * MANY
         self.notifier.notify_soon()
         for expected in ("a", "ab", "abc"):

@@ -10,14 +10,14 @@ from onevalue.store.store import Source, Store
 
 
 class HistogramTests(SynchronousTestCase):
-    def test_a_value_counts_at_its_bound_and_above(self) -> None:
+    def test_a_value_counts_in_its_bucket_and_all_higher_ones(self) -> None:
         histogram = Histogram((1.0, 2.0))
         for value in (0.5, 1.0, 1.5, 2.5):
             histogram.observe(value)
         assert histogram.cumulative == [2, 3, 4]
         assert histogram.sum == 5.5
 
-    def test_an_empty_one_has_zeros(self) -> None:
+    def test_an_empty_histogram_has_zero_counts(self) -> None:
         assert Histogram((1.0,)).cumulative == [0, 0]
 
 

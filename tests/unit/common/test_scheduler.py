@@ -8,7 +8,7 @@ from onevalue.common.scheduler import TURN_TIME_S, Scheduler
 from tests.support.fakes import TURN_S, TurnClock
 
 
-class TurnsTests(SynchronousTestCase):
+class SchedulerTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = TurnClock()
         self.turns = Scheduler(self.clock)
@@ -72,7 +72,7 @@ class TurnsTests(SynchronousTestCase):
         assert self.done == ["a", "a"]
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
 
-    def test_after_the_stop_nothing_is_done(self) -> None:
+    def test_nothing_runs_after_stop(self) -> None:
         self.turns.begin(self.work("a", 2))
         self.turns.stop()
         self.turns.stop()

@@ -190,7 +190,7 @@ class SecrecyTests(SynchronousTestCase):
             assert repr(sha256(WRITE.encode()).digest())[2:10] not in text
         assert WRITE.encode() not in pickle.dumps(dict(tokens.rights))
 
-    def test_every_token_is_compared_whichever_is_right(self) -> None:
+    def test_token_comparison_does_not_short_circuit(self) -> None:
         """Compare digests in constant time, and always all of them."""
         compared: list[tuple[bytes, bytes]] = []
         real = hmac.compare_digest

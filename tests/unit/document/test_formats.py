@@ -68,7 +68,7 @@ class ConversionTests(SynchronousTestCase):
 
 
 class ExtensionTests(SynchronousTestCase):
-    def test_another_format_under_an_unknown_name_gets_the_rule(self):
+    def test_another_format_under_an_unknown_name_gets_a_hint_about_extensions(self):
         for path, text in (
             ("/dev/fd/63", "shop:\n  a: 1"),
             (".env", "A=1"),
@@ -142,7 +142,7 @@ class YamlTests(SynchronousTestCase):
         for word, value in cases.items():
             assert is_same(read(f"on: {word}", "a.yaml"), {"on": value}), word
 
-    def test_what_has_no_exact_json_form_is_refused(self) -> None:
+    def test_values_without_an_exact_json_form_are_rejected(self) -> None:
         cases = {
             "b: 1.10": 'write 1.1. For a string, write "1.10"',
             "b: 8316e20": "would be stored as",
@@ -223,7 +223,7 @@ class TomlTests(SynchronousTestCase):
         listed = [{"2026-12-24": "1.10", "007": [1000, 255]}, "1.10'", '= 1.10""', 10.5]
         assert read(text, "a.toml") == {"1": {"10": '1.10 " 1.10'}, "a": listed, "2": {"10": [{}]}}
 
-    def test_what_has_no_exact_json_form_is_refused(self) -> None:
+    def test_values_without_an_exact_json_form_are_rejected(self) -> None:
         cases = {
             "b = 1.10": "would be stored as 1.1",
             "b = [[1], # c\n{d = 1}, 1.10]": "would be stored as 1.1",

@@ -42,7 +42,7 @@ class PathTests(SynchronousTestCase):
             with pytest.raises(PathError, match="invalid path"):
                 path_of(text)
 
-    def test_an_assignment_is_a_path_and_a_rest(self) -> None:
+    def test_an_assignment_splits_into_path_and_remainder(self) -> None:
         assert take_path('.a."b=c"=1.5') == (("a", "b=c"), "=1.5")
         assert take_path("1.5") == ((), "1.5")
 
@@ -69,7 +69,7 @@ class PathTests(SynchronousTestCase):
 
 
 class PatchTests(SynchronousTestCase):
-    def test_the_examples_of_the_rfc(self) -> None:
+    def test_rfc_examples(self) -> None:
         examples: list[tuple[Value, Value, Value]] = [
             ({"a": "b"}, {"a": "c"}, {"a": "c"}),
             ({"a": "b"}, {"b": "c"}, {"a": "b", "b": "c"}),

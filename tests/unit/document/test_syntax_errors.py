@@ -55,7 +55,7 @@ def refusal(text: str) -> NoJsonError:
     return raised.value
 
 
-class MistakeTests(SynchronousTestCase):
+class DiagnosisTests(SynchronousTestCase):
     def test_the_mistake_is_named(self) -> None:
         check_wording("\n".join(f"{text!r}: {refusal(text).what}" for text in INVALID))
 

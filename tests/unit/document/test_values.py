@@ -56,7 +56,7 @@ class ReadingTests(SynchronousTestCase):
         for fine in [str(VALUE_MAX), str(VALUE_MIN), "1e308", "-0", '"\\ud83d\\ude00"']:
             parse_json(fine.encode())
 
-    def test_depth_has_a_bound(self) -> None:
+    def test_depth_is_bounded(self) -> None:
         assert json.dumps(parse_json(nested(VALUE_DEPTH_MAX))).count("[") == VALUE_DEPTH_MAX
         for depth in (VALUE_DEPTH_MAX + 1, 900, 5000, 100_000):
             with pytest.raises(RemoteProtocolError, match="64 levels"):
@@ -66,7 +66,7 @@ class ReadingTests(SynchronousTestCase):
         parse_json(b'"' + b"[{" * 1000 + b'"')
         parse_json(b"[" + b",".join([b"[{}]"] * 1000) + b"]")
 
-    def test_integers_and_other_numbers_stay_apart(self) -> None:
+    def test_integers_and_floats_stay_distinct(self) -> None:
         assert [type(parse_json(text)) for text in (b"1", b"1.0", b"1e0", b"true")] == [int, float, float, bool]
 
     @LAW
@@ -77,7 +77,7 @@ class ReadingTests(SynchronousTestCase):
 
     @LAW
     @given(values)
-    def test_depth_is_that_of_arrays_and_objects(self, value: Value) -> None:
+    def test_depth_counts_arrays_and_objects(self, value: Value) -> None:
         def depth(each: Value) -> int:
             inner = each.values() if isinstance(each, dict) else each if isinstance(each, list) else None
             return 0 if inner is None else 1 + max(map(depth, inner), default=0)
@@ -94,7 +94,7 @@ class ReadingTests(SynchronousTestCase):
 
 
 class SizeTests(SynchronousTestCase):
-    def test_the_canonical_text_has_a_bound(self) -> None:
+    def test_canonical_json_size_is_bounded(self) -> None:
         assert parse_value(b'"abc"', 5) == "abc"
         assert parse_value(b'"%b"' % (b"\\u00e9" * 100), 202) == "é" * 100
         assert parse_value(b"[\n%b1\r\n]" % (b"\t " * 1000), 3) == [1]

@@ -32,7 +32,7 @@ class AbsentTests(SynchronousTestCase):
     def of(self, dialler: Dialler, *members: Member) -> dict[str, str]:
         return absent(dialler.tried(), [make_member("n1", OWN[0]), *members], self.unreadable)
 
-    def test_nothing_is_said_before_the_first_attempt_is_over(self) -> None:
+    def test_nothing_is_reported_before_the_first_attempt_ends(self) -> None:
         dialler = Dialler(["web-3"], SerfSettings(), [OWN], rng=Random(1))
         assert self.of(dialler) == {}
         assert dialler.due(0.0) == ["web-3"]
@@ -99,11 +99,11 @@ class AbsentTests(SynchronousTestCase):
     def test_a_host_behind_nat_is_not_absent(self) -> None:
         assert self.absent("web-3", [A], make_member("n3", B[0]), answered=True) == {}
 
-    def test_own_addresses_are_not_missed(self) -> None:
+    def test_own_addresses_are_not_reported_absent(self) -> None:
         assert self.absent("web-1", [OWN]) == {}
         assert self.absent("web-1.example.org", [("127.0.1.1", 7946)]) == {}, "as in Debian's /etc/hosts"
 
-    def test_nodes_of_one_machine_may_miss_each_other(self) -> None:
+    def test_nodes_on_one_machine_can_report_each_other_absent(self) -> None:
         here = make_member("n2", "127.0.0.1")
         assert self.absent("127.0.0.1:7947", [("127.0.0.1", 7947)], here) == {"127.0.0.1:7947": NOT_JOINED}
 

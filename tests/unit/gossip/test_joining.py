@@ -44,14 +44,14 @@ class JoinerLinesTests(SynchronousTestCase):
         joiner.dial()
         joiner.ended(len(self.begun), error)
 
-    def test_a_silent_address_is_logged_once_with_the_reason(self) -> None:
+    def test_an_unresponsive_address_is_logged_once_with_the_reason(self) -> None:
         joiner = self.make("10.0.0.2")
         for _ in range(3):
             self.attempt(joiner, "connection refused")
         assert self.begun == [("10.0.0.2", 7946)] * 3
         assert self.lines == ["nobody to join at 10.0.0.2 yet, will keep trying: connection refused"]
 
-    def test_a_response_is_logged_once_and_so_is_later_silence(self) -> None:
+    def test_a_response_and_a_later_timeout_are_each_logged_once(self) -> None:
         joiner = self.make("10.0.0.2")
         for error in ["refused", None, None, "refused", "refused", None]:
             self.attempt(joiner, error)

@@ -74,7 +74,7 @@ class QueriesTestCase(SynchronousTestCase):
 
 
 class QueryTests(QueriesTestCase):
-    def test_a_query_fires_with_acks_and_answers(self) -> None:
+    def test_a_query_fires_with_acks_and_responses(self) -> None:
         self.inquiries.serve_query("which", lambda payload: payload.upper())
         result = self.successResultOf(self.inquiries.query(QueryRequest("which", b"me", ack=True)))
         assert result == QueryResult(("n1",), (("n1", b"ME"),))
@@ -88,21 +88,21 @@ class QueryTests(QueriesTestCase):
         self.wait(0.2)
         assert self.successResultOf(asked) == QueryResult(("n1",), ())
 
-    def test_the_expected_number_of_answers_reaches_the_core(self) -> None:
+    def test_the_expected_response_count_reaches_the_core(self) -> None:
         self.inquiries.serve_query("which", lambda _: b"n1")
         asked = self.inquiries.query(QueryRequest("which", expected=2))
         self.assertNoResult(asked)
         self.wait(60.0)
         assert len(self.successResultOf(asked).answers) == 1
 
-    def test_a_query_can_be_given_up(self) -> None:
+    def test_a_query_can_be_cancelled(self) -> None:
         asked = self.inquiries.query(QueryRequest("which"))
         assert len(self.serf._queries) == 1
         asked.cancel()
         self.failureResultOf(asked, CancelledError)
         assert len(self.serf._queries) == 0
 
-    def test_stopping_ends_all_that_is_awaited(self) -> None:
+    def test_stop_ends_all_pending_requests(self) -> None:
         query, keys = self.inquiries.query(QueryRequest("which")), self.inquiries.change_keys("install", NEW, 0)
         self.inquiries.stop()
         self.failureResultOf(query, LocalProtocolError)

@@ -46,7 +46,7 @@ class EventLinesTests(SynchronousTestCase):
             " Unless it has just moved, give it another --name"
         )
 
-    def test_a_member_that_is_back_says_how_long_it_was_gone(self) -> None:
+    def test_a_returning_member_is_logged_with_its_downtime(self) -> None:
         member = serf_member(Status.ALIVE)
         for failed_s, more in [(None, ""), (12.34, ", 12.3 s after it failed")]:
             assert self.lines(events.MemberJoin(member, failed_s)) == [f"member joined: n2 at 10.0.0.2:7946{more}"]

@@ -24,24 +24,24 @@ class ResolverTests(SynchronousTestCase):
     def pending(self, looking: "Deferred[Any]") -> None:
         self.assertNoResult(looking)
 
-    def test_numeric_hosts_are_not_asked_for(self) -> None:
+    def test_numeric_hosts_are_not_looked_up(self) -> None:
         assert self.found(self.resolver.resolve("10.0.0.1")) == ["10.0.0.1"]
         assert self.found(self.resolver.resolve("0:0:0:0:0:0:0:1")) == ["::1"]
         assert not self.names.asked
 
-    def test_a_name_becomes_its_hosts_once_each(self) -> None:
+    def test_a_name_resolves_to_unique_addresses(self) -> None:
         looking = self.resolver.resolve("n1.example")
         assert verifyObject(IResolutionReceiver, self.names.asked[0][1])
         self.names.answer(0, "10.0.0.2", "10.0.0.1", "10.0.0.2")
         assert self.found(looking) == ["10.0.0.2", "10.0.0.1"]
         assert not self.reactor.getDelayedCalls()
 
-    def test_an_unknown_name_has_no_hosts(self) -> None:
+    def test_an_unknown_name_resolves_to_nothing(self) -> None:
         looking = self.resolver.resolve("n1.example")
         self.names.answer(0)
         assert self.found(looking) == []
 
-    def test_a_name_has_a_deadline(self) -> None:
+    def test_a_lookup_has_a_deadline(self) -> None:
         looking = self.resolver.resolve("n1.example")
         self.reactor.advance(RESOLVE_TIME_MAX_S)
         assert self.found(looking) == []

@@ -24,13 +24,13 @@ class BroadcastsTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.broadcasts = Broadcasts(LAN)
 
-    def test_intents_go_before_queries_and_these_before_events(self) -> None:
+    def test_priority_is_intents_then_queries_then_events(self) -> None:
         self.broadcasts.add_event(b"event" * 9)
         self.broadcasts.add_query(b"query" * 3)
         self.broadcasts.add_intent(b"intent")
         assert self.broadcasts.take(OVERHEAD, SPACE, NODES) == [b"intent", b"query" * 3, b"event" * 9]
 
-    def test_all_that_is_taken_fits_the_space(self) -> None:
+    def test_selected_messages_fit_the_packet(self) -> None:
         for index in range(100):
             self.broadcasts.add_intent(b"i" * (index % 7 + 1))
             self.broadcasts.add_event(b"e" * index)

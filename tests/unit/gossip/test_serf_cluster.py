@@ -43,7 +43,7 @@ class MembershipTests(SynchronousTestCase):
             assert [event.member.name for event in net.emitted(at, MemberJoin)] == [at, other]
         assert [event.error for event in net.emitted("n2", JoinDone)] == [None]
 
-    def test_a_member_that_crashes_has_failed_for_all(self) -> None:
+    def test_all_nodes_mark_a_crashed_member_failed(self) -> None:
         net = _joined(5)
         net.crash("n4")
         assert net.run_until(lambda: net.all_see(FAILED, ["n4"]), 20.0)
@@ -102,7 +102,7 @@ class MembershipTests(SynchronousTestCase):
 
 class ReconnectTests(SynchronousTestCase):
     @takes_long
-    def test_the_sides_of_a_partition_that_outlasts_all_timeouts_find_each_other_by_themselves(self) -> None:
+    def test_a_partition_that_outlasts_all_timeouts_heals_automatically(self) -> None:
         for left in (["n1"], ["n1", "n2"]):
             self._check_partition(left)
 
@@ -197,7 +197,7 @@ class EventTests(SynchronousTestCase):
         assert [each.relay_wanted for each in net.emitted("n2", UserEvents)[0].events] == [True]
         assert net.emitted("n3", UserEvents) == []
 
-    def test_one_seed_gives_one_run(self) -> None:
+    def test_runs_are_deterministic_per_seed(self) -> None:
         runs = []
         for _ in range(2):
             net = _joined(4, seed=5, loss=0.2)
@@ -208,7 +208,7 @@ class EventTests(SynchronousTestCase):
 
 
 class HeldTests(SynchronousTestCase):
-    def test_each_ack_says_what_the_member_holds(self) -> None:
+    def test_each_ack_carries_the_state_digest_of_its_member(self) -> None:
         net = SerfNet(3, swim_settings=quick())
         received: set[tuple[str, str, bytes]] = set()
         for name, serf in net.serfs.items():

@@ -44,7 +44,7 @@ def client(seed: int = 1) -> CoordinateClient:
 
 
 class RunTests(SynchronousTestCase):
-    def test_every_update_of_the_run_leads_where_serf_came(self) -> None:
+    def test_every_recorded_update_matches_serf(self) -> None:
         run = json.loads(_DATA.read_text(encoding="utf-8"))["vivaldi"]
         assert len(run) == 60
         me = client()
@@ -58,7 +58,7 @@ class RunTests(SynchronousTestCase):
 
 
 class DistanceTests(SynchronousTestCase):
-    def test_a_distance_is_the_way_and_both_heights_and_adjustments(self) -> None:
+    def test_distance_sums_euclidean_distance_heights_and_adjustments(self) -> None:
         a = at(0.03, height=0.001)
         for b, expected in [
             (at(0, 0.04, height=0.002), 0.053),
@@ -88,7 +88,7 @@ class ClientTests(SynchronousTestCase):
         assert me.update("peer", at(1.0), 0.0)
         assert me.update("peer", at(1.0), RTT_MAX_S)
 
-    def test_the_median_of_three_round_trips_counts(self) -> None:
+    def test_round_trips_are_filtered_by_a_median_of_three(self) -> None:
         me, steady = client(), client()
         for rtt_s in (0.01, 0.01, 9.0, 0.01):
             me.update("peer", at(0.01), rtt_s)
@@ -113,7 +113,7 @@ class ClientTests(SynchronousTestCase):
         me.update("new", at(0.01), 0.01)
         assert [me.of(name) is not None for name in ("0", "1", "2", "new")] == [True, False, True, True]
 
-    def test_nodes_in_one_place_are_pushed_apart(self) -> None:
+    def test_coincident_nodes_are_pushed_apart(self) -> None:
         """Choose a random direction, even with a random source that always returns one half."""
         for rng in (Random(1), StuckRng()):
             me = CoordinateClient("me", rng)

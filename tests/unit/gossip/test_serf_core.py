@@ -105,7 +105,7 @@ class StartTests(SynchronousTestCase):
             serf.update_tags(too_long, 1.0)
         assert serf.members()[0].tags == {"index": "1"}
 
-    def test_new_tags_are_shown_and_gossiped(self) -> None:
+    def test_new_tags_are_visible_and_gossiped(self) -> None:
         serf = _started()
         serf.update_tags({"role": "web"}, 1.0)
         assert serf.members()[0].tags == {"role": "web"}
@@ -122,7 +122,7 @@ class StartTests(SynchronousTestCase):
         deliver(serf, _event(20))
         assert len(emitted(serf)) == 1
 
-    def test_time_that_steps_back_does_nothing_twice(self) -> None:
+    def test_a_backward_clock_step_repeats_nothing(self) -> None:
         serf = _started()
         serf.handle_timer(50.0)
         deadline = serf.next_deadline()
@@ -205,7 +205,7 @@ class EventTests(SynchronousTestCase):
         assert _gossiped(serf) == []
         assert serf.urgent_broadcasts(3, 1300) == [raw]
 
-    def test_an_event_in_a_slot_is_gossiped_once_at_once(self) -> None:
+    def test_an_event_in_a_slot_is_gossiped_immediately_and_once(self) -> None:
         serf = _started()
         serf.datagrams_to_send()
         raw = serf.user_event("onevalue", b"1", coalesce=False, is_urgent=True, now=1.0)
@@ -213,7 +213,7 @@ class EventTests(SynchronousTestCase):
         assert (decode_packet(data).messages[0], address) == (User(raw), ("10.0.0.2", PORT))
         assert serf.urgent_broadcasts(3, 1300) == [raw]
 
-    def test_the_event_of_another_takes_the_slot_as_the_same_bytes(self) -> None:
+    def test_a_relayed_event_enters_the_slot_unchanged(self) -> None:
         serf = _started(held_events=["onevalue"])
         receive_alive(serf, "n2", 2)
         serf.datagrams_to_send()
@@ -225,7 +225,7 @@ class EventTests(SynchronousTestCase):
         assert all(decode_packet(data).messages[0] == User(raw) for data, _ in gossip)
         assert serf.urgent_broadcasts(3, 1300) == [raw]
 
-    def test_a_flood_of_events_of_others_makes_no_flood_of_gossip(self) -> None:
+    def test_a_flood_of_remote_events_causes_bounded_gossip(self) -> None:
         serf = _started(held_events=["onevalue"])
         receive_alive(serf, "n2", 2)
         rounds = 0.0
@@ -256,7 +256,7 @@ class QueryTests(SynchronousTestCase):
         deliver(serf, _query(ltime=400))
         assert _gossiped(serf) == []
 
-    def test_the_answer_to_a_query_is_passed_on_to_its_destination(self) -> None:
+    def test_a_query_response_is_relayed_to_its_destination(self) -> None:
         serf = _started()
         serf.datagrams_to_send()
         inner = encode_serf(QueryResponse(time_of(5), 7, "n3", 0, b"up"))
@@ -295,7 +295,7 @@ class PushPullTests(SynchronousTestCase):
         _exchange(serf, _state(ltime=time_of(100), event_ltime=time_of(0), query_ltime=time_of(7)))
         assert serf.clocks == Clocks(time_of(100), time_of(1), time_of(7))
 
-    def test_members_that_left_at_the_peer_are_leaving_or_left_here_and_others_take_their_time(self) -> None:
+    def test_members_that_left_at_the_peer_are_marked_leaving_or_left_and_others_adopt_its_times(self) -> None:
         serf = _started()
         receive_alive(serf, "n3", 3)
         _exchange(serf, _state(status_ltimes={"n2": time_of(5), "n3": time_of(6)}, left_members=("n2",)))
@@ -359,7 +359,7 @@ class JoinTests(SynchronousTestCase):
         assert "refused" in (done.error or "")
         assert _gossiped(serf) == []
 
-    def test_a_join_that_was_answered_ends_with_one_join_intent_above_the_peers_time(self) -> None:
+    def test_a_successful_join_sends_one_join_intent_above_the_peers_time(self) -> None:
         serf, peer = make_serf(1), make_serf(2, clocks=Clocks(time_of(40), time_of(1), time_of(1)))
         for each in (serf, peer):
             each.start(0.0)
@@ -376,7 +376,7 @@ class JoinTests(SynchronousTestCase):
 
 
 class MalformedInputTests(SynchronousTestCase):
-    def test_the_status_shows_what_was_counted_of_each_layer(self) -> None:
+    def test_the_status_shows_the_counters_of_each_layer(self) -> None:
         serf = _started()
         raw = encode_serf(_query()).replace(b"\x91\xa4\x00\x91\xa1x", b"\x91\xa0")
         serf.receive_datagram(encode_packet([encode_message(User(raw))], compress=False, crc=False), PEER, 1.0)
@@ -402,7 +402,7 @@ class MalformedInputTests(SynchronousTestCase):
         assert _gossiped(serf) == []
 
     @given(st.lists(st.binary(max_size=80), max_size=5), st.integers(0, 2**32))
-    def test_any_bytes_in_a_user_message_or_a_state_leave_the_members_as_they_are(
+    def test_arbitrary_user_messages_and_states_leave_the_members_unchanged(
         self, bodies: list[bytes], seed: int
     ) -> None:
         serf = _started()

@@ -35,13 +35,13 @@ class DiallerTests(SynchronousTestCase):
         dialler.over(text, now)
         return dialled
 
-    def test_each_target_is_due_at_once_and_only_once_however_often_it_is_named(self) -> None:
+    def test_a_repeated_target_is_dialled_immediately_and_once(self) -> None:
         dialler = _dialler("a", "b", "a")
         assert dialler.due(0.0) == ["a", "b"]
         assert dialler.due(1000.0) == []
         assert dialler.next_deadline() is None
 
-    def test_only_so_many_are_dialled_at_the_same_time(self) -> None:
+    def test_concurrent_dials_are_bounded(self) -> None:
         addresses = [f"n{index}" for index in range(ATTEMPTS_MAX + 2)]
         dialler = _dialler(*addresses)
         assert dialler.due(0.0) == addresses[:ATTEMPTS_MAX]
@@ -50,7 +50,7 @@ class DiallerTests(SynchronousTestCase):
         assert dialler.due(1.0) == [addresses[ATTEMPTS_MAX]]
         assert dialler.next_deadline() is None
 
-    def test_pauses_double_from_a_quarter_of_a_second_to_half_a_minute(self) -> None:
+    def test_backoff_doubles_from_250_ms_to_30_s(self) -> None:
         """A node that is alone dials every 3 s, since it may have lost its network."""
         for others, longest in [([B], [4.0, 8.0, 16.0, 30.0, 30.0, 30.0]), ([], [3.0] * 6)]:
             dialler, now, pauses = _dialler("a"), 0.0, []
@@ -171,7 +171,7 @@ class DiallerTests(SynchronousTestCase):
                 dialler.over(text, 1.0)
         assert dialler.first_round_done
 
-    def test_it_is_known_when_all_targets_are_this_node(self) -> None:
+    def test_it_detects_that_all_targets_are_this_node(self) -> None:
         assert _dialler().leads_nowhere_else
         dialler = _dialler("self", "x")
         dialler.due(0.0)
@@ -187,7 +187,7 @@ class DiallerTests(SynchronousTestCase):
         found = [(f"10.1.{index // 256}.{index % 256}", 7946) for index in range(1000)]
         assert len(self._attempt(dialler, "a", found, 0.0)) == ADDRESSES_PER_TARGET_MAX
 
-    def test_a_peer_is_dialled_until_the_pauses_are_the_longest(self) -> None:
+    def test_a_peer_is_dialled_until_the_backoff_reaches_its_maximum(self) -> None:
         dialler, now, dialled = Dialler(["a"], SerfSettings(), [OWN], {"n2/x": A}, rng=Random(1)), 0.0, []
         while (deadline := dialler.next_deadline()) is not None and now < 1000.0:
             now = max(now, deadline)
@@ -215,7 +215,7 @@ class DiallerTests(SynchronousTestCase):
         dialler.over("n2/x", 0.1)
         assert (dialler.next_deadline(), dialler.first_round_done) == (None, True)
 
-    def test_peers_come_after_join_addresses_and_take_the_room_that_is_left(self) -> None:
+    def test_peers_fill_the_slots_left_by_join_addresses(self) -> None:
         peers = {f"n{index}/x": ("10.1.0.1", index) for index in range(1, 2 * TARGETS_MAX)}
         dialler, dialled, now = Dialler(["a"], SerfSettings(), [OWN], peers, rng=Random(1)), [], 0.0
         dialler.observe([A], 0.0)

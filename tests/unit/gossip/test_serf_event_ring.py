@@ -84,7 +84,7 @@ class RingTests(SynchronousTestCase):
                 assert self.ring.size == 2 * half
 
     @given(st.lists(st.tuples(st.integers(0, 2000), st.sampled_from("abc")), max_size=60))
-    def test_nothing_is_new_twice(self, offers: list[tuple[int, str]]) -> None:
+    def test_no_event_is_accepted_twice(self, offers: list[tuple[int, str]]) -> None:
         ring: LamportRing[str] = LamportRing(LamportClock(), time_of(0))
         new = [offer for offer in offers if ring.offer(time_of(offer[0]), offer[1], 1) is NEW]
         assert len(new) == len(dict.fromkeys(new))
@@ -102,7 +102,7 @@ class EventLogTests(SynchronousTestCase):
         assert isinstance(messages[0], UserEventMessage)
         assert self.log.receive(messages[0]) is DUPLICATE
 
-    def test_an_own_event_that_is_too_long_is_refused_and_no_time_passes(self) -> None:
+    def test_an_oversized_local_event_is_rejected_without_advancing_the_clock(self) -> None:
         longest = len(encode_serf(UserEventMessage(time_of(1), "n", b"x" * 470)))
         fits = 470 + SerfSettings().user_event_size_max - longest
         for size in (fits + 1, 512, 9000):

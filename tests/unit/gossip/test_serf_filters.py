@@ -43,7 +43,7 @@ def found(expression: str, value: str) -> bool:
 
 
 class FilterTests(SynchronousTestCase):
-    def test_no_filters_match_everybody(self) -> None:
+    def test_an_empty_filter_list_matches_every_node(self) -> None:
         assert matches([], "n1", {})
 
     def test_a_node_filter_matches_exact_names_only(self) -> None:
@@ -129,7 +129,7 @@ class CheckTests(SynchronousTestCase):
             with pytest.raises(LocalProtocolError, match=r"invalid filter expression: \w+"):
                 check_expression(expression)
 
-    def test_the_reason_is_that_of_re2(self) -> None:
+    def test_the_reason_comes_from_re2(self) -> None:
         for expression, reason in [
             ("é(", r"missing \): é\("),
             (r"(a)\1", r"invalid escape sequence: \\1"),

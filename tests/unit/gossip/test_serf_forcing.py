@@ -36,7 +36,7 @@ class ForceLeaveTests(SynchronousTestCase):
     def seen(self, net: SerfNet, name: str = "n4") -> list[Status | None]:
         return [net.status(at, name) for at in ("n1", "n2", "n3")]
 
-    def test_a_failed_member_has_left_or_is_forgotten(self) -> None:
+    def test_a_failed_member_is_marked_left_or_pruned(self) -> None:
         for prune, status in [(False, LEFT), (True, FORGOTTEN)]:
             net = self.cluster()
             net.crash("n4")
@@ -60,7 +60,7 @@ class ForceLeaveTests(SynchronousTestCase):
                 assert self.seen(net) == [ALIVE] * 3, (prune, deaf_s)
                 assert not any(net.emitted(at, MemberReap) for at in net.names)
 
-    def test_a_member_that_fails_after_that_has_left_or_is_forgotten_then(self) -> None:
+    def test_a_member_that_fails_later_is_marked_left_or_pruned_then(self) -> None:
         for prune, status in [(False, LEFT), (True, FORGOTTEN)]:
             net = self.cluster()
             net.crash("n4")
@@ -97,7 +97,7 @@ class ForceLeaveTests(SynchronousTestCase):
             receive_alive(serf, "n2", 2)
             assert serf.broadcasts(3, 1300) == ([encode_serf(LeaveIntent(time_of(7), "n2"))] if made_to_leave else [])
 
-    def test_a_member_that_was_out_of_reach_is_alive_when_it_is_back(self) -> None:
+    def test_an_unreachable_member_is_alive_when_it_returns(self) -> None:
         """The member is partitioned, alone or with others, while n1 forces it to leave. Then either side dials.
 
         A push/pull brings the leave intent. If the member missed it, some nodes would list it as leaving indefinitely.

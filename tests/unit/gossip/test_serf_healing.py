@@ -101,7 +101,7 @@ class PartitionTests(SynchronousTestCase):
     def test_with_the_usual_timeouts_a_partition_of_days_heals(self) -> None:
         self.heals(cluster(4, swim=SLOW), 1.2 * DAY_S, 600.0, ["n1", "n2"])
 
-    def test_one_node_alone_comes_back(self) -> None:
+    def test_an_isolated_node_rejoins(self) -> None:
         self.heals(cluster(4, SHORT), 100.0, 20.0, ["n1"])
 
     def test_a_side_that_restarted_during_the_partition_rejoins(self) -> None:
@@ -154,7 +154,7 @@ class PartitionTests(SynchronousTestCase):
                 assert net.status(name, "n6") in {None, LEFT}, (cut_s, name)
                 assert net.serfs[name].lost() == [], (cut_s, name)
 
-    def test_a_member_that_left_meanwhile_is_not_looked_for(self) -> None:
+    def test_a_member_that_left_meanwhile_is_not_redialled(self) -> None:
         net = cluster(4, SHORT)
         net.call("n4", lambda _, now: net.serfs["n4"].leave(now))
         net.run(10.0)
@@ -164,7 +164,7 @@ class PartitionTests(SynchronousTestCase):
             assert member(net.serfs[name], "n4") is None
             assert net.serfs[name].lost() == []
 
-    def test_a_member_that_is_made_to_leave_is_not_looked_for(self) -> None:
+    def test_a_force_left_member_is_not_redialled(self) -> None:
         for wait_s in (20.0, 60.0):
             net = cluster(4, SHORT)
             net.crash("n4")
@@ -208,7 +208,7 @@ class PartitionTests(SynchronousTestCase):
 
 
 @takes_long
-class PaceTests(SynchronousTestCase):
+class RedialRateTests(SynchronousTestCase):
     def dialled(self, failed: int, lost: int, until_s: float) -> list[tuple[float, bool]]:
         peers = [missing_member(f"lost{index}", (f"10.3.0.{index}", PORT)) for index in range(lost)]
         settings = SerfSettings(reconnect_timeout_s=2 * until_s)
@@ -225,7 +225,7 @@ class PaceTests(SynchronousTestCase):
                 found.append((now, isinstance(message, PushPull)))
         return [(at, is_exchange) for at, is_exchange in found if at > 120.0]  # all have failed by then
 
-    def test_a_node_alone_dials_one_in_each_interval_however_many_are_lost(self) -> None:
+    def test_an_isolated_node_dials_one_lost_member_per_interval(self) -> None:
         times = [at for at, is_exchange in self.dialled(0, LOST_MAX, 7200.0) if not is_exchange]
         assert len(times) > 200
         gaps = [b - a for a, b in pairwise(times)]
@@ -266,13 +266,13 @@ class ForgeryTests(SynchronousTestCase):
             for name in net.names:
                 net.call(name, partial(receive_packet, packet))
 
-    def test_real_members_agree_again_at_once(self) -> None:
+    def test_real_members_reconverge_immediately(self) -> None:
         for incarnation in (1, 1000, 2**32 - 1):
             net = cluster(4)
             self.lie(net, incarnation)
             assert net.run_until(lambda: net.all_see(ALIVE, ["n1", "n2", "n3", "n4"]), 1.0), incarnation  # noqa: B023
 
-    def test_real_members_agree_again_soon_if_packets_were_lost(self) -> None:
+    def test_real_members_reconverge_after_packet_loss(self) -> None:
         net = cluster(4)
         net.loss = 1.0
         self.lie(net, 1)

@@ -83,7 +83,7 @@ class KeyNet(SerfNet):
 
 @takes_long
 class EncryptedTests(SynchronousTestCase):
-    def test_nodes_of_one_key_are_a_cluster(self) -> None:
+    def test_nodes_with_the_same_key_form_a_cluster(self) -> None:
         net = KeyNet(sealed(OLD), sealed(OLD), sealed(OLD))
         received: list[bytes] = []
         send = net._send
@@ -93,7 +93,7 @@ class EncryptedTests(SynchronousTestCase):
         assert len(received) > 10
         assert not any(decode_packet(data).messages for data in received)
 
-    def test_another_key_or_label_or_none_is_another_cluster(self) -> None:
+    def test_a_different_or_missing_key_or_label_separates_clusters(self) -> None:
         for mine, theirs, counter in [
             (sealed(OLD), sealed(NEW), "undecipherable"),
             (sealed(OLD), sealed(), "undecipherable"),
@@ -114,7 +114,7 @@ class EncryptedTests(SynchronousTestCase):
             assert net.serfs["n1"].counters[counter] == 1
             assert len(net.emitted("n1", PacketRefused)) == 1
 
-    def test_a_cluster_moves_from_plain_to_encrypted_one_node_after_the_other(self) -> None:
+    def test_a_cluster_migrates_to_encryption_node_by_node(self) -> None:
         net = KeyNet(sealed(), sealed(), sealed(), sealed())
         net.join_all()
         for incoming, outgoing in [(False, False), (False, True), (True, True)]:
@@ -169,14 +169,14 @@ class RotationTests(SynchronousTestCase):
         assert self.net.rings() == [(OLD,)] * 4
         assert not any(self.net.kept.values())
 
-    def test_a_node_that_cannot_keep_its_ring_does_not_change_it(self) -> None:
+    def test_a_node_that_cannot_save_its_keyring_does_not_change_it(self) -> None:
         self.net.fault["n3"] = "no space left"
         outcome = self.net.ask("n1", KeyAction.INSTALL, NEW)
         assert (outcome.answers, outcome.errors) == (4, 1)
         assert "no space left" in outcome.messages["n3"]
         assert self.net.rings() == [(OLD, NEW), (OLD, NEW), (OLD,), (OLD, NEW)]
 
-    def test_a_silent_member_leaves_the_request_incomplete(self) -> None:
+    def test_an_unresponsive_member_leaves_the_request_incomplete(self) -> None:
         self.net.crash("n4")
         outcome = self.net.ask("n1", KeyAction.INSTALL, NEW)
         assert (outcome.nodes, outcome.answers, outcome.errors) == (4, 3, 0)
@@ -247,7 +247,7 @@ class RequestTests(SynchronousTestCase):
             assert not any(response.keys for response in responses)
             assert emitted(serf) == []
 
-    def test_a_list_that_does_not_fit_says_so(self) -> None:
+    def test_a_truncated_key_list_is_flagged(self) -> None:
         keys = [bytes([index]) * 32 for index in range(KEYS_MAX)]
         envelope = sealed(*keys)
         serf = self.serf(envelope)
@@ -258,7 +258,7 @@ class RequestTests(SynchronousTestCase):
         assert 10 < len(response.keys) < KEYS_MAX
         assert f"of {KEYS_MAX} keys" in response.message
 
-    def test_changes_are_made_one_after_the_other(self) -> None:
+    def test_key_changes_are_serialized(self) -> None:
         envelope = sealed(OLD)
         serf = self.serf(envelope)
         for number in range(CHANGES_MAX + 2):

@@ -25,14 +25,14 @@ class TimelineTests(SynchronousTestCase):
                 found += [(now, message) for message in decode_packet(data).messages]
         return found
 
-    def test_a_node_that_is_alone_is_done_at_once(self) -> None:
+    def test_a_single_node_leaves_immediately(self) -> None:
         serf = make_serf(1)
         serf.start(0.0)
         serf.leave(1.0)
         assert [type(event) for event in emitted(serf)[-2:]] == [MemberLeave, LeaveDone]
         assert serf.members()[0].status is Status.LEFT
 
-    def test_the_intent_goes_before_the_departure_and_both_are_gossiped_to_the_end(self) -> None:
+    def test_the_intent_precedes_the_departure_and_both_are_fully_gossiped(self) -> None:
         serf = make_serf(1)
         serf.start(0.0)
         for index in (2, 3, 4):
@@ -130,7 +130,7 @@ class ClusterTests(SynchronousTestCase):
             assert len(net.emitted(name, MemberLeave)) == 1, (seed, name)
             assert net.emitted(name, MemberFailed) == [], (seed, name)
 
-    def test_a_failed_member_that_is_made_to_leave_is_left_for_all(self) -> None:
+    def test_a_force_left_member_is_marked_left_everywhere(self) -> None:
         for prune, expected in [(False, Status.LEFT), (True, None)]:
             self._check_force_leave(expected, prune=prune)
 

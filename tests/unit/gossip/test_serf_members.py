@@ -113,7 +113,7 @@ class RosterTests(SynchronousTestCase):
         self.roster.join_intent("a", time_of(0), 2.0)
         assert self.roster.members() is same
 
-    def test_an_intent_that_came_before_its_member_is_applied_when_it_joins(self) -> None:
+    def test_a_buffered_intent_is_applied_when_its_member_joins(self) -> None:
         for is_leave, status in [(False, ALIVE), (True, LEAVING)]:
             self.roster = Roster(self.settings)
             intent = self.roster.leave_intent if is_leave else self.roster.join_intent
@@ -121,14 +121,14 @@ class RosterTests(SynchronousTestCase):
             member = self.roster.joined(_record(), 1.0)
             assert (member.status, member.status_ltime) == (status, SAME)
 
-    def test_of_the_intents_before_its_member_the_newest_counts(self) -> None:
+    def test_the_newest_buffered_intent_wins(self) -> None:
         assert self.roster.join_intent("m", SAME, 0.0).is_news
         assert not self.roster.leave_intent("m", SAME, 0.0).is_news
         assert self.roster.leave_intent("m", NEW, 0.0).is_news
         assert not self.roster.join_intent("m", OLD, 0.0).is_news
         assert self.roster.joined(_record(), 1.0).status is LEAVING
 
-    def test_intents_before_their_members_are_forgotten_after_five_minutes(self) -> None:
+    def test_buffered_intents_expire_after_five_minutes(self) -> None:
         timeout_s = self.settings.recent_intent_timeout_s
         for reaped_at, status in [(timeout_s - 1.0, LEAVING), (timeout_s + 1.0, ALIVE)]:
             self.roster = Roster(self.settings)
@@ -136,7 +136,7 @@ class RosterTests(SynchronousTestCase):
             self.roster.reap(reaped_at, keep_failed=False)
             assert self.roster.joined(_record(), 400.0).status is status
 
-    def test_the_intents_before_their_members_are_bounded(self) -> None:
+    def test_buffered_intents_are_bounded(self) -> None:
         for index in range(RECENT_INTENTS_MAX + 1):
             self.roster.leave_intent(f"m{index}", SAME, 0.0)
         assert len(self.roster._recent) == RECENT_INTENTS_MAX

@@ -87,7 +87,7 @@ class MovingTests(SynchronousTestCase):
         net.run(10.0)
         assert net.status("n1", "n2") is Status.LEFT
 
-    def test_a_node_at_a_wrong_address_says_so(self) -> None:
+    def test_a_node_reports_that_its_advertised_address_is_wrong(self) -> None:
         net, n2 = joined(), "n2"
         self.patch(reports, "source_towards", lambda _: "10.0.0.2")
         assert unreached(net) is None
@@ -98,7 +98,7 @@ class MovingTests(SynchronousTestCase):
         net.announce_address(n2, ("10.0.0.2", 7946))
         assert net.run_until(lambda: unreached(net) is None, 10.0)
 
-    def test_a_node_without_ipv6_says_whom_it_does_not_reach(self) -> None:
+    def test_a_node_without_ipv6_reports_unreachable_members(self) -> None:
         net = joined()
         net.move("n1", ("2001:db8::1", 7946))
         assert net.run_until(lambda: unreached(net) is not None, 1.0)

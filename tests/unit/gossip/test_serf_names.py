@@ -52,7 +52,7 @@ def receive_failure(serf: Serf, _: object, now: float) -> None:
     serf.receive_datagram(encode_packet([dead], compress=False, crc=False), SECOND, now)
 
 
-class DisputeTests(SynchronousTestCase):
+class ConflictTests(SynchronousTestCase):
     def test_members_keep_the_known_node_and_both_nodes_keep_running(self) -> None:
         net = cluster(4)
         begin_second(net)
@@ -80,7 +80,7 @@ class DisputeTests(SynchronousTestCase):
             assert len(net.emitted(name, NameConflict)) == 1
             assert net.emitted(name, events.LeaveDone) == []
 
-    def test_a_lasting_conflict_is_reported_periodically(self) -> None:
+    def test_a_persistent_conflict_is_reported_periodically(self) -> None:
         serf = make_serf(1)
         serf.start(0.0)
         receive_alive(serf, "n2", 2)
@@ -113,7 +113,7 @@ class DisputeTests(SynchronousTestCase):
         assert serf.names.dispute is None
 
 
-class NamesakeTests(SynchronousTestCase):
+class DuplicateNameTests(SynchronousTestCase):
     """Machines that were created from one image share a name."""
 
     def begin(self, *names: str) -> SerfNet:
@@ -142,7 +142,7 @@ class NamesakeTests(SynchronousTestCase):
             for each in names
         ]
 
-    def test_all_nodes_name_all_machines_until_they_have_other_names(self) -> None:
+    def test_all_nodes_list_the_conflicting_machines_until_they_are_renamed(self) -> None:
         net = self.begin("raspberrypi", "raspberrypi", "raspberrypi", "web-4")
         self.run_on(net, 12.0)
         everybody = {"raspberrypi": ["10.0.0.1", "10.0.0.2", "10.0.0.3"]}
@@ -174,7 +174,7 @@ class NamesakeTests(SynchronousTestCase):
                 assert self.reports(net, *up) == [{}] * size, net.now
 
 
-class AnswerTests(SynchronousTestCase):
+class ResponseTests(SynchronousTestCase):
     def test_the_status_is_encoded_with_serfs_numbers(self) -> None:
         assert [_STATUS_NUMBERS[status] for status in Status] == [1, 2, 3, 4]
 
@@ -204,7 +204,7 @@ class AnswerTests(SynchronousTestCase):
 
 
 class MovedTests(SynchronousTestCase):
-    def test_a_node_that_crashed_is_taken_up_at_its_new_address_promptly(self) -> None:
+    def test_a_crashed_node_is_accepted_promptly_at_its_new_address(self) -> None:
         for size in (3, 8):
             net = cluster(size)
             net.crash("n1")

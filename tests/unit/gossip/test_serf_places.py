@@ -13,7 +13,7 @@ from tests.support.serf_net import UNKNOWN_ADDRESS, SerfNet, make_serf, receive_
 from tests.support.swim_net import PORT
 
 
-class PlacesTests(SynchronousTestCase):
+class CoordinateTests(SynchronousTestCase):
     def test_each_node_estimates_the_round_trip_between_any_two(self) -> None:
         net = SerfNet(5)
         net.join_all()
@@ -42,7 +42,7 @@ class PlacesTests(SynchronousTestCase):
         assert net.serfs["n1"].rtt_s("n1", "n3") is None
         assert net.serfs["n1"].coordinate("n3") is None
 
-    def test_a_ping_is_answered_with_the_own_coordinate(self) -> None:
+    def test_an_ack_carries_the_local_coordinate(self) -> None:
         serf = make_serf(1)
         serf.start(0.0)
         packet = encode_packet([encode_message(Ping(SequenceNumber(7), "n1"))], compress=False, crc=False)
@@ -50,7 +50,7 @@ class PlacesTests(SynchronousTestCase):
         acks = [m for data, _ in serf.datagrams_to_send() for m in decode_packet(data).messages if isinstance(m, Ack)]
         assert [decode_coordinate(ack.payload or b"") for ack in acks] == [ORIGIN]
 
-    def test_payloads_that_make_no_sense_change_nothing(self) -> None:
+    def test_invalid_payloads_change_nothing(self) -> None:
         for payload, malformed in [(None, 0), (b"\x02", 1), (b"\x01\xff", 1), (b"", 1)]:
             serf = make_serf(1)
             serf.start(0.0)

@@ -56,7 +56,7 @@ def sent(serf: Serf) -> list[tuple[SerfMessage, Address]]:
     return found
 
 
-class AnswerTests(SynchronousTestCase):
+class ResponseTests(SynchronousTestCase):
     def test_a_query_with_the_ack_flag_is_acked_and_delivered_once(self) -> None:
         serf = started()
         deliver(serf, query(), 1.0)
@@ -83,7 +83,7 @@ class AnswerTests(SynchronousTestCase):
             serf.respond(event.received, b"answer", now)
             assert len(sent(serf)) == answers
 
-    def test_an_answer_that_is_too_long_is_refused(self) -> None:
+    def test_an_oversized_response_is_rejected(self) -> None:
         serf = started()
         deliver(serf, query(flags=0))
         (event,) = emitted(serf)
@@ -105,13 +105,13 @@ class AnswerTests(SynchronousTestCase):
             assert bool(sent(serf)) == bool(emitted(serf)) == fits
             assert len(serf.broadcasts(3, 1000)) == 1
 
-    def test_a_query_may_forbid_to_pass_it_on(self) -> None:
+    def test_a_query_can_disable_rebroadcast(self) -> None:
         serf = started()
         deliver(serf, query(flags=ACK_WANTED | NO_REBROADCAST))
         assert len(sent(serf)) == 1
         assert serf.broadcasts(3, 1000) == []
 
-    def test_answers_come_by_relays_too(self) -> None:
+    def test_responses_are_also_sent_through_relays(self) -> None:
         for factor, others, relays in [(0, 3, 0), (2, 3, 2), (4, 3, 0), (255, 3, 0), (100, 120, RELAYS_PER_ANSWER_MAX)]:
             serf = started(*range(2, 2 + others))
             deliver(serf, query(relay_factor=factor))
@@ -123,7 +123,7 @@ class AnswerTests(SynchronousTestCase):
                 assert (message.dest_addr, message.dest_port, message.dest_name) == (ASKER, PORT, "asker")
                 assert decode_serf(message.inner) == first[0]
 
-    def test_an_answer_that_is_too_long_for_a_relay_comes_straight_only(self) -> None:
+    def test_a_response_too_long_to_relay_is_only_sent_directly(self) -> None:
         size_max = SerfSettings().query_response_size_max
         around = len(encode_serf(QueryResponse(time_of(7), 4, "n1", 0, bytes(500)))) - 500
         for size, copies in ((size_max - around, 0), (500, 2)):
@@ -155,7 +155,7 @@ class AnswerTests(SynchronousTestCase):
             assert emitted(serf) == []
 
 
-class AskTests(SynchronousTestCase):
+class RequestTests(SynchronousTestCase):
     def ask(self, net: SerfNet, question: OutgoingQuery, at: str = "n1") -> int:
         ids: list[int] = []
         net.call(at, lambda _, now: ids.append(net.serfs[at].ask(question, now)))
@@ -179,7 +179,7 @@ class AskTests(SynchronousTestCase):
         net.clear_events()
         return net
 
-    def test_a_query_is_sent_at_once_to_those_that_it_names(self) -> None:
+    def test_a_query_is_sent_directly_to_the_nodes_in_its_filter(self) -> None:
         serf = started(*range(2, DIRECT_MAX + 4))
         serf.ask(OutgoingQuery("which", filters=[NodeFilter(("n3", "n9", "n1", "nobody"))]), 1.0)
         asked = [address for message, address in sent(serf) if isinstance(message, Query)]
@@ -188,7 +188,7 @@ class AskTests(SynchronousTestCase):
         asked = [address for message, address in sent(serf) if isinstance(message, Query)]
         assert len(set(asked)) == len(asked) == DIRECT_MAX
 
-    def test_all_members_ack_and_answer_the_asker_too(self) -> None:
+    def test_all_members_including_the_sender_ack_and_respond(self) -> None:
         net = self.joined(5)
         begun = net.now
         request = self.ask(net, OutgoingQuery("which", ack=True))
@@ -216,7 +216,7 @@ class AskTests(SynchronousTestCase):
         assert [event.sender for event in net.emitted("n1", events.QueryAnswered)] == ["n3"]
         assert len(net.emitted("n1", events.QueryDone)) == 1
 
-    def test_it_ends_after_as_many_answers_as_are_expected(self) -> None:
+    def test_it_ends_after_the_expected_number_of_responses(self) -> None:
         for expected, is_over in ((2, True), (None, False)):
             net = self.joined(9)
             self.ask(net, OutgoingQuery("which", filters=[TagFilter("index", "[34]")], expected=expected))
@@ -283,7 +283,7 @@ class AskTests(SynchronousTestCase):
         with pytest.raises(BusyError, match="in progress"):
             serf.ask_about_keys(KeyAction.LIST, b"", 0, 0.0)
 
-    def test_each_of_several_ends_at_its_own_time(self) -> None:
+    def test_concurrent_queries_have_independent_deadlines(self) -> None:
         serf = started(2)
         asked = [serf.ask(OutgoingQuery("which", timeout_s=seconds), 0.0) for seconds in (3.0, 1.0, 2.0)]
         asked.append(serf.ask_about_keys(KeyAction.LIST, b"", 0, 0.0))
@@ -296,7 +296,7 @@ class AskTests(SynchronousTestCase):
             ended += [(event.request_id, now) for event in emitted(serf) if isinstance(event, events.QueryDone)]
         assert ended == [(asked[1], 1.0), (asked[2], 2.0), (asked[0], 3.0), (asked[3], 3.2)]  # the usual time
 
-    def test_acks_are_wanted_only_if_asked_for(self) -> None:
+    def test_acks_are_collected_only_if_requested(self) -> None:
         for ack, flags in ((False, 0), (True, ACK_WANTED)):
             serf = started(2)
             serf.ask(OutgoingQuery("which", ack=ack), 0.0)
@@ -305,14 +305,14 @@ class AskTests(SynchronousTestCase):
             assert isinstance(asked, Query)
             assert asked.flags == flags
 
-    def test_an_own_query_can_be_given_up(self) -> None:
+    def test_a_local_query_can_be_cancelled(self) -> None:
         serf = started()
         request = serf.ask(OutgoingQuery("q"), 0.0)
         serf.end_query(request)
         serf.end_query(request)
         assert [e for e in emitted(serf) if isinstance(e, events.QueryDone)] == [events.QueryDone(request)]
 
-    def test_a_query_asked_after_a_restart_is_new_to_others(self) -> None:
+    def test_a_query_sent_after_a_restart_is_not_deduplicated(self) -> None:
         serf = started()
         deliver(serf, query())
         assert serf.clocks.query == 8

@@ -72,7 +72,7 @@ class StateTests(SynchronousTestCase):
         self.node = Node()
         self.serf = self.node.serf
 
-    def test_a_join_is_done_when_all_is_merged(self) -> None:
+    def test_a_join_completes_after_the_whole_state_is_merged(self) -> None:
         request_id = self.serf.join(PEER, self.node.now)
         self.serf.streams_to_open()
         times = {f"m{index}": time_of(7) for index in range(LONG)}

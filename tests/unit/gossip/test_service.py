@@ -123,7 +123,7 @@ class GossipTestCase(SynchronousTestCase):
 
 
 class StartTests(GossipTestCase):
-    def test_it_is_a_membership(self) -> None:
+    def test_it_implements_the_membership_interface(self) -> None:
         assert verifyObject(IMembership, self.gossip)
 
     def test_both_ports_are_bound(self) -> None:
@@ -145,14 +145,14 @@ class StartTests(GossipTestCase):
         self.gossip.startService()
         assert self.gossip.running
 
-    def test_a_taken_port_leaves_none_bound(self) -> None:
+    def test_a_port_in_use_leaves_no_port_bound(self) -> None:
         self.reactor.tcp_taken = True
         with pytest.raises(CannotListenError):
             self.gossip.startService()
         assert not self.gossip.running
         self.check_stopped(self.gossip.stopService())
 
-    def test_connections_to_it_are_bounded(self) -> None:
+    def test_inbound_connections_are_bounded(self) -> None:
         self.gossip.startService()
         [(_, factory, *_)] = self.reactor.tcpServers
         for _ in range(INBOUND_STREAMS_MAX):
@@ -283,11 +283,11 @@ class StopTests(GossipTestCase):
             self.reactor.advance(0.1)
         return stopped
 
-    def test_alone_it_stops_at_once(self) -> None:
+    def test_a_single_node_stops_immediately(self) -> None:
         self.gossip.startService()
         self.check_stopped(self.gossip.stopService())
 
-    def test_with_others_it_leaves_first(self) -> None:
+    def test_a_cluster_member_leaves_before_it_stops(self) -> None:
         self.gossip.startService()
         self.receive_alive_of("n2")
         self.assertNoResult(stopped := self.gossip.stopService())
@@ -307,7 +307,7 @@ class StopTests(GossipTestCase):
     def test_a_service_that_never_started_can_stop(self) -> None:
         self.check_stopped(self.gossip.stopService())
 
-    def test_a_fault_in_the_leave_does_not_keep_the_ports_open(self) -> None:
+    def test_an_error_during_leave_still_closes_the_ports(self) -> None:
         self.gossip.startService()
         self.serf.faults = ("leave",)
         stopped = self.stop_within(LEAVE_TIME_MAX_S + 1)
@@ -345,7 +345,7 @@ class StopTests(GossipTestCase):
         sent_to = {address for _, address in self.reactor.udp_ports[0].written}
         assert sent_to == {OTHER}
 
-    def test_a_lookup_that_hangs_begins_no_join_later(self) -> None:
+    def test_a_hung_lookup_starts_no_join_after_stop(self) -> None:
         self.gossip = self.make(["somewhere.example"])
         self.gossip.startService()
         self.check_stopped(self.gossip.stopService())
@@ -375,7 +375,7 @@ class JoinTests(GossipTestCase):
         self.gossip.observe_addresses_tried(emitted.append)
         assert emitted == [True, True]
 
-    def test_an_address_that_does_not_answer_is_dialled_again(self) -> None:
+    def test_an_unresponsive_address_is_redialled(self) -> None:
         emitted: list[bool] = []
         self.gossip = self.make(["10.0.0.2"])
         self.gossip.observe_addresses_tried(emitted.append)

@@ -36,7 +36,7 @@ EDGES: list[tuple[Settings, str, list[float], list[float]]] = [
 
 
 class ConfigTests(SynchronousTestCase):
-    def test_the_edges_of_each_constraint(self) -> None:
+    def test_boundary_values_of_each_constraint(self) -> None:
         for settings, name, admitted, refused in EDGES:
             for value in admitted:
                 assert getattr(settings(**{name: value}), name) == value
@@ -59,13 +59,13 @@ class ConfigTests(SynchronousTestCase):
                 bounded = field.name.endswith("_s") or any(field.name == name for _, name, _, _ in EDGES)
                 assert bounded or field.type is bool, field.name
 
-    def test_settings_do_not_change(self) -> None:
+    def test_settings_are_immutable(self) -> None:
         for settings in ALL:
             one = settings()
             with pytest.raises(FrozenInstanceError):
                 setattr(one, fields(settings)[0].name, 1)
 
-    def test_the_presets_are_memberlists(self) -> None:
+    def test_presets_match_memberlist(self) -> None:
         """Have the figures of memberlist's LAN, WAN and local profiles (gossip-wire.md 4.1)."""
         table = {
             "probe_interval_s": (1.0, 5.0, 1.0),

@@ -72,7 +72,7 @@ class InboundTests(StreamsTestCase):
         self.received.append(message)
         return plain(Ack(message.seq_no)) if isinstance(message, Ping) else None
 
-    def test_a_message_in_pieces_is_answered_once(self) -> None:
+    def test_a_fragmented_message_gets_one_response(self) -> None:
         stream, transport = self.make()
         for index in range(len(PING)):
             stream.dataReceived(PING[index : index + 1])
@@ -171,7 +171,7 @@ class InboundTests(StreamsTestCase):
         assert isinstance(StreamDecoder().feed(transport.value()), Err)
         assert len(self.malformed) == 1
 
-    def test_a_fault_in_the_answer_closes_the_stream(self) -> None:
+    def test_an_error_while_responding_closes_the_stream(self) -> None:
         def fault(_: StreamMessage) -> Outgoing | None:
             raise ZeroDivisionError
 
@@ -182,7 +182,7 @@ class InboundTests(StreamsTestCase):
         assert transport.disconnected
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
 
-    def test_all_streams_together_have_a_bound(self) -> None:
+    def test_total_buffered_bytes_are_bounded(self) -> None:
         self.patch(streams, "INBOUND_BYTES_MAX", 6000)
         first, one = self.make()
         second, other = self.make()
@@ -207,7 +207,7 @@ class OutboundTests(StreamsTestCase):
         assert transport.value() == PING
         return stream, transport
 
-    def test_the_answer_fires(self) -> None:
+    def test_the_deferred_fires_with_the_response(self) -> None:
         stream, transport = self.make()
         stream.dataReceived(ACK)
         assert self.successResultOf(stream.done) == Ack(SequenceNumber(7))

@@ -45,7 +45,7 @@ class BacklogTests(SynchronousTestCase):
         self.timers.run(now)
         return now
 
-    def test_short_work_is_done_at_once(self) -> None:
+    def test_a_short_job_runs_immediately(self) -> None:
         assert self.backlog.add(3, self.work("a", 3), 1.0)
         assert self.done == [("a", 1.0)] * 3
         assert (len(self.backlog), self.timers.next_deadline()) == (0, None)
@@ -64,7 +64,7 @@ class BacklogTests(SynchronousTestCase):
         )
         assert (len(self.backlog), self.timers.next_deadline()) == (0, None)
 
-    def test_work_waits_for_that_before_it(self) -> None:
+    def test_jobs_run_in_order(self) -> None:
         self.backlog.add(LONG, self.work("long", LONG), 1.0)
         self.backlog.add(1, self.work("short", 1), 1.5)
         while len(self.backlog):
@@ -93,7 +93,7 @@ class BacklogTests(SynchronousTestCase):
             self.go_on()
         assert {name for name, _ in self.done} == {"long"}
 
-    def test_a_fault_in_one_work_does_not_hold_up_the_next(self) -> None:
+    def test_a_failing_job_does_not_block_the_next(self) -> None:
         def faulty(now: float) -> Work:
             for _ in range(SLICE_COST + 10):
                 now = yield 1.0
@@ -157,7 +157,7 @@ class LongMergeTests(SynchronousTestCase):
         assert states == [b"long", b"short"]
         assert bench.swim.counters["push_pulls"] == 2
 
-    def test_a_version_that_does_not_fit_refuses_all(self) -> None:
+    def test_an_incompatible_version_rejects_the_whole_state(self) -> None:
         bench = Bench()
         bad = NodeState("z", b"\x0a\x00\x00\x09", PORT, b"", Incarnation(1), NodeStatus.ALIVE, bytes([9] * 6))
         bench.swim.receive_stream(PushPull(True, (*_members(10 * LONG), bad), b"state"), bench.now)
@@ -165,7 +165,7 @@ class LongMergeTests(SynchronousTestCase):
         assert bench.events() == []
         assert (len(bench.swim.members()), bench.swim.counters["push_pulls_refused"]) == (1, 1)
 
-    def test_packets_are_dealt_with_between_slices(self) -> None:
+    def test_packets_are_handled_between_slices(self) -> None:
         bench = Bench()
         bench.swim.receive_stream(PushPull(True, _members(LONG)), bench.now)
         last = f"m{LONG - 1}"

@@ -24,7 +24,7 @@ def _joined(size: int, seed: int = 1, settings: SwimSettings | None = None, loss
 
 
 class JoinTests(SynchronousTestCase):
-    def test_five_nodes_that_join_one_know_all(self) -> None:
+    def test_five_nodes_that_join_one_seed_discover_each_other(self) -> None:
         net = SwimNet(5)
         for name in net.names[1:]:
             net.join(name, "n1")
@@ -33,7 +33,7 @@ class JoinTests(SynchronousTestCase):
             joined = [event.member.name for _, event in net.emitted(MemberJoined) if isinstance(event, MemberJoined)]
             assert joined.count(name) == len(net.names)
 
-    def test_two_clusters_become_one_by_a_single_exchange(self) -> None:
+    def test_one_exchange_merges_two_clusters(self) -> None:
         net = SwimNet(6)
         for name, other in [("n2", "n1"), ("n3", "n1"), ("n5", "n4"), ("n6", "n4")]:
             net.join(name, other)
@@ -161,7 +161,7 @@ class QuietTests(SynchronousTestCase):
             assert node.packets_sent <= PACKETS_PER_S_MAX * minutes * 60, node.name
             assert node.bytes_sent <= BYTES_PER_S_MAX * minutes * 60, node.name
 
-    def test_the_same_seed_is_the_same_run(self) -> None:
+    def test_runs_are_deterministic_per_seed(self) -> None:
         runs = []
         for seed in (1, 1, 2):
             net = _joined(5, seed, loss=0.1)

@@ -23,7 +23,7 @@ PLAIN = SwimSettings(compression=False)
 
 
 class PingTests(SynchronousTestCase):
-    def test_a_ping_is_answered_where_it_says_or_where_it_came_from(self) -> None:
+    def test_an_ack_goes_to_the_reply_address_or_the_source(self) -> None:
         for fields, address in [
             ((addr_of("c"), 5000, "c"), ("10.0.0.3", 5000)),
             ((addr_of("c"), 0, "c"), UNKNOWN_ADDRESS),
@@ -42,7 +42,7 @@ class PingTests(SynchronousTestCase):
         bench.deliver(Ping(SequenceNumber(4), ""))
         assert len(bench.sent_of(Ack)) == 1
 
-    def test_no_more_than_a_few_pings_of_one_packet_are_answered(self) -> None:
+    def test_acks_per_packet_are_bounded(self) -> None:
         bench = Bench()
         pings = [Ping(SequenceNumber(number), "a") for number in range(PINGS_PER_PACKET_MAX + 3)]
         bench.deliver(*pings, alive("c"))
@@ -74,7 +74,7 @@ class PingTests(SynchronousTestCase):
         assert bench.events() == [UserMessage(bytes(STREAM_USER_SIZE_MAX))]
         assert bench.swim.counters["streams_refused"] == 1
 
-    def test_stream_pings_are_answered_without_payload_and_those_for_others_not(self) -> None:
+    def test_stream_pings_are_acked_without_payload_unless_addressed_to_another_node(self) -> None:
         bench = Bench()
         bench.delegate.payload = b"coordinate"
         answer = bench.swim.receive_stream(Ping(SequenceNumber(4), "a"), 0.0)
@@ -121,7 +121,7 @@ class PacketTests(SynchronousTestCase):
         expected = [Ack(SequenceNumber(1)), User(b"urgent"), alive("a"), User(b"other 1"), User(b"other 2")]
         assert [message for message, _ in bench.sent()] == expected
 
-    def test_packets_are_as_full_as_can_be_and_never_larger_than_the_limit(self) -> None:
+    def test_packets_are_filled_up_to_the_size_limit(self) -> None:
         largest = 0
         for seed in range(60):
             rng = random.Random(seed)
@@ -163,7 +163,7 @@ class PacketTests(SynchronousTestCase):
         reached = {address for message, address in bench.sent() if not isinstance(message, Ping | Ack)}
         assert reached == {address_of(name) for name in "cde"}
 
-    def test_the_living_get_gossip_however_long_they_are_known(self) -> None:
+    def test_alive_members_get_gossip_regardless_of_age(self) -> None:
         settings = SwimSettings(gossip_nodes=9, probe_interval_s=1000.0)
         bench = Bench("bcde", settings)
         bench.deliver(Dead(Incarnation(1), "b", "b"), Dead(Incarnation(1), "c", "x"), Suspect(Incarnation(1), "d", "x"))
@@ -201,7 +201,7 @@ class LastContactTests(SynchronousTestCase):
         bench.deliver(Ack(ping.seq_no))
         assert bench.swim.last_heard == 2.1
 
-    def test_bytes_without_meaning_do_not_count(self) -> None:
+    def test_invalid_packets_do_not_count(self) -> None:
         bench = Bench("b")
         bench.swim.receive_datagram(b"\xfe nonsense", address_of("b"), 0.0)
         assert (bench.swim.last_heard, bench.swim.counters["malformed"]) == (None, 1)
@@ -271,7 +271,9 @@ class MalformedInputTests(SynchronousTestCase):
         assert _members(bench) == before
 
     @given(st.lists(_MESSAGES, max_size=12), st.integers(0, 3))
-    def test_any_messages_leave_a_node_that_runs_on(self, messages: list[Ping | Ack | Alive | User], seed: int) -> None:
+    def test_arbitrary_messages_do_not_crash_the_node(
+        self, messages: list[Ping | Ack | Alive | User], seed: int
+    ) -> None:
         bench = Bench("bc")
         for message in messages:
             bench.swim.receive_datagram(encode_message(message), UNKNOWN_ADDRESS, bench.now)
@@ -282,13 +284,13 @@ class MalformedInputTests(SynchronousTestCase):
         assert isinstance(decode_stream(bench.swim.streams_to_open()[-1].data), PushPull)
 
     @given(st.binary(max_size=80), st.integers(0, 200))
-    def test_a_damaged_packet_is_taken_as_far_as_it_is_whole(self, noise: bytes, at: int) -> None:
+    def test_the_intact_prefix_of_a_damaged_packet_is_processed(self, noise: bytes, at: int) -> None:
         bench = Bench("bc")
         data = encode_packet([encode_message(alive("d")), encode_message(User(bytes(90)))], compress=False, crc=False)
         bench.swim.receive_datagram(data[:at] + noise + data[at + len(noise) :], UNKNOWN_ADDRESS, 1.0)
         assert bench.events_of(MemberGone) == []
 
-    def test_wrong_arguments_of_the_owner_are_refused(self) -> None:
+    def test_invalid_arguments_are_rejected(self) -> None:
         for name, addr, meta, port in [
             ("", bytes(4), b"", 1),
             ("a", bytes(3), b"", 1),

@@ -22,26 +22,26 @@ def _cases(key: str) -> list[dict[str, Any]]:
 
 
 class FormulaTests(SynchronousTestCase):
-    def test_retransmit_limit_is_that_of_memberlist(self) -> None:
+    def test_retransmit_limit_matches_memberlist(self) -> None:
         for case in _cases("retransmit_limit"):
             assert retransmit_limit(case["mult"], case["n"]) == case["retransmit_limit"], case
 
-    def test_shortest_suspicion_is_that_of_memberlist(self) -> None:
+    def test_minimum_suspicion_timeout_matches_memberlist(self) -> None:
         for case in _cases("suspicion_min_ns"):
             expected = case["suspicion_min_ns"] * NS
             assert isclose(timeout_min_s(case["mult"], case["n"], 1.0), expected), case
 
-    def test_remaining_suspicion_is_that_of_memberlist(self) -> None:
+    def test_remaining_suspicion_time_matches_memberlist(self) -> None:
         for case in _cases("remaining_ns"):
             lasts = timeout_s(case["confirmations"], case["k"], case["min_ns"] * NS, case["max_ns"] * NS)
             remaining = lasts - case["elapsed_ns"] * NS
             assert isclose(remaining, case["remaining_ns"] * NS), case
 
-    def test_push_pull_interval_is_that_of_memberlist(self) -> None:
+    def test_push_pull_interval_matches_memberlist(self) -> None:
         for case in _cases("pushpull_interval_ns"):
             assert isclose(interval_s(30.0, case["n"]), case["pushpull_interval_ns"] * NS), case
 
-    def test_confirmations_wanted_need_members_that_could_confirm(self) -> None:
+    def test_expected_confirmations_depend_on_cluster_size(self) -> None:
         """Want SuspicionMult - 2 confirmations, or 0 if there are fewer members beside this node and the suspect."""
         table = [(4, 2, 0), (4, 3, 0), (4, 4, 2), (4, 5, 2), (6, 5, 0), (6, 6, 4), (3, 3, 1), (2, 9, 0), (1, 9, 0)]
         for mult, nodes, wanted in table:
@@ -49,7 +49,7 @@ class FormulaTests(SynchronousTestCase):
 
 
 class SuspicionTests(SynchronousTestCase):
-    def test_each_new_accuser_brings_the_deadline_nearer_down_to_the_shortest(self) -> None:
+    def test_each_confirmation_shortens_the_timeout_down_to_the_minimum(self) -> None:
         suspicion = Suspicion("b", wanted=2, min_s=4.0, max_s=24.0, now=10.0)
         assert suspicion.deadline == 34.0
         assert not suspicion.confirm("b")
@@ -61,10 +61,10 @@ class SuspicionTests(SynchronousTestCase):
         assert not suspicion.confirm("e")
         assert suspicion.confirmations == 2
 
-    def test_without_members_to_confirm_it_is_as_short_as_can_be(self) -> None:
+    def test_without_possible_confirmers_the_timeout_is_the_minimum(self) -> None:
         assert Suspicion("b", wanted=0, min_s=4.0, max_s=24.0, now=1.0).deadline == 5.0
 
-    def test_a_suspect_whose_host_refuses_has_half_of_the_shortest_time(self) -> None:
+    def test_a_refused_connection_halves_the_minimum_timeout(self) -> None:
         suspicion = Suspicion("b", wanted=2, min_s=4.0, max_s=24.0, now=10.0)
         suspicion.mark_refused()
         assert suspicion.deadline == 12.0

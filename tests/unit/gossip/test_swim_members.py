@@ -32,7 +32,7 @@ def _round(table: MemberTable, rng: random.Random) -> list[str]:
 
 
 class TableTests(SynchronousTestCase):
-    def test_every_round_of_probes_meets_each_member_once_in_an_order_of_its_own(self) -> None:
+    def test_each_probe_round_visits_every_member_once_in_a_new_order(self) -> None:
         rng = random.Random(1)
         table = _table("abcdefghij", rng)
         first, second = _round(table, rng), _round(table, rng)
@@ -61,7 +61,7 @@ class TableTests(SynchronousTestCase):
             assert len(table.choose(5, lambda record: record.name in "cd", rng)) == 2
             assert table.choose(0, lambda _: True, rng) == []
 
-    def test_choice_is_even(self) -> None:
+    def test_random_choice_is_uniform(self) -> None:
         rng = random.Random(7)
         table = _table("abcdefghij", rng)
         counts = Counter(table.choose(1, lambda record: record.name != "a", rng)[0].name for _ in range(9000))
@@ -105,7 +105,7 @@ class AddressTests(SynchronousTestCase):
 
 
 class TimerTests(SynchronousTestCase):
-    def test_each_is_run_once_in_order_and_those_replaced_or_cancelled_never(self) -> None:
+    def test_timers_run_once_in_order_unless_replaced_or_cancelled(self) -> None:
         timers, ran = Timers(), []
         for key, at in [("late", 3.0), ("b", 2.0), ("c", 2.0), ("moved", 1.0), ("gone", 1.0)]:
             timers.set(key, at, lambda _, key=key: ran.append(key))
@@ -116,7 +116,7 @@ class TimerTests(SynchronousTestCase):
         timers.run(2.5)
         assert (ran, timers.next_deadline()) == (["b", "c", "moved"], 3.0)
 
-    def test_an_action_that_sets_itself_into_the_past_does_not_hang(self) -> None:
+    def test_an_action_that_reschedules_itself_in_the_past_does_not_hang(self) -> None:
         timers, ran = Timers(), []
 
         def again(now: float) -> None:

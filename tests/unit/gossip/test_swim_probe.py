@@ -65,7 +65,7 @@ class DirectTests(SynchronousTestCase):
         bench.wait(0.4)
         assert bench.sent_of(IndirectPing) == []
 
-    def test_a_member_that_is_wanted_soon_is_probed_next_but_not_always(self) -> None:
+    def test_a_prioritized_member_is_probed_next_without_starving_others(self) -> None:
         bench = Bench("bcde")
         probed: list[str] = []
         for _ in range(8):
@@ -78,7 +78,7 @@ class DirectTests(SynchronousTestCase):
         assert len(set(probed)) > 2
         assert all("c" in pair for pair in pairwise(probed))
 
-    def test_a_member_that_was_wanted_soon_once_is_out_of_turn_once(self) -> None:
+    def test_a_prioritized_member_is_probed_out_of_turn_only_once(self) -> None:
         bench = Bench("bcdef")
         bench.swim.probe_soon("c")
         probed: list[str] = []
@@ -89,7 +89,7 @@ class DirectTests(SynchronousTestCase):
         assert probed[0] == "c"
         assert probed[1:].count("c") == 4
 
-    def test_acks_are_matched_by_number_alone(self) -> None:
+    def test_acks_are_matched_by_sequence_number_only(self) -> None:
         bench = Bench("b")
         ping = _begin(bench)
         bench.deliver(Ack(SequenceNumber(ping.seq_no + 1)), Ack(SequenceNumber(0)))
@@ -106,7 +106,7 @@ class DirectTests(SynchronousTestCase):
 
 
 class IndirectTests(SynchronousTestCase):
-    def test_three_others_are_asked_under_the_same_number(self) -> None:
+    def test_three_relays_get_the_same_sequence_number(self) -> None:
         bench = Bench("bcdefg")
         ping, began = _begin(bench), bench.now
         bench.deliver(Suspect(Incarnation(1), next(name for name in "bcdefg" if name != ping.node), "x"))
@@ -173,7 +173,7 @@ class IndirectTests(SynchronousTestCase):
             bench.wait(0.2)
             assert (_status(bench, ping.node) is NodeStatus.DEAD) == dead
 
-    def test_a_suspicion_of_others_ends_sooner_too(self) -> None:
+    def test_a_refused_connection_also_shortens_a_remote_suspicion(self) -> None:
         bench = Bench("b", SwimSettings(probe_interval_s=2.0))
         bench.deliver(Suspect(Incarnation(1), "b", "x"))
         _begin(bench)
@@ -208,7 +208,7 @@ class IndirectTests(SynchronousTestCase):
         bench.wait(0.9)
         assert bench.requests == []
 
-    def test_a_refutation_during_the_probe_is_not_overruled(self) -> None:
+    def test_a_refutation_during_the_probe_wins(self) -> None:
         bench = Bench("b")
         ping = _begin(bench)
         bench.wait(0.6)
@@ -262,7 +262,7 @@ class RelayTests(SynchronousTestCase):
             bench.wait(1.0)
             assert bench.sent_of(Nack) == []
 
-    def test_silence_becomes_a_nack_after_the_probe_timeout_if_wanted(self) -> None:
+    def test_a_probe_timeout_sends_a_nack_if_requested(self) -> None:
         bench = Bench()
         ping = self._ask(bench, nack=True, source=True)
         bench.wait(0.49)

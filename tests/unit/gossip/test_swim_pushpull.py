@@ -112,7 +112,7 @@ class MergeTests(SynchronousTestCase):
         for status in (SUSPECT, DEAD):
             assert as_message(_entry("b", status, 4), "a") == Suspect(Incarnation(4), "b", "a")
 
-    def test_the_answer_is_the_state_before_the_merge_with_join_copied(self) -> None:
+    def test_the_response_has_the_pre_merge_state_and_the_join_flag(self) -> None:
         bench = Bench("bc")
         bench.deliver(Dead(Incarnation(1), "c", "x"))
         bench.events()
@@ -126,7 +126,7 @@ class MergeTests(SynchronousTestCase):
         statuses = {record.name: record.status for record in bench.swim.members()}
         assert statuses == {"a": ALIVE, "b": SUSPECT, "c": DEAD, "d": ALIVE}
 
-    def test_an_answer_is_merged_and_the_request_is_done(self) -> None:
+    def test_the_response_is_merged_and_completes_the_request(self) -> None:
         bench = Bench()
         request_id = bench.swim.join(address_of("b"), 0.0)
         (request,) = bench.swim.streams_to_open()
@@ -142,7 +142,7 @@ class MergeTests(SynchronousTestCase):
         )
         assert bench.swim.last_heard == 0.5
 
-    def test_the_own_name_at_another_address_is_a_conflict_though_not_alive_there(self) -> None:
+    def test_the_own_name_at_another_address_is_a_conflict_even_if_not_alive(self) -> None:
         elsewhere, port = addr_of("q"), PORT + 1
         for addr, claimed_port, leaves, conflict in (
             (elsewhere, PORT, False, (elsewhere, PORT)),
@@ -162,7 +162,7 @@ class MergeTests(SynchronousTestCase):
                 assert emitted == ([] if conflict is None else [conflict])
                 assert bench.swim.counters["conflicts"] == len(emitted)
 
-    def test_a_restarted_node_that_others_remember_refutes_upwards(self) -> None:
+    def test_a_restarted_node_refutes_with_a_higher_incarnation(self) -> None:
         for status in (ALIVE, SUSPECT, DEAD, LEFT):
             bench = Bench("b")
             about_self = replace(_entry("a", status, 6), meta=b"old")
@@ -177,7 +177,7 @@ def _before(bench: Bench) -> list[MemberRecord]:
 
 
 class BurstTests(SynchronousTestCase):
-    def test_a_long_answer_is_encoded_once_for_all(self) -> None:
+    def test_a_long_response_is_encoded_once_and_reused(self) -> None:
         bench = Bench(settings=SLOW)
         self.ask(bench, _list("m", MANY_NODES).nodes)
         bench.wait(0.1)
@@ -187,7 +187,7 @@ class BurstTests(SynchronousTestCase):
         third = _push_pull(self.ask(bench, [_entry("d")]))
         assert {"b", "c"} <= {node.name for node in third.nodes}
 
-    def test_a_short_answer_is_always_new(self) -> None:
+    def test_a_short_response_is_never_cached(self) -> None:
         bench = Bench(settings=SLOW)
         self.ask(bench, [_entry("b")])
         assert [node.name for node in _push_pull(self.ask(bench, [_entry("c")])).nodes] == ["a", "b"]
@@ -231,7 +231,7 @@ class UpdateTests(SynchronousTestCase):
 
 
 class RequestTests(SynchronousTestCase):
-    def test_every_other_end_is_an_error_in_words(self) -> None:
+    def test_every_failure_has_a_readable_error(self) -> None:
         answers: list[tuple[StreamMessage | None, str]] = [
             (Err("go away"), "go away"),
             (Ack(SequenceNumber(1)), "Ack"),

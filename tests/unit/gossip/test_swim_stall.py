@@ -58,7 +58,7 @@ class SuspicionTests(SynchronousTestCase):
         stall_for(bench, 5.0)
         assert suspicion_s(bench, "b") == before
 
-    def test_a_longer_stall_uses_up_nothing(self) -> None:
+    def test_a_longer_stall_does_not_consume_the_timeout(self) -> None:
         suspicion = Suspicion("x", wanted=0, min_s=10.0, max_s=60.0, now=0.0)
         assert not any(suspicion.put_off(float(until)) for until in range(11))
         assert suspicion.deadline == 10.0
@@ -195,7 +195,7 @@ class IdleTests(SynchronousTestCase):
         assert len(bench.sent_of(Alive)) == LAN.gossip_nodes
         assert bench.swim.counters["stalls"] == 0
 
-    def test_a_stall_shows_by_the_probe_that_is_late(self) -> None:
+    def test_a_late_probe_reveals_a_stall(self) -> None:
         for reads_first in (False, True):
             bench = self.idle()
             bench.now += 4.5

@@ -173,7 +173,7 @@ class SuspicionTests(SynchronousTestCase):
         for confirm, expected in [("", 24.0), ("x", 24.0), ("cc", 11.381), ("cd", 4.0), ("cdef", 4.0)]:
             assert abs(self._death(confirm) - expected) < 0.02, confirm
 
-    def test_confirmations_that_count_are_gossiped_on(self) -> None:
+    def test_new_confirmations_are_regossiped(self) -> None:
         bench = Bench("bcdef")
         bench.deliver(_suspect("b"))
         for accuser, expected in [("c", 1), ("c", 0), ("d", 1), ("e", 0)]:
@@ -200,7 +200,7 @@ class LocalTests(SynchronousTestCase):
         bench.wait(0.3)
         assert alive("a", 1) in [message for message, _ in bench.sent()]
 
-    def test_accusations_are_refuted_upwards(self) -> None:
+    def test_accusations_are_refuted_with_a_higher_incarnation(self) -> None:
         table: list[tuple[Suspect | Dead | Alive, int]] = [
             (_suspect("a", 1), 2),
             (_suspect("a", 7), 8),
@@ -241,7 +241,7 @@ class LocalTests(SynchronousTestCase):
         bench.swim.update_meta(b"m", bench.now)
         assert (bench.swim.local.incarnation, bench.swim.local.meta) == (1, b"m")
 
-    def test_new_meta_has_a_new_incarnation_and_travels(self) -> None:
+    def test_new_meta_increments_the_incarnation_and_is_gossiped(self) -> None:
         bench = Bench("b")
         bench.swim.update_meta(b"tags", bench.now)
         assert [type(event) for event in bench.events()] == [MemberUpdated]

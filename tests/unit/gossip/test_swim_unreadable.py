@@ -36,7 +36,7 @@ class UnreadableTests(SynchronousTestCase):
             assert seen.why(B, 0.0) == text
         assert seen.why(("10.0.0.3", 7946), 0.0) is None
 
-    def test_it_is_forgotten_after_a_while(self) -> None:
+    def test_the_record_expires(self) -> None:
         seen = Unreadable()
         for now in (0.0, UNREADABLE_S - 1):
             seen.note(B, KEY, now)
@@ -100,7 +100,7 @@ class SwimTests(SynchronousTestCase):
             over(self.ask())
             assert self.why() is None
 
-    def test_the_other_side_says_that_the_label_is_wrong(self) -> None:
+    def test_the_peer_reports_a_label_mismatch(self) -> None:
         """It responds in plaintext, since replies carry no label."""
         for label in (b"red", b""):
             theirs = Envelope(label=b"blue")

@@ -18,7 +18,7 @@ class SlowClock(Clock):
 
 
 class TurnTests(SynchronousTestCase):
-    def test_after_some_time_the_port_takes_no_more_in_this_turn(self) -> None:
+    def test_reads_per_reactor_turn_are_limited_by_time(self) -> None:
         reactor = SlowClock()
         udp = Udp(
             reactor,

@@ -28,7 +28,7 @@ def pack(codes: Iterable[tuple[int, int]]) -> bytes:
 
 
 class LzwTests(SynchronousTestCase):
-    def test_the_bytes_are_those_of_the_encoder_of_go(self) -> None:
+    def test_output_matches_the_go_encoder(self) -> None:
         pairs = json.loads((DATA / "lzw.json").read_text())["lzw"]
         assert len(pairs) == 29
         for pair in pairs:
@@ -79,7 +79,7 @@ class LzwTests(SynchronousTestCase):
         assert decompress(pack([(CLEAR, 9), (65, 9), (258, 9), (EOF, 9)]), 10) == b"AAA"
 
 
-class LzwLawTests(SynchronousTestCase):
+class LzwPropertyTests(SynchronousTestCase):
     @LAW
     @given(st.binary(max_size=300), st.integers(1, 60))
     def test_compressed_data_round_trips(self, piece: bytes, times: int) -> None:

@@ -262,7 +262,7 @@ class ExtensionTests(SynchronousTestCase):
 
 
 class EncodingTests(SynchronousTestCase):
-    def test_the_bytes_are_those_of_another_library(self) -> None:
+    def test_encoding_matches_another_msgpack_library(self) -> None:
         assert encode_message(ALIVE) == packed(4, ALIVE_FIELDS)
         assert encode_message(NACK) == packed(11, {"SeqNo": 7})
         assert encode_message(Ping(SequenceNumber(300), "n" * 40)) == packed(0, {"Node": "n" * 40, "SeqNo": 300})

@@ -121,7 +121,7 @@ class SerfMessageTests(SynchronousTestCase):
             tracemalloc.stop()
             assert peak < MEMORY_MAX, start
 
-    def test_the_bytes_are_those_of_another_library(self) -> None:
+    def test_encoding_matches_another_msgpack_library(self) -> None:
         event = {"CC": False, "LTime": 1, "Name": "restart", "Payload": None}
         assert encode_serf(UserEventMessage(T1, "restart", b"")) == packed(3, event)
         state: dict[str, Any] = {"EventLTime": 1, "Events": None, "LTime": 1, "LeftMembers": [], "QueryLTime": 1}
@@ -161,7 +161,7 @@ class PayloadTests(SynchronousTestCase):
             with pytest.raises(RemoteProtocolError):
                 decode_key_request(payload)
 
-    def test_an_answer_may_lack_fields(self) -> None:
+    def test_a_response_may_omit_fields(self) -> None:
         assert decode_key_response(packed(8, {})) == KeyResponse(result=False)
         assert decode_conflict_answer(b"\x06\xc0") is None
         assert encode_conflict_answer(None) == b"\x06\xc0"

@@ -90,7 +90,7 @@ class StreamTests(SynchronousTestCase):
         assert (first[:1], second[:1], first[1:]) == (b"1", b"2", second[1:])
         assert len(made) == 1
 
-    def test_a_message_may_come_in_any_pieces(self) -> None:
+    def test_a_message_may_be_fragmented_anywhere(self) -> None:
         for compress in (False, True):
             data = encode_stream(PUSH_PULL, compress=compress)
             for cut in range(1, len(data)):
@@ -167,7 +167,7 @@ class StreamRefusalTests(SynchronousTestCase):
         self.refused(objects(9, {"Algo": 2, "Buf": b"x"}), "Algo must be 0")
         self.refused(objects(9, {"Algo": 0, "Buf": b"\xff\xff"}), "LZW")
 
-    def test_the_bytes_of_a_stream_are_bounded_as_they_come_and_decompressed(self) -> None:
+    def test_stream_size_is_bounded_before_and_after_decompression(self) -> None:
         data = encode_stream(User(bytes(2000)), compress=True)
         assert StreamDecoder(size_max=2100).feed(data) == User(bytes(2000))
         with pytest.raises(RemoteProtocolError, match="LZW data of more than 1999 bytes"):

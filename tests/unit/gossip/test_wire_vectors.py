@@ -122,7 +122,7 @@ class StreamVectorTests(SynchronousTestCase):
                 pieces = [vector.data[start : start + size] for start in range(0, len(vector.data), size)]
                 assert [decoder.feed(piece) for piece in pieces] == [*([None] * (len(pieces) - 1)), plain], vector.name
 
-    def test_a_stream_may_come_byte_by_byte(self) -> None:
+    def test_a_stream_may_arrive_byte_by_byte(self) -> None:
         for vector in vectors("tcp"):
             plain = self._plain(vector)
             decoder = StreamDecoder()

@@ -180,7 +180,7 @@ class AbsenceTests(SynchronousTestCase):
             assert self.absences.missing(500.0) == {}
             self.absences.update([make_member("n3")], 600.0)
 
-    def test_a_member_that_is_down_for_a_day_is_not_missed_any_more(self) -> None:
+    def test_a_member_is_no_longer_reported_after_a_day_down(self) -> None:
         for now in (100.0, 100.0 + MISSED_MAX_S):
             self.absences.update([make_member("n3", status=FAILED)], now)
         assert list(self.absences.missing(99.0 + MISSED_MAX_S)) == ["n3"]

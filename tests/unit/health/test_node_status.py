@@ -35,7 +35,7 @@ class HostStatusTests(SynchronousTestCase):
         answer = encode_host_status(state, learning=False, held_s=2.0, report=report, problem="the disk is full")
         assert decode_host_status(answer) == HostStatus(state.tag, report, "the disk is full", held_s=2.0)
 
-    def test_what_does_not_fit_is_left_out(self) -> None:
+    def test_fields_that_do_not_fit_are_omitted(self) -> None:
         state = State(Generation(2**62), "x" * RESPONSE_SIZE_MAX, "€" * 256, 1.5)
         report = Report("0" * 16, ok=False, reason="\u0001" * REASON_SIZE_MAX)
         for problem, length in (("", 0), ("x" * 500, PROBLEM_SIZE_MAX)):

@@ -47,12 +47,12 @@ class PollerTests(SynchronousTestCase):
         assert (request.name, request.expected) == ("onevalue", 3)
         assert self.node.fleet.hosts().have == 3
 
-    def test_a_node_that_is_alone_asks_nobody(self):
+    def test_a_single_node_sends_no_query(self):
         self.meet("n1")
         self.successResultOf(self.settle())
         assert self.membership.queries == []
 
-    def test_hosts_that_lack_the_value_are_asked_again(self):
+    def test_lagging_hosts_are_polled_again(self):
         tag = self.node.store.current.tag
         self.answer(n2=tag)
         settling = self.settle()

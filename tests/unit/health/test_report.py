@@ -79,7 +79,7 @@ class LocalHealthTests(SynchronousTestCase):
         assert node.health.warning() == "n3 does not respond to n1"
         assert [each.here for each in node.health.health().problems] == [False]
 
-    def test_a_node_that_others_do_not_reach_says_so(self):
+    def test_a_node_reports_that_peers_cannot_reach_it(self):
         node = WebNode(serves=False)
         node.membership.out_of_reach = "others do not reach n1 at 10.0.0.1:7946"
         assert node.health.health().problems[0].text == node.health.warning() == node.membership.out_of_reach

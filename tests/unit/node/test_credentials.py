@@ -67,7 +67,7 @@ class CheckTests(SynchronousTestCase):
             assert str(self.source) in error, (copy, source)
             assert RESTART in error
 
-    def test_what_cannot_be_verified_needs_a_restart(self) -> None:
+    def test_an_unverifiable_credential_needs_a_restart(self) -> None:
         (self.directory / "pem").write_bytes(PLACEHOLDER)
         for unit_text in ("", "LoadCredential=pem\n", f"LoadCredential=pem:{self.directory}\n"):
             assert RESTART in (check(NAME, self.directory, unit_text, is_refreshed=False) or ""), unit_text

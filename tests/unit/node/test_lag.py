@@ -78,7 +78,7 @@ class LagTests(SynchronousTestCase):
             self.clock.late(0.2 - look / 1e6)
         assert len(self.probe._peaks) <= PEAK_AGE_MAX_S / PROBE_INTERVAL_S + 1
 
-    def test_after_the_stop_no_call_is_left(self) -> None:
+    def test_stop_cancels_all_timers(self) -> None:
         self.clock.late(1.0)
         self.probe.stopService()
         self.probe.stopService()

@@ -65,7 +65,7 @@ class SourceTests(SynchronousTestCase):
         assert config.data_dir is not None
         assert config.history_max == HISTORY_MAX_DEFAULT
 
-    def test_each_option_has_a_variable_and_wins_over_it(self) -> None:
+    def test_each_option_overrides_its_environment_variable(self) -> None:
         for option, value, other, field, expected in OPTIONS:
             assert getattr(parse(*ADVERTISED, f"--{option}={value}"), str(field)) == expected
             assert getattr(parse(*ADVERTISED, **{variable(option): value}), str(field)) == expected
@@ -86,7 +86,7 @@ class SourceTests(SynchronousTestCase):
             assert (config.bind, config.advertise) == (("127.0.0.2", 99), ("127.0.0.3", 99))
             assert (config.members_to_notify, config.join_timeout_s) == (3, 1.5)
 
-    def test_the_variables_of_the_original_are_understood(self) -> None:
+    def test_the_variables_of_the_original_program_are_accepted(self) -> None:
         config = parse(ADVERTISE_ADDR="127.0.0.4", CLUSTER_ADDR="127.0.0.5, 127.0.0.6")
         assert (config.advertise[0], config.join) == ("127.0.0.4", ("127.0.0.5", "127.0.0.6"))
         config = parse(
@@ -107,7 +107,7 @@ class SourceTests(SynchronousTestCase):
         size = next(size for size in range(META_SIZE_MAX, 0, -1) if _fits(size))
         assert parse(*ADVERTISED, f"--tag=a={'x' * size}").tags == (("a", "x" * size),)
 
-    def test_the_name_carries_the_port_if_it_is_not_the_usual_one(self) -> None:
+    def test_the_name_includes_a_non_default_port(self) -> None:
         assert parse("--advertise=127.0.0.1:7000").name == f"{gethostname()}-7000"
         assert parse("--bind=127.0.0.1:7000", "--name=n").name == "n"
 
@@ -125,7 +125,7 @@ class HttpAccessTests(SynchronousTestCase):
         config = parse()
         assert (config.token_file, config.authorities, config.host_names) == (None, None, ())
 
-    def test_each_has_a_variable(self) -> None:
+    def test_each_option_has_an_environment_variable(self) -> None:
         self.addCleanup(os.chdir, Path.cwd())
         os.chdir(self.directory)
         for config in (
@@ -136,14 +136,14 @@ class HttpAccessTests(SynchronousTestCase):
             assert len(config.authorities or ()) == 1
             assert config.host_names == ("a", "B.c")
 
-    def test_a_token_file_may_be_a_credential_of_systemd(self) -> None:
+    def test_a_token_file_may_be_a_systemd_credential(self) -> None:
         self.tokens.chmod(0o440)
         with pytest.raises(usage.UsageError, match="chmod 600"):
             parse(f"--token-file={self.tokens}")
         self.patch(os, "environ", {"CREDENTIALS_DIRECTORY": str(self.directory)})
         assert parse(f"--token-file={self.tokens}").token_file == token_file(self.tokens)
 
-    def test_the_word_none_in_a_file_stands_for_no_file(self) -> None:
+    def test_none_as_a_file_name_disables_the_file(self) -> None:
         """The service passes this word if /etc has no such file. An empty file may be truncated, so it fails."""
         for name in ("token_file", "key_file"):
             self.tokens.write_text("none")
@@ -194,7 +194,7 @@ class DataDirTests(SynchronousTestCase):
         for text, kept in [("1", False), ("yes", False), ("TRUE", False), ("0", True), ("no", True), ("false", True)]:
             assert (parse(ONEVALUE_NO_JOURNAL=text, ONEVALUE_DATA_DIR="/d").data_dir is not None) is kept
 
-    def test_without_a_home_it_says_what_to_give(self) -> None:
+    def test_a_missing_home_directory_gets_a_hint(self) -> None:
         def nobody() -> Path:
             raise RuntimeError("Could not determine home directory.")
 
@@ -307,7 +307,7 @@ class InvalidOptionTests(SynchronousTestCase):
             with pytest.raises(usage.UsageError, match=argument.strip("-").split("=")[0]):
                 parse(argument)
 
-    def test_a_number_of_the_wrong_type_names_the_right_one(self) -> None:
+    def test_a_number_of_the_wrong_type_reports_the_expected_type(self) -> None:
         with pytest.raises(usage.UsageError, match=r"'2\.5' is not an integer"):
             parse("--cluster-size=2.5")
 

@@ -11,7 +11,7 @@ from onevalue.node import process
 
 
 class ProcessTests(SynchronousTestCase):
-    def test_the_wall_clock_does_not_move_the_reactors(self) -> None:
+    def test_a_wall_clock_step_does_not_affect_the_reactor_clock(self) -> None:
         reactor, begun = MemoryReactorClock(), MemoryReactorClock()
         begun.callLater(1.0, int)
         for each in (reactor, begun):

@@ -65,7 +65,7 @@ class RpcOptionsTests(SynchronousTestCase):
         with pytest.raises(UsageError, match="cannot be read"):
             parse("--rpc=127.0.0.1", "--rpc-auth-file", str(self.directory / "nowhere"))
 
-    def test_a_credential_of_systemd_may_be_read_by_its_group(self) -> None:
+    def test_a_systemd_credential_may_be_group_readable(self) -> None:
         self.patch(os, "environ", {"CREDENTIALS_DIRECTORY": str(self.directory)})
         config = parse("--rpc=127.0.0.1", "--rpc-auth-file", self.file("key", 0o440))
         assert config.rpc_auth_file == auth_file("rpc-auth-file", self.directory / "auth")

@@ -45,7 +45,7 @@ class AckRig:
         return result
 
 
-class AskingTests(SynchronousTestCase):
+class QueryTests(SynchronousTestCase):
     def test_queries_the_missing_members_plus_one(self) -> None:
         rig = AckRig(members(20))
         written = rig.write(7, 3)
@@ -65,7 +65,7 @@ class AskingTests(SynchronousTestCase):
         assert len(seen) == 40
         assert rig.only == Confirmed(41, 41, None, None)
 
-    def test_a_write_that_wants_few_comes_while_many_are_asked(self) -> None:
+    def test_a_write_that_needs_few_acks_arrives_while_many_members_are_queried(self) -> None:
         rig = AckRig(members(40))
         rig.write(7, 1, by_all=True, within_s=1.0)
         rig.node.run(1.0)
@@ -85,7 +85,7 @@ class AskingTests(SynchronousTestCase):
                 rig.holds(name, written)
         assert len(seen) > 10
 
-    def test_a_silent_member_is_retried_after_a_pause(self) -> None:
+    def test_an_unresponsive_member_is_retried_after_a_pause(self) -> None:
         rig = AckRig(members(3))
         written = rig.write(7, 2)
         first, second = rig.asked()
@@ -101,7 +101,7 @@ class AskingTests(SynchronousTestCase):
 
 
 class CountingTests(SynchronousTestCase):
-    def test_a_member_counts_that_holds_the_write_durably(self) -> None:
+    def test_a_member_counts_once_the_write_is_durable_there(self) -> None:
         rig = AckRig(members(4))
         written = rig.write(7, 3)
         one, two, three = rig.asked()
@@ -215,7 +215,7 @@ class CountingTests(SynchronousTestCase):
         assert [result.held for result in rig.results] == [2, 2, 2]
         assert [result.superseded_by for result in rig.results] == [None, None, None]
 
-    def test_a_write_that_comes_while_a_member_is_asked_does_not_wait_for_a_pause(self) -> None:
+    def test_a_write_that_arrives_during_a_query_skips_the_retry_pause(self) -> None:
         rig = AckRig([member("a")])
         first = rig.write(7, 2)
         second = rig.write(8, 2)
@@ -269,7 +269,7 @@ class EndTests(SynchronousTestCase):
         rig.node.run(2.0)
         assert len(rig.results) == 1
 
-    def test_too_many_are_refused(self) -> None:
+    def test_too_many_pending_writes_are_rejected(self) -> None:
         rig = AckRig([])
         for _ in range(CONFIRMATIONS_MAX):
             rig.write(7, 2)

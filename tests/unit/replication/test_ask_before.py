@@ -44,7 +44,7 @@ class Node:
         )
 
 
-class AskBeforeTests(SynchronousTestCase):
+class PreviousStateQueryTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.asking, self.writing = Node("n1", self.clock), Node("n2", self.clock)
@@ -96,7 +96,7 @@ class AskBeforeTests(SynchronousTestCase):
         self.is_old = True
         assert self.before(second) is None
 
-    def test_a_missing_or_silent_member_is_not_an_error(self) -> None:
+    def test_a_missing_or_unresponsive_member_is_not_an_error(self) -> None:
         self.write(1)
         second = self.write(2)
         assert self.before(second.changed(origin="n9")) is None

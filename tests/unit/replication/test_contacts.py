@@ -46,7 +46,7 @@ class ContactTests(SynchronousTestCase):
         assert contact is not None
         assert (contact.url, contact.original) == ("http://10.0.0.1:8080", True)
 
-    def test_only_a_tag_says_where_it_serves_http(self) -> None:
+    def test_only_a_tag_gives_the_http_address(self) -> None:
         urls = [http_url(member("b", tag)) for tag in ("https:443", None, "-", "nonsense")]
         assert urls == ["https://10.0.0.1:443", None, None, None]
 
@@ -76,7 +76,7 @@ class ContactTests(SynchronousTestCase):
 
 
 class PickTests(SynchronousTestCase):
-    def test_a_round_asks_some_random_members(self) -> None:
+    def test_a_round_contacts_random_members(self) -> None:
         node = Node()
         node.meet(*members(10))
         node.answer("m00000", state(0, 42))
@@ -147,7 +147,7 @@ class PickTests(SynchronousTestCase):
 
 
 class FirstContactTests(SynchronousTestCase):
-    def test_a_node_that_was_alone_asks_at_once(self) -> None:
+    def test_a_previously_isolated_node_syncs_immediately(self) -> None:
         node = Node()
         node.start(has_peers=False)
         node.meet(member("b"), member("c"))

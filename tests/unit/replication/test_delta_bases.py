@@ -110,7 +110,7 @@ class EventTests(SynchronousTestCase):
         self.node.run(PATIENCE_S)
         assert (self.held.value, merges) == (2, [self.other.current])
 
-    def test_silence_on_the_gossip_port_means_a_partition(self) -> None:
+    def test_a_timeout_on_the_gossip_port_means_a_partition(self) -> None:
         for who, http in [("me", "http:8080"), ("b", "http:8080"), ("me", "-")]:
             self.setUp()
             both = {"b": member("b", http), "me": member("me")}

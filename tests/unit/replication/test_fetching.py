@@ -81,7 +81,7 @@ class EventTests(SynchronousTestCase):
         assert node.rumours == []
         assert node.replicator.counters["fetches"] == 0
 
-    def test_others_are_queried_if_the_origin_is_silent(self) -> None:
+    def test_others_are_queried_if_the_origin_is_unresponsive(self) -> None:
         node = node_with(*members(5), member("b"))
         node.replicator.receive_events([announcement(large(3))], node.now)
         node.run(WAIT_MAX_S)
@@ -98,7 +98,7 @@ class EventTests(SynchronousTestCase):
         times = [at for at, _ in node.asked]
         assert all(later - earlier >= PAUSE_S for earlier, later in pairwise(times))
 
-    def test_it_gives_up_after_some_members(self) -> None:
+    def test_a_fetch_tries_a_bounded_number_of_members(self) -> None:
         node = node_with(*members(5))
         node.replicator.receive_events([announcement(large(3, "gone"))], node.now)
         for _ in range(2 * ATTEMPTS_MAX):
@@ -150,7 +150,7 @@ class EventTests(SynchronousTestCase):
         assert list(node.under_way) == ["b"]
         assert node.replicator.counters["fetches"] == ATTEMPTS_MAX + 1
 
-    def test_two_of_one_generation_are_both_passed_on_and_fetched(self) -> None:
+    def test_two_states_of_one_generation_are_both_relayed_and_fetched(self) -> None:
         """Compare their values, because their tags do not show which one wins."""
         node = node_with(member("a"), member("b"))
         one, two = large(3, "a"), State(Generation(3), "z" * 2000, "b", 5.0)
@@ -166,7 +166,7 @@ class EventTests(SynchronousTestCase):
         node.answer("b", two)
         assert node.store.current == two
 
-    def test_a_newer_one_takes_its_place(self) -> None:
+    def test_a_newer_announcement_replaces_the_pending_one(self) -> None:
         node = node_with(member("a"), member("b"))
         node.replicator.receive_events([announcement(large(3, "a"))], node.now)
         node.replicator.receive_events([announcement(large(4))], node.now)
@@ -178,7 +178,7 @@ class EventTests(SynchronousTestCase):
         node.run(WAIT_MAX_S)
         assert not node.under_way
 
-    def test_an_older_one_does_not_take_its_place(self) -> None:
+    def test_an_older_announcement_does_not_replace_the_pending_one(self) -> None:
         node = node_with(member("a"), member("b"))
         for held in (large(4), large(3, "a")):
             node.replicator.receive_events([announcement(held)], node.now)
@@ -204,7 +204,7 @@ class EventTests(SynchronousTestCase):
             node.run(WAIT_MAX_S)
             assert (list(node.under_way) == ["b"]) is wanted, learnt.tag
 
-    def test_two_of_one_generation_are_both_over_when_a_higher_one_comes(self) -> None:
+    def test_a_higher_generation_cancels_both_fetches_of_a_lower_one(self) -> None:
         node = node_with(member("a"), member("b"))
         for held in (large(3, "a"), State(Generation(3), "z" * 2000, "b", 5.0)):
             node.replicator.receive_events([announcement(held)], node.now)

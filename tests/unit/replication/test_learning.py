@@ -13,7 +13,7 @@ TIMEOUT_S = ReplicationSettings().join_timeout_s
 
 
 class EndTests(SynchronousTestCase):
-    def test_with_nobody_to_ask_it_never_learns(self) -> None:
+    def test_learning_is_skipped_without_peers(self) -> None:
         node = Node()
         node.start(has_peers=False)
         assert not node.replicator.learning
@@ -82,7 +82,7 @@ class EndTests(SynchronousTestCase):
         assert not node.replicator.learning
         assert node.store.current == state(3, 30)
 
-    def test_it_ends_when_the_time_is_up_and_not_before(self) -> None:
+    def test_it_ends_exactly_at_the_timeout(self) -> None:
         for others in ([], [member("plain", None)], [member("b")], [member("closed", "-")]):
             node = Node()
             node.start()
@@ -123,7 +123,7 @@ class EndTests(SynchronousTestCase):
 
 
 class ColdStartTests(SynchronousTestCase):
-    def test_it_ends_when_all_were_asked_twice(self) -> None:
+    def test_it_ends_after_every_member_was_queried_twice(self) -> None:
         node = Node()
         node.start()
         node.meet(member("b"), member("c"))
@@ -201,7 +201,7 @@ class ColdStartTests(SynchronousTestCase):
         assert not node.replicator.learning
         assert node.asked == []
 
-    def test_members_that_are_silent_twice_are_not_waited_for(self) -> None:
+    def test_members_that_time_out_twice_are_not_awaited(self) -> None:
         node = Node()
         node.start()
         node.meet(member("b"), member("dead"))
@@ -229,7 +229,7 @@ class ColdStartTests(SynchronousTestCase):
         assert not node.replicator.learning
         assert node.store.current == state(100, 5)
 
-    def test_only_failures_in_a_row_count(self) -> None:
+    def test_only_consecutive_failures_count(self) -> None:
         node = Node()
         node.start()
         node.meet(member("b"), member("holder"))
@@ -247,7 +247,7 @@ class ColdStartTests(SynchronousTestCase):
         node.answer("holder", state(100, 5))
         assert node.store.current == state(100, 5)
 
-    def test_a_silent_member_that_answers_counts_again(self) -> None:
+    def test_an_unresponsive_member_counts_again_once_it_responds(self) -> None:
         node = Node()
         node.start()
         node.meet(member("b"))
@@ -257,7 +257,7 @@ class ColdStartTests(SynchronousTestCase):
         assert not node.replicator.learning
         assert node.store.current == state(5, 50)
 
-    def test_when_all_are_silent_only_the_timeout_ends_it(self) -> None:
+    def test_if_no_member_responds_only_the_timeout_ends_it(self) -> None:
         node = Node()
         node.start()
         node.meet(member("b"))
@@ -265,7 +265,7 @@ class ColdStartTests(SynchronousTestCase):
         node.fail("b")
         assert node.replicator.learning
 
-    def test_a_member_that_appears_is_asked_at_once(self) -> None:
+    def test_a_new_member_is_queried_immediately(self) -> None:
         node = Node()
         node.start()
         node.meet(member("b"))
@@ -310,14 +310,14 @@ class QueryTests(SynchronousTestCase):
         node.run(2 * PAUSE_S)
         assert len(node.under_way) == PARALLEL_MAX
 
-    def test_plain_and_unreachable_members_are_not_asked(self) -> None:
+    def test_plain_and_unreachable_members_are_not_queried(self) -> None:
         node = Node()
         node.start()
         node.meet(member("plain", None), member("closed", "-"))
         node.run(TIMEOUT_S)
         assert node.asked == []
 
-    def test_a_failing_member_is_asked_once_a_pause(self) -> None:
+    def test_a_failing_member_is_queried_once_per_retry_interval(self) -> None:
         node = Node()
         node.start()
         node.meet(member("b"))
@@ -358,7 +358,7 @@ class QueryTests(SynchronousTestCase):
         node.run(1.5)
         assert [one for _, one in node.raised] == [state(3, 30)]
 
-    def test_a_tie_is_dealt_with_when_learning_ends_early(self) -> None:
+    def test_a_tie_is_resolved_when_learning_ends_early(self) -> None:
         node = Node(initial=state(3, 30))
         node.start()
         node.replicator.receive_original(state(3, 29), node.now)

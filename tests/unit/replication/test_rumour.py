@@ -110,7 +110,7 @@ class EventTests(SynchronousTestCase):
 
 
 class OwnEventTests(SynchronousTestCase):
-    def test_a_write_leaves_at_once_to_all(self) -> None:
+    def test_a_write_is_sent_to_all_members_immediately(self) -> None:
         node = Node()
         node.meet(member("b"), member("c"))
         node.write(7)
@@ -131,7 +131,7 @@ class OwnEventTests(SynchronousTestCase):
         node.turn()
         assert [(rumour.payload is not None, rumour.direct) for _, rumour in node.rumours] == [(True, ())]
 
-    def test_1000_writes_in_a_second_leave_burst_and_rate_events(self) -> None:
+    def test_1000_writes_per_second_are_limited_to_burst_plus_rate_events(self) -> None:
         node = Node()
         node.meet(member("b"))
         begun = node.now
@@ -264,7 +264,7 @@ class CopyTests(SynchronousTestCase):
             assert sum(len(rumour.direct) for rumour in newer) == 500
         assert len(dict.fromkeys(first)) > 1, "always the same would be starved by many writes"
 
-    def test_copies_go_on_while_the_next_event_has_to_wait(self) -> None:
+    def test_copies_continue_while_the_next_event_is_rate_limited(self) -> None:
         node = Node(settings=ALL_STRAIGHT)
         node.meet(*members(900))
         for value in range(SETTINGS.events_burst + 1):
@@ -296,7 +296,7 @@ class BucketTests(SynchronousTestCase):
         st.integers(1, 100),
         st.lists(st.tuples(st.floats(-2.0, 2.0), st.integers(0, 300)), min_size=1, max_size=30),
     )
-    def test_it_never_gives_more_than_burst_and_rate(
+    def test_tokens_never_exceed_burst_plus_rate(
         self, rate: float, burst: int, course: list[tuple[float, int]]
     ) -> None:
         bucket, now, elapsed, taken = TokenBucket(rate, burst), 1.7e9, 0.0, 0
@@ -323,7 +323,7 @@ class BucketTests(SynchronousTestCase):
                 return
         raise AssertionError("no token came")
 
-    def test_after_a_rest_there_is_one_burst_and_no_more(self) -> None:
+    def test_an_idle_bucket_refills_to_one_burst(self) -> None:
         bucket, now = TokenBucket(5.0, 5), 1.7e9
         for _ in range(3):
             assert bucket.take(1000, now) == 5

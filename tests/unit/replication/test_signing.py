@@ -56,7 +56,7 @@ class SignedTests(SynchronousTestCase):
                 b.check_request(nonce, signature, body)
                 a.check_response(nonce, reply(b, nonce, body), body)
 
-    def test_the_bytes_are_what_the_protocol_says(self) -> None:
+    def test_signed_bytes_match_the_protocol(self) -> None:
         """Follow gossip-wire.md 7.5: HMAC-SHA256 of label, direction, nonce and body."""
         one = Signer(envelope(OLD, label=b"blue"), lambda size: bytes(range(size)))
         assert one.request(BODY) == {

@@ -104,7 +104,7 @@ class SyncMessageTests(SynchronousTestCase):
             with pytest.raises(RemoteProtocolError):
                 decode_sync_message(json.dumps({**fields, "tag": tag}).encode())
 
-    def test_what_is_too_long_or_too_deep_is_refused(self) -> None:
+    def test_oversized_or_deeply_nested_messages_are_rejected(self) -> None:
         body = json.dumps(GOOD).encode()
         decode_sync_message(body.ljust(SYNC_MESSAGE_SIZE_MAX))
         digits = body.replace(b"30", b"3" * 5000)

@@ -20,7 +20,7 @@ print(sum(type(each) is Cluster for each in gc.get_objects()))
 """
 
 
-class PlayTests(SynchronousTestCase):
+class RunTests(SynchronousTestCase):
     def test_a_run_leaks_nothing(self) -> None:
         played = subprocess.run([sys.executable, "-c", PROGRAM], check=True, capture_output=True, text=True)
         assert played.stdout == "0\n"

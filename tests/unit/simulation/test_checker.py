@@ -101,7 +101,7 @@ class CheckerTests(SynchronousTestCase):
 
         self.check_violation("went from incarnation 1 back to 0", corrupt)
 
-    def test_what_is_acknowledged_is_on_the_disk(self) -> None:
+    def test_acknowledged_writes_must_be_on_disk(self) -> None:
         self.check_violation(
             "acknowledged 7 at 9, its disk has nothing",
             lambda: self.checker.acknowledged(self.node, self.host, state(9), None),

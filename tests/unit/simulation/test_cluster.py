@@ -96,7 +96,7 @@ class ClusterTests(SynchronousTestCase):
         self.wait(5.0)
         assert self.held() == [7, 7, 7]
 
-    def test_a_node_that_stops_has_left(self) -> None:
+    def test_a_stopped_node_is_marked_left(self) -> None:
         self.build()
         stopping = self.cluster.stop(self.cluster.hosts[1])
         self.wait(10.0)
@@ -121,7 +121,7 @@ class ClusterTests(SynchronousTestCase):
         self.wait(20.0)
         assert self.seen(2) == (Status.FAILED, "10.0.0.3")
 
-    def test_crashing_what_does_not_run_does_nothing(self) -> None:
+    def test_crashing_a_stopped_node_is_a_no_op(self) -> None:
         self.build()
         self.cluster.crash(self.cluster.hosts[1])
         self.cluster.crash(self.cluster.hosts[1], power=True)

@@ -36,7 +36,7 @@ class DiskTests(SynchronousTestCase):
         self.run_for(1.0)
         assert self.disk.state == TWO
 
-    def test_peers_and_clocks_are_there_for_the_next_process(self) -> None:
+    def test_peers_and_clocks_survive_a_restart(self) -> None:
         self.journal.learn(ONE, Source.EVENT)
         self.journal.save_peers([Peer("n2", "10.0.0.2", 7946)])
         self.journal.save_clocks(LamportClocks(1, 2, 3))
@@ -86,7 +86,7 @@ class DiskTests(SynchronousTestCase):
                 found[disk.state] = None
         assert set(found) == {None, ONE, TWO}
 
-    def test_a_disk_that_hangs_keeps_all_waiting(self) -> None:
+    def test_a_hung_disk_blocks_all_writes(self) -> None:
         self.disk.hangs = True
         done = self.journal.commit([ONE])
         self.run_for(5.0)

@@ -204,7 +204,7 @@ class CallTests(NetworkTestCase):
         assert self.successResultOf(self.call()) == (200, {"x": "1", "y": "2"}, b"body!")
         assert (self.a.endpoint.http_bytes, self.b.endpoint.http_bytes) == (4, 5)
 
-    def test_without_a_service_it_is_refused_and_without_a_host_silent(self) -> None:
+    def test_a_missing_service_refuses_and_a_missing_host_times_out(self) -> None:
         self.failureResultOf(self.call(), ConnectionRefusedError)
         self.network.gone[B[0]] = None
         self.assertNoResult(self.call())

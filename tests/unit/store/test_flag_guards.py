@@ -81,14 +81,14 @@ class InvalidFlagTests(SynchronousTestCase):
 
 
 class AudienceTests(SynchronousTestCase):
-    def test_enabled_cannot_be_left_alone(self):
+    def test_a_write_cannot_leave_only_enabled(self):
         for query in ("", "?for=60"):
             refused = patch(holding({"nav": NAV}), {"nav": {"enabled_for": None}}, query)
             assert refused.status == 422
         check_wording(refused.json["detail"])
         assert patch(holding({"nav": NAV}), {"nav": None}).status == 200
 
-    def test_nor_by_an_expiry(self):
+    def test_an_expiry_cannot_leave_only_enabled(self):
         refused = patch(holding({"nav": {"enabled": True}}), {"nav": {"enabled_for": {"percent": 5}}}, "?for=60")
         assert refused.status == 422
         check_wording(refused.json["detail"])
@@ -149,7 +149,7 @@ class ScopeTests(SynchronousTestCase):
         ):
             assert self.status(scope, fields) == 403, scope
 
-    def test_nor_in_a_rollout(self):
+    def test_a_rollout_cannot_take_a_name_outside_the_scope(self):
         node = holding(RELEASE)
         refused = roll_out(node, {**RELEASE, "release.version": 2}, node.create("t", write=['."release.version"']))
         assert refused.status == 403

@@ -89,7 +89,7 @@ class RegisterTests(SynchronousTestCase):
         state = merge(*sides)
         assert (state.value["checkout"], len(state.value["ads"]), conflicts(state)) == (False, 1200, {})
 
-    def test_a_conflict_outlasts_writes_of_other_fields_and_of_its_parent_s_other_keys(self):
+    def test_a_conflict_outlasts_writes_of_other_fields_and_sibling_keys(self):
         state = partition({"f": {"sale": FLAG}}, {"f": {"sale": {"state": "A"}}}, {"f": {"sale": {"state": "B"}}})
         state = write(state, {"f": {"sale": {"description": "Winter"}, "other": 1}})
         assert conflicts(state) == {".f.sale.state": b'"A"'}

@@ -76,7 +76,7 @@ class MergeTests(SynchronousTestCase):
         assert merge(later, ann) is later
         assert merge(later, later) is later
 
-    def test_across_eras_and_releases_the_greater_state_wins_whole(self) -> None:
+    def test_across_epochs_and_releases_the_greater_state_wins_whole(self) -> None:
         """Strict states and those of earlier releases have no causal context."""
         ann = write(FIRST, "n1", {"a": 1})
         strict = State(Generation(EPOCH_SIZE + 1), 7)

@@ -77,7 +77,7 @@ class MergeTests(SynchronousTestCase):
         result = self.merged(self.rolling, written)
         assert result.whole == written.value
 
-    def test_a_concurrent_expiry_of_an_owned_key_does_not(self) -> None:
+    def test_a_concurrent_expiry_of_an_owned_key_does_not_end_it(self) -> None:
         overridden = self.set(self.before, "b", {"release": 9}, 60.0)
         [timer] = context_of(overridden).timers
         expired = self.write(overridden, "b", after_expiry(overridden, timer), Intent(expires=timer))

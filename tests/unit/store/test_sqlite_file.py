@@ -87,7 +87,7 @@ class PersistenceTests(DirectoryTestCase):
         assert oct(directory.stat().st_mode)[-3:] == "700"
         assert oct((directory / FILE_NAME).stat().st_mode)[-3:] == "600"
 
-    def test_a_committed_state_is_there_after_reopening(self) -> None:
+    def test_a_committed_state_survives_reopening(self) -> None:
         sqlite_file.open_file(self.path)
         table: list[State] = [
             state(0, VALUE_MIN),
@@ -104,7 +104,7 @@ class PersistenceTests(DirectoryTestCase):
             assert got is not None
             assert (got, got.origin, got.time) == (want, want.origin, want.time)
 
-    def test_the_current_state_only_moves_up(self) -> None:
+    def test_the_current_state_is_monotonic(self) -> None:
         states = [state(1, 9), state(2, -5), state(2, 3), state(2, "text")]
         for number, order in enumerate(itertools.permutations(states)):
             for together in (False, True):
@@ -141,7 +141,7 @@ class PersistenceTests(DirectoryTestCase):
         generations = [entry.state.generation for entry in read_history(self.path)]
         assert generations == list(range(HISTORY_MAX_DEFAULT + 20, 20, -1))
 
-    def test_fewer_may_be_kept(self) -> None:
+    def test_the_history_limit_is_configurable(self) -> None:
         sqlite_file.open_file(self.path)
         write(self.path, [state(generation) for generation in range(10)])
         write(self.path, clocks=LamportClocks(1, 2, 3), history_max=3)
@@ -197,7 +197,7 @@ class PersistenceTests(DirectoryTestCase):
         write(self.path, [], peers)
         assert sqlite_file.open_file(self.path).peers == tuple(peers[:PEERS_MAX])
 
-    def test_a_commit_is_on_the_disk_itself(self) -> None:
+    def test_a_commit_is_flushed_to_disk(self) -> None:
         """FULL (2) syncs each commit. macOS also needs the drive's cache flushed."""
         sqlite_file.open_file(self.path)
         with closing(sqlite_file.connect(self.path)) as connection:

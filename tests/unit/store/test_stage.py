@@ -91,7 +91,7 @@ class StagedTests(SynchronousTestCase):
         assert state(value) < state(old)
         assert plain(value) == old
 
-    def test_what_cannot_be_rolled_out_is_refused(self) -> None:
+    def test_values_that_cannot_be_rolled_out_are_rejected(self) -> None:
         deep: Value = 1
         for _ in range(VALUE_DEPTH_MAX - 2):
             deep = [deep]

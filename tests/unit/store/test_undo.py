@@ -57,7 +57,7 @@ class UndoTests(SynchronousTestCase):
         self.make(state(1, 43))
         assert self.propose().value == 42
 
-    def test_a_new_strict_era_is_not_a_write(self) -> None:
+    def test_a_new_strict_epoch_is_not_a_write(self) -> None:
         self.make(state(4, 44), state(5, 55), state(5, 55).in_next_strict_epoch())
         assert self.propose().value == 44
         self.make(state(4, 44), state(5, 55).in_next_strict_epoch(), state(EPOCH_SIZE + 6, 66))

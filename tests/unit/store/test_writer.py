@@ -86,7 +86,7 @@ class WriterTests(WriterRig):
         assert order == [0, 1, 2, 3, 4]
         assert self.store.current == state(10, 4)
 
-    def test_a_failing_journal_refuses_all_that_wait(self) -> None:
+    def test_a_failing_journal_rejects_all_pending_writes(self) -> None:
         refused = [self.writer.write(60), self.writer.write(70)]
         self.disk.end(FULL)
         for done in refused:
@@ -302,7 +302,7 @@ class ChangeTests(WriterRig):
         self.disk.end()
         assert {self.successResultOf(each).value for each in (first, second)} == {11, 12}
 
-    def test_a_condition_is_about_the_state_that_the_client_saw(self) -> None:
+    def test_a_condition_applies_to_the_state_that_the_client_saw(self) -> None:
         self.refused(self.change(1, Condition.of(state(5, 49).tag)), ConflictError)
         done = self.change(1, Condition.of(state(5, 50).tag))
         self.disk.end()

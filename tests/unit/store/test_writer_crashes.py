@@ -73,7 +73,7 @@ class Host:
 
 
 class CrashTests(SynchronousTestCase):
-    def test_what_was_acknowledged_survives(self) -> None:
+    def test_acknowledged_writes_survive(self) -> None:
         seen: set[tuple[str | None, int | None]] = set()
         for seed in range(RUNS):
             for step in range(CRASHES):
@@ -117,7 +117,7 @@ def note(failure: Failure, values: list[int], value: int) -> None:
 
 
 class HistoryTests(SynchronousTestCase):
-    def test_the_history_has_what_was_acknowledged_and_nothing_that_was_refused(self) -> None:
+    def test_the_history_has_all_acknowledged_writes_and_no_rejected_ones(self) -> None:
         ends = {"made": 0, "refused": 0}
         for seed in range(RUNS):
             host, rng = Host(seed, SlowMemory), Random(seed)

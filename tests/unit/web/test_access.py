@@ -72,7 +72,7 @@ class RouteTests(SynchronousTestCase):
             with pytest.raises(ValueError, match="/a has two handlers"):
                 Router([Route("GET /a", Level.READ, path_of), second])
 
-    def test_each_route_asks_for_what_it_needs(self) -> None:
+    def test_each_route_requires_its_access_level(self) -> None:
         for (method, rule), need in ROUTES.items():
             for each in ANY_METHOD if method == "any" else ((method, "HEAD") if method == "GET" else (method,)):
                 statuses, node = [], with_tokens(BOTH)
@@ -92,14 +92,14 @@ class RouteTests(SynchronousTestCase):
                 }[need]
                 assert statuses == expected, (each, rule)
 
-    def test_reads_are_open_where_no_token_is_to_read(self) -> None:
+    def test_anonymous_reads_are_allowed_without_a_read_token(self) -> None:
         for (method, rule), need in ROUTES.items():
             node = with_tokens(WRITE_ONLY)
             for authorization in ((), (f"Bearer {WRONG}",)):
                 response = ask(node, "GET" if method == "any" else method, path_of(rule), *authorization)
                 assert (response.status == 401) == (need > Level.READ), rule
 
-    def test_without_tokens_all_is_open(self) -> None:
+    def test_without_tokens_every_route_is_open(self) -> None:
         for method, rule in ROUTES:
             response = ask(with_tokens(None), "GET" if method == "any" else method, path_of(rule))
             assert response.status not in {401, 421}, rule
@@ -129,7 +129,7 @@ class RouteTests(SynchronousTestCase):
                 assert level_of(method.encode(), path.encode()) is expected, (method, path)
             assert level_of(method.encode(), b"/v1/keys/new\n") is Level.ADMIN
 
-    def test_no_spelling_of_a_path_gets_around_it(self) -> None:
+    def test_no_path_spelling_bypasses_the_check(self) -> None:
         for path in ("/%73et/7", "/%2Fset/7", "/set%2F7", "/%2f%2fset/7", "/set/7?x=/healthz", "/healthz%2F..%2Fset/7"):
             node = with_tokens(WRITE_ONLY)
             assert ask(node, "GET", path).status == 401, path
@@ -167,7 +167,7 @@ class ChallengeTests(SynchronousTestCase):
         [response] = node.dial(b"GET /set/7 HTTP/1.1\r\n" + twice + b"\r\n").take_responses()
         assert (response.status, node.store.current.value) == (401, 42)
 
-    def test_the_answer_has_the_form_of_its_path(self) -> None:
+    def test_the_error_format_depends_on_the_path(self) -> None:
         problem = ask(with_tokens(BOTH), "PUT", "/v1/value")
         assert problem.headers["content-type"] == "application/problem+json"
         assert (problem.json["status"], problem.json["title"]) == (401, "Unauthorized")
@@ -178,7 +178,7 @@ class ChallengeTests(SynchronousTestCase):
         assert ask(with_tokens(BOTH), "HEAD", "/get").status == 401
         assert "read-only" in ask(with_tokens(BOTH), "PUT", "/v1/value", f"Bearer {READ}").json["detail"]
 
-    def test_the_token_is_shown_nowhere(self) -> None:
+    def test_the_token_is_never_echoed(self) -> None:
         lines: list[str] = []
         node = with_tokens(BOTH)
         guard = cast("Guard", node.site.resource)
@@ -251,7 +251,7 @@ class CrossSiteTests(SynchronousTestCase):
 
 
 class ExposureTests(SynchronousTestCase):
-    def test_sentences(self) -> None:
+    def test_exposure_descriptions(self) -> None:
         tls = HttpAddress("ssl:8443:privateKey=k:certKey=c", "https", "0.0.0.0", 8443)
         for http, tokens, nodes_sign, words in [
             (OPEN_HTTP, None, False, ["can read and write"]),

@@ -87,7 +87,7 @@ class CallTests(SynchronousTestCase):
         assert self.node.request("POST", "/notify", b"{}", FROM_A_PAGE).status == 403
         assert self.node.store.current == THEIRS
 
-    def test_callers_have_a_bound_of_their_own(self) -> None:
+    def test_callers_have_a_separate_limit(self) -> None:
         self.build(envelope())
         taken = [self.node.connect(f"10.0.{n}.1") is not None for n in range(CALLERS_MAX + 1)]
         assert taken == [True] * CALLERS_MAX + [False]

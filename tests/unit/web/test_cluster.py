@@ -41,7 +41,7 @@ class ClusterTestCase(SynchronousTestCase):
 
 
 class QueryTests(ClusterTestCase):
-    def test_a_query_is_asked_and_answered_when_it_has_ended(self) -> None:
+    def test_the_response_is_sent_when_the_query_ends(self) -> None:
         fields = {
             "name": "which",
             "payload_base64": base64.b64encode(b"\xff\x00").decode(),
@@ -66,7 +66,7 @@ class QueryTests(ClusterTestCase):
             ],
         }
 
-    def test_a_query_of_a_client_that_is_gone_is_given_up(self) -> None:
+    def test_a_client_disconnect_cancels_the_query(self) -> None:
         given_up: list[Deferred[QueryResult]] = []
         self.node.membership.query_result = Deferred(given_up.append)
         wire = self.node.start_request("POST", "/v1/query", b'{"name":"which"}')
@@ -78,7 +78,7 @@ class QueryTests(ClusterTestCase):
         response = self.post("/v1/query", {"name": "which"})
         assert (response.status, response.json["detail"]) == (400, "too long")
 
-    def test_fields_of_a_wrong_kind_are_named(self) -> None:
+    def test_fields_of_the_wrong_type_are_reported(self) -> None:
         for fields, words in [
             ({}, "name is missing"),
             ({"name": 5}, "name must be str"),
@@ -103,7 +103,7 @@ class QueryTests(ClusterTestCase):
         self.node.membership.sent_events.clear()
         self.refused("/v1/event", {"name": "onevalue"}, 400, "PUT /v1/value")
 
-    def test_a_page_of_another_site_may_do_nothing(self) -> None:
+    def test_cross_site_requests_are_rejected(self) -> None:
         for path in ("/v1/query", "/v1/event", "/v1/force-leave", "/v1/keys/install"):
             response = self.post(path, {"name": "n2"}, THIS_HOST, {"Sec-Fetch-Site": "cross-site"})
             assert response.status == 403, path
@@ -112,7 +112,7 @@ class QueryTests(ClusterTestCase):
 
 
 class ForceLeaveTests(ClusterTestCase):
-    def test_a_member_is_made_to_leave(self) -> None:
+    def test_a_member_is_forced_to_leave(self) -> None:
         self.node.membership.set_members(make_member("n1"), make_member("n2", status=Status.FAILED))
         assert self.post("/v1/force-leave", {"name": "n2"}).json == {"name": "n2", "prune": False}
         assert self.post("/v1/force-leave", {"name": "n2", "prune": True}).status == 200
@@ -138,7 +138,7 @@ class MembersTests(ClusterTestCase):
 
 
 class TargetTests(ClusterTestCase):
-    def test_nodes_are_targets_of_prometheus(self) -> None:
+    def test_nodes_are_listed_as_prometheus_targets(self) -> None:
         members = [
             Member("n1", "10.0.0.1", 7946, Status.ALIVE, False, {"http": "https:8443", "data-center": "a"}),
             Member("n2", "fd00::2", 7946, Status.LEFT, False, {"http": "http:8080"}),
@@ -183,7 +183,7 @@ class KeyTests(ClusterTestCase):
         assert (response.json["nodes"], response.json["answers"]) == (2, 2)
         assert self.node.membership.key_changes == [("list", b"", 0)]
 
-    def test_each_action_asks_all_members(self) -> None:
+    def test_each_action_queries_all_members(self) -> None:
         for action in ("install", "use", "remove"):
             self.node.membership.key_result = Deferred()
             self.node.membership.key_result.callback(self.result())
@@ -192,7 +192,7 @@ class KeyTests(ClusterTestCase):
             assert encode_key(KEY).encode() not in response.body
             assert self.node.membership.key_changes.pop() == (action, KEY, 1)
 
-    def test_a_refusal_and_a_silence_are_errors(self) -> None:
+    def test_rejections_and_missing_responses_are_errors(self) -> None:
         for result, status, words in [
             (self.result(errors=1, messages={"n2": "no"}), 409, "1 of 2 members refused"),
             (self.result(answers=1), 504, "only 1 of 2 members responded"),
@@ -203,7 +203,7 @@ class KeyTests(ClusterTestCase):
             assert (response.status, words in response.json["detail"]) == (status, True)
             assert response.json["messages"] == dict(result.messages)
 
-    def test_fields_are_looked_at_whether_they_matter_or_not(self) -> None:
+    def test_unused_fields_are_validated_too(self) -> None:
         for action in KEY_ACTIONS:
             self.refused(f"/v1/keys/{action}", {"key": encode_key(KEY), "force": {}}, 400, "force must be bool")
 
@@ -217,7 +217,7 @@ class KeyTests(ClusterTestCase):
         response = self.post("/v1/keys/remove", {"key": encode_key(KEY), "force": True}, THIS_HOST)
         assert response.status == 200
 
-    def test_a_busy_node_says_so(self) -> None:
+    def test_a_busy_node_reports_an_error(self) -> None:
         for path, fields in [("query", {"name": "a"}), ("keys/use", {"key": encode_key(KEY)})]:
             waiting: Deferred[Any] = fail(BusyError("wait"))
             self.node.membership.query_result = self.node.membership.key_result = waiting

@@ -20,7 +20,7 @@ REFUSED = [
 """Requests that no route gets, each with its status."""
 
 
-class HeadTests(SynchronousTestCase):
+class HeaderTests(SynchronousTestCase):
     def refusals(self, **more: Any) -> list[Response]:
         found = []
         for status, data in REFUSED:
@@ -33,7 +33,7 @@ class HeadTests(SynchronousTestCase):
             found.append(response)
         return found
 
-    def test_caches_keep_only_what_they_can_check(self) -> None:
+    def test_caches_must_revalidate(self) -> None:
         """`no-cache` where the ETag covers the whole response, also with 304, and `no-store` everywhere else.
 
         Otherwise a proxy would answer GET /set/7 itself, and show an old `last_contact_s`.
@@ -64,18 +64,18 @@ class HeadTests(SynchronousTestCase):
         for chunked in ("/v1/history", "/v1/watch"):
             assert b"\r\nCache-Control: no-store\r\n" in node.start_request("GET", chunked).take_bytes()
 
-    def test_refusals_before_a_route_have_a_date_too(self) -> None:
+    def test_rejections_before_routing_have_a_date_header(self) -> None:
         usual = WebNode().get("/get").headers
         for response in self.refusals():
             assert response.headers["cache-control"] == "no-store"
             assert set(response.headers) == {*usual, "connection"}
 
-    def test_pages_of_named_sites_read_refusals_too(self) -> None:
+    def test_rejections_have_cors_headers_for_allowed_origins(self) -> None:
         for response in self.refusals(cors_origins=[SHOP]):
             assert response.headers["access-control-allow-origin"] == SHOP
         for response in self.refusals(cors_origins=["https://other.example"]):
             assert "access-control-allow-origin" not in response.headers
 
-    def test_each_status_has_its_reason(self) -> None:
+    def test_each_status_has_its_reason_phrase(self) -> None:
         wire = WebNode().start_request("GET", "/get", headers={"Host": "evil.example", "Accept-Language": "en"})
         assert wire.take_bytes().startswith(b"HTTP/1.1 421 Misdirected Request\r\n")

@@ -113,7 +113,7 @@ class HistoryTests(ProblemTestCase):
             assert journal.limits == []
         self.assert_problem(WebNode().get("/v1/history?limit=1&limit=1"), 400, "limit must not be repeated")
 
-    def test_strange_names_do_not_break_the_answer(self) -> None:
+    def test_unusual_names_do_not_break_the_response(self) -> None:
         strange = HistoryEntry(State(Generation(1), '"\0\u20ac', "x\udcff"), Source.EVENT)
         [shown] = self.read(ReadJournal([strange]))["history"]
         assert (shown["value"], shown["origin"]) == ('"\0\u20ac', "x\udcff")
@@ -138,7 +138,7 @@ class LargeTests(ProblemTestCase):
         self.node.send(wire, b"GET /v1/history HTTP/1.1\r\nHost: n1\r\n\r\n")
         return wire
 
-    def test_the_oldest_are_left_out_of_what_is_too_large(self) -> None:
+    def test_the_oldest_entries_are_dropped_from_an_oversized_response(self) -> None:
         wire, data = self.ask(), b""
         while not data.endswith(b"\r\n0\r\n\r\n"):
             data += wire.read()
@@ -149,7 +149,7 @@ class LargeTests(ProblemTestCase):
         size = len(json.dumps(answer["history"][0]))
         assert kept == HISTORY_RESPONSE_SIZE_MAX // size
 
-    def test_an_answer_waits_for_its_reader(self) -> None:
+    def test_a_response_respects_backpressure(self) -> None:
         wire = self.ask()
         size = len(self.journal.entries[0].state.value)
         for _ in range(3):

@@ -86,7 +86,7 @@ class HostTests(SynchronousTestCase):
         for line in ("GET /get", "GET /v1/status", "GET /healthz", "POST /notify", "GET /nothing", "GET /notify/1/2"):
             assert self.ask("evil.example", at, f"{line} HTTP/1.1") == 421
 
-    def test_elsewhere_a_browser_must_name_this_host(self) -> None:
+    def test_on_other_interfaces_a_browser_must_name_this_host(self) -> None:
         for header in BROWSERS:
             for host in REBOUND:
                 assert self.ask(f"{host}:8080", LAN, "GET /set/7 HTTP/1.1", header) == 421, (header, host)
@@ -95,7 +95,7 @@ class HostTests(SynchronousTestCase):
                 assert self.ask(f"{host}:8080", LAN, header=header) == 200, (header, host)
         assert self.node.store.current.value == 42
 
-    def test_elsewhere_programs_use_any_name(self) -> None:
+    def test_on_other_interfaces_programs_may_use_any_name(self) -> None:
         for header in PROGRAMS:
             assert self.ask("onevalue.default.svc:8080", LAN, header=header) == 200, header
 

@@ -37,7 +37,7 @@ from tests.support.web_node import PausingWire, WebNode, Wire, logged_errors
 GET = b"GET /get HTTP/1.1\r\nHost: n1\r\n\r\n"
 
 
-class FormTests(SynchronousTestCase):
+class SyntaxTests(SynchronousTestCase):
     def refuse(self, data: bytes, status: int) -> bytes:
         node = WebNode()
         wire = node.dial(data)
@@ -88,7 +88,7 @@ class FormTests(SynchronousTestCase):
             [page] = WebNode().dial(b"GET " + target + b" HTTP/1.1\r\nHost: n1\r\n\r\n").take_responses()
             assert page.headers["content-type"].startswith("text/html")
 
-    def test_options_of_the_whole_server(self) -> None:
+    def test_options_asterisk_is_accepted(self) -> None:
         options = b"OPTIONS * HTTP/1.1\r\nHost: n1\r\n\r\n"
         first, second, third = WebNode().dial(options + GET + options).take_responses()
         assert (first.status, first.body, first) == (200, b"", third)
@@ -116,18 +116,18 @@ class FormTests(SynchronousTestCase):
         for path in [b"//get", b"///set/7", b"get", b"*"]:
             self.refuse(b"GET " + path + b" HTTP/1.1\r\nHost: n1\r\n\r\n", 400)
 
-    def test_the_answer_to_head_has_no_body(self) -> None:
+    def test_a_head_response_has_no_body(self) -> None:
         assert self.refuse(b"HEAD / HTTP/1.1\r\n\r\n", 400) == b""
 
 
-class SizeTests(FormTests):
-    def test_a_body_over_the_limit_is_413_at_its_length(self) -> None:
+class SizeTests(SyntaxTests):
+    def test_an_oversized_content_length_is_413(self) -> None:
         head = b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nExpect: 100-continue\r\nContent-Length: "
         for length in [b"%d" % (BODY_SIZE_MAX + 1), b"9" * 18, b"9" * 5000]:
             content = self.refuse(head + length + b"\r\n\r\n", 413)
             assert f"and a value {VALUE_SIZE_MAX} bytes" in json.loads(content)["detail"]
 
-    def test_a_chunked_body_over_the_limit_is_413_while_it_comes(self) -> None:
+    def test_an_oversized_chunked_body_is_413_while_streaming(self) -> None:
         head = b"POST /notify HTTP/1.1\r\nHost: n1\r\nTransfer-Encoding: chunked\r\n\r\n"
         self.refuse(head + b"%x\r\n" % 10**9 + b"1" * (BODY_SIZE_MAX + 1), 413)
         self.refuse(head + b"a\r\n1234567890\r\n" * (BODY_SIZE_MAX // 10 + 9) + b"0\r\n\r\n" + GET, 413)
@@ -140,7 +140,7 @@ class SizeTests(FormTests):
         [response] = node.dial(head + body + b"\r\n0\r\n\r\n").take_responses()
         assert response.json["value"] == 43
 
-    def test_all_bodies_together_have_a_bound(self) -> None:
+    def test_total_buffered_bodies_are_bounded(self) -> None:
         self.patch(limited_request, "BODIES_SIZE_MAX", 100_000)
         node = WebNode(SlowJournal())
         head = b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nContent-Length: 60000\r\n\r\n"
@@ -157,7 +157,7 @@ class SizeTests(FormTests):
         assert [each.status for each in third.take_responses()] == [200]
         assert node.site.bodies_size == 0
 
-    def test_large_requests_that_take_long_are_handled_one_a_turn(self) -> None:
+    def test_slow_large_requests_are_handled_one_per_turn(self) -> None:
         clock = TurnClock()
         node = WebNode(clock=clock)
         node.store.observe(lambda _: setattr(clock, "rightNow", clock.rightNow + 0.03))
@@ -172,7 +172,7 @@ class SizeTests(FormTests):
         assert [len(wire.take_responses()) for wire in wires] == [1, 0, 1, 1]
         assert (node.store.current.value, node.site.bodies_size) == (3, 0)
 
-    def test_after_a_large_request_others_have_as_much_time_as_it_took(self) -> None:
+    def test_a_large_request_is_followed_by_an_equal_pause(self) -> None:
         clock = TurnClock()
         node = WebNode(clock=clock)
         node.store.observe(lambda _: setattr(clock, "rightNow", clock.rightNow + 0.03))
@@ -185,7 +185,7 @@ class SizeTests(FormTests):
                 clock.advance(0.031)
             assert [each.status for each in wire.take_responses()] == [200]
 
-    def test_a_client_that_asks_may_send_its_body(self) -> None:
+    def test_expect_100_continue_is_supported(self) -> None:
         node = WebNode()
         wire = node.dial(b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nExpect: 100-continue\r\nContent-Length: 2\r\n\r\n")
         assert wire.take_bytes() == b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -207,11 +207,11 @@ class SizeTests(FormTests):
         assert response.json["status"] == 413
 
 
-class TimeTests(SynchronousTestCase):
+class TimeoutTests(SynchronousTestCase):
     def wait(self, node: WebNode, seconds: float) -> None:
         node.clock.pump([SWEEP_INTERVAL_S] * int(seconds / SWEEP_INTERVAL_S))
 
-    def test_half_sent_requests_are_closed_while_others_are_answered(self) -> None:
+    def test_incomplete_requests_time_out_while_others_are_served(self) -> None:
         node = WebNode()
         halves = [b"G", b"GET /get HTTP/1.1\r\n", b"GET /get HTTP/1.1\r\nHost: n1\r\n", GET[:-2]]
         halves.append(b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nContent-Length: 2\r\n\r\n4")
@@ -225,7 +225,7 @@ class TimeTests(SynchronousTestCase):
         assert all(wire.lost for wire in wires)
         assert node.site.traffic.requests_expired == 200
 
-    def test_a_slow_drip_does_not_put_the_deadline_off(self) -> None:
+    def test_a_slow_drip_does_not_extend_the_deadline(self) -> None:
         for before in [b"", GET]:
             node = WebNode()
             wire = node.dial(before)
@@ -263,7 +263,7 @@ class TimeTests(SynchronousTestCase):
         node.send(wire, GET)
         assert [r.status for r in wire.take_responses()] == [200]
 
-    def test_a_request_that_is_never_answered_is_closed(self) -> None:
+    def test_a_request_without_a_response_times_out(self) -> None:
         node = WebNode(SlowJournal())
         wire = node.start_request("GET", "/set/7")
         self.wait(node, RESPONSE_TIME_MAX_S - 1)
@@ -271,7 +271,7 @@ class TimeTests(SynchronousTestCase):
         self.wait(node, 2)
         assert (wire.lost, logged_errors(self)) == (True, [])
 
-    def test_a_client_that_never_reads_the_last_answer_is_closed(self) -> None:
+    def test_a_client_that_never_reads_the_last_response_is_disconnected(self) -> None:
         node = WebNode()
         wire = node.dial()
         wire.reads = False
@@ -292,7 +292,7 @@ class TimeTests(SynchronousTestCase):
 
 
 class PipelineTests(SynchronousTestCase):
-    def test_pipelined_requests_are_answered_in_order(self) -> None:
+    def test_pipelined_requests_get_responses_in_order(self) -> None:
         put = b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nContent-Length: 2\r\n\r\n43"
         data = GET + put + GET + b"GET /none HTTP/1.1\r\nHost: n1\r\n\r\n" + GET
         for step in [1, 7, len(data)]:
@@ -312,7 +312,7 @@ class PipelineTests(SynchronousTestCase):
         journal.commits[0].callback(None)
         assert [r.body for r in wire.take_responses()] == [b"7", b"7"]
 
-    def test_an_answer_may_come_after_its_client_has_gone(self) -> None:
+    def test_a_response_after_a_client_disconnect_is_harmless(self) -> None:
         wire = WebNode(SlowJournal()).dial(b"GET /set/7 HTTP/1.1\r\nHost: n1\r\n\r\n")
         assert wire.channel is not None
         [request] = wire.channel.requests
@@ -320,7 +320,7 @@ class PipelineTests(SynchronousTestCase):
         request.write(b"7")
         assert wire.take_bytes() == b""
 
-    def test_a_client_that_does_not_read_gets_no_more_answers(self) -> None:
+    def test_a_client_that_does_not_read_gets_no_more_responses(self) -> None:
         node = WebNode()
         wire = node.connect(kind=PausingWire)
         assert wire is not None
@@ -375,7 +375,7 @@ class ConnectionTests(SynchronousTestCase):
         assert node.connect("10.9.9.9") is not None
         assert node.site.traffic.connections == 300
 
-    def test_one_address_cannot_hold_all(self) -> None:
+    def test_one_address_cannot_take_all_connections(self) -> None:
         share = 100 * CONNECTIONS_PER_ADDRESS_PERCENT_MAX // 100
         node = WebNode(connections_max=100)
         wires = [node.dial(peer="10.0.0.1") for _ in range(share)]
@@ -388,7 +388,7 @@ class ConnectionTests(SynchronousTestCase):
         for n in range(share + 1):
             assert local.connect(f"127.0.0.{n % 2 + 1}") is not None
 
-    def test_the_limit_follows_from_the_files_that_may_be_open(self) -> None:
+    def test_the_limit_derives_from_the_open_file_limit(self) -> None:
         enough = CONNECTIONS_MAX + CALLERS_MAX + FILES_RESERVED
         admitted = [connections_admitted(files) for files in (1024, enough, 10**9, 64)]
         assert admitted == [700, CONNECTIONS_MAX, CONNECTIONS_MAX, 1]

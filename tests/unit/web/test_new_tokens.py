@@ -23,7 +23,7 @@ class NewTokenTests(SynchronousTestCase):
     def change(self, tokens: str) -> None:
         self.node.context.access.tokens = parse_tokens(tokens)
 
-    def test_only_those_of_a_token_that_is_gone_or_has_changed_end(self) -> None:
+    def test_only_clients_of_a_removed_or_changed_token_are_disconnected(self) -> None:
         self.serve(BOTH)
         ann, bob, waiting = self.watch(ANN), self.watch(BOB), self.watch(BOB, "/v1/value?min_generation=1&wait=9")
         self.change(BOTH)

@@ -74,14 +74,14 @@ class DocumentTests(SynchronousTestCase):
                 name
             )
 
-    def test_each_component_is_there_and_is_used(self) -> None:
+    def test_each_component_exists_and_is_used(self) -> None:
         there = [f"#/components/{kind}/{name}" for kind, found in DOCUMENT["components"].items() for name in found]
         named = list(dict.fromkeys(refs(DOCUMENT)))
         assert [name for name in named if name not in there] == []
         unused = [name for name in there if name not in named]
         assert [name for name in unused if not re.search(r"/responses/|/securitySchemes/", name)] == []
 
-    def test_each_operation_has_a_name_of_its_own_and_a_summary(self) -> None:
+    def test_each_operation_has_a_unique_id_and_a_summary(self) -> None:
         names = [each["operationId"] for _, _, each in operations()]
         assert len(names) == len(dict.fromkeys(names))
         assert [each["operationId"] for _, _, each in operations() if not each["summary"]] == []
@@ -111,7 +111,7 @@ class RouteTests(SynchronousTestCase):
         assert len(raised) > 20
         assert [status for status in raised if status >= 400 and status not in {*REASONS, 405}] == []
 
-    def test_a_write_has_all_errors_of_writing(self) -> None:
+    def test_every_write_operation_lists_all_write_errors(self) -> None:
         for method, path in [("PUT", "/v1/value"), ("PATCH", "/v1/value"), ("GET", "/set/{newVal}")]:
             declared = operation(method, path)["responses"]
             assert [status for status in [*_STATUS.values(), 403] if str(status) not in declared] == [], path
@@ -137,7 +137,7 @@ class ServedTests(SynchronousTestCase):
         assert WebNode(value_size_max=1).get("/v1/openapi.json", If_None_Match=tag).status == 200
 
 
-class AnswerTests(SynchronousTestCase):
+class ResponseTests(SynchronousTestCase):
     def described(self, status: int, method: str, path: str, response: Response) -> None:
         assert response.status == status, response
         found = resolved(operation(method, path)["responses"][str(status)])

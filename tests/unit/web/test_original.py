@@ -32,7 +32,7 @@ BAD_PATHS = [
 
 
 class ReadAndWriteTests(SynchronousTestCase):
-    def test_get_answers_the_value_as_text_to_every_method(self) -> None:
+    def test_get_returns_the_value_as_text_for_every_method(self) -> None:
         node = WebNode()
         for method in ["GET", "POST", "PUT", "DELETE", "PATCH", "OPTIONS", "BREW"]:
             response = node.request(method, "/get")
@@ -41,7 +41,7 @@ class ReadAndWriteTests(SynchronousTestCase):
             assert response.headers["server"] == "onevalue"
             assert "transfer-encoding" not in response.headers
 
-    def test_head_answers_the_headers_alone(self) -> None:
+    def test_head_returns_only_headers(self) -> None:
         response = WebNode().request("HEAD", "/get")
         assert (response.status, response.body, response.headers["content-length"]) == (200, b"", "2")
 
@@ -148,7 +148,7 @@ class NotifyTests(SynchronousTestCase):
         assert "ahead of ours" in answer["refused"]
         assert node.get("/set/1").body == b"1"
 
-    def test_our_nodes_exchange_statements(self) -> None:
+    def test_our_nodes_exchange_sync_messages(self) -> None:
         node = WebNode()
         sync_message = SyncMessage("n2", False, State(Generation(4), 8, "n2", 12.0))
         response = node.request("POST", "/notify?notifier=n2", encode_sync_message(sync_message))

@@ -36,7 +36,7 @@ class KeysTestCase(SynchronousTestCase):
 
 
 class PatchTests(KeysTestCase):
-    def test_parameters_that_would_be_ignored_with_harm_are_refused(self) -> None:
+    def test_parameters_that_are_unsafe_to_ignore_are_rejected(self) -> None:
         before = self.node.store.current
         for method in ("PUT", "PATCH"):
             for query, advice in (("path=/a", "PATCH"), ("pointer=/a", "PATCH"), ("ttl=60", "for=")):
@@ -68,13 +68,13 @@ class PatchTests(KeysTestCase):
         assert (answer.status, answer.json["current"]["value"]) == (409, 7)
         assert "the value is not a JSON object; use PUT" in answer.json["detail"]
 
-    def test_the_result_has_the_bound_of_a_value(self) -> None:
+    def test_the_result_is_subject_to_the_size_limit(self) -> None:
         self.node = WebNode(state=State(Generation(0), {"a": "x" * 50}), value_size_max=100)
         assert self.change({"b": "x" * 50}).status == 413
         assert self.change({"b": "x" * 200}).status == 413
         assert self.change({"a": "y" * 50}).status == 200
 
-    def test_conditions_and_acks_are_those_of_put(self) -> None:
+    def test_conditions_and_acks_work_as_for_put(self) -> None:
         tag = self.node.store.current.tag
         assert self.change({"percent": 6}, If_Match=f'"{tag}"').status == 200
         answer = self.change({"percent": 7}, If_Match=f'"{tag}"')
@@ -87,7 +87,7 @@ class PatchTests(KeysTestCase):
         [answer] = wire.take_responses()
         assert (answer.status, answer.json["written"]["value"]) == (504, {"a": 1})
 
-    def test_patches_at_the_same_moment_are_both_kept(self) -> None:
+    def test_concurrent_patches_are_both_kept(self) -> None:
         journal = SlowJournal()
         self.node = WebNode(journal, State(Generation(0), {}))
         wires = [self.node.start_request("PATCH", "/v1/value", body) for body in (b'{"a":1}', b'{"b":2}')]
@@ -142,7 +142,7 @@ class UndoTests(KeysTestCase):
             answer = self.node.put(json.dumps(found["value"]).encode(), If_Match=f'"{found["current"]["tag"]}"')
             assert (answer.status, self.value()) == (200, expected)
 
-    def test_the_node_that_made_the_write_is_asked(self) -> None:
+    def test_the_origin_of_the_write_is_queried(self) -> None:
         self.learn(1)
         self.node.store.merge(State(Generation(5), 5, "n2"), Source.EVENT)
         assert "the state before 5-" in self.undo(status=409)["detail"]

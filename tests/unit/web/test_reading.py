@@ -45,7 +45,7 @@ class ReadTestCase(SynchronousTestCase):
 
 
 class LongPollTests(ReadTestCase):
-    def test_it_is_answered_when_the_state_differs(self) -> None:
+    def test_it_returns_when_the_state_changes(self) -> None:
         wire = self.ask("wait=30", known=self.tag)
         self.wait(10)
         assert wire.take_bytes() == b""
@@ -54,7 +54,7 @@ class LongPollTests(ReadTestCase):
         assert (response.status, response.json["value"], response.headers["etag"]) == (200, 43, self.tag)
         assert self.node.site.traffic.watchers == 0
 
-    def test_it_is_304_when_the_time_is_up(self) -> None:
+    def test_it_is_304_on_timeout(self) -> None:
         wire = self.ask("wait=2.5", known=self.tag)
         self.node.clock.advance(2.4)
         assert wire.take_bytes() == b""
@@ -71,10 +71,10 @@ class LongPollTests(ReadTestCase):
         assert [r.status for r in wire.take_responses()] == [304]
         assert not wire.lost
 
-    def test_another_state_is_answered_at_once(self) -> None:
+    def test_a_different_state_is_returned_immediately(self) -> None:
         assert self.read("wait=30", known='"0-0000000000000000"').json["value"] == 42
 
-    def test_without_a_condition_nothing_is_waited_for(self) -> None:
+    def test_without_a_condition_it_returns_immediately(self) -> None:
         assert self.read("wait=30").status == 200
         assert self.read("wait=30", known="*").status == 304
         assert self.read("wait=0", known=self.tag).status == 304
@@ -95,7 +95,7 @@ class LongPollTests(ReadTestCase):
         assert not self.node.clock.getDelayedCalls()
         assert logged_errors(self) == []
 
-    def test_many_are_answered_in_several_turns(self) -> None:
+    def test_many_polls_complete_over_several_turns(self) -> None:
         clock = TurnClock()
         self.node = WebNode(clock=clock)
         wires = [self.ask("wait=30", known=self.tag) for _ in range(DONE_PER_TURN + 10)]
@@ -106,7 +106,7 @@ class LongPollTests(ReadTestCase):
         values = [response.json["value"] for wire in wires for response in wire.take_responses()]
         assert (values.count(1), values.count(2)) == (DONE_PER_TURN, 10)
 
-    def test_more_than_the_bound_are_refused(self) -> None:
+    def test_polls_above_the_limit_are_rejected(self) -> None:
         self.node = WebNode(connections_max=10)
         for _ in range(10 * WATCHERS_PERCENT_MAX // 100):
             self.ask("wait=30", known=self.tag)
@@ -120,7 +120,7 @@ class GenerationTests(ReadTestCase):
         self.change(43)
         assert [self.read(f"min_generation={n}&wait=5").json["generation"] for n in (0, 1)] == [1, 1]
 
-    def test_it_is_answered_when_the_generation_has_come(self) -> None:
+    def test_it_returns_when_the_generation_is_reached(self) -> None:
         wire = self.ask("min_generation=2&wait=5")
         self.change(1)
         self.node.clock.advance(1.0)
@@ -128,7 +128,7 @@ class GenerationTests(ReadTestCase):
         self.change(2)
         assert [r.json["value"] for r in wire.take_responses()] == [2]
 
-    def test_one_that_does_not_come_is_504(self) -> None:
+    def test_an_unreached_generation_is_504(self) -> None:
         wire = self.ask("min_generation=2&wait=5")
         self.change(1)
         self.node.clock.advance(5)
@@ -187,7 +187,7 @@ class StaleTests(ReadTestCase):
         assert [r.status for r in wire.take_responses()] == [503]
 
 
-class FormTests(ReadTestCase):
+class ParameterTests(ReadTestCase):
     def test_a_parameter_out_of_range_is_400(self) -> None:
         bad = {
             "wait": [
@@ -223,7 +223,7 @@ class FormTests(ReadTestCase):
 
 
 class StopTests(ReadTestCase):
-    def test_reads_that_wait_are_answered_at_once(self) -> None:
+    def test_long_polls_return_immediately(self) -> None:
         reactor = MemoryReactorClock()
         self.node.clock = reactor
         service = WebService(reactor, TCP4ServerEndpoint(reactor, 8080, interface="127.0.0.1"), self.node.context)

@@ -23,7 +23,7 @@ class ServiceTests(SynchronousTestCase):
         node = WebNode(journal)
         return start_service(node), node
 
-    def test_it_listens_once_and_answers(self) -> None:
+    def test_it_listens_once_and_responds(self) -> None:
         service, node = self.make()
         assert service.url == "http://127.0.0.1:8080/"
         assert node.get("/get").body == b"42"
@@ -37,7 +37,7 @@ class ServiceTests(SynchronousTestCase):
             assert _url(address, encrypted=True) == words
         assert self.make()[0].url == "http://127.0.0.1:8080/"
 
-    def test_a_port_that_is_taken_surfaces_at_start(self) -> None:
+    def test_a_port_in_use_fails_at_startup(self) -> None:
         reactor = TakenReactor()
         service = WebService(reactor, TCP4ServerEndpoint(reactor, 8080), WebNode().context)
         with pytest.raises(CannotListenError):

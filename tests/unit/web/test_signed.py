@@ -76,7 +76,7 @@ class SyncMessageTests(SynchronousTestCase):
         assert node.store.current is before
         assert counted(node) == (len(cases), 0)
 
-    def test_another_body_than_was_signed_is_403(self) -> None:
+    def test_a_modified_body_is_403(self) -> None:
         node = WebNode(envelope=envelope(OLD))
         for body in (BODY.replace(b'"value":8', b'"value":9'), json.dumps(json.loads(BODY)).encode(), b"{"):
             headers = Signer(envelope(OLD), os.urandom).request(BODY)
@@ -98,7 +98,7 @@ class SyncMessageTests(SynchronousTestCase):
         headers = Signer(envelope(OLD), os.urandom).request(b"{}")
         assert node.request("POST", "/notify", b"{}", headers).status == 400
 
-    def test_a_request_that_comes_again_changes_nothing(self) -> None:
+    def test_a_replayed_request_changes_nothing(self) -> None:
         node = WebNode(envelope=envelope(OLD))
         headers = Signer(envelope(OLD), os.urandom).request(BODY)
         assert node.request("POST", "/notify", BODY, headers).json["changed"]
@@ -108,7 +108,7 @@ class SyncMessageTests(SynchronousTestCase):
         assert (again.status, again.json["changed"]) == (200, False)
         assert node.store.current is newest
 
-    def test_a_key_that_is_changed_counts_from_the_next_request_on(self) -> None:
+    def test_a_key_change_applies_to_the_next_request(self) -> None:
         ours = envelope(OLD)
         node = WebNode(envelope=ours)
         assert push(node, envelope(NEW)).status == 403
@@ -148,7 +148,7 @@ class SyncMessageTests(SynchronousTestCase):
 
 
 class OriginalTests(SynchronousTestCase):
-    def test_a_key_shuts_original_peers_out(self) -> None:
+    def test_a_key_excludes_original_peers(self) -> None:
         node = WebNode(envelope=envelope(OLD))
         for method in ("GET", "POST", "PUT"):
             for path in ("/notify/7/3?notifier=old", "/notify/x/y"):
@@ -165,7 +165,7 @@ class OriginalTests(SynchronousTestCase):
             assert node.get("/notify/7/3").json["changed"]
             assert counted(node) == (0, 0)
 
-    def test_people_still_read_and_write(self) -> None:
+    def test_clients_still_read_and_write(self) -> None:
         node = WebNode(envelope=envelope(OLD))
         assert [node.get(path).body for path in ("/set/7", "/get")] == [b"7", b"7"]
         assert node.put(b"8").status == 200

@@ -56,7 +56,7 @@ class StaleSwitchTests(SynchronousTestCase):
         self.later(STALE_AGE_MAX_S - STALE_AGE_MIN_S)
         assert self.listed() == []
 
-    def test_only_what_was_true_before_counts(self) -> None:
+    def test_only_previously_true_values_count(self) -> None:
         self.write({"a": {"b.c d": True, "deep": {"on": True, "rest": 1}}, "n": 1, "gone": True, "back": True})
         self.write({"a": {"b.c d": True, "deep": {"on": True, "rest": 1}}, "n": 1})
         self.write({"a": {"b.c d": False, "deep": {"on": False, "rest": 1}}, "n": False, "back": False, "new": False})
@@ -99,7 +99,7 @@ class StaleSwitchTests(SynchronousTestCase):
         self.later(STALE_AGE_MIN_S)
         assert self.paths() == ["."]
 
-    def test_the_history_is_read_once_a_write(self) -> None:
+    def test_the_history_is_read_once_per_write(self) -> None:
         names = [f"s{number}" for number in range(WRITES_READ_MAX + 1)]
         value = dict.fromkeys(names, True)
         self.write(value)
@@ -112,7 +112,7 @@ class StaleSwitchTests(SynchronousTestCase):
         assert len(self.listed()) == len(names)
         assert self.journal.readings == 2
 
-    def test_a_disk_that_hangs_does_not_hold_up_the_status(self) -> None:
+    def test_a_hung_disk_does_not_block_the_status(self) -> None:
         self.write({"checkout": True})
         self.write({"checkout": False})
         self.later(STALE_AGE_MIN_S)

@@ -35,7 +35,7 @@ class TurnTests(SynchronousTestCase):
         wire.channel.dataReceived(data)
         return wire
 
-    def test_a_turn_answers_some_requests_of_a_read_and_later_turns_the_others(self) -> None:
+    def test_pipelined_requests_are_spread_over_several_turns(self) -> None:
         put = b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nContent-Length: 2\r\n\r\n43"
         for requests, statuses in [([NONE], [404]), ([GET], [200]), ([NONE, GET, put], [404, 200, 200])]:
             count = 3000 // len(requests)
@@ -52,7 +52,7 @@ class TurnTests(SynchronousTestCase):
             assert turns > 3
             assert wire.producerState == "producing"
 
-    def test_a_new_client_is_served_before_those_who_sent_much(self) -> None:
+    def test_a_new_client_is_served_before_busy_ones(self) -> None:
         floods = [self.send(NONE * 1000) for _ in range(20)]
         self.clock.turn()
         client = self.send(NONE)
@@ -60,7 +60,7 @@ class TurnTests(SynchronousTestCase):
         assert [response.status for response in client.take_responses()] == [404]
         assert all(len(wire.take_responses()) < 500 for wire in floods)
 
-    def test_connections_that_wait_are_served_by_turns(self) -> None:
+    def test_waiting_connections_are_served_round_robin(self) -> None:
         floods = [self.send(NONE * 500) for _ in range(5)]
         for wire in floods:
             wire.take_responses()
@@ -70,6 +70,6 @@ class TurnTests(SynchronousTestCase):
         assert min(served) > 10
         assert max(served) - min(served) <= 1
 
-    def test_nothing_waits_for_a_client_that_is_gone(self) -> None:
+    def test_a_disconnected_client_leaves_no_pending_work(self) -> None:
         self.send(NONE * 1000).lose()
         assert self.clock.getDelayedCalls() == []

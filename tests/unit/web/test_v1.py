@@ -76,7 +76,7 @@ class ReadTests(ProblemTestCase):
 
 
 class BareValueTests(ProblemTestCase):
-    def test_the_answer_is_the_value_and_nothing_else(self) -> None:
+    def test_the_response_is_the_bare_value(self) -> None:
         response = WebNode(state=State(Generation(3), {"b": [1], "a": None})).get("/v1/value.json")
         assert (response.status, response.body) == (200, b'{"a":null,"b":[1]}')
         assert response.headers["content-type"] == "application/json"
@@ -98,7 +98,7 @@ class BareValueTests(ProblemTestCase):
 
 
 class WriteTests(ProblemTestCase):
-    def test_a_write_answers_with_its_state(self) -> None:
+    def test_a_write_responds_with_its_state(self) -> None:
         node = WebNode()
         response = node.put(b" 43\n")
         assert response.status == 200
@@ -193,7 +193,7 @@ class WriteTests(ProblemTestCase):
         journal.commits[0].callback(None)
         assert [r.status for wire in (first, second) for r in wire.take_responses()] == [200, 412]
 
-    def test_a_write_during_whose_commit_a_larger_state_came_names_that(self) -> None:
+    def test_a_write_superseded_during_its_commit_reports_the_larger_state(self) -> None:
         journal = SlowJournal()
         node = WebNode(journal)
         wire = node.start_request("PUT", "/v1/value", b"1", {"If-Match": f'"{node.store.current.tag}"'})
@@ -239,7 +239,7 @@ class NoSuchRouteTests(ProblemTestCase):
 
 
 class MembersAndStatusTests(SynchronousTestCase):
-    def test_many_members_are_written_over_some_turns(self) -> None:
+    def test_many_members_are_serialized_over_several_turns(self) -> None:
         node = WebNode()
         names = [f"m{index:05}" for index in range(2 * MEMBERS_PER_TURN + 1)]
         node.membership.set_members(make_member("n1"), *(make_member(name) for name in names))
@@ -248,7 +248,7 @@ class MembersAndStatusTests(SynchronousTestCase):
         [response] = wire.take_responses()
         assert [member["name"] for member in response.json["members"]] == [*names, "n1"]
 
-    def test_members_are_listed_in_serfs_words(self) -> None:
+    def test_members_use_serf_status_names(self) -> None:
         node = WebNode()
         node.membership.set_members(
             make_member("n1", http="http:8080", role="web", is_old=True),

@@ -134,7 +134,7 @@ class StreamTests(WatchTestCase):
         self.settle()
         assert [value for _, value in events(wire.take_bytes())] == [43]
 
-    def test_a_stream_has_no_end(self) -> None:
+    def test_a_stream_never_times_out(self) -> None:
         wire = self.watch()
         self.node.clock.pump([SWEEP_INTERVAL_S] * int(10 * RESPONSE_TIME_MAX_S))
         assert not wire.lost
@@ -205,7 +205,7 @@ class FileStreamTests(WatchTestCase):
         self.written.pop().callback(None)
         assert self.take_values(wire) == [43]
 
-    def test_another_word_than_true_or_false_is_refused(self) -> None:
+    def test_a_non_boolean_parameter_is_rejected(self) -> None:
         assert self.node.get("/v1/watch?files=yes").status == 400
 
 
@@ -253,7 +253,7 @@ class SliceTests(WatchTestCase):
 
 
 class HeartbeatTests(WatchTestCase):
-    def test_a_comment_comes_regularly(self) -> None:
+    def test_heartbeats_are_sent_periodically(self) -> None:
         wires = [self.watch() for _ in range(DONE_PER_TURN + 1)]
         for _ in range(2):
             self.clock.advance(HEARTBEAT_INTERVAL_S)
@@ -274,7 +274,7 @@ class HeartbeatTests(WatchTestCase):
         self.settle()
         assert wire.unsent() == before
 
-    def test_no_timer_remains_when_the_last_has_gone(self) -> None:
+    def test_no_timer_remains_after_the_last_watcher_disconnects(self) -> None:
         for turns in range(4):
             wires = [self.watch() for _ in range(DONE_PER_TURN + 10)]
             self.change(self.node.store.current.generation)

@@ -146,7 +146,7 @@ class StopTests(SynchronousTestCase):
         self.node = WebNode()
         self.service = start_service(self.node)
 
-    def test_streams_are_complete_at_once(self) -> None:
+    def test_streams_end_immediately(self) -> None:
         wires = [self.node.dial(WATCH) for _ in range(3)]
         stopped = self.service.stopService()
         self.node.clock.advance(0)
@@ -155,7 +155,7 @@ class StopTests(SynchronousTestCase):
         assert not self.node.clock.getDelayedCalls()
         assert logged_errors(self) == []
 
-    def test_a_client_that_does_not_read_does_not_hold_up_the_stop(self) -> None:
+    def test_a_client_that_does_not_read_does_not_block_shutdown(self) -> None:
         wire = self.node.connect(kind=StalledWire)
         assert isinstance(wire, StalledWire)
         self.node.send(wire, WATCH)

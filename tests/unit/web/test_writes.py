@@ -94,7 +94,7 @@ class AckTests(SynchronousTestCase):
             assert (response.status, response.json["detail"].startswith("timeout ")) == (400, True), query
         assert cluster.node.store.current.generation == 0
 
-    def test_a_node_that_keeps_nothing_does_not_count(self) -> None:
+    def test_a_node_without_a_journal_does_not_count(self) -> None:
         cluster = Cluster("n2", "n3", journal=MemoryJournal())
         wire = cluster.put("?ack=2&timeout=1")
         cluster.respond()
@@ -155,7 +155,7 @@ class ConfirmingTests(SynchronousTestCase):
         near = SyncMessage("n2", learning=False, state=State(Generation(3), 30), confirm=True)
         assert not decode_sync_message(node.request("POST", "/notify", encode_sync_message(near)).body).durable
 
-    def test_a_write_without_ack_is_answered_at_once(self) -> None:
+    def test_a_write_without_ack_returns_immediately(self) -> None:
         node = WebNode(SlowJournal())
         response = node.request(
             "POST", "/notify", encode_sync_message(SyncMessage("n2", False, State(Generation(3), 30)))

@@ -124,7 +124,7 @@ class ReplaceTests(DirectoryTestCase):
         replace_files(self.path, {"b": b"2"})
         assert contents(self.path) == {"b": "2", "mine": "precious"}
 
-    def test_whichever_step_fails_the_old_files_stay(self) -> None:
+    def test_a_failure_at_any_step_keeps_the_old_files(self) -> None:
         replace_files(self.path, {"a": b"1"})
         for name in ("os.fsync", "os.fchmod", "pathlib.Path.mkdir", "pathlib.Path.replace"):
             with mock.patch(name, side_effect=OSError(28, "No space left")), pytest.raises(OSError, match="28"):
@@ -196,7 +196,7 @@ class FollowTests(FollowedStoreTestCase):
         assert (contents(self.path), self.healthy()) == ({"a": "1"}, True)
 
     @inlineCallbacks
-    def test_files_that_a_failure_left_are_replaced_by_the_value_before(self) -> Steps:
+    def test_a_revert_repairs_the_files_left_by_a_failed_write(self) -> Steps:
         """The disk may fail after the files have changed, and a value that is not an object is never retried."""
         self.service.startService()
         yield self.quiet()

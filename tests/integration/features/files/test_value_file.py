@@ -47,7 +47,7 @@ from tests.support.value_files import DirectoryTestCase, FollowedStoreTestCase, 
 
 
 class ReplaceTests(DirectoryTestCase):
-    def test_the_file_is_json_on_a_line(self) -> None:
+    def test_the_file_is_one_line_of_json(self) -> None:
         before = os.umask(0o077)
         self.addCleanup(os.umask, before)
         table: list[tuple[Value, str]] = [
@@ -237,7 +237,7 @@ class FollowTests(FollowedStoreTestCase):
         assert self.path.read_text() == "7\n"
 
     @inlineCallbacks
-    def test_the_newest_wins(self) -> Steps:
+    def test_the_newest_state_wins(self) -> Steps:
         go_on = self.hang()
         written: list[str] = []
         with mock.patch("pathlib.Path.replace", lambda new, _: written.append(new.read_text())):
@@ -282,7 +282,7 @@ class WrittenTests(Logged):
         return self.service.written().addCallback(lambda _: self.path.read_text())
 
     @inlineCallbacks
-    def test_a_program_finds_the_state_or_a_later_one(self) -> Steps:
+    def test_waiters_see_the_awaited_state_or_a_later_one(self) -> Steps:
         go_on = self.hang()
         self.service.startService()
         first = self.read()
@@ -343,7 +343,7 @@ class WrittenTests(Logged):
 
 class FailureTests(Logged):
     @inlineCallbacks
-    def test_it_is_tried_again_until_it_succeeds(self) -> Steps:
+    def test_a_failed_write_is_retried_until_it_succeeds(self) -> Steps:
         self.directory.rename(away := self.directory.with_name(f"{self.directory.name}-away"))
         self.service.startService()
         yield self.quiet()
@@ -374,7 +374,7 @@ class FailureTests(Logged):
         assert (self.path.read_text(), self.healthy()) == ("2\n", True)
 
     @inlineCallbacks
-    def test_another_reason_is_logged_too(self) -> Steps:
+    def test_a_new_failure_reason_is_logged(self) -> Steps:
         self.path.mkdir()
         self.service.startService()
         yield self.quiet()
@@ -386,7 +386,7 @@ class FailureTests(Logged):
         assert len(self.lines) == 2
 
     @inlineCallbacks
-    def test_a_last_try_is_made_at_the_stop(self) -> Steps:
+    def test_the_write_is_retried_once_at_shutdown(self) -> Steps:
         self.path.mkdir()
         self.service.startService()
         yield self.quiet()

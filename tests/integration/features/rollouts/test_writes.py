@@ -157,7 +157,7 @@ class WritesTests(CommandTestCase):
         with patch.object(writes, "OUTCOME_TIME_MAX_S", 0.2):
             assert (self.roll_out()[0], self.node.store.current.generation) == (1, 5)
 
-    def test_a_node_that_is_not_ready_is_asked_again(self) -> None:
+    def test_a_request_to_an_unready_node_is_retried(self) -> None:
         for route in (PROMOTE, STAGE):
             self.setUp()
             self.before(route, lambda: answer(503, {"detail": "still learning"}))
@@ -221,7 +221,7 @@ class WritesTests(CommandTestCase):
         assert self.run_("rollout", "--back")[0] == 0
         assert self.node.store.current.whole == {**OLD, "n": len(self.asked)}
 
-    def test_set_asks_only_if_it_ends_the_rollout(self) -> None:
+    def test_set_prompts_only_if_it_ends_the_rollout(self) -> None:
         self.start_elsewhere()
         status, _, err = self.at_terminal("set", ".checkout=false")
         assert (status, "rollout" in err) == (0, False)

@@ -74,7 +74,7 @@ class RpcNodeTests(WholeNodeTestCase):
         yield node.stopService()
 
     @inlineCallbacks
-    def test_a_port_that_is_taken_keeps_the_node_from_starting(self) -> Steps:
+    def test_a_port_in_use_prevents_startup(self) -> Steps:
         with socket.create_server((HOST, 0)) as taken:
             port = taken.getsockname()[1]
             node: Any = build_node(configured("--name=n", "--no-journal", f"--rpc={HOST}:{port}", host="127.0.0.1"))

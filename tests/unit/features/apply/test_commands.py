@@ -169,7 +169,7 @@ class SchemaTests(ApplyTestCase):
         assert (status, "could not check" in err) == (0, True)
         assert (self.apply(FASTER, "--dry-run")[0], self.value) == (1, BASE)
 
-    def test_a_refusal_by_scope_is_not_taken_for_an_older_node(self):
+    def test_a_scope_rejection_is_not_mistaken_for_an_older_node(self):
         self.script["PUT /v1/value/dry-run"] = [answer(403, {"detail": "the token ci may not change .checkout"})]
         status, _, err = self.apply({"checkout": False}, "--dry-run")
         assert (status, "may not change" in err) == (1, True)
@@ -222,7 +222,7 @@ class WarningTests(ApplyTestCase):
     def test_a_subtree_without_keys(self):
         self.check_warning("removes 1 of 1 keys", self.file({"limits": {}}), "--prune", "--at", ".limits")
 
-    def test_a_terminal_asks_before_it_removes_most_keys(self):
+    def test_a_terminal_prompts_before_it_removes_most_keys(self):
         command = ("apply", self.file({}), "--base", self.file(BASE, "base.json"), "--prune")
         assert (self.at_terminal(*command, types="\n")[0], self.value) == (1, BASE)
         assert (self.at_terminal(*command, "--yes", "--warnings-as-errors")[0], self.value) == (0, {})
@@ -291,14 +291,14 @@ class WithoutBaseTests(ApplyTestCase):
         assert (status, self.value) == (3, BASE)
         check_wording(out + err)
 
-    def test_a_terminal_shows_the_last_writer_and_asks(self):
+    def test_a_terminal_shows_the_last_writer_and_prompts(self):
         self.by_hand(".checkout=false")
         status, out, err = self.at_terminal("apply", self.file(BASE), types="\n")
         assert (status, self.value["checkout"]) == (1, False)
         check_wording(out + err)
         assert (self.at_terminal("apply", self.file(BASE), types="y\n")[0], self.value) == (0, BASE)
 
-    def test_a_terminal_asks_again_if_the_plan_changes(self):
+    def test_a_terminal_prompts_again_if_the_plan_changes(self):
         self.before_each_write({"limits": {"rps": 1}})
         assert self.at_terminal("apply", self.file(patched(BASE, FASTER)), types="y\nn\n")[0] == 1
         assert self.value["limits"] == {"rps": 1}
@@ -436,7 +436,7 @@ class DiffTests(ApplyTestCase):
         assert (status, [(each["old"], each["new"]) for each in json.loads(out)["changes"]]) == (7, [(10, 25)])
         assert self.run_("diff", "--against", "staging-1", "--at", ".limit")[0] == 1
 
-    def test_one_thing_to_compare_with(self):
+    def test_exactly_one_comparison_source_is_required(self):
         assert [self.run_("diff", *words)[0] for words in ([], ["a.json", "--against", "b"])] == [2, 2]
 
     def test_a_merge_names_the_author_of_each_key(self):

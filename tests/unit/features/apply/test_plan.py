@@ -84,7 +84,7 @@ class PlanTests(SynchronousTestCase):
         assert actions(live, file, live, at=("shop",), prune=True) == {".shop.a": "remove", ".shop.b": "add"}
 
 
-class LawTests(SynchronousTestCase):
+class PropertyTests(SynchronousTestCase):
     @LAW
     @given(documents, documents)
     def test_without_changes_by_hand_the_cluster_becomes_the_file(self, base, file):

@@ -92,7 +92,7 @@ class WriteTests(AuditTestCase):
         self.node.store.merge(State(Generation(9), 7, "n2", 5.0), Source.EVENT)
         assert self.listed() == [("set", ".release", "v1", "v2"), ("set", ".release", "v2", "v1")]
 
-    def test_a_long_value_is_cut_around_its_change(self) -> None:
+    def test_a_long_value_is_truncated_around_its_change(self) -> None:
         hosts: list[Value] = [f"host-{number}" for number in range(2000)]
         self.write({"hosts": hosts})
         self.write({"hosts": [*hosts[:1000], "intruder", *hosts[1000:]]})
@@ -312,7 +312,7 @@ class RetentionTests(AuditTestCase):
         oldest = self.audit(path=".n")["entries"][-1]
         assert (gap["reason"], gap["until"]) == ("pruned", oldest["time"] - 1)
 
-    def test_among_small_authors_the_oldest_writes_go(self) -> None:
+    def test_among_small_authors_the_oldest_writes_are_pruned(self) -> None:
         assert self.flood([f"job{number}" for number in range(100)])[:2] == ["token ci", ".n"]
         assert [new for *_, new in self.listed(path=".n")][-50:] == [*range(50, 100)]
 

@@ -93,7 +93,7 @@ class DeciderTests(StrictCluster):
             self.failureResultOf(each, NotReadyError)
         assert self.current(2) is before
 
-    def test_a_write_ends_in_time_though_no_voter_can_be_reached(self) -> None:
+    def test_a_write_times_out_if_no_voter_is_reachable(self) -> None:
         for host in self.cluster.hosts[:3]:
             self.cluster.crash(host)
         written = self.write(3, 7)

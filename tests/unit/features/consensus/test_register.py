@@ -16,8 +16,8 @@ from tests.support.strict_game import Game, Violation
 GAMES = 40
 
 
-class GameTests(SynchronousTestCase):
-    def test_the_voters_keep_all_promises(self) -> None:
+class RandomScheduleTests(SynchronousTestCase):
+    def test_voters_violate_no_invariant(self) -> None:
         ended = 0
         for seed in range(GAMES):
             game = Game(seed, 3 if seed % 2 else 5)
@@ -25,7 +25,7 @@ class GameTests(SynchronousTestCase):
             ended += game.settle()
         assert ended > 10 * GAMES
 
-    def test_the_game_finds_injected_bugs(self) -> None:
+    def test_random_schedules_find_injected_bugs(self) -> None:
         for bug, seed in BUGS.items():
             with pytest.raises(Violation):
                 play(bug, seed)

@@ -53,7 +53,7 @@ class UnavailableVoterTests(StrictCluster):
         self.run_for(30)
         self.check_writes()
 
-    def test_a_node_that_reaches_one_voter_alone_writes(self) -> None:
+    def test_a_node_that_reaches_only_one_voter_can_write(self) -> None:
         self.cut(3, 0, 1)
         for number in range(5):
             written = self.write(3, number)
@@ -142,7 +142,7 @@ class UnavailableVoterTests(StrictCluster):
 
 
 class DiskTests(StrictCluster):
-    def test_a_disk_that_is_back_keeps_its_vote(self) -> None:
+    def test_a_recovered_disk_keeps_its_vote(self) -> None:
         hosts = self.cluster.hosts
         self.cluster.crash(hosts[1], power=True)
         self.cluster.crash(hosts[2])
@@ -159,7 +159,7 @@ class DiskTests(StrictCluster):
         assert self.why_not(0) == ""
 
 
-class BeginTests(SynchronousTestCase):
+class BootstrapTests(SynchronousTestCase):
     def test_a_starting_cluster_never_suggests_forgetting_the_voters(self) -> None:
         cluster = Cluster(1, 4, Link(LATENCIES["lan"]), Settings(voters=VOTERS))
         for host in cluster.hosts:
@@ -205,7 +205,7 @@ class OtherVotersTests(StrictCluster):
 
 
 class ForgettingTests(StrictCluster):
-    def test_a_write_that_was_chosen_stays(self) -> None:
+    def test_a_chosen_write_survives(self) -> None:
         """The voter had accepted another write of the same generation, which the majority never saw."""
         chosen, other = (State(Generation(EPOCH_SIZE + 7), value) for value in ("a chosen one", "z"))
         assert chosen < other
@@ -219,7 +219,7 @@ class ForgettingTests(StrictCluster):
         assert journal.contents.state is not None
         assert journal.contents.state.value == "a chosen one"
 
-    def test_any_node_can_do_it(self) -> None:
+    def test_any_node_can_forget_the_voters(self) -> None:
         journal = self.cluster.hosts[3].disk.open(NodeClock(self.cluster.clock))
         assert not journal.contents.vote
         forget_voters(journal)

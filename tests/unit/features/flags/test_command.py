@@ -67,7 +67,7 @@ class AudienceTests(FlagTestCase):
         assert self.permanent == {**NAV, "enabled": False}
         check_wording(self.at_terminal("flag", ".shop.nav", "on")[1])
 
-    def test_an_initial_value_of_a_later_era_is_replaced_too(self):
+    def test_an_initial_value_of_a_later_epoch_is_replaced_too(self):
         """A strict cluster starts in one."""
         for line in ("flag .shop.nav 25%", "set .shop.nav=true"):
             self.node = WebNode(state=State(Generation(2 * EPOCH_SIZE), 42))
@@ -148,7 +148,7 @@ class AudienceTests(FlagTestCase):
         for change in ("50%", "off", "--add plan=pro"):
             assert "may not change" in self.refused(f".shop.nav {change}")
 
-    def test_what_is_not_a_flag_is_refused(self):
+    def test_a_key_that_is_not_a_flag_is_rejected(self):
         self.hold(NAV, rps=5, hosts=[True], broken={**ON_OFF, "state": "on"}, rules=RULES)
         lines = [".shop.nva off", ".other on", ".shop off", ".shop.rps off", ".shop.rps 5%", ".shop.rps.x 5%"]
         lines += [".shop.hosts.0 off", ".shop.broken off", ".shop.rules 5%", ".shop.nav.x 5%", ".flags 5%", ".shop.nva"]

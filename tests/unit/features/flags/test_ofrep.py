@@ -114,10 +114,10 @@ class ObjectTests(SynchronousTestCase):
         sale = {"key": "sale", "value": True, "reason": "STATIC", "variant": "value", "metadata": {}}
         assert ask(node, "sale").json == sale
 
-    def test_null_leaves_the_choice_to_the_program(self) -> None:
+    def test_null_yields_the_code_default(self) -> None:
         assert value_of(holding({"sale": None}), "sale") == "default"
 
-    def test_a_flag_that_is_not_there(self) -> None:
+    def test_a_missing_flag_is_an_error(self) -> None:
         answer = ask(holding({}), "sale")
         assert (answer.status, answer.json["key"], answer.json["errorCode"]) == (404, "sale", "FLAG_NOT_FOUND")
 
@@ -135,20 +135,20 @@ class DocumentTests(SynchronousTestCase):
         assert value_of(node, "chat", user(plan="free")) is False
         assert value_of(node, "chat") is False
 
-    def test_a_share_of_the_users_gets_a_flag(self) -> None:
+    def test_a_fractional_rule_selects_a_share_of_users(self) -> None:
         rule = {"fractional": [["on", 30], ["off", 70]]}
         node = holding({"flags": {"new": {**ON, "targeting": rule}}})
         found = [value_of(node, "new", user(f"user-{number}")) for number in range(200)]
         assert found == [value_of(node, "new", user(f"user-{number}")) for number in range(200)]
         assert 40 < found.count(True) < 80
 
-    def test_rules_that_flags_share(self) -> None:
+    def test_shared_rules_are_evaluated(self) -> None:
         chat = {**ON, "targeting": {"if": [{"$ref": "is ann"}, "on", "off"]}}
         node = holding({"flags": {"chat": chat}, "$evaluators": {"is ann": {"==": [{"var": "name"}, 'Änn "\\1"']}}})
         assert value_of(node, "chat", user(name='Änn "\\1"')) is True
         assert value_of(node, "chat", user(name="bob")) is False
 
-    def test_a_flag_that_is_off_leaves_the_choice_to_the_program(self) -> None:
+    def test_a_disabled_flag_yields_the_code_default(self) -> None:
         node = holding({"flags": {"a": {**ON, "state": "DISABLED"}, "b": {**ON, "defaultVariant": None}}})
         assert [value_of(node, "a"), value_of(node, "b")] == ["default", "default"]
 
@@ -158,7 +158,7 @@ class DocumentTests(SynchronousTestCase):
         assert b'"value": 1.0' in ask(holding({"flags": {"ratio": ratio}}), "ratio").body
 
 
-class BrokenTests(SynchronousTestCase):
+class InvalidFlagTests(SynchronousTestCase):
     """Invalid values and requests give protocol errors, so that programs use their defaults."""
 
     def refused(self, answer: Response, code: str) -> str:
@@ -194,7 +194,7 @@ class BrokenTests(SynchronousTestCase):
         self.refused(ask(node, "c", user(name="nobody")), "GENERAL")
         assert value_of(node, "c", user(name="on")) is True
 
-    def test_rules_that_compute_for_too_long(self) -> None:
+    def test_slow_rules_time_out(self) -> None:
         loops: Value = 1
         for _ in range(12):
             loops = {"map": [list(range(10)), loops]}
@@ -294,7 +294,7 @@ class PageTests(SynchronousTestCase):
         answer = ask(node, If_None_Match="abc123xyz")
         assert (answer.status, len(answer.json["flags"])) == (200, 1)
 
-    def test_a_page_that_has_the_flags_need_not_get_them_again(self) -> None:
+    def test_a_page_with_the_current_etag_gets_304(self) -> None:
         rule = {"if": [{"==": [{"var": "targetingKey"}, "ann"]}, "on", "off"]}
         document = {"flags": {"chat": {**ON, "targeting": rule}, "sale": ON}}
         node = holding(document)
@@ -336,12 +336,12 @@ class PageTests(SynchronousTestCase):
         node.put(b'{"sale": true}')
         assert b"refetchEvaluation" in node.start_request("GET", EVENTS, headers=again).take_bytes()
 
-    def test_the_stream_of_the_value_is_still_there(self) -> None:
+    def test_the_value_stream_is_still_served(self) -> None:
         node = holding({"sale": True})
         assert b'"value": {"sale":true}' in node.start_request("GET", "/v1/watch").take_bytes()
         assert b"refetchEvaluation" in node.start_request("GET", EVENTS).take_bytes()
 
-    def test_streams_have_the_bound_of_all_watchers(self) -> None:
+    def test_streams_share_the_watcher_limit(self) -> None:
         node = WebNode(options=["--ofrep"], connections_max=10, clock=TurnClock())
         wires = [node.start_request("GET", path, peer="127.0.0.1") for path in [EVENTS, "/v1/watch"] * 4]
         assert node.site.traffic.watchers == 8
@@ -354,7 +354,7 @@ class PageTests(SynchronousTestCase):
 
 
 class AccessTests(SynchronousTestCase):
-    def test_a_token_to_read_is_enough(self) -> None:
+    def test_a_read_token_is_sufficient(self) -> None:
         """Refuse a client without a token. Name no stream then: a browser could not send its token there."""
         node = holding({"sale": True})
         node.context.access.tokens = parse_tokens(f"write {WRITE}\nread {READ}")
@@ -383,10 +383,10 @@ class AccessTests(SynchronousTestCase):
         node.context.access.tokens = parse_tokens(f"write {WRITE}\nread {'x' * 16}")
         assert node.site.traffic.watchers == 1
 
-    def test_without_the_option_there_is_nothing(self) -> None:
+    def test_ofrep_is_not_served_without_the_option(self) -> None:
         assert ask(WebNode(), "sale").status == 404
 
-    def test_pages_of_named_sites_may_read(self) -> None:
+    def test_pages_of_allowed_origins_may_read(self) -> None:
         node = holding({"sale": True}, cors_origins=[SHOP])
         there = {"Origin": SHOP, "Sec_Fetch_Site": "cross-site"}
         for answer in (ask(node, "sale", **there), ask(node, "no", **there), node.get("/v1/value.json", **there)):
@@ -415,7 +415,7 @@ class OptionTests(SynchronousTestCase):
         program = "import sys, onevalue.tap; sys.exit('openfeature' in sys.modules)"
         assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
 
-    def test_sites_are_named_as_browsers_do(self) -> None:
+    def test_origins_are_normalized_as_in_browsers(self) -> None:
         sites = ("https://shop.example", "http://localhost:3000", "http://[::1]:81")
         assert parse("--cors-origin", ",".join(sites)).cors_origins == sites
         for wrong in ("*", "shop.example", "https://shop.example/page", "null"):

@@ -120,7 +120,7 @@ class MetricsTests(SynchronousTestCase):
         assert of(scrape(WebNode()), "onevalue_isolated") == 0
         assert of(scrape(WebNode(expects_others=True)), "onevalue_isolated") == 1
 
-    def test_the_engine_shows_what_it_has_measured(self) -> None:
+    def test_engine_statistics_are_exported(self) -> None:
         rtts = Histogram()
         rtts.observe(0.002)
         node = WebNode()

@@ -49,7 +49,7 @@ class AnnotationTests(SynchronousTestCase):
     def test_without_a_schema_nothing_is_known(self):
         assert Annotations({}).of("a").get("description", str) is None
 
-    def test_boolean_and_odd_subschemas_say_nothing(self):
+    def test_boolean_and_odd_subschemas_have_no_annotations(self):
         for schema in (
             True,
             {"properties": {"a": True}, "additionalProperties": about("not for a")},

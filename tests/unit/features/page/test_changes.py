@@ -35,7 +35,7 @@ def listed(recent: RecentStates) -> list[dict[str, object]]:
     return recent.serialize()
 
 
-class SpreadingTests(SynchronousTestCase):
+class PropagationTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.fleet = WebNode(serves=False).fleet
         self.changes = RecentStates(self.fleet)
@@ -64,7 +64,7 @@ class SpreadingTests(SynchronousTestCase):
         assert not self.changes.pending
         assert not self.settle(ALL)
 
-    def test_a_member_that_does_not_say_how_long_is_asked_again(self) -> None:
+    def test_a_member_that_reports_no_age_is_polled_again(self) -> None:
         self.add(state(1), 10.0)
         self.report("n2", state(1).tag, 10.5)
         assert not self.settle(("n1", "n2"))
@@ -125,7 +125,7 @@ class SpreadingTests(SynchronousTestCase):
         assert not self.settle(("n1", "n2"))
         assert self.replicator() == [None, None, 0.25]
 
-    def test_a_node_that_is_alone_measures_nothing(self) -> None:
+    def test_a_single_node_measures_nothing(self) -> None:
         self.add(state(1), 10.0)
         assert not self.settle(("n1",))
 
@@ -153,7 +153,7 @@ class HistoryTests(SynchronousTestCase):
         assert second["differences"] == [{"path": ".", "old": "7", "new": '{"a":1,"b":{"c":[2]}}'}]
         assert first["differences"] == [{"path": ".", "new": "7"}]
 
-    def test_long_strings_are_cut_to_where_they_differ(self) -> None:
+    def test_long_strings_are_truncated_around_the_difference(self) -> None:
         recent = RecentStates(WebNode(serves=False).fleet)
         for generation, letter in enumerate("ab", 1):
             recent.add(state(generation, "x" * 500 + letter + "y" * 500), 5.0, measured=False)
@@ -165,14 +165,14 @@ class HistoryTests(SynchronousTestCase):
             assert len(found[side]) == DIFFERENCE_SIZE_MAX + 2
 
 
-class SurveyTests(SynchronousTestCase):
+class PollTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.survey = PollSchedule()
 
     def test_there_is_no_poll_until_one_is_requested(self) -> None:
         assert self.survey.next_poll(3) is None
 
-    def test_a_change_is_followed_by_a_question(self) -> None:
+    def test_a_change_triggers_a_poll(self) -> None:
         for now in (100.0, 100.01):
             self.survey.want(now)
         assert self.survey.next_poll(3) == 100.0 + ASK_SOON_S

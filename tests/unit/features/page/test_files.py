@@ -72,7 +72,7 @@ class FileTests(SynchronousTestCase):
     def own(self) -> dict[str, str]:
         return {path.name: path.read_text(encoding="utf-8") for path in DIRECTORY.iterdir()}
 
-    def test_scripts_and_styles_say_what_they_are(self) -> None:
+    def test_scripts_and_styles_have_a_header_comment(self) -> None:
         for name, text in self.own().items():
             if name.endswith((".js", ".css")):
                 assert text.startswith(("// ", "/* ")), name
@@ -81,7 +81,7 @@ class FileTests(SynchronousTestCase):
                 name
             )
 
-    def test_nothing_comes_from_elsewhere(self) -> None:
+    def test_no_external_resources_are_loaded(self) -> None:
         for name, text in self.own().items():
             assert re.findall(r"https?://(?!www\.w3\.org/)[^\s\"']+", text) == [], name
 

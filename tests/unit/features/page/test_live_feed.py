@@ -31,7 +31,7 @@ def conditions(payload: dict[str, Any]) -> list[str]:
 
 
 class StreamTests(LiveTestCase):
-    def test_the_newest_of_each_kind_comes_first(self) -> None:
+    def test_the_latest_event_of_each_topic_comes_first(self) -> None:
         wire = self.node.dial(LIVE)
         self.settle()
         head, _, body = wire.take_bytes().partition(b"\r\n\r\n")
@@ -58,7 +58,7 @@ class StreamTests(LiveTestCase):
         assert [state["generation"] for state in found["history"]["states"]] == [0]
         assert found["history"]["events"][0]["kind"] == "started"
 
-    def test_a_second_page_gets_all_at_once(self) -> None:
+    def test_a_second_page_gets_all_topics_immediately(self) -> None:
         self.open_page()
         wire = self.node.dial(LIVE)
         assert sorted(dict(events(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2])))) == sorted(KINDS)
@@ -190,7 +190,7 @@ class StreamTests(LiveTestCase):
         assert (response.status, response.headers["content-type"]) == (200, "text/event-stream")
         assert self.node.site.traffic.watchers == 0
 
-    def test_a_fault_in_one_kind_keeps_none_of_the_others(self) -> None:
+    def test_an_error_in_one_topic_does_not_block_the_others(self) -> None:
         wire = self.open_page()
         self.settle(PAUSE_S)
         wire.take_bytes()
@@ -220,7 +220,7 @@ class DescriptionTests(LiveTestCase):
 
 
 class BoundTests(LiveTestCase):
-    def test_a_slow_page_gets_the_latest_of_each_kind(self) -> None:
+    def test_a_slow_page_gets_the_latest_event_of_each_topic(self) -> None:
         wire = self.node.connect(kind=StalledWire)
         assert isinstance(wire, StalledWire)
         self.node.send(wire, LIVE)
@@ -243,7 +243,7 @@ class BoundTests(LiveTestCase):
             data += more
         return data.partition(b"\r\n\r\n")[2] if data.startswith(b"HTTP/") else data
 
-    def test_pages_and_watchers_share_their_places(self) -> None:
+    def test_pages_and_watchers_share_one_limit(self) -> None:
         node = WebNode(connections_max=5, clock=TurnClock())
         wires = [node.dial(LIVE.replace(b"live", kind), "127.0.0.1") for kind in (b"live", b"live", b"watch", b"live")]
         refused = node.get("/v1/live")
@@ -312,7 +312,7 @@ class BoundTests(LiveTestCase):
         assert self.node.membership.queries == []
 
 
-class HoldingTests(LiveTestCase):
+class InSyncTests(LiveTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.asked: list[str] = []
@@ -336,13 +336,13 @@ class HoldingTests(LiveTestCase):
         self.settle(PAUSE_S)
         return dict(self.take_events(wire))
 
-    def test_all_are_asked_after_a_change(self) -> None:
+    def test_all_hosts_are_polled_after_a_change(self) -> None:
         found = self.events_after_all_respond()
         assert conditions(found["hosts"]) == ["has it"] * 3
         assert found["history"]["states"][0]["spread_s"] is not None
         assert list(dict.fromkeys(self.asked)) == ["onevalue"]
 
-    def test_between_two_nodes_it_took_from_the_origin_to_here(self) -> None:
+    def test_with_two_nodes_propagation_is_measured_from_the_origin(self) -> None:
         self.node.membership.set_members(*(make_member(name, http="http:8080") for name in ("n1", "n2")))
         wire = self.open_page()
         self.settle(ASK_PAUSE_S + 1)
@@ -369,7 +369,7 @@ class HoldingTests(LiveTestCase):
         self.settle(ASK_PAUSE_S)
         assert len(self.asked) == asked + 1
 
-    def test_a_change_is_not_measured_by_when_this_node_looked(self) -> None:
+    def test_propagation_time_is_independent_of_the_poll_time(self) -> None:
         """Do not measure by exchanges: they do not say since when a member has the state."""
         self.patch(self.node.replicator, "holds", lambda _: True)
         wire = self.open_page()

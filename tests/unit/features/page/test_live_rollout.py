@@ -46,7 +46,7 @@ class RolloutTests(LiveTestCase):
         hosts = self.events_after(OLD, staged(OLD, Stage(("n1", "n2"), NEXT)))["hosts"]
         assert [member["in_stage"] for member in hosts["members"]] == [True, True, False]
 
-    def test_the_history_has_each_stage_in_words(self) -> None:
+    def test_the_history_describes_each_stage(self) -> None:
         stages = (staged(OLD, Stage(on, NEXT)) for on in (("n1",), ("n1", "n2")))
         states = self.events_after(OLD, *stages, NEXT)["history"]["states"]
         assert [each.get("rollout") for each in states[:4]] == ["on all hosts", "on 2 hosts", "on 1 host", None]
@@ -62,7 +62,7 @@ class FailedRunTests(LiveTestCase):
         result = QueryResult((), answers, [self.clock.seconds()] * len(answers))
         self.patch(self.node.membership, "query", lambda _: succeed(result))
 
-    def test_a_host_has_the_reason_of_a_failure_with_the_present_value(self) -> None:
+    def test_a_host_shows_why_a_program_failed_with_the_current_value(self) -> None:
         state = self.node.store.current
         good, old = Report(state.value_tag, ok=True), Report("0" * 16, ok=False, reason="old")
         self.answer(state, n2=Report(state.value_tag, ok=False, reason="no database"), n3=good)
@@ -75,7 +75,7 @@ class FailedRunTests(LiveTestCase):
         self.settle(3 * BEAT_INTERVAL_S)
         assert all("failed" not in member for member in self.of_kind(wire, "hosts")[-1]["members"])
 
-    def test_of_this_host_the_node_knows_by_itself(self) -> None:
+    def test_local_failures_need_no_poll(self) -> None:
         wire = self.open_page()
         self.node.applied.take(Report(self.node.store.here.value_tag, ok=False))
         self.settle(BEAT_INTERVAL_S)

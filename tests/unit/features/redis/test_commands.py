@@ -150,7 +150,7 @@ class ValueTests(RedisTestCase):
         assert client.ask("HGETALL", "value") == b"*4\r\n$4\r\nmode\r\n$2\r\non\r\n$6\r\nlimits\r\n$5\r\n[1,2]\r\n"
         assert client.ask("HGETALL", "other") == b"*0\r\n"
 
-    def test_the_key_looks_like_any_other(self) -> None:
+    def test_generic_key_commands_work_on_the_value(self) -> None:
         client = self.client()
         for words, answer in [
             (("EXISTS", "value", "other"), b":1\r\n"),
@@ -201,7 +201,7 @@ class CompareTests(RedisTestCase):
             assert client.ask("SET", "value", "new", "IFEQ", text) == OK
             assert client.ask("SET", "value", "newer", "IFEQ", text) == NIL
 
-    def test_a_write_on_its_way_to_the_disk_counts(self) -> None:
+    def test_comparison_includes_uncommitted_writes(self) -> None:
         """Or two clients could both replace the same value."""
         journal = SlowJournal()
         self.make(journal)
@@ -212,8 +212,8 @@ class CompareTests(RedisTestCase):
         assert (one.drain(), other.drain()) == (OK, NIL)
 
 
-class GreetingTests(RedisTestCase):
-    def test_after_a_reset_the_connection_is_as_new(self) -> None:
+class HandshakeTests(RedisTestCase):
+    def test_reset_restores_the_initial_connection_state(self) -> None:
         client = self.client(resp3=True)
         client.ask("CLIENT", "SETNAME", "ann")
         client.ask("CLIENT", "TRACKING", "ON")
@@ -288,13 +288,13 @@ class TokenTests(RedisTestCase):
         self.reactor.advance(AUTH_TIME_MAX_S)
         assert client.disconnected
 
-    def test_a_token_to_read_does_not_write(self) -> None:
+    def test_a_read_token_cannot_write(self) -> None:
         client = self.client()
         assert client.ask("AUTH", "default", READ) == OK
         assert client.ask("GET", "value") == b"$2\r\n42\r\n"
         assert client.ask("SET", "value", "7").startswith(b"-NOPERM ")
 
-    def test_everybody_reads_if_no_token_is_for_reading(self) -> None:
+    def test_anonymous_reads_are_allowed_without_a_read_token(self) -> None:
         self.tokens = parse_tokens(f"write {WRITE}")
         client = self.client()
         assert client.ask("GET", "value") == b"$2\r\n42\r\n"

@@ -8,7 +8,7 @@ from onevalue.web.access import Access
 
 
 class ExposureTests(SynchronousTestCase):
-    def test_it_is_open_off_loopback(self) -> None:
+    def test_a_non_loopback_listener_is_reported_as_exposed(self) -> None:
         for host in ("127.0.0.1", "localhost", "::1"):
             assert exposure((host, 6379), Access()) == []
         [sentence] = exposure(("10.0.0.1", 6379), Access())

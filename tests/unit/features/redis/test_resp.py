@@ -97,7 +97,7 @@ class RequestTests(SynchronousTestCase):
 
 
 class ReplyTests(SynchronousTestCase):
-    def test_each_kind_has_its_form(self) -> None:
+    def test_each_reply_type_is_encoded(self) -> None:
         forms: list[tuple[Reply, bytes, bytes]] = [
             (b"a\r\nb", b"$4\r\na\r\nb\r\n", b"$4\r\na\r\nb\r\n"),
             ("OK", b"+OK\r\n", b"+OK\r\n"),

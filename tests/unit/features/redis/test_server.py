@@ -66,7 +66,7 @@ class LimitTests(RedisTestCase):
         one.lose()
         assert self.service.incomplete_size == 0
 
-    def test_idle_clients_stay(self) -> None:
+    def test_idle_clients_stay_connected(self) -> None:
         client = self.client()
         self.reactor.advance(100_000)
         assert client.send(GET) == ANSWER
@@ -120,7 +120,7 @@ class LimitTests(RedisTestCase):
             answers += more
         assert answers.count(b"-LOADING ") == 5000
 
-    def test_a_client_without_a_token_has_to_show_one(self) -> None:
+    def test_a_client_must_authenticate(self) -> None:
         self.tokens = parse_tokens("read " + "r" * 16)
         idle, greeted = self.client(), self.client()
         greeted.ask("AUTH", "r" * 16)
@@ -128,7 +128,7 @@ class LimitTests(RedisTestCase):
         assert (idle.disconnected, greeted.disconnected) == (True, False)
 
 
-class EndTests(RedisTestCase):
+class ShutdownTests(RedisTestCase):
     def test_quit(self) -> None:
         client = self.client()
         assert client.send(b"QUIT\r\nGET value\r\n") == b"+OK\r\n"
@@ -184,7 +184,7 @@ class EndTests(RedisTestCase):
         assert stuck.disconnected
         assert self.service.connections == {}
 
-    def test_a_stop_without_clients_is_over_at_once(self) -> None:
+    def test_stop_without_clients_is_immediate(self) -> None:
         self.successResultOf(self.service.stopService())
 
     def test_an_internal_error_is_logged_and_keeps_the_connection(self) -> None:

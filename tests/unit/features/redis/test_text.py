@@ -62,7 +62,7 @@ class TextTests(SynchronousTestCase):
             value_of("{a}".encode("utf-8-sig"))
         assert value_of('\xa0{"a": 1}'.encode("utf-16")) == {"a": 1}
 
-    def test_the_size_has_a_bound(self) -> None:
+    def test_size_is_bounded(self) -> None:
         for text in (b"x" * 99, b"[" + b"1," * 60 + b"1]"):
             with pytest.raises(TooLargeError):
                 value_of(text, 100)

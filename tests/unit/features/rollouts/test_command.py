@@ -62,7 +62,7 @@ class RolloutTests(CommandTestCase):
         self.node.store.merge(State(Generation(7), staged(dict(OLD), Stage(("n2",), NEXT))), Source.EVENT)
         assert self.run_("get", ".release")[1] == '"v1.2"\n'
 
-    def test_at_a_terminal_set_asks_before_it_ends_a_rollout(self) -> None:
+    def test_set_prompts_on_a_terminal_before_it_ends_a_rollout(self) -> None:
         self.begin("n1")
         status, _, err = self.at_terminal("set", ".checkout=false", types="n\n")
         assert (status, ROLLOUT in dict(self.node.store.current.whole or {})) == (1, True)
@@ -70,7 +70,7 @@ class RolloutTests(CommandTestCase):
         assert self.at_terminal("set", ".checkout=false", types="\n")[0] == 0
         assert self.node.store.current.value == {**OLD, "checkout": False}
 
-    def test_a_script_is_not_asked(self) -> None:
+    def test_a_script_gets_no_prompt(self) -> None:
         self.begin("n1")
         assert self.run_("set", ".checkout=false")[0] == 0
         assert self.node.store.current.value == {**OLD, "checkout": False}
@@ -214,7 +214,7 @@ class RolloutTests(CommandTestCase):
         err = self.run_("rollout", *words, "--stages", "n1,100%", "--check", "true", stdin=stdin)[2]
         return started[0], err
 
-    def test_the_input_is_that_of_set(self) -> None:
+    def test_input_is_parsed_as_in_set(self) -> None:
         for text in ("v1.3", "1.10"):
             assert self.rolled_out(f".release={text}")[0] == {**OLD, "release": text}
         assert self.rolled_out("-", stdin=b'{"release": "v2"}')[0] == {"release": "v2"}
@@ -238,7 +238,7 @@ class RolloutTests(CommandTestCase):
         assert (status, self.node.store.current.value) == (2, OLD)
         check_wording(err)
 
-    def test_what_cannot_be_rolled_out_is_refused(self) -> None:
+    def test_values_that_cannot_be_rolled_out_are_rejected(self) -> None:
         for words in (
             [],
             [".a=1", "--back"],

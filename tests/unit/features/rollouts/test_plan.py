@@ -44,7 +44,7 @@ class StagesTests(SynchronousTestCase):
     def test_a_stage_that_adds_no_host_is_left_out(self) -> None:
         assert stages_of(["web-1", "1%", "web-1", "nobody", "a=b"], HOSTS, b"{}") == [("web-1",)]
 
-    def test_percentages_take_other_hosts_for_another_value(self) -> None:
+    def test_percentages_select_different_hosts_for_each_value(self) -> None:
         """The same hosts would get each bad value first."""
         assert len({stages_of(["1%"], HOSTS, b"%d" % value)[0] for value in range(20)}) > 3
 
@@ -94,7 +94,7 @@ class PlanTests(SynchronousTestCase):
             self.now += RESPONSE_TIME_MAX_S
             assert self.answer(others) == RollBack(why)
 
-    def test_while_other_hosts_are_silent_nothing_is_written(self) -> None:
+    def test_nothing_is_written_while_other_hosts_are_unresponsive(self) -> None:
         """A kill switch may be used on the other side of a partition."""
         held = status(works=True)
         self.observe(problem="./healthy.sh failed with status 1")

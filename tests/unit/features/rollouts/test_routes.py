@@ -51,7 +51,7 @@ class StageTests(RolloutTestCase):
             assert self.begin(*hosts).status == status, hosts
             assert (self.value == before) == (status == 409)
 
-    def test_a_node_that_is_not_ready_says_so(self) -> None:
+    def test_an_unready_node_rejects_a_stage(self) -> None:
         """It may not know the members yet, and clients retry only after 503."""
         self.node.context.writer.close()
         assert self.begin("n7").status == 503
@@ -126,7 +126,7 @@ class OtherWriteTests(RolloutTestCase):
         found = self.node.get("/v1/undo").body
         assert b'"value": {"a": 1, "b": 1}}' in found
 
-    def test_an_undo_never_brings_a_stage_back(self) -> None:
+    def test_an_undo_never_restores_a_stage(self) -> None:
         self.begin("n1")
         self.node.put(json.dumps(NEXT).encode())
         assert self.node.get("/v1/undo").json["value"] == OLD
@@ -195,7 +195,7 @@ class ReportTests(RolloutTestCase):
         self.node.clock.advance(0)
         assert (self.value, self.node.store.current.generation) == (OLD, 9)
 
-    def test_while_the_disk_fails_the_node_tries_again(self) -> None:
+    def test_a_rollback_is_retried_while_the_disk_fails(self) -> None:
         journal = SlowJournal()
         self.node = WebNode(
             journal, State(Generation(5), staged(dict(OLD), Stage(("n1",), NEXT)), "n2")

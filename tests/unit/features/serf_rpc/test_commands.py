@@ -29,7 +29,7 @@ class MembersTests(RpcTestCase):
     def filtered(self, name: str = "", status: str = "", **tags: str) -> list[Any]:
         return self.client().ask("members-filtered", 1, rpc.MembersFiltered(tags, status, name))
 
-    def test_members_come_with_all_that_serf_knows(self) -> None:
+    def test_members_have_all_serf_fields(self) -> None:
         self.receive_alive_of("n2", role="db")
         protocols = {"ProtocolMin": 1, "ProtocolMax": 5, "ProtocolCur": 2}
         delegates = {"DelegateMin": 2, "DelegateMax": 5, "DelegateCur": 5}
@@ -39,7 +39,7 @@ class MembersTests(RpcTestCase):
         assert (body["Members"][1]["Name"], body["Members"][1]["Tags"]) == ("n2", {"role": "db"})
         assert self.gossip.serf_side.versions("nobody") == bytes(6)
 
-    def test_many_members_come_step_by_step(self) -> None:
+    def test_many_members_are_serialized_incrementally(self) -> None:
         for index in range(3 * MEMBERS_PER_STEP):
             self.receive_alive_of(f"m{index:03}", 3)
         found = names(self.client().ask("members", 1))
@@ -77,7 +77,7 @@ class MembersTests(RpcTestCase):
         [body] = client.ask("get-coordinate", 2, rpc.GetCoordinate("n2"))
         assert (body["Ok"], body["Coord"]["Height"]) == (False, 0.0)
 
-    def test_stats_have_the_names_of_an_agent(self) -> None:
+    def test_stats_use_the_field_names_of_an_agent(self) -> None:
         self.receive_alive_of("n2")
         [body] = self.client().ask("stats", 1)
         assert list(body) == ["agent", "runtime", "serf", "tags", "event_handlers"]
@@ -99,7 +99,7 @@ class TagTests(RpcTestCase):
         assert client.ask("tags", 2, rpc.Tags({}, ("role", "a"))) == []
         assert self.own_tags() == {"http": "http:8080"}
 
-    def test_what_is_refused_changes_nothing(self) -> None:
+    def test_a_rejected_update_changes_nothing(self) -> None:
         client = self.client()
         for tags, deletes in [
             ({"a": "b"}, ("http",)),
@@ -124,7 +124,7 @@ class ForceTests(RpcTestCase):
         [header] = self.client().ask("force-leave", 1, rpc.ForceLeave("n1", prune=False))
         assert "use leave" in header["Error"]
 
-    def test_leave_is_answered_when_the_node_has_left(self) -> None:
+    def test_leave_responds_after_the_node_has_left(self) -> None:
         client, other = self.client(), self.client()
         assert client.send(b"\x82\xa7Command\xa5leave\xa3Seq\x05") == []
         assert self.leaves == 1
@@ -168,7 +168,7 @@ class JoinTests(RpcTestCase):
 
 
 class QueryTests(RpcTestCase):
-    def test_acks_answers_and_the_end_come_one_by_one(self) -> None:
+    def test_acks_responses_and_done_are_separate_records(self) -> None:
         self.gossip.serve_query("uptime", lambda payload: payload + b" days")
         client = self.client()
         found = client.ask("query", 1, rpc.Query("uptime", b"7", request_ack=True))
@@ -193,7 +193,7 @@ class QueryTests(RpcTestCase):
         assert client.more()[1:] == [{"From": "", "Payload": None, "Type": "done"}]
         assert client.protocol._session._queries == {}
 
-    def test_a_query_lasts_as_long_as_it_says(self) -> None:
+    def test_a_query_honours_its_timeout(self) -> None:
         client = self.client()
         assert client.ask("query", 1, rpc.Query("q", timeout_ns=2_000_000_000)) == []
         self.wait(1.9)
@@ -201,7 +201,7 @@ class QueryTests(RpcTestCase):
         self.wait(0.2 + DONE_PAUSE_S)
         assert client.more()[1:] == [{"From": "", "Payload": None, "Type": "done"}]
 
-    def test_a_query_whose_time_is_negative_is_over_at_once(self) -> None:
+    def test_a_query_with_a_negative_timeout_ends_immediately(self) -> None:
         """Send the query all the same, as a Serf agent does."""
         client = self.client()
         assert client.ask("query", 1, rpc.Query("q", timeout_ns=-1_000_000_000)) == []
@@ -292,7 +292,7 @@ class KeyTests(RpcTestCase):
 
 
 class NoKeyTests(RpcTestCase):
-    def test_a_node_without_keys_says_so(self) -> None:
+    def test_a_node_without_keys_reports_an_error(self) -> None:
         header, body = self.client().ask("list-keys", 1)
         assert header["Error"] == "1/1 nodes reported failure"
         assert body["Keys"] == {}

@@ -107,7 +107,7 @@ class KeyTests(RpcTestCase):
         assert headers(client.ask("auth", 3, rpc.Auth("no"))) == [(ErrorText.INVALID_TOKEN, 3)]
         assert headers(client.send(NOBODY)) == [("", 9)]
 
-    def test_an_unknown_command_without_the_key_is_refused_for_that(self) -> None:
+    def test_authentication_is_checked_before_the_command_name(self) -> None:
         """Do not reveal which commands exist, as an agent does not."""
         client = self.client()
         assert headers(client.send(msgpack.packb({"Command": "nix", "Seq": 3}))) == [
@@ -231,7 +231,7 @@ class RequestFuzzTests(RpcTestCase):
 
 
 class OrderTests(RpcTestCase):
-    def test_pipelined_requests_are_answered_in_their_order(self) -> None:
+    def test_pipelined_requests_get_responses_in_order(self) -> None:
         data = b"".join(encode_request("get-coordinate", n, rpc.GetCoordinate("n1" * (n % 2))) for n in range(1, 6))
         client = self.client()
         found: list[object] = client.send(data)
@@ -242,7 +242,7 @@ class OrderTests(RpcTestCase):
         assert [seq for _, seq in headers(found)] == [1, 2, 3, 4, 5] * 2
         assert [each["Ok"] for each in found[1::2]] == [True, False, True, False, True] * 2
 
-    def test_a_request_that_takes_its_time_holds_up_the_next(self) -> None:
+    def test_a_slow_request_blocks_the_next(self) -> None:
         client = self.client()
         assert client.send(encode_request("join", 1, rpc.Join(("somewhere",), replay=False)) + NOBODY) == []
         assert client.transport.producerState == "paused"
@@ -258,7 +258,7 @@ class OrderTests(RpcTestCase):
         self.turn()
         assert not self.rpc.connections
 
-    def test_a_client_that_does_not_read_gets_no_further_answer(self) -> None:
+    def test_a_client_that_does_not_read_gets_no_further_responses(self) -> None:
         client = self.client()
         client.protocol._outgoing.pauseProducing()
         assert client.send(NOBODY * 3) == []
@@ -281,7 +281,7 @@ class BusyTests(RpcTestCase):
         assert len(client.more()) == 100
         assert client.transport.producerState == "producing"
 
-    def test_a_client_that_sends_no_more_is_answered_to_the_end(self) -> None:
+    def test_a_half_closed_client_gets_all_responses(self) -> None:
         client = Client(self)
         client.protocol.dataReceived(HELLO + encode_request("auth", 1, rpc.Auth("sesame")) + NOBODY)
         client.protocol.dataReceived(encode_request("stream", 2, rpc.Stream("*")))
@@ -294,7 +294,7 @@ class BusyTests(RpcTestCase):
         greeted.protocol.readConnectionLost()
         assert greeted.is_closed
 
-    def test_a_client_that_has_gone_is_not_answered(self) -> None:
+    def test_a_disconnected_client_gets_no_response(self) -> None:
         client = Client(self)
         client.protocol.dataReceived(HELLO + encode_request("members", 1))
         client.lose()

@@ -6,7 +6,7 @@ from onevalue.features.serf_rpc.feature import exposure
 
 
 class ExposureTests(SynchronousTestCase):
-    def test_it_is_open_off_loopback(self) -> None:
+    def test_a_non_loopback_listener_is_reported_as_exposed(self) -> None:
         for host in ("127.0.0.1", "127.1.2.3", "::1", "localhost"):
             assert exposure((host, 1), has_key=False) == []
         for host in ("10.0.0.1", "0.0.0.0", "::", "host.example"):

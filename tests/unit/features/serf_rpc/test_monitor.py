@@ -33,12 +33,12 @@ class MonitorTests(SynchronousTestCase):
         self.log = Logger("onevalue.test", observer=self.monitor)
         self.lines: list[str] = []
 
-    def test_a_line_has_serfs_form(self) -> None:
+    def test_lines_use_the_serf_log_format(self) -> None:
         self.monitor.begin("info", self.lines.append)
         self.log.info("two\nlines of {who}", who="me")
         assert re.fullmatch(r"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d \[INFO\] onevalue.test: two lines of me", self.lines[0])
 
-    def test_levels_are_serfs(self) -> None:
+    def test_levels_use_the_serf_names(self) -> None:
         for level, count in [("trace", 5), ("Debug", 5), ("INFO", 4), ("warn", 3), ("err", 2)]:
             lines: list[str] = []
             stop = self.monitor.begin(level, lines.append)

@@ -20,7 +20,7 @@ class ServiceTests(RpcTestCase):
         """Return the number of the RPC's delayed calls. The engine always has one more."""
         return len(self.reactor.getDelayedCalls()) - 1
 
-    def test_a_port_that_is_taken_keeps_it_from_starting(self) -> None:
+    def test_a_port_in_use_prevents_startup(self) -> None:
         self.rpc.stopService()
         self.reactor.tcp_taken = True
         with pytest.raises(CannotListenError):
@@ -76,7 +76,7 @@ class ServiceTests(RpcTestCase):
         self.wait(LEFT_PAUSE_S + 0.1)
         self.successResultOf(stopped)
 
-    def test_it_may_start_again(self) -> None:
+    def test_it_can_be_restarted(self) -> None:
         self.successResultOf(self.rpc.stopService())
         self.rpc.startService()
         assert self.client().ask("get-coordinate", 1, rpc.GetCoordinate("n1"))

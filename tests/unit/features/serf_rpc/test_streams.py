@@ -17,7 +17,7 @@ from tests.support.rpc_node import Client, RpcTestCase
 
 
 class FilterTests(RpcTestCase):
-    def test_kinds_and_names_are_let_through(self) -> None:
+    def test_filters_match_by_type_and_name(self) -> None:
         everything = [*((kind, "") for kind in MEMBER_EVENTS), ("user", "a"), ("user", "b"), ("query", "a")]
         for text, wanted in [
             ("", everything),
@@ -32,7 +32,7 @@ class FilterTests(RpcTestCase):
             found = EventFilter(text)
             assert [each for each in everything if found.matches(*each)] == wanted, text
 
-    def test_other_kinds_are_refused(self) -> None:
+    def test_unknown_types_are_rejected(self) -> None:
         for text in ("member", "members", "member-join,", " user", "user, query", "member-join:n1", "nix", "*:a", ","):
             with pytest.raises(LocalProtocolError, match=ErrorText.INVALID_FILTER):
                 EventFilter(text)
@@ -154,7 +154,7 @@ class RespondTests(StreamTestCase):
         assert asker.ask("query", 1, rpc.Query("uptime", timeout_ns=int(timeout_s * 1e9))) == []
         return asker
 
-    def test_a_query_is_answered_once(self) -> None:
+    def test_a_query_accepts_only_one_response(self) -> None:
         client, other = self.stream("query"), self.stream("query")
         for _ in range(2):
             asker = self.ask()
@@ -165,7 +165,7 @@ class RespondTests(StreamTestCase):
         check_wording(header["Error"])
         assert asker.more()[1] == {"From": "n1", "Payload": b"7 days", "Type": "response"}
 
-    def test_an_unknown_query_cannot_be_answered(self) -> None:
+    def test_responding_to_an_unknown_query_fails(self) -> None:
         client = self.stream("query:uptime")
         [header] = client.ask("respond", 2, rpc.Respond(1, b""))
         assert header["Error"] == ErrorText.NO_SUCH_QUERY
@@ -177,7 +177,7 @@ class RespondTests(StreamTestCase):
         [header] = client.ask("respond", 2, rpc.Respond(1, b""))
         assert header["Error"] == ErrorText.NO_SUCH_QUERY
 
-    def test_an_answer_that_is_too_long_is_refused_and_another_may_follow(self) -> None:
+    def test_an_oversized_response_is_rejected_and_can_be_retried(self) -> None:
         client = self.stream("query")
         asker = self.ask()
         client.more()

@@ -36,7 +36,7 @@ def last(document: Document) -> Run:
 
 
 class RegisterTests(SynchronousTestCase):
-    def test_the_first_one_runs_the_task(self) -> None:
+    def test_the_first_claimant_runs_the_task(self) -> None:
         document = played(BEGIN)
         assert last(document) == Run("web-1", ONE, 100, 100)
         for request in (BEGIN, replace(BEGIN, run=OTHER), TaskRequest("look", "migrate")):

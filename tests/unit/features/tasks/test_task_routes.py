@@ -64,7 +64,7 @@ class TaskRouteTests(SynchronousTestCase):
         assert "keep" in self.refusal(do="begin", name="a", run=RUN, keep=0)
         assert self.voter.document == {}
 
-    def test_a_task_for_which_there_is_no_room_is_refused(self) -> None:
+    def test_a_task_is_rejected_if_the_register_is_full(self) -> None:
         self.voter.document = {str(number): ["web-1", RUN, 0, 0, 0] for number in range(TASKS_MAX)}
         response = self.ask(do="begin", name="a", run=RUN)
         assert (response.status, "--forget" in response.json["detail"]) == (409, True)

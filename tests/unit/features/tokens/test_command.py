@@ -43,7 +43,7 @@ class TokenTestCase(CommandTestCase):
 
 
 class CommandTests(TokenTestCase):
-    def test_the_life_of_a_token(self):
+    def test_token_lifecycle(self):
         token = self.create("support", "--write", ".shop.banner", "--write", ".pay", "--expires", "90d")
         self.create("ci", "--rollout", ".shop.release")
         assert (self.reads(token), token[4:] in repr(self.rows())) == (True, False)
@@ -104,7 +104,7 @@ class CommandTests(TokenTestCase):
         assert (status, self.reads(token.strip(), n2)) == (4, False)
         check_wording(err)
 
-    def test_repeating_a_revocation_says_whether_all_hosts_have_it(self):
+    def test_repeating_a_revocation_reports_whether_all_hosts_are_in_sync(self):
         """A host that is up, but lacks the revocation, is named like one that does not respond."""
         self.node, n2 = SecuredNode(hosts=2), SecuredNode()
         self.node.peers["n2"] = n2
@@ -206,7 +206,7 @@ class CommandTests(TokenTestCase):
             assert (status, self.rows()) == (1, ())
             check_wording(err)
 
-    def test_at_the_bound_only_revocations_fit(self):
+    def test_a_full_ledger_accepts_only_revocations(self):
         self.patch(routes, "ISSUED_MAX", 1)
         self.create("ann")
         assert [self.run_("token", *words)[0] for words in (["create", "bob"], ["revoke", "ann"])] == [1, 0]
@@ -235,7 +235,7 @@ class CommandTests(TokenTestCase):
 
 
 class HealthTests(TokenTestCase):
-    def test_they_are_named_once_a_token_exists(self):
+    def test_affected_hosts_are_reported_once_a_token_exists(self):
         self.create("ann")
         [own] = (each() for each in self.node.health.digests)
         files = {"n2": own, "n3": {"token-file": "0badf00d"}, "n4": {"token-file": "none"}, "old": {}}

@@ -15,7 +15,7 @@ from onevalue.gossip.agent.requests import QUERIES_MAX
 from tests.support.fake_serf_agent import KEY, EngineTestCase
 
 
-class AskingTests(EngineTestCase):
+class RequestTests(EngineTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.start()
@@ -85,7 +85,7 @@ class AskingTests(EngineTestCase):
         result = self.successResultOf(asked)
         assert (result.acks, result.answers) == (("n2",), (("n2", b"5 days"),))
 
-    def test_a_query_ends_after_as_many_answers_as_are_expected(self) -> None:
+    def test_a_query_ends_after_the_expected_number_of_responses(self) -> None:
         asked = self.engine.query(QueryRequest("uptime", ack=True, expected=2))
         self.turn()
         self.send_records(("n2", b"", rpc.ACK), ("n2", b"a", rpc.RESPONSE), ("n3", b"", rpc.ACK))
@@ -125,7 +125,7 @@ class AskingTests(EngineTestCase):
         self.send_records(("n2", b"", rpc.RESPONSE), ("", b"", rpc.DONE))
         assert self.engine.problem() is None
 
-    def test_queries_have_a_bound(self) -> None:
+    def test_concurrent_queries_are_bounded(self) -> None:
         asked = [self.engine.query(QueryRequest("uptime")) for _ in range(QUERIES_MAX)]
         with pytest.raises(LocalProtocolError):
             self.engine.query(QueryRequest("uptime"))
@@ -134,11 +134,11 @@ class AskingTests(EngineTestCase):
         for each in asked:
             each.addErrback(lambda failure: failure.trap(AwayError))
 
-    def test_a_refused_query_says_why(self) -> None:
+    def test_a_rejected_query_reports_the_reason(self) -> None:
         self.agent.errors["query"] = "query exceeds limit"
         assert "query exceeds limit" in self.failure_of(self.engine.query(QueryRequest("x")), LocalProtocolError)
 
-    def test_keys_are_shown_by_fingerprint(self) -> None:
+    def test_keys_are_listed_by_fingerprint(self) -> None:
         self.agent.replies["list-keys"] = rpc.KeyReply({"n2": "why"}, 3, 2, 1, {encode_key(KEY): 2})
         self.agent.errors["list-keys"] = "1/3 nodes reported failure"
         asked = self.engine.change_keys("list", b"", 0)
@@ -147,7 +147,7 @@ class AskingTests(EngineTestCase):
         assert (result.nodes, result.answers, result.errors) == (3, 2, 1)
         assert (result.messages, result.keys) == ({"n2": "why"}, {fingerprint(KEY): 2})
 
-    def test_a_key_is_changed_on_a_connection_of_its_own(self) -> None:
+    def test_key_changes_use_a_separate_connection(self) -> None:
         """An agent handles the requests of one connection sequentially."""
         self.agent.replies["use-key"] = rpc.KeyReply({}, 3, 3, 0, None)
         asked = self.engine.change_keys("use", KEY, 0)

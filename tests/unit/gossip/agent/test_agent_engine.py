@@ -21,11 +21,11 @@ OWN = {HTTP_TAG: "http:8080", VERSION_TAG: __version__, "ov-keys": "1"}
 """The tags that the node gives its agent."""
 
 
-class MeetingTests(EngineTestCase):
-    def test_it_is_a_membership(self) -> None:
+class ConnectTests(EngineTestCase):
+    def test_it_implements_the_membership_interface(self) -> None:
         assert verifyObject(IMembership, self.engine)
 
-    def test_the_members_are_the_agents(self) -> None:
+    def test_members_come_from_the_agent(self) -> None:
         self.start()
         assert self.statuses() == {"n1": Status.ALIVE, "n2": Status.ALIVE, "n3": Status.FAILED}
         assert [(m.address, m.port) for m in self.engine.members()] == [(f"10.0.0.{n}", 7946) for n in (1, 2, 3)]
@@ -50,7 +50,7 @@ class MeetingTests(EngineTestCase):
         self.wait(TAG_PATIENCE_S + 2 * POLL_S)
         assert len(self.agent.bodies("tags")) == 2, "it is not asked again and again"
 
-    def test_a_tag_that_is_there_already_is_not_set_again(self) -> None:
+    def test_an_existing_tag_is_not_set_again(self) -> None:
         self.agent.members[0] = agent_member("n1", 1, **OWN)
         self.start()
         self.wait(30)
@@ -99,7 +99,7 @@ class MeetingTests(EngineTestCase):
         self.wait(2 * POLL_S)
         assert self.engine.exposure() == []
 
-    def test_a_key_is_shown_to_the_agent(self) -> None:
+    def test_the_auth_key_is_sent_to_the_agent(self) -> None:
         self.agent.auth_key = "secret"
         self.engine = self.make(auth_file=self.file("secret"))
         self.start()
@@ -143,7 +143,7 @@ class MeetingTests(EngineTestCase):
         assert self.engine.clocks() == (0, 0, 0)
         assert self.engine.last_contact_s() is None
 
-    def test_before_the_agent_is_there_this_node_is_alone(self) -> None:
+    def test_the_node_is_the_only_member_until_the_agent_connects(self) -> None:
         self.agent.up = False
         self.engine.startService()
         self.turn()
@@ -152,7 +152,7 @@ class MeetingTests(EngineTestCase):
         self.wait(1)
         assert self.engine.members()[0].address == "10.0.0.1"
 
-    def test_learning_waits_until_the_agent_has_shown_others(self) -> None:
+    def test_initial_sync_waits_for_the_member_list_of_the_agent(self) -> None:
         """Report the join addresses as tried only when the agent shows others: before that it may not have joined."""
         alone = [self.agent.members[0]]
         reports: list[bool] = []
@@ -179,7 +179,7 @@ class ChangeTests(EngineTestCase):
         self.agent.wire.record("stream", rpc.StreamRecord(event, members))
         self.turn()
 
-    def test_each_kind_of_event_is_followed(self) -> None:
+    def test_each_event_type_is_handled(self) -> None:
         self.send_event("member-join", agent_member("n4", 4))
         self.send_event("member-failed", agent_member("n2", 2, "failed"))
         self.send_event("member-leave", agent_member("n4", 4, "left"))
@@ -208,14 +208,14 @@ class ChangeTests(EngineTestCase):
         assert len(self.events) == 1
         assert self.happened == []
 
-    def test_queries_of_others_are_answered(self) -> None:
+    def test_remote_queries_get_responses(self) -> None:
         self.engine.serve_query("onevalue", lambda payload: b"<" + payload + b">")
         for number, name in enumerate(("other", "onevalue"), 41):
             self.agent.wire.record("stream", rpc.StreamRecord(rpc.QUERY, query_id=number, name=name, payload=b"?"))
         self.turn()
         assert self.agent.bodies("respond") == [rpc.Respond(42, b"<?>")]
 
-    def test_an_answer_that_comes_too_late_harms_nothing(self) -> None:
+    def test_a_late_response_is_harmless(self) -> None:
         self.engine.serve_query("onevalue", lambda payload: payload)
         self.agent.errors["respond"] = rpc.ErrorText.NO_SUCH_QUERY
         self.agent.wire.record("stream", rpc.StreamRecord(rpc.QUERY, query_id=1, name="onevalue"))
@@ -227,18 +227,18 @@ class ChangeTests(EngineTestCase):
         self.wait(2 * POLL_S)
         assert "n4" in self.statuses()
 
-    def test_a_change_that_the_counts_do_not_show_is_found_out_later(self) -> None:
+    def test_a_change_that_leaves_the_counts_equal_is_detected_later(self) -> None:
         self.agent.members[1] = agent_member("n2", 9)
         self.wait(RENEW_S + 2 * POLL_S)
         assert self.engine.members()[1].address == "10.0.0.9"
 
-    def test_the_clocks_are_the_agents_and_never_go_back(self) -> None:
+    def test_clocks_come_from_the_agent_and_are_monotonic(self) -> None:
         assert self.engine.clocks() == (7, 5, 3)
         self.agent.stats["member_time"] = "2"
         self.wait(2 * POLL_S)
         assert self.engine.clocks() == (7, 5, 3)
 
-    def test_the_node_is_in_contact_while_the_agent_is(self) -> None:
+    def test_last_contact_follows_the_agent(self) -> None:
         self.wait(4 * POLL_S)
         contact_s = self.engine.last_contact_s()
         assert contact_s is not None
@@ -251,7 +251,7 @@ class ChangeTests(EngineTestCase):
         self.engine.exchanged("n2")
         assert self.engine.last_contact_s() == 0.0
 
-    def test_figures_and_status_show_the_agents(self) -> None:
+    def test_statistics_and_status_come_from_the_agent(self) -> None:
         figures, status = self.engine.figures(), self.engine.status()
         assert (figures.health_score, figures.agent_connected) == (1, True)
         assert (status["engine"], status["agent"], status["connected"]) == ("agent", "127.0.0.1:7373", True)

@@ -11,7 +11,7 @@ from tests.support.fake_serf_agent import EngineTestCase, agent_member
 from tests.support.fakes import make_member
 
 
-class LossTests(EngineTestCase):
+class DisconnectTests(EngineTestCase):
     def test_an_agent_that_starts_later_is_found(self) -> None:
         self.agent.up = False
         self.engine.startService()
@@ -21,7 +21,7 @@ class LossTests(EngineTestCase):
         self.wait(PAUSE_MAX_S + PAUSE_MIN_S)
         assert self.engine.problem() is None
 
-    def test_the_members_last_known_stay(self) -> None:
+    def test_the_last_known_members_are_kept(self) -> None:
         self.start()
         self.agent.up = False
         self.agent.wire.end()
@@ -32,7 +32,7 @@ class LossTests(EngineTestCase):
         assert self.engine.status()["connected"] is False
         assert self.engine.figures().agent_connected is False
 
-    def test_a_loss_is_noticed_at_once(self) -> None:
+    def test_a_disconnect_is_detected_immediately(self) -> None:
         self.start()
         self.agent.up = False
         self.agent.wire.end()
@@ -61,7 +61,7 @@ class LossTests(EngineTestCase):
         self.wait(REQUEST_TIME_MAX_S + PAUSE_MAX_S)  # the attempt under way hangs too
         assert self.engine.problem() is None
 
-    def test_a_connection_that_is_never_made_is_given_up(self) -> None:
+    def test_a_connection_attempt_times_out(self) -> None:
         self.agent.hangs = True
         self.engine.startService()
         self.wait(CONNECT_TIME_MAX_S + 1)
@@ -97,7 +97,7 @@ class LossTests(EngineTestCase):
         assert "'n9' without an address" in str(self.engine.problem())
         assert len(self.engine.members()) == 3
 
-    def test_a_large_record_that_means_nothing_ends_the_connection_too(self) -> None:
+    def test_a_large_invalid_record_closes_the_connection(self) -> None:
         self.start()
         self.agent.up = False
         bad = rpc.RpcMember("n9", b"xyz", 1, {"x": "y" * LARGE}, "alive", 1, 5, 2, 2, 5, 5)
@@ -176,7 +176,7 @@ class LossTests(EngineTestCase):
         self.wait(POLL_S + 1)
         assert self.engine.lost() == []
 
-    def test_members_of_the_last_run_count_until_the_agent_is_there(self) -> None:
+    def test_members_of_the_last_run_count_until_the_agent_connects(self) -> None:
         self.agent.up = False
         self.engine = self.make(peers=[make_member("n5", "10.0.0.5", http="http:8080"), make_member("n1", "10.9.9.9")])
         tried: list[bool] = []
@@ -246,7 +246,7 @@ class LossTests(EngineTestCase):
             self.wait(STOP_TIME_MAX_S)
             assert self.agent.members[0].tags == {"role": "web"}, turns
 
-    def test_it_stops_though_the_agent_hangs(self) -> None:
+    def test_it_stops_even_if_the_agent_hangs(self) -> None:
         self.start()
         self.agent.silent = ["tags"]
         stopped = self.engine.stopService()

@@ -121,15 +121,15 @@ class SplitterTests(SynchronousTestCase):
         with pytest.raises(RemoteProtocolError):
             list(splitter.feed(b"\xc5\xff\xff" + bytes(200)))
 
-    def test_no_msgpack_is_refused(self) -> None:
+    def test_invalid_msgpack_is_rejected(self) -> None:
         with pytest.raises(RemoteProtocolError):
             list(Splitter(100).feed(b"\xc1"))
 
-    def test_many_objects_need_no_more_room_than_one(self) -> None:
+    def test_buffer_size_is_independent_of_the_object_count(self) -> None:
         splitter = Splitter(100)
         assert sum(len(list(splitter.feed(b"\xa3abc" * 20))) for _ in range(1000)) == 20_000
 
-    def test_more_small_objects_than_the_bound_may_come_at_once(self) -> None:
+    def test_the_size_limit_applies_per_object_and_not_per_chunk(self) -> None:
         assert len(list(Splitter(1 << 16).feed(b"\xa3abc" * 100_000))) == 100_000
 
     @given(st.binary(max_size=300))
