@@ -66,7 +66,7 @@ RESIDENT_MAX_MB = 400.0
 """A node starts at 70 MB. 16,384 members cost 40 MB, and pending decodes, merges and sends the rest."""
 
 SETTLE_S = 0.3
-AT_REST_WITHIN_S = 40.0
+IDLE_WITHIN_S = 40.0
 STREAM_WITHIN_S = 60.0
 BOMBS_PER_S = 60.0
 HALF_STREAMS = 6
@@ -207,12 +207,12 @@ class Figures:
 
 def own_share_s(sample: Sample, control: Sequence[Sample]) -> float:
     """Return the latency without the machine's share (see the module docstring)."""
-    meanwhile = [each.took_s for each in control if each.sent < sample.came and each.came > sample.sent]
+    meanwhile = [each.took_s for each in control if each.sent < sample.received and each.received > sample.sent]
     return sample.took_s - max(sample.queued_s, *meanwhile, 0.0)
 
 
 class Watch:
-    """The attacked node, a control node, and the latencies of both."""
+    """The loaded node, a control node, and the latencies of both."""
 
     def __init__(self, sandbox: Sandbox) -> None:
         self.node = sandbox.node("node", options=["--debug-interval", "1"])
@@ -238,13 +238,15 @@ class Watch:
         if self._prober is not None:
             await self._prober.kill()
 
-    async def during(self, step: str, harm: Coroutine[Any, Any, object], ways: Sequence[str] = (UDP, HTTP)) -> None:
+    async def during(
+        self, step: str, load: Coroutine[Any, Any, object], protocols: Sequence[str] = (UDP, HTTP)
+    ) -> None:
         """Run the step, and measure until the node is idle again."""
         begun = time.monotonic()
-        await harm
-        await eventually(self._at_rest, AT_REST_WITHIN_S, f"{step}: the node is at rest again")
+        await load
+        await eventually(self._is_idle, IDLE_WITHIN_S, f"{step}: the node is idle again")
         await pause(SETTLE_S)
-        samples = [each for each in read_samples(self._path) if each.came > begun and each.way in ways]
+        samples = [each for each in read_samples(self._path) if each.received > begun and each.protocol in protocols]
         node = [each for each in samples if each.host == self.node.host]
         control = [each for each in samples if each.host != self.node.host]
         figures = Figures(
@@ -256,10 +258,10 @@ class Watch:
             resident_mb(_pid(self.node)),
             max(1.0, fixed_work() / REFERENCE_S),
         )
-        print(figures)  # noqa: T201  # they are what this test is for
+        print(figures)  # noqa: T201  # shown with -s
         self.figures.append(figures)
 
-    async def was_never_held_up(self) -> None:
+    async def assert_no_stalls(self) -> None:
         stall_max_s = STALL_MAX_S * max(each.slowness for each in self.figures)
         assert [each for each in self.figures if each.over_s > stall_max_s] == []
         assert [each for each in self.figures if each.resident_mb > RESIDENT_MAX_MB] == []
@@ -274,7 +276,7 @@ class Watch:
     async def _engine(self) -> Any:
         return (await self.node.call("GET", "/v1/status", timeout_s=20)).json()["engine"]
 
-    async def _at_rest(self) -> bool:
+    async def _is_idle(self) -> bool:
         engine = await self._engine()
         return bool(engine["unmerged"] == engine["swim"]["unmerged"] == engine["inbound_streams"] == 0)
 
@@ -312,7 +314,7 @@ async def test_false_claims_and_bombs_on_streams(sandbox: Sandbox) -> None:
         counters = await watch.counters()
         assert counters["malformed"] >= 2 + HALF_STREAMS + 6
         assert (counters["undecipherable"], counters["streams_refused"], counters["push_pulls"]) == (1, 5, 0)
-        await watch.was_never_held_up()
+        await watch.assert_no_stalls()
 
 
 @ensure_deferred
@@ -323,7 +325,7 @@ async def test_forged_members_and_a_long_state(sandbox: Sandbox) -> None:
         await watch.during("GET /v1/members", watch.node.call("GET", "/v1/members", timeout_s=20))
         await watch.during("a long state", watch.send(push_pull((), large_states()["both"])))
         assert (await watch.counters())["push_pulls"] >= 2
-        await watch.was_never_held_up()
+        await watch.assert_no_stalls()
 
 
 @pytest.mark.extended
@@ -345,7 +347,7 @@ async def test_forged_members_and_long_states(sandbox: Sandbox) -> None:
         counters = await watch.counters()
         assert counters["members_refused"] > PUSH_PULL_NODES_MAX
         assert counters["push_pulls_refused"] > 0
-        await watch.was_never_held_up()
+        await watch.assert_no_stalls()
 
 
 @ensure_deferred
@@ -362,7 +364,7 @@ async def test_expensive_packets_do_not_stall_http(sandbox: Sandbox) -> None:
         counters = await watch.counters()
         assert counters["pings_refused"] > 0
         assert counters["serf_queries_unread"] > 0
-        await watch.was_never_held_up()
+        await watch.assert_no_stalls()
 
 
 @ensure_deferred
@@ -370,7 +372,7 @@ async def test_large_values(sandbox: Sandbox) -> None:
     deep: Value = []
     for _ in range(VALUE_DEPTH_MAX - 2):
         deep = [deep]
-    nasty: dict[str, Value] = {
+    costly: dict[str, Value] = {
         "deep": [deep] * (VALUE_SIZE_MAX // (2 * VALUE_DEPTH_MAX) - 100),
         "floats": [index / 7 for index in range(6_000)],
         "keys": {f"key-{index}": index for index in range(6_000)},
@@ -381,19 +383,19 @@ async def test_large_values(sandbox: Sandbox) -> None:
         async def push(value: Value, generation: int) -> None:
             state = State(Generation(generation), value, "n2", 1.0)
             body = encode_sync_message(SyncMessage("n2", learning=False, state=state))
-            answer = await node.call("POST", "/notify", data=body, timeout_s=60)
-            assert answer.status == 200, answer.text[:200]
+            response = await node.call("POST", "/notify", data=body, timeout_s=60)
+            assert response.status == 200, response.text[:200]
 
         async def write(value: Value) -> None:
             assert (await node.call("PUT", "/v1/value", data=canonical(value), timeout_s=60)).status == 200
 
-        for what, value in nasty.items():
-            await watch.during(f"30 statements: {what}", at_once(*(push(value, 10 + each) for each in range(30))))
+        for what, value in costly.items():
+            await watch.during(f"30 pushes: {what}", at_once(*(push(value, 10 + each) for each in range(30))))
         await watch.during("60 readers", at_once(*(node.call("GET", "/v1/value", timeout_s=60) for _ in range(60))))
         small = [deep] * (VALUE_SIZE_DEFAULT // (2 * VALUE_DEPTH_MAX) - 100)
         await watch.during("60 writes", at_once(*(write(small) for _ in range(60))))
         assert (await node.set(42)).status == 200
-        await watch.was_never_held_up()
+        await watch.assert_no_stalls()
 
 
 async def send_datagrams_slowly(host: str, datagrams: Sequence[bytes]) -> None:

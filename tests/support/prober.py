@@ -24,7 +24,7 @@ from tests.support.harness import GOSSIP_PORT, HTTP_PORT
 PING_PERIOD_S = 0.01
 GET_PERIOD_S = 0.02
 FLUSH_S = 0.1
-LOOK_PERIOD_S = 0.5
+SCAN_PERIOD_S = 0.5
 RECEIVE_BUFFER = 65536
 STOLEN_FIELD = 8
 """The field of the first line of /proc/stat with the time that the host of this machine took (proc(5))."""
@@ -38,29 +38,32 @@ class Sample:
 
     Attributes:
         host: the host that was probed.
-        way: UDP or HTTP.
+        protocol: UDP or HTTP.
         sent: when the request was sent.
-        came: when the response arrived.
+        received: when the response arrived.
         queued_s: the run queue wait and steal time of the node's threads in between.
     """
 
     host: str
-    way: str
+    protocol: str
     sent: float
-    came: float
+    received: float
     queued_s: float
 
     @property
     def took_s(self) -> float:
         """The latency in seconds."""
-        return self.came - self.sent
+        return self.received - self.sent
 
 
 def read_samples(path: Path) -> list[Sample]:
     text = path.read_text(encoding="ascii") if path.exists() else ""
     lines = text[: text.rfind("\n") + 1].splitlines()
     split = (line.split() for line in lines)
-    return [Sample(host, way, float(sent), float(came), float(queued)) for host, way, sent, came, queued in split]
+    return [
+        Sample(host, protocol, float(sent), float(received), float(queued))
+        for host, protocol, sent, received, queued in split
+    ]
 
 
 class RunQueue:
@@ -75,11 +78,11 @@ class RunQueue:
         self._processors = os.open("/proc/stat", os.O_RDONLY)
         self._ticks_per_s = os.sysconf("SC_CLK_TCK")
 
-    def look(self) -> None:
+    def scan(self) -> None:
         """Include threads that have started since the last call."""
         for thread in self._directory.iterdir():
             if thread.name not in self._files:
-                with suppress(OSError):  # it has ended already, or the system does not count
+                with suppress(OSError):  # it has ended already, or the kernel has no schedstat
                     self._files[thread.name] = os.open(thread / "schedstat", os.O_RDONLY)
 
     def total_s(self) -> float:
@@ -96,16 +99,16 @@ class Host:
     """One host under measurement.
 
     Attributes:
-        asked: for each ping, its send time and the run queue wait up to then.
-        get_asked: the same for the pending HTTP request.
+        pending: for each ping, its send time and the run queue wait up to then.
+        pending_get: the same for the pending HTTP request.
     """
 
     name: str
     udp: socket.socket
     http: socket.socket
     queue: RunQueue
-    asked: dict[int, tuple[float, float]] = field(default_factory=dict)
-    get_asked: tuple[float, float] | None = None
+    pending: dict[int, tuple[float, float]] = field(default_factory=dict)
+    pending_get: tuple[float, float] | None = None
 
     @classmethod
     def connected(cls, name: str, pid: int) -> "Host":
@@ -118,29 +121,31 @@ class Host:
 
     def ping(self, number: int) -> None:
         """Send a ping without a node name, so that any node responds."""
-        self.asked[number] = time.monotonic(), self.queue.total_s()
+        self.pending[number] = time.monotonic(), self.queue.total_s()
         with suppress(OSError):
             self.udp.send(encode_message(Ping(SequenceNumber(number), "")))
 
     def get(self) -> None:
         """Send a request, unless one is in flight."""
-        if self.get_asked is None:
-            self.get_asked = time.monotonic(), self.queue.total_s()
+        if self.pending_get is None:
+            self.pending_get = time.monotonic(), self.queue.total_s()
             self.http.send(b"GET /get HTTP/1.1\r\nHost: localhost\r\n\r\n")
 
-    def answered(self, sock: socket.socket) -> list[Sample]:
+    def receive(self, sock: socket.socket) -> list[Sample]:
         try:
             data = sock.recv(RECEIVE_BUFFER)
         except OSError:  # the port is closed
             return []
-        came, queued_s = time.monotonic(), self.queue.total_s()
+        received, queued_s = time.monotonic(), self.queue.total_s()
         if sock is self.http:
-            asked, self.get_asked = [self.get_asked], None
+            pending, self.pending_get = [self.pending_get], None
         else:
             acks = [message for message in decode_packet(data).messages if isinstance(message, Ack)]
-            asked = [self.asked.pop(ack.seq_no, None) for ack in acks]
-        way = HTTP if sock is self.http else UDP
-        return [Sample(self.name, way, each[0], came, queued_s - each[1]) for each in asked if each is not None]
+            pending = [self.pending.pop(ack.seq_no, None) for ack in acks]
+        protocol = HTTP if sock is self.http else UDP
+        return [
+            Sample(self.name, protocol, each[0], received, queued_s - each[1]) for each in pending if each is not None
+        ]
 
 
 class Every:
@@ -148,7 +153,7 @@ class Every:
         self._period_s = period_s
         self.due_at = 0.0
 
-    def is_over(self, now: float) -> bool:
+    def is_due(self, now: float) -> bool:
         """Return whether the interval has elapsed, and if so start the next."""
         over = now >= self.due_at
         if over:
@@ -162,27 +167,27 @@ def main(path: Path, names: Sequence[str]) -> None:
     for host in hosts:
         selector.register(host.udp, selectors.EVENT_READ, host)
         selector.register(host.http, selectors.EVENT_READ, host)
-    ping, get, look, flush = Every(PING_PERIOD_S), Every(GET_PERIOD_S), Every(LOOK_PERIOD_S), Every(FLUSH_S)
+    ping, get, scan, flush = Every(PING_PERIOD_S), Every(GET_PERIOD_S), Every(SCAN_PERIOD_S), Every(FLUSH_S)
     number = 0
     with path.open("w", encoding="ascii") as file:
         while True:
             now = time.monotonic()
-            due: list[Callable[[Host], None]] = [lambda host: host.queue.look()] if look.is_over(now) else []
-            if ping.is_over(now):
+            due: list[Callable[[Host], None]] = [lambda host: host.queue.scan()] if scan.is_due(now) else []
+            if ping.is_due(now):
                 number += 1
                 due.append(lambda host, number=number: host.ping(number))
-            if get.is_over(now):
+            if get.is_due(now):
                 due.append(Host.get)
             for act, host in product(due, hosts):
                 act(host)
-            if flush.is_over(now):
+            if flush.is_due(now):
                 file.flush()
             for key, _ in selector.select(max(0.0, ping.due_at - time.monotonic())):
-                file.writelines(map(line_of, key.data.answered(key.fileobj)))
+                file.writelines(map(line_of, key.data.receive(key.fileobj)))
 
 
 def line_of(sample: Sample) -> str:
-    return f"{sample.host} {sample.way} {sample.sent:.6f} {sample.came:.6f} {sample.queued_s:.6f}\n"
+    return f"{sample.host} {sample.protocol} {sample.sent:.6f} {sample.received:.6f} {sample.queued_s:.6f}\n"
 
 
 if __name__ == "__main__":
