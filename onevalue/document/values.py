@@ -34,6 +34,9 @@ TEXT_SIZE_MAX = 4 * VALUE_SIZE_MAX
 
 VALUE_DEPTH_MAX = 64
 
+DENSE_CONTAINERS = 8192
+"""JSON with more arrays and objects is dense. The garbage collector scans each, at up to 30 ms for a parsed value."""
+
 NAME_SHOWN_MAX = 40
 
 USE_STRING = "write it as a string"  # advice for a number that many programs would misread
@@ -72,12 +75,17 @@ def tag_of(text: bytes) -> str:
     return hashlib.sha256(text).hexdigest()[:16]
 
 
+def is_dense(text: bytes, containers: int = DENSE_CONTAINERS) -> bool:
+    """Return whether JSON may have more than this many arrays and objects. Brackets in strings count too."""
+    return len(text) > containers and text.count(b"[") + text.count(b"{") > containers
+
+
 def is_deeper(text: bytes, depth_max: int) -> bool:
     """Return whether JSON is nested more than `depth_max` levels deep, without recursing.
 
     For invalid JSON, the result may already be True at exactly `depth_max`.
     """
-    if text.count(b"[") + text.count(b"{") <= depth_max:
+    if not is_dense(text, depth_max):
         return False
     brackets = _STRINGS.sub(b"", text).translate(_ONE_KIND, _NO_BRACKETS)
     between = brackets.split(b"[]")  # an innermost pair is one level below the text before it

@@ -7,7 +7,7 @@ would grow without bound.
 from collections.abc import Callable, Mapping
 from typing import Protocol, cast
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IAddress, IDelayedCall, IReactorTime
 from twisted.web.http import HTTPChannel
 from twisted.web.resource import IResource
@@ -58,6 +58,7 @@ class LimitedSite(Site):
     Attributes:
         stopping: if true, new connections are refused, and each open connection is closed after its current request.
         large_requests: limits large requests to half of the reactor's time.
+        dense_requests: admits dense bodies one at a time, so that the others wait as bytes rather than as objects.
         bodies_size: total bytes of the bodies of unanswered requests, at most `request.BODIES_SIZE_MAX`.
     """
 
@@ -90,6 +91,7 @@ class LimitedSite(Site):
         self.stopping = False
         self.turn = RequestTime(reactor)
         self.large_requests = Scheduler(reactor)
+        self.dense_requests = DeferredLock()
         self.bodies_size = 0
         self.end_waiting = end_waiting
         self.headers_for_sites = headers_for_sites

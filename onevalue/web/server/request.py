@@ -7,10 +7,11 @@ from twisted.python.failure import Failure
 from twisted.web.http import parse_qs
 from twisted.web.server import Request
 
-from onevalue.document.values import TEXT_SIZE_MAX, VALUE_SIZE_MAX
+from onevalue.common.scheduler import next_turn
+from onevalue.document.values import TEXT_SIZE_MAX, VALUE_SIZE_MAX, is_dense
 from onevalue.web.counters import UNROUTED
 from onevalue.web.responses import respond_problem
-from onevalue.web.server.factory import Channel
+from onevalue.web.server.factory import Channel, LimitedSite
 
 BODY_SIZE_MAX = TEXT_SIZE_MAX
 """The maximum size of a request body in bytes; a larger one gets status 413. Individual routes have lower limits."""
@@ -19,6 +20,8 @@ TOO_LARGE = f"a body may have at most {BODY_SIZE_MAX} bytes, and a value {VALUE_
 
 LARGE_BODY_SIZE = 16 * 1024
 """A request with a body of this size is queued in `site.large_requests`, because parsing it may take 50 ms."""
+
+DENSE_WAIT_MAX_S = 1.0  # how long a dense request, which may be waiting for other nodes, delays the next one
 
 BODIES_SIZE_MAX = 64 * 1024 * 1024
 """The limit on the total body bytes of all unanswered requests. A request that exceeds it gets status 503."""
@@ -61,10 +64,21 @@ class LimitedRequest(Request):
         self.method, self.uri, self.clientproto = command, path, version
         self.path, _, query = path.partition(b"?")
         self.args = parse_qs(query, True) if query else {}
-        if self.held_size >= LARGE_BODY_SIZE:
-            self.channel.site.large_requests.begin(self._process_queued)
-        else:
+        site = self.channel.site
+        if self.held_size < LARGE_BODY_SIZE:
             self.process()
+        elif is_dense(self.content.getvalue()):
+            site.dense_requests.run(self._process_dense, site)
+        else:
+            site.large_requests.begin(self._process_queued)
+
+    async def _process_dense(self, site: LimitedSite) -> None:
+        """Process the request, and return when it has its response, its client has gone or the time is up."""
+        await next_turn(site.large_requests)
+        if self.held_size:
+            finished = self.notifyFinish().addTimeout(DENSE_WAIT_MAX_S, site.reactor)
+            self.process()
+            await finished.addErrback(lambda _: None)
 
     def _process_queued(self) -> bool:
         """Process the request unless the client has disconnected. Return False: the task has no further step."""

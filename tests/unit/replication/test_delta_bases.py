@@ -7,8 +7,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import CALLS_AT_GOSSIP, EVENT_NAME, UserEvent
 from onevalue.common.types import Generation
-from onevalue.document.values import Value
-from onevalue.replication.delta_bases import KNOWN_MAX, DeltaBase, KnownBases
+from onevalue.document.values import DENSE_CONTAINERS, Value
+from onevalue.replication.delta_bases import KNOWN_DENSE_MAX, KNOWN_MAX, DeltaBase, KnownBases
 from onevalue.replication.fetching import PATIENCE_S
 from onevalue.replication.rumours import FullState, decode_event, encode_event
 from onevalue.replication.sync_messages import SyncMessage
@@ -186,6 +186,13 @@ class BasesTests(SynchronousTestCase):
         event = state(99, "x")
         assert bases.derived(event, DeltaBase(FIRST.digest, "1")) is None
         assert bases.derived(event, DeltaBase(states[1].digest, "1")) is not None
+
+    def test_fewer_dense_bases_are_kept(self) -> None:
+        bases, states = KnownBases("a", "1", FIRST), [FIRST]
+        for value in range(KNOWN_DENSE_MAX + 1):
+            states.append(apply_write(states[-1], state(value + 1, [[value]] * DENSE_CONTAINERS), "a~1"))
+            bases.note(states[-1])
+        assert [each for each in states if bases.base_of(DeltaBase(each.digest, "1"))] == states[-KNOWN_DENSE_MAX:]
 
     def test_stamps_that_do_not_fit_are_omitted(self) -> None:
         also = {(f"part-{number}",): Stamp(1.7e9, number, "web-1~x7k2", "ann") for number in range(20)}

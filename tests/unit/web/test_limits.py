@@ -8,7 +8,8 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.host_counts import CONNECTIONS_PER_ADDRESS_PERCENT_MAX
-from onevalue.document.values import VALUE_SIZE_MAX
+from onevalue.document.values import DENSE_CONTAINERS, VALUE_SIZE_MAX
+from onevalue.store import drafts
 from onevalue.web.server import request as limited_request
 from onevalue.web.server.connection import (
     HEADER_LINE_SIZE_MAX,
@@ -28,7 +29,7 @@ from onevalue.web.server.factory import (
     connections_admitted,
     spare_files,
 )
-from onevalue.web.server.request import BODY_SIZE_MAX
+from onevalue.web.server.request import BODY_SIZE_MAX, DENSE_WAIT_MAX_S
 from tests.support.fakes import TurnClock
 from tests.support.journals import SlowJournal
 from tests.support.skips import takes_long
@@ -184,6 +185,35 @@ class SizeTests(SyntaxTests):
                 assert wire.take_responses() == []
                 clock.advance(0.031)
             assert [each.status for each in wire.take_responses()] == [200]
+
+    def test_dense_bodies_are_parsed_one_at_a_time_and_do_not_delay_others(self) -> None:
+        journal = SlowJournal()
+        node = WebNode(journal)
+        parsed = []
+        self.patch(drafts, "parse_json", lambda text: parsed.append(text[:2]) or json.loads(text))
+
+        def put(body: bytes) -> Wire:
+            return node.dial(b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nContent-Length: %d\r\n\r\n" % len(body) + body)
+
+        wires = [put(b"[%d" % number + b",[]" * DENSE_CONTAINERS + b"]") for number in range(5)]
+        put(b"77" + b" " * 20_000)
+        wires[1].lose()
+        assert parsed == [b"[0", b"77"]
+        journal.commits[0].callback(None)
+        node.clock.advance(0)
+        assert [each.status for each in wires[0].take_responses()] == [200]
+        assert parsed[2:] == [b"[2"], "after a response"
+        node.clock.advance(DENSE_WAIT_MAX_S)
+        assert parsed[3:] == [b"[3"], "after the time limit"
+        wires[3].lose()
+        node.clock.advance(0)
+        assert parsed[4:] == [b"[4"], "after a disconnect"
+        for commit in journal.commits:  # grows meanwhile
+            if not commit.called:
+                commit.callback(None)
+            node.clock.advance(0)
+        assert [each.status for wire in wires[2::2] for each in wire.take_responses()] == [200, 200]
+        assert logged_errors(self) == []
 
     def test_expect_100_continue_is_supported(self) -> None:
         node = WebNode()
