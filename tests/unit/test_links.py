@@ -33,4 +33,4 @@ class LinkTests(SynchronousTestCase):
 
     def test_the_index_lists_every_page(self) -> None:
         listed = re.findall(r"\]\(([\w-]+\.md)\)", (ROOT / "docs" / "README.md").read_text(encoding="utf-8"))
-        assert sorted(["README.md", *listed]) == [page.name for page in PAGES if page.parent.name == "docs"]
+        assert sorted(["README.md", *listed]) == [page.name for page in PAGES if page.parent == ROOT / "docs"]
