@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path as FilePath
 from typing import TextIO
 
-from onevalue.cli.changes import changes, credit, diff
+from onevalue.cli.changes import change_lines, credit, diff
 from onevalue.cli.flag_warnings import warn_about_flags
 from onevalue.cli.get import key_in
 from onevalue.cli.nodes import add_node_options, nodes_of
@@ -23,6 +23,7 @@ from onevalue.cli.write_warnings import warn_of_types
 from onevalue.cli.writing import Write, add_message_option, replacement, send_confirmed, warn_of_rollout
 from onevalue.client.responses import Reading, reading_of
 from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
+from onevalue.document.diffs import differences
 from onevalue.document.paths import MergeConflictError, Path, find, merged, path_text, value_at_path, with_key
 from onevalue.document.values import Value, is_same
 from onevalue.store.crdt.registers import diff as diff_of
@@ -119,7 +120,7 @@ def _edited(file: FilePath, value: Value, path: Path, err: TextIO) -> Value:
     while True:
         _open_editor(file)
         try:
-            return with_key(value, path, value_from(str(file), name="your edits", err=err))
+            return with_key(value, path, value_from(str(file), name="your edits", err=err), in_lists=True)
         except RemoteProtocolError as error:
             err.write(f"Invalid value: {error}\n")
             if ask("Edit again? [Y/n]", err) == "n":
@@ -142,7 +143,7 @@ def _open_editor(file: FilePath) -> None:
 def _merged(base: Value, ours: Value, newer: Reading, err: TextIO) -> Value:
     """Merge in and report the changes that others made during the edit. The user's edit wins any conflict."""
     err.write(f"The value changed while you were editing. The last write is by {credit(newer.state)}\n")
-    err.writelines(f"    {each}\n" for each in changes(base, newer.value))
+    err.writelines(f"    {each}\n" for each in change_lines(differences(base, newer.value)))
     theirs = newer.value
     while True:
         try:

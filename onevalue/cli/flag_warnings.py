@@ -10,7 +10,8 @@ from typing import TextIO
 
 from onevalue.cli.subcommand import json_text, printable, shortened
 from onevalue.client.responses import Document
-from onevalue.document.paths import Path, command_for, differences, path_text
+from onevalue.document.diffs import differences
+from onevalue.document.paths import ABSENT, Path, command_for, path_text
 from onevalue.document.values import Value
 from onevalue.store.crdt.registers import leaves
 
@@ -44,8 +45,8 @@ def _mistakes(value: Value) -> Sequence[str]:
 
 
 def replaced_flags(before: Value, after: Value) -> Iterator[str]:
-    found = differences(before, after, in_lists=False)
-    plain = {path: each["new"] for path, each in found if path and isinstance(each.get("old"), dict) and "new" in each}
+    found = differences(before, after)
+    plain = {path: new for path, old, new in found if path and isinstance(old, dict) and new is not ABSENT}
     if not plain:
         return
     from onevalue.document.flag_export import Kind, export  # noqa: PLC0415  # as above

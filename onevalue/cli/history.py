@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import TextIO
 
-from onevalue.cli.changes import changed_at, changes_by, credit, entry, others_in
+from onevalue.cli.changes import changes_by, credit, entry, others_in
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.subcommand import (
     CommandError,
@@ -26,6 +26,7 @@ from onevalue.client.responses import Document, Reading, document_of, reading_of
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.paths import Path, path_text
 from onevalue.store.state import State
+from onevalue.store.transition import Transition
 
 LIMIT_MAX = 10_000  # maximum number of entries that a node returns
 
@@ -55,7 +56,7 @@ def history(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     if options.json:
         write_json({**document, "history": [each.document for each, _ in listed]}, out)
     elif out.isatty():
-        out.writelines(entry(each, changes_by(each.state, before, others_in(each))) for each, before in listed)
+        out.writelines(entry(each, changes_by(change, others_in(each))) for each, change in listed)
     else:
         out.write(_table(listed))
     return Exit.DONE
@@ -66,9 +67,9 @@ def last_change(nodes: Nodes, path: Path) -> Reading:
     return _changes_of(path, _newest(nodes, LIMIT_MAX))[0][0]
 
 
-def _changes_of(path: Path, document: Document) -> list[tuple[Reading, State | None]]:
-    entries = with_states_before(document)
-    listed = [(each, before) for each, before in entries if changed_at(path, each.state, before)]
+def _changes_of(path: Path, document: Document) -> list[tuple[Reading, Transition]]:
+    entries = with_transitions(document)
+    listed = [(each, change) for each, change in entries if change.changes_key(path)]
     if path and not listed:
         name, is_partial = printable(path_text(path)), entries and entries[-1][0].state.count > 1
         older = f" in its last {len(entries)} states. For older changes: onevalue audit {name}" if is_partial else ""
@@ -76,22 +77,22 @@ def _changes_of(path: Path, document: Document) -> list[tuple[Reading, State | N
     return listed
 
 
-def with_states_before(document: Document) -> list[tuple[Reading, State | None]]:
-    """Pair each history entry with the newest known state of a lower generation, or None."""
+def with_transitions(document: Document) -> list[tuple[Reading, Transition]]:
+    """Pair each history entry with the change since the newest known state of a lower generation."""
     # States from a copied data directory come last, and have their own generations.
     entries = [((each.document.get("source") == "copy", each.generation), each) for each in entries_in(document)]
     largest: dict[tuple[bool, int], State] = {}  # within a generation, the winner is listed first
     for place, each in entries:
         largest.setdefault(place, each.state)
     before = {newer: largest[older] for newer, older in pairwise(largest)}
-    return [(each, before.get(place)) for place, each in entries]
+    return [(each, Transition(before.get(place), each.state)) for place, each in entries]
 
 
 def _newest(nodes: Nodes, limit: int | None) -> Document:
     return document_of(nodes.read("/v1/history" + ("" if limit is None else f"?limit={limit}")))
 
 
-def _table(listed: Sequence[tuple[Reading, State | None]]) -> str:
+def _table(listed: Sequence[tuple[Reading, Transition]]) -> str:
     rows = [
         (
             each.tag,
@@ -101,9 +102,9 @@ def _table(listed: Sequence[tuple[Reading, State | None]]) -> str:
             shortened(json_text(each.state.whole)),
             cell(each.state.author or None),
             cell(each.state.message or None),
-            ", ".join(changes_by(each.state, before, others_in(each))),
+            ", ".join(changes_by(change, others_in(each))),
         )
-        for each, before in listed
+        for each, change in listed
     ]
     return table(("TAG", "WRITTEN", "BY", "CAME BY", "VALUE", "AUTHOR", "MESSAGE", "CHANGED"), rows)
 

@@ -23,9 +23,11 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of
 from onevalue.client.subscription import Disconnected, Received, subscribe
 from onevalue.common.errors import ClientError
-from onevalue.document.paths import differences, path_text, with_key_from
+from onevalue.document.diffs import differences
+from onevalue.document.paths import ABSENT, path_text, with_key_from
 from onevalue.document.values import Value, is_same
 from onevalue.store.state import State
+from onevalue.store.transition import Transition
 
 LIMIT_MIN = 8  # History entries to fetch at first. More are fetched if all of them are new.
 
@@ -58,8 +60,8 @@ class LocalWrite:
     @property
     def document(self) -> dict[str, object]:
         old, new = self._old_and_new()
-        changed = [((), {"new": new})] if self.before is None else differences(old, new, in_lists=False)
-        keys = [{"path": path_text(path), **sides} for path, sides in changed]
+        changed = differences(ABSENT if self.before is None else old, new)
+        keys = [{"path": path_text(each.path), **each.sides} for each in changed]
         facts = {"generation": self.reading.generation, "tag": self.reading.tag}
         state = self.reading.state
         facts |= {"origin": state.origin, "time": state.time, "author": state.author, "message": state.message}
@@ -73,7 +75,7 @@ class LocalWrite:
             old, new = self._old_and_new()
             # If excluding other hosts' changes leaves nothing, show the full difference instead.
             before = State(before.generation, old) if not is_same(old, new) else before
-        found = changes_by(state, before, others)
+        found = changes_by(Transition(before, state), others)
         return "\n".join(shortened(line, LINE_SHOWN_MAX) for line in found)
 
     def _old_and_new(self) -> tuple[Value, Value]:

@@ -32,8 +32,8 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.limits import ACK_TIMEOUT_MAX_S, ACK_TIMEOUT_MIN_S, ACK_TIMEOUT_S
-from onevalue.document.paths import Path, patched, path_text, take_path, with_json
-from onevalue.document.values import Value, canonical, is_same
+from onevalue.document.paths import ABSENT, Path, patched, path_text, take_path, with_key
+from onevalue.document.values import Value, is_same
 
 
 def add_set_options(parser: argparse.ArgumentParser) -> None:
@@ -182,7 +182,7 @@ def _conflict_write(nodes: Nodes, conflict_id: str, before: Reading) -> tuple[di
     keys = {tuple(each["names"]): each.get("value") for each in found["restore"]}
     write, value = _patch_write(keys, before), before.value
     for each in found["restore"]:
-        value = with_json(value, tuple(each["names"]), canonical(each["value"]) if "value" in each else b"")
+        value = with_key(value, tuple(each["names"]), each.get("value", ABSENT))
     if not is_same(value, write.makes):  # a merge patch cannot set null
         write = replacement(value, before)
     return keys, replace(write, for_s=found.get("for_s"))

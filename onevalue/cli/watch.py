@@ -40,6 +40,7 @@ from onevalue.common.errors import UnreachableError
 from onevalue.common.types import Rng
 from onevalue.health.progress import STUCK_AFTER_S, Progress
 from onevalue.store.state import State
+from onevalue.store.transition import Transition
 
 REPORT_PAUSE_S = 1.0
 
@@ -158,8 +159,8 @@ def line(reading: Reading) -> str:
 
 def paragraph(reading: Reading, before: State | None) -> str:
     """Format a state for a terminal: the value the first time, and the changes after that."""
-    shown = indented(reading.value).splitlines() if before is None else changes_by(reading.state, before)
-    return entry(reading, shown)
+    transition = Transition(before, reading.state)
+    return entry(reading, indented(reading.value).splitlines() if before is None else changes_by(transition))
 
 
 def _run_program(

@@ -10,9 +10,11 @@ from typing import TextIO
 from onevalue.cli.changes import brief
 from onevalue.cli.prompts import confirm
 from onevalue.cli.value_arguments import key_name, type_name
+from onevalue.document.diffs import differences, within_lists
 from onevalue.document.json_patch import is_json_patch
-from onevalue.document.paths import ABSENT, Path, differences, find, similar_path
+from onevalue.document.paths import ABSENT, Path, find, similar_path
 from onevalue.document.values import Value
+from onevalue.store.crdt.registers import leaves
 
 DROPPED_MIN = 5  # a write that removes fewer keys than this is never questioned, however small the value
 TYPE_WARNINGS_MAX = 10
@@ -42,7 +44,7 @@ def add_yes_option(parser: argparse.ArgumentParser, what: str = "creating a key 
 
 def warn_of_removals(old: Value, new: Value, err: TextIO, dropped_min: int = DROPPED_MIN) -> bool:
     """Warn and return True if a write would remove most keys, or store a JSON Patch in their place."""
-    keys = [path for path, _ in _leaves(old, ()) if path]
+    keys = [path for path, leaf in leaves(old) if path and leaf != {}]
     dropped = sum(find(new, path) is ABSENT for path in keys)
     if isinstance(old, dict) and is_json_patch(new):
         err.write("onevalue: a JSON Patch is not applied: this write replaces the whole value with the list\n")
@@ -76,7 +78,7 @@ def key_warnings(keys: Mapping[Path, Value], before: Value, *, new_keys: bool) -
                 yield f"{name} does not exist, so nothing was removed{hint}"
             elif new_keys or hint:
                 yield f"{name} is new{hint}"
-        if null := next((inner for inner, leaf in _leaves(new, path) if leaf is None and inner != path), None):
+        if null := next((inner for inner, leaf in leaves(new, path) if leaf is None and inner != path), None):
             yield f"{key_name(null)} does not exist, because null removes a key"
 
 
@@ -92,22 +94,13 @@ def warn_of_types(old: Value, new: Value, done: str, err: TextIO) -> None:
 
 
 def _type_changes(before: Value, after: Value) -> Iterator[str]:
-    for path, sides in differences(before, after):
-        old, new = sides.get("old"), sides.get("new")
-        if not path or old is None or "new" not in sides or _is_flag(path, old, new):
+    for path, old, new in within_lists(differences(before, after)):
+        if not path or old is None or old is ABSENT or new is ABSENT or _is_flag(path, old, new):
             continue
         if type_name(old) != type_name(new):
             yield f"{key_name(path)} changed from {type_name(old)} to {type_name(new)}"
         elif isinstance(old, float) and isinstance(new, int):
             yield f"{key_name(path)} changed from a float to an integer. For typed clients, write {new}.0"
-
-
-def _leaves(value: Value, path: Path) -> Iterator[tuple[Path, Value]]:
-    if isinstance(value, dict):
-        for name, each in value.items():
-            yield from _leaves(each, (*path, name))
-    else:
-        yield path, value
 
 
 def _is_flag(path: Path, old: Value, new: Value) -> bool:

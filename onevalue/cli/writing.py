@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TextIO
 
-from onevalue.cli.changes import brief, changes
+from onevalue.cli.changes import brief, change_lines
 from onevalue.cli.conflicts import check_overwritten
 from onevalue.cli.flag_warnings import warn_about_flags
 from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, FleetReport, fleet_of, print_problems
@@ -26,7 +26,8 @@ from onevalue.client.responses import Document, Reading, document_of, reading, r
 from onevalue.client.write_request import wants_others, write_request
 from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError, UnconfirmedError
 from onevalue.common.limits import ACK_TIMEOUT_S
-from onevalue.document.paths import Path, differences
+from onevalue.document.diffs import differences
+from onevalue.document.paths import Path
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.registers import leaves
@@ -217,7 +218,7 @@ def send_confirmed(
 def _effect(write: Write, base: Reading) -> object:
     """Return how a write would change `base`, and which rollout it would affect."""
     rollout = base.state.stage and (base.state.stage.id or base.tag)
-    return rollout, dict(differences(base.value, write.makes, in_lists=False))
+    return rollout, {path: sides for path, *sides in differences(base.value, write.makes)}
 
 
 def _ttl_notices(write: Write, written: Reading, before: Reading | None) -> list[str]:
@@ -259,6 +260,8 @@ def _summary(written: Reading, before: Reading | None, fleet: FleetReport | None
     if before is None or before.generation + 1 != written.generation:  # another write came in between
         return f"written{where}\n" if isinstance(written.value, dict) else f"{brief(written.value)}{where}\n"
     if isinstance(written.value, dict) and isinstance(before.value, dict):
-        lines = changes(before.value, written.value) or ([] if written.document.get("timers") else ["no change"])
+        lines = change_lines(differences(before.value, written.value)) or (
+            [] if written.document.get("timers") else ["no change"]
+        )
         return f"written{where}\n" + "".join(f"    {each}\n" for each in lines)
     return f"{brief(written.value)}{where} (was {brief(before.value)})\n"

@@ -1,10 +1,16 @@
-"""Show how two values differ, in a few short lines however large they are."""
+"""Compare two values, and show the result in a few short lines however large they are.
 
-from collections.abc import Mapping, Sequence
-from typing import TypeVar
+`differences` is the only comparison. `within_lists` and `within_objects` refine its result, as do the registers and
+patches of store/crdt/registers.py.
+"""
 
-from onevalue.document.paths import Path, differences, path_text
-from onevalue.document.values import Value, canonical
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import compress, filterfalse, islice, repeat, zip_longest
+from operator import is_not
+from typing import Any, NamedTuple, TypeVar
+
+from onevalue.document.paths import ABSENT, Path, path_text
+from onevalue.document.values import Value, canonical, is_same
 
 T = TypeVar("T")
 
@@ -12,6 +18,83 @@ VALUE_SHOWN_MAX = 80  # maximum number of characters of a value, or of a path, i
 DIFFERENCES_SHOWN_MAX = 5
 
 _CONTEXT_LENGTH = 20
+
+
+class Difference(NamedTuple):
+    """A key whose value differs between two documents. The side that lacks the key is ABSENT."""
+
+    path: Path
+    old: Any
+    new: Any
+
+    @property
+    def sides(self) -> dict[str, Value]:
+        """The JSON fields "old" and "new", without an absent one."""
+        return {side: value for side, value in (("old", self.old), ("new", self.new)) if value is not ABSENT}
+
+
+def differences(old: Any, new: Any, path: Path = ()) -> list[Difference]:
+    """Return the deepest keys that differ, in the order of `differing_names`. Either value may be ABSENT.
+
+    Lists are compared whole, because writes replace them whole. So is an object that exists on only one side.
+    """
+    if old is new or not (isinstance(old, dict) and isinstance(new, dict)):
+        return [] if is_same(old, new) else [Difference(path, old, new)]
+    found = []
+    for name in differing_names(old, new):
+        before, after = old.get(name, ABSENT), new.get(name, ABSENT)
+        if isinstance(before, dict) or before == after:
+            found += differences(before, after, (*path, name))
+        else:  # most keys of a large write; this is only faster
+            found.append(Difference((*path, name), before, after))
+    return found
+
+
+def differing_names(one: dict[str, Any], other: dict[str, Any]) -> Mapping[str, object]:
+    """Return the field names whose values may differ: those of `one` in its order, then those only in `other`."""
+    if not (one and other):
+        return one or other
+    # A patch leaves most of a large document shared, and identity is the cheapest comparison.
+    names = dict.fromkeys(compress(one, map(is_not, one.values(), map(other.get, one, repeat(ABSENT)))))
+    if extra := len(other) + sum(name not in other for name in names) - len(one):  # usually the last ones
+        names |= dict.fromkeys([*islice(filterfalse(one.__contains__, reversed(other)), extra)][::-1])
+    unequal = {name: None for name in names if one.get(name, ABSENT) != other.get(name, ABSENT)}
+    rest = [name for name in names if name not in unequal]
+    # `!=` misses a change from 0 to false. One comparison of all other keys rules that out faster than one of each.
+    return unequal if is_same([one[name] for name in rest], [other[name] for name in rest]) else names
+
+
+def changed_paths(old: Value, new: Value) -> list[Path]:
+    return [each.path for each in differences(old, new)]
+
+
+def within_objects(found: Iterable[Difference]) -> list[Difference]:
+    """Return each difference, followed by one for every key in an object that it adds, removes or replaces."""
+    result = []
+    for each in found:
+        result.append(each)
+        path, old, new = each
+        if isinstance(old, dict):
+            result += within_objects([Difference((*path, name), item, ABSENT) for name, item in old.items()])
+        elif isinstance(new, dict):
+            result += within_objects([Difference((*path, name), ABSENT, item) for name, item in new.items()])
+    return result
+
+
+def within_lists(found: Iterable[Difference]) -> Iterator[Difference]:
+    """Replace each changed list by its changed elements. An insertion does not mark the later elements as changed."""
+    for path, old, new in found:
+        if not (isinstance(old, list) and isinstance(new, list)):
+            yield Difference(path, old, new)
+            continue
+        one, other = [*map(repr, old)], [*map(repr, new)]  # fast, and distinguishes 1 from True
+        length = min(len(old), len(new))
+        start = next((at for at in range(length) if one[at] != other[at]), length)
+        end = next((at for at in range(length - start) if one[-1 - at] != other[-1 - at]), length - start)
+        pairs = zip_longest(old[start : len(old) - end], new[start : len(new) - end], fillvalue=ABSENT)
+        for each in (Difference((*path, str(at)), *pair) for at, pair in enumerate(pairs, start)):
+            are_lists = isinstance(each.old, list) and isinstance(each.new, list)  # compared by their reprs alone
+            yield from within_lists([each] if are_lists else differences(each.old, each.new, each.path))
 
 
 def first_difference(old: Sequence[T], new: Sequence[T]) -> int:
@@ -41,9 +124,9 @@ def clipped(text: str, start: int = 0) -> str:
 
 def diff_lines(old: Value, new: Value, path: Path) -> list[str]:
     """Return a bounded diff of the values at `path`, with lines such as `.hosts.7: "a" -> "b"`."""
-    found, lines = list(differences(old, new, path)), []
-    for key, sides in found[:DIFFERENCES_SHOWN_MAX]:
-        texts = [canonical(sides[side]).decode() if side in sides else "nothing" for side in ("old", "new")]
+    found, lines = [*within_lists(differences(old, new, path))], []
+    for key, *sides in found[:DIFFERENCES_SHOWN_MAX]:
+        texts = ["nothing" if side is ABSENT else canonical(side).decode() for side in sides]
         start = max(0, first_difference(*texts) - _CONTEXT_LENGTH)
         lines.append(f"{clipped(path_text(key))}: {' -> '.join(clipped(text, start) for text in texts)}")
     return lines + [f"and {len(found) - len(lines)} more"] * (len(found) > len(lines))

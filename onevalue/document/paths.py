@@ -1,4 +1,4 @@
-"""Paths into a JSON value: lookup, update, diff, merge patch (RFC 7396) and three-way merge.
+"""Paths into a JSON value: lookup, update, merge patch (RFC 7396) and three-way merge.
 
 The dotted path `.flags.checkout` and the JSON pointer `/flags/checkout` both denote `("flags", "checkout")`.
 """
@@ -12,7 +12,7 @@ from shlex import quote
 from typing import Any, Final, TypeAlias
 
 from onevalue.common.errors import OneValueError
-from onevalue.document.values import Value, canonical, is_same
+from onevalue.document.values import Value, canonical
 
 Path: TypeAlias = tuple[str, ...]  # field names and list indices (as strings), outermost first
 ABSENT: Final[Any] = object()  # sentinel for a missing key, since null is a valid value
@@ -150,38 +150,31 @@ def _closest(name: str, names: Collection[str]) -> str | None:
     return name if name in names else folded[close[0]] if close else None
 
 
-def with_key(value: Value, path: Path, item: Value) -> Value:
-    """Return a copy of a document with a key set to `item`. Raise PathError if its parent or list index is missing."""
+def with_key(value: Value, path: Path, item: Value, *, in_lists: bool = False) -> Value:
+    """Return a copy of a document with a key set to `item`, or removed if that is ABSENT. The root is never removed.
+
+    Each parent that is not an object becomes one. With `in_lists`, the path leads through lists, and must exist there.
+    """
     if not path:
-        return item
+        return value if item is ABSENT else item
     name, rest = path[0], path[1:]
-    if rest or not isinstance(value, dict):
-        item = with_key(value_at_path(value, (name,)), rest, item)
-    match value:
-        case dict():
-            return {**value, name: item}
-        case list():
-            return [*value[: int(name)], item, *value[int(name) + 1 :]]
-        case _:
-            raise AssertionError("part_of raises for scalars")
+    if in_lists and isinstance(value, list):
+        at = int(name)
+        return [*value[:at], with_key(value[at], rest, item, in_lists=True), *value[at + 1 :]]
+    fields = dict(value) if isinstance(value, dict) else {}
+    if rest or item is not ABSENT:
+        fields[name] = with_key(fields.get(name), rest, item, in_lists=in_lists)
+    else:
+        fields.pop(name, None)
+    return fields
 
 
 def with_key_from(value: Value, path: Path, other: Value) -> Value:
-    """Return a copy of `value` with the key at `path` copied from the document `other`, or removed if absent there."""
-    item: Value = find(other, path)
-    if item is ABSENT:
-        return patched(value, patch_at(path, None))
-    if not path:
-        return item
-    parent = value if isinstance(find(value, path[:-1]), dict) else with_key_from(value, path[:-1], other)
-    return with_key(parent, path, item)
-
-
-def with_json(value: Value, path: Path, text: bytes) -> Value:
-    """Return a copy of `value` with the JSON `text` at `path`. Empty text removes the key."""
-    if not text:
-        return patched(value, patch_at(path, None)) if path else value
-    return with_key_from(value, path, patch_at(path, json.loads(text)))
+    """Copy a key, or its absence, from the document `other`. If `value` lacks the key's parent, copy all of that."""
+    exists = find(other, path) is not ABSENT
+    while exists and path and not isinstance(find(value, path[:-1]), dict):
+        path = path[:-1]
+    return with_key(value, path, find(other, path), in_lists=exists)
 
 
 def patch_at(path: Path, value: Value) -> Value:
@@ -229,11 +222,6 @@ def text_at(path: Path, value: Value) -> bytes | None:
     return None if found is ABSENT else canonical(found)
 
 
-def changed_paths(old: Value, new: Value) -> Iterator[Path]:
-    """Yield the paths at which two values differ. Lists are compared as a whole, because writes replace them whole."""
-    return (path for path, _ in differences(old, new, in_lists=False))
-
-
 def _merged(base: _Object, ours: _Object, theirs: _Object, path: Path) -> _Object:
     result: _Object = {}
     for name in dict.fromkeys([*ours, *theirs]):
@@ -254,35 +242,3 @@ def _merged(base: _Object, ours: _Object, theirs: _Object, path: Path) -> _Objec
 
 def _quoted(name: str) -> str:
     return json.dumps(name, ensure_ascii=False)
-
-
-def differences(
-    old: Value, new: Value, path: Path = (), *, in_lists: bool = True
-) -> Iterator[tuple[Path, dict[str, Value]]]:
-    """Yield the deepest paths that differ, each with its "old" and "new" value where present.
-
-    Inserting a list element does not mark the later elements as changed. Without `in_lists`, lists are compared as a
-    whole.
-    """
-    match old, new:
-        case _ if old is new:  # a patch leaves most of a large document shared
-            pass
-        case dict(), dict():
-            for name in dict.fromkeys([*old, *new]):
-                if name in old and name in new:
-                    yield from differences(old[name], new[name], (*path, name), in_lists=in_lists)
-                else:
-                    yield (*path, name), {"old": old[name]} if name in old else {"new": new[name]}
-        case list(), list() if in_lists:
-            yield from differences(*_without_equal_ends(old, new), path)
-        case _ if not is_same(old, new):
-            yield path, {"old": old, "new": new}
-
-
-def _without_equal_ends(one: list[Value], other: list[Value]) -> tuple[_Object, _Object]:
-    reprs = [*map(repr, one)], [*map(repr, other)]  # fast, and distinguishes 1 from True
-    length = min(len(one), len(other))
-    start = next((at for at in range(length) if reprs[0][at] != reprs[1][at]), length)
-    end = next((at for at in range(length - start) if reprs[0][-1 - at] != reprs[1][-1 - at]), length - start)
-    first, second = ({str(index): side[index] for index in range(start, len(side) - end)} for side in (one, other))
-    return first, second

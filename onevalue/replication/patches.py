@@ -17,9 +17,9 @@ from enum import Enum, auto
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
+from onevalue.document.diffs import differing_names
 from onevalue.document.values import VALUE_SIZE_MAX, Value, is_same
 from onevalue.replication.delta_bases import DeltaBase, KnownBases
-from onevalue.store.crdt.registers import differing_names
 from onevalue.store.splicing import spliced_json
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
@@ -112,7 +112,7 @@ def make_patch(old: Value, new: Value) -> Value:
         case dict(), dict():
             return {
                 key: make_patch(old.get(key), new[key]) if key in new else None
-                for key in differing_names(old, new)
+                for key in differing_names(new, old)
                 if key not in old or key not in new or not is_same(old[key], new[key])
             }
         case list(), list():

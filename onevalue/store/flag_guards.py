@@ -7,13 +7,13 @@ from collections.abc import Iterator
 from typing import Any
 
 from onevalue.common.escaping import first_few
+from onevalue.document.diffs import Difference, differing_names
 from onevalue.document.flag_definitions import faults_of, missing_variant
 from onevalue.document.flag_export import AUDIENCE, FLAGD, GROUP, entries_of_flags, kind_of, rules_of
 from onevalue.document.flag_rules import Rules, shown
 from onevalue.document.paths import ABSENT, Path, find, path_text
 from onevalue.document.values import Value, is_same
 from onevalue.store.crdt.overrides import Layers
-from onevalue.store.crdt.registers import differing_names
 from onevalue.store.state import State
 
 KEYS_SHOWN_MAX = 10
@@ -27,14 +27,16 @@ def transitions(base: State, state: State) -> list[tuple[Value, Value]]:
     return [(base.value, state.value), (base.newest if is_running else base.value, state.newest)]
 
 
-def changed_keys(old: Any, new: Any, path: Path = ()) -> Iterator[tuple[Path, Any, Any]]:
-    """Yield each changed key that is served as a flag before or after, with its two values, which may be ABSENT."""
+def changed_keys(old: Any, new: Any, path: Path = ()) -> Iterator[Difference]:
+    """Yield each changed key that is served as a flag before or after.
+
+    This cannot refine `differences`: a group that becomes a flag stops serving even its unchanged keys.
+    """
     before, after = keys_in(old, path), keys_in(new, path)
-    for name in differing_names(before, after):
-        change = (*path, name), before.get(name, ABSENT), after.get(name, ABSENT)
-        yield change
-        if isinstance(change[1], dict | list) or isinstance(change[2], dict | list):
-            yield from changed_keys(*change[1:], change[0])
+    for name in differing_names(after, before):
+        yield (each := Difference((*path, name), before.get(name, ABSENT), after.get(name, ABSENT)))
+        if isinstance(each.old, dict | list) or isinstance(each.new, dict | list):
+            yield from changed_keys(each.old, each.new, each.path)
 
 
 def keys_in(item: Any, path: Path) -> dict[str, Any]:
@@ -49,7 +51,7 @@ def broken_flag(base: State, state: State) -> str | None:
         rules = rules_of(old), rules_of(new)
         changes = [*changed_keys(old, new)]
         if not is_same(rules[0].shared, rules[1].shared):  # any flag may use them
-            changes += [(path, item, item) for path, _, item in changed_keys({}, old) if find(new, path) == item]
+            changes += [Difference(key, item, item) for key, _, item in changed_keys({}, old) if find(new, key) == item]
         for path, before, after in changes:
             if why := _damage(path, before, after, *rules):
                 return f"this write would break the flag {_shown(path)}: {why}"

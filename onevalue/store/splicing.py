@@ -1,7 +1,7 @@
 """Encode a large document after a small change, by editing the JSON of its previous version."""
 
+from onevalue.document.diffs import differing_names
 from onevalue.document.values import Value, canonical
-from onevalue.store.crdt.registers import differing_names
 
 SPLICED_KEYS_MAX = 32
 """The most keys or elements of a container that is encoded again. Above it, encoding everything is cheaper."""
@@ -15,7 +15,7 @@ def spliced_json(text: bytes, old: Value, new: Value) -> bytes | None:
     """
     if not (isinstance(old, dict) and isinstance(new, dict) and len(old) == len(new)):
         return None
-    if len(names := differing_names(old, new)) != 1:
+    if len(names := differing_names(new, old)) != 1:
         return None
     [key] = names
     before = old[key]

@@ -6,13 +6,14 @@ any other state.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Self
 
 from onevalue.common.signals import OnError, Signal, reraise
 from onevalue.store.crdt.merging import merge
 from onevalue.store.state import State, with_context
+from onevalue.store.transition import Transition, shared_transition
 
 
 class Source(Enum):
@@ -43,6 +44,10 @@ class Change:
     new: State
     source: Source
     got: State
+    transition: Transition = field(init=False, repr=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "transition", shared_transition(self.old, self.new))
 
     @property
     def is_merge(self) -> bool:

@@ -14,13 +14,14 @@ from itertools import pairwise
 
 from onevalue.common.errors import OneValueError
 from onevalue.common.types import Generation
-from onevalue.document.paths import MergeConflictError, Path, changed_paths, find, merged, path_text, text_at, with_json
+from onevalue.document.diffs import changed_paths
+from onevalue.document.paths import MergeConflictError, Path, find, merged, path_text, text_at
 from onevalue.document.values import Value, is_same
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.attribution import credited_to
 from onevalue.store.crdt.conflict_reports import conflict_reports
 from onevalue.store.crdt.overrides import Layers
-from onevalue.store.crdt.registers import changed_registers, is_within, register_text, restored
+from onevalue.store.crdt.registers import changed_registers, is_within, register_text, restored, with_register
 from onevalue.store.crdt.undo_layers import before_newest, changes_overrides, undone
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HistoryEntry
@@ -163,7 +164,7 @@ class Undo:
         # Restore the concurrent changes that it overwrote: those are what the other hosts had before it.
         for each in reversed(conflict_reports(current)):
             if each.by.dot == newest.dot and each.lost.text is not None and not each.lost.for_s:
-                value = with_json(value, each.lost.path, each.lost.text)
+                value = with_register(value, each.lost.path, each.lost.text)
         old = before_newest(before, current, newest, value)
         layers = undone(old, now, now, value, self._remaining_s)
         is_layered = bool(old.overrides or now.overrides)

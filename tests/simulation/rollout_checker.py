@@ -5,7 +5,7 @@ To stay cheap, it inspects a node only when its value changes, not after every s
 
 from collections.abc import Callable, Collection, Mapping
 
-from onevalue.document.paths import changed_paths
+from onevalue.document.diffs import changed_paths
 from onevalue.document.values import Value
 from onevalue.features.rollouts.plan import TAKEN_BACK
 from onevalue.simulation.cluster import Cluster, SimNode

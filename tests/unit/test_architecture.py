@@ -50,7 +50,7 @@ PURE = (
     "document",
     "store.crdt",
     *(f"store.{name}" for name in ("state", "drafts", "store", "stage", "reports", "validation")),
-    *(f"store.{name}" for name in ("countdown", "timer_changes", "schema", "schema_files", "splicing")),
+    *(f"store.{name}" for name in ("countdown", "transition", "schema", "schema_files", "splicing")),
     *(f"replication.{name}" for name in ("core", "pending_exchanges", "admission", "bootstrap", "peers", "rumours")),
     *(f"replication.{name}" for name in ("delta_bases", "fetching", "acknowledgements", "original_program")),
     *(f"replication.{name}" for name in ("sync_messages", "signing", "digest_comparison", "patches", "cluster_name")),
@@ -74,7 +74,7 @@ PURE = (
 STANDARD = (
     *("abc", "bisect", "collections", "contextlib", "copy", "dataclasses", "enum", "functools", "hashlib", "heapq"),
     *("hmac", "ipaddress", "itertools", "json", "math", "operator", "re", "struct", "types", "typing", "zlib"),
-    *("array", "base64", "binascii", "codecs", "difflib", "marshal", "shlex", "string", "unicodedata"),
+    *("array", "base64", "binascii", "codecs", "difflib", "marshal", "shlex", "string", "unicodedata", "weakref"),
 )
 """Modules of the standard library that pure code may import."""
 

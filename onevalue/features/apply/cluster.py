@@ -5,9 +5,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from onevalue.cli.changes import changed_at
 from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, fleet_of
-from onevalue.cli.history import LIMIT_MAX, entries_in, with_states_before
+from onevalue.cli.history import LIMIT_MAX, entries_in, with_transitions
 from onevalue.cli.subcommand import CommandError
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of, reading
@@ -117,15 +116,15 @@ def last_writes(nodes: Nodes, paths: Collection[Path]) -> dict[Path, SetBy]:
 
 
 def _last_writes(nodes: Nodes, query: str, paths: Collection[Path]) -> dict[Path, SetBy]:
-    entries = with_states_before(document_of(nodes.read(f"/v1/history{query}")))
+    entries = with_transitions(document_of(nodes.read(f"/v1/history{query}")))
     messages = {(each.state.origin, each.generation): each.state.message for each, _ in entries}
     found: dict[Path, SetBy] = {}
-    for entry, before in entries:
+    for entry, transition in entries:
         state = entry.state
         if state.count == 0:  # nobody wrote it
             continue
         for path in paths:
-            if path not in found and changed_at(path, state, before):
+            if path not in found and transition.changes_key(path):
                 found[path] = SetBy(state.author or state.origin, state.time, state.message)
                 for other in entry.document.get("changes") or ():  # a merge, or a write that this node missed
                     if overlaps([path_of(other["path"])], [path]):

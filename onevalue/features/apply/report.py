@@ -10,7 +10,8 @@ from onevalue.cli.changes import VALUE_SHOWN_MAX, brief
 from onevalue.cli.subcommand import json_text, printable
 from onevalue.cli.terminal import Style, ago, styled, time_left
 from onevalue.cli.value_arguments import type_name
-from onevalue.document.paths import ABSENT, Path, differences, path_text
+from onevalue.document.diffs import differences, within_lists
+from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import is_same
 from onevalue.features.apply.cluster import Live, SetBy
 from onevalue.features.apply.plan import Action, Step
@@ -112,8 +113,7 @@ def _has_details(step: Step) -> bool:
 
 def _details(step: Step) -> Iterator[str]:
     if _has_details(step):
-        for path, sides in differences(step.live, step.file):
-            old, new = sides.get("old", ABSENT), sides.get("new", ABSENT)
+        for path, old, new in within_lists(differences(step.live, step.file)):
             mark = "+" if old is ABSENT else "-" if new is ABSENT else "~"
             yield f"{mark} {printable(path_text(path))}  {_change(old, new)}"
 

@@ -1,18 +1,23 @@
 """Break a write down into what it did to each key. A key is a leaf of the document; a list counts as one key."""
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from onevalue.document.diffs import first_difference, json_excerpt
+from onevalue.document.diffs import (
+    Difference,
+    differences,
+    first_difference,
+    json_excerpt,
+    within_objects,
+)
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.features.audit.records import Event
-from onevalue.store.crdt.registers import asserted, differing_names, is_within, value_at
+from onevalue.store.crdt.registers import asserted, is_within, value_at
 from onevalue.store.journal.records import Action, OwnWrite
 from onevalue.store.stage import Stage, is_same_stage
 from onevalue.store.state import State
-from onevalue.store.timer_changes import timer_changes
 
 KEYS_MAX = 1000
 """The most keys logged for one event of a write. Beyond that, the objects that contain them are logged instead."""
@@ -80,16 +85,16 @@ def _written(write: OwnWrite, before: State) -> dict[Path, _Effect]:
     """Return the effect on each key that a write changes, names, or whose TTL it starts or ends."""
     old, new, intent = before.value, write.state.value, write.intent
     changed = _Effect(Event.SET if intent.expires is None else Event.EXPIRE, old, new)
-    effects = dict.fromkeys(_changed_keys(old, new), changed)
-    for timer in timer_changes(before, write.state):
+    effects = dict.fromkeys(_leaves(write.transition.differences), changed)
+    for timer in write.transition.timers:
         if timer.new is not None:
             event = Event.EXTEND if timer.old is not None and timer.keeps_value else Event.OVERRIDE
             effect = _Effect(event, old, new, (("ttl", timer.new.for_s),))
         else:
             effect = changed._replace(event=Event.PERMANENT) if timer.keeps_value and not intent.expires else changed
         # An override of an object, such as its removal, applies to each key in it.
-        below = _changed_keys(value_at(old, timer.path), value_at(new, timer.path), timer.path)
-        effects |= dict.fromkeys([*below] or [timer.path], effect)
+        below = _leaves(differences(value_at(old, timer.path), value_at(new, timer.path), timer.path))
+        effects |= dict.fromkeys(below or [timer.path], effect)
     named = [path for path in asserted(new, intent.named) if not is_within(path, effects)]
     unchanged = [path for path in named if is_same(value_at(old, path), value_at(new, path))]
     return effects | dict.fromkeys(unchanged, changed._replace(event=Event.UNCHANGED))
@@ -99,7 +104,7 @@ def _rollout_steps(before: State, state: State, written: dict[Path, _Effect]) ->
     """Yield the end of the previous rollout and the new stage, if any. Remove the promoted keys from `written`."""
     old, new = before.stage, state.stage
     if old is not None and (new is None or new.key != old.key):
-        pending = [*_changed_keys(before.value, before.newest)]
+        pending = _leaves(before.pending)
         promoted = {path: None for path in pending if is_same(value_at(state.value, path), value_at(old.next, path))}
         for path in promoted:
             if path in written and written[path].event is Event.SET:
@@ -107,8 +112,7 @@ def _rollout_steps(before: State, state: State, written: dict[Path, _Effect]) ->
         reverted = [path for path in pending if path not in promoted]
         yield _Effect(Event.ROLLBACK, before.newest, state.value, _identity(old) + _hosts(old)), reverted
     if new is not None and not is_same_stage(old, new):
-        pending = [*_changed_keys(state.value, state.newest)]
-        yield _Effect(Event.STAGE, state.value, state.newest, _identity(new) + _hosts(new)), pending
+        yield _Effect(Event.STAGE, state.value, state.newest, _identity(new) + _hosts(new)), _leaves(state.pending)
 
 
 def _identity(stage: Stage) -> tuple[tuple[str, Value], ...]:
@@ -126,15 +130,13 @@ def _grouped(effects: Mapping[Path, _Effect]) -> list[tuple[_Effect, list[Path]]
     return [*groups.values()]
 
 
-def _changed_keys(old: Any, new: Any, path: Path = ()) -> Iterator[Path]:
-    """Yield the leaves that differ, including each leaf of an object that is new or gone."""
-    if is_same(old, new):
-        return
-    here, there = (each if isinstance(each, dict) else {} for each in (old, new))
-    if not ((here is old and there is new) or (old is ABSENT and there) or (new is ABSENT and here)):
-        yield path
-    for name in differing_names(here, there):
-        yield from _changed_keys(here.get(name, ABSENT), there.get(name, ABSENT), (*path, name))
+def _leaves(found: Iterable[Difference]) -> list[Path]:
+    """Return the changed keys. An object that is new or gone counts as its leaves."""
+    return [
+        path
+        for path, old, new in within_objects(found)
+        if not (isinstance(only := new if old is ABSENT else old if new is ABSENT else None, dict) and only)
+    ]
 
 
 def _bounded(effect: _Effect, paths: list[Path], depth: int) -> Iterator[Change]:

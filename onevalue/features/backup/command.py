@@ -10,13 +10,14 @@ from typing import TextIO
 from urllib.parse import urlencode
 
 from onevalue.cli.backup_file import read_backup, write_backup
-from onevalue.cli.changes import changes, diff
+from onevalue.cli.changes import change_lines, diff
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.prompts import confirm
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, path_in, printable, utc
 from onevalue.cli.terminal import write_json
 from onevalue.cli.writing import add_message_option, author
 from onevalue.client.responses import Document, Response, document_of, reading_of
+from onevalue.document.diffs import differences
 
 TOKENS_PER_REQUEST = 50
 
@@ -81,7 +82,7 @@ def restore(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if current.state.count:
         err.write(f"This cluster has a value. Restoring {name} changes it as follows:\n")
         err.write(diff(current.value, plan["value"], err) or "(no change)\n")
-    if kept := changes(plan["saved"], plan["value"]):
+    if kept := change_lines(differences(plan["saved"], plan["value"])):
         err.write("These changes are kept. To revert them too, add --overwrite:\n")
         err.writelines(f"  {line}\n" for line in kept)
     err.writelines(f"{printable(note)}\n" for note in notes)

@@ -1,7 +1,8 @@
 """The `--voters` feature: writes to the value go through consensus (docs/strict.md)."""
 
 from onevalue.common.escaping import first_few
-from onevalue.document.paths import changed_paths, command_for, path_text, text_at
+from onevalue.document.diffs import changed_paths
+from onevalue.document.paths import command_for, path_text, text_at
 from onevalue.features.consensus.admission import LINEAGE_CALL, VoterAdmission
 from onevalue.features.consensus.decider import Decider
 from onevalue.features.consensus.forgetting import forget_voters

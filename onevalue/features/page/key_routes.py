@@ -9,10 +9,11 @@ from twisted.internet.defer import DeferredLock
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, SchemaError
+from onevalue.document.diffs import Difference, differences, within_lists
 from onevalue.document.flag_documents import flag_warnings
 from onevalue.document.flag_export import Kind, export
 from onevalue.document.flag_switch import attributes, audience_patch, describe, entry, explain, percentage
-from onevalue.document.paths import ABSENT, Path, PathError, differences, patch_at, patched, path_of, path_text
+from onevalue.document.paths import ABSENT, Path, PathError, patch_at, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
 from onevalue.features.page.annotations import Annotations
 from onevalue.features.page.key_changes import audience_flag, rebased, rewriting_override, setting, switching
@@ -99,12 +100,12 @@ class KeyRoutes:
             await self._context.writer.dry_run().change(lambda _: new, WriteOptions(authorizer=authorizer), named)
         except SchemaError as error:  # the only refusal that the page offers to force
             refusal = error.reason
-        found = list(differences(value_at(state.value, path), value_at(new, path), path))
+        found = [*within_lists(differences(value_at(state.value, path), value_at(new, path), path))]
         known = set(flag_warnings(state.value))
         preview = {
             "path": path_text(path),
             "patch": canonical(patch).decode(),
-            "differences": [_serialize(key, sides) for key, sides in found[:DIFFERENCES_SHOWN_MAX]],
+            "differences": [*map(_serialize, found[:DIFFERENCES_SHOWN_MAX])],
             "differences_count": len(found),
             "refusal": refusal,
             "warnings": [
@@ -160,6 +161,6 @@ def _edit(state: State, path: Path, base: str, text: str) -> tuple[Value, list[P
     return {} if is_same(new, current) else setting(state.value, path, new), overwritten
 
 
-def _serialize(path: Path, sides: dict[str, Value]) -> dict[str, str]:
-    texts = {side: canonical(value).decode() for side, value in sides.items() if value is not ABSENT}
-    return {"path": path_text(path), **texts}
+def _serialize(difference: Difference) -> dict[str, str]:
+    texts = {side: canonical(value).decode() for side, value in difference.sides.items()}
+    return {"path": path_text(difference.path), **texts}

@@ -20,7 +20,6 @@ from onevalue.features.page.poll_schedule import PollSchedule
 from onevalue.features.page.topics import HISTORY_SENT_MAX, LiveTopics, RecentEvents, RecentStates, serialize_node
 from onevalue.health.fleet import ALL_ASKED_MAX
 from onevalue.health.poller import RESPONSE_TIME_MAX_S
-from onevalue.store.crdt.attribution import as_news, changes_of_others
 from onevalue.store.journal.records import HistoryEntry
 from onevalue.store.state import State
 from onevalue.store.store import Change
@@ -196,8 +195,7 @@ class LiveFeed:
         if self._pages:
             now = self._context.now
             measured = 1 < len(self._context.fleet.up()) <= ALL_ASKED_MAX
-            others = changes_of_others(change.old, change.new)
-            self._recent.add(as_news(change.old, change.new), now, measured=measured, others=others)
+            self._recent.add(change.transition.listed, now, measured=measured, transition=change.transition)
             self._schedule.want(now)
             self._arm()
             self._touch(self._state, self._hosts, self._history)

@@ -16,6 +16,7 @@ from onevalue.features.page.changes import serialize_change, serialize_stage
 from onevalue.health.fleet import Fleet
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State
+from onevalue.store.transition import Transition, shared_transition
 from onevalue.web.context import Context
 from onevalue.web.responses import facts_of
 from onevalue.web.views.hosts import serialize_hosts
@@ -45,6 +46,7 @@ class RecentState:
     spread_s: float | None = None
     differences: dict[str, object] | None = None
     others: Mapping[Path, Stamp] = field(default_factory=dict)
+    transition: Transition | None = None  # held until `compare_one`, which then reuses what the log has computed
 
 
 class RecentStates:
@@ -59,13 +61,14 @@ class RecentStates:
         self._spreads: dict[str, float] = {}  # by tag; the only thing kept while no page is open
         self._since_s = -inf  # when the newest state arrived
 
-    def add(self, state: State, now: float, *, measured: bool, others: Mapping[Path, Stamp] | None = None) -> None:
+    def add(self, state: State, now: float, *, measured: bool, transition: Transition | None = None) -> None:
         """Add a state that has just arrived. If `measured` is set, members will be asked when they received it.
 
         Members report only their newest state, so a pending measurement of an older one is abandoned.
         """
         self._give_up()
-        self._seen = [*self._seen[-HISTORY_SENT_MAX:], RecentState(state, measured, others=others or {})]
+        added = RecentState(state, measured, others=transition.others if transition else {}, transition=transition)
+        self._seen = [*self._seen[-HISTORY_SENT_MAX:], added]
         self._since_s = now
 
     def remember(self, states: Iterable[State], others: Mapping[str, Mapping[Path, Stamp]] | None = None) -> None:
@@ -81,7 +84,7 @@ class RecentStates:
 
     def explain(self, state: State) -> None:
         """Fill in the newest state's author and message, which arrived after the state itself."""
-        if self._seen and self._seen[-1].state == state and not state.is_merged:  # a merge is listed `as_news`
+        if self._seen and self._seen[-1].state == state and not state.is_merged:  # see `Transition.listed`
             self._seen[-1].state = state
 
     def settle(self, others: Collection[str], now: float) -> bool:
@@ -123,7 +126,8 @@ class RecentStates:
         """Compute one missing diff, which takes a few milliseconds. Return False if none was missing."""
         for before, seen in zip([None, *self._seen], self._seen, strict=False):
             if seen.differences is None:
-                seen.differences = serialize_change(None if before is None else before.state, seen.state, seen.others)
+                transition = shared_transition(None if before is None else before.state, seen.state)
+                seen.differences, seen.transition = serialize_change(transition, seen.others), None
                 return True
         return False
 

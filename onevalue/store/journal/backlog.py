@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
 
-from onevalue.store.crdt.attribution import as_news, changes_of_others
 from onevalue.store.journal.records import Action, HistoryEntry, LamportClocks, OwnWrite, Peer, Row, Transaction
 from onevalue.store.state import State
+from onevalue.store.transition import shared_transition
 
 DECIDED_MAX = 256
 """Maximum number of consensus-decided local writes waiting to be added to the history. The oldest are dropped."""
@@ -52,9 +52,9 @@ class Backlog:
 
 def attributed(written: State | None, entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
     """Annotate each history entry with the keys that other writes changed, if this node never saw those writes."""
+    states = [entry.state for entry in entries]
     return [
-        entry
-        if entry.state == older  # from `explain`: the history already has it, with its changes
-        else HistoryEntry(as_news(older, entry.state), entry.source, changes_of_others(older, entry.state))
-        for older, entry in zip([written, *(entry.state for entry in entries)], entries, strict=False)
+        # An unchanged state is from `explain`: the history already has it, with its changes.
+        entry if each.new == each.old else HistoryEntry(each.listed, entry.source, each.others)
+        for entry, each in zip(entries, map(shared_transition, [written, *states], states), strict=True)
     ]

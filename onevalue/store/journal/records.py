@@ -13,6 +13,7 @@ from onevalue.store.crdt.local_writes import PERMANENT, Intent
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State, state_from_json
 from onevalue.store.store import Source
+from onevalue.store.transition import Transition, shared_transition
 
 HISTORY_MAX_DEFAULT = 1000  # The default number of states in the history. Each transaction prunes older ones.
 HISTORY_MAX_LIMIT = 10000  # the longest history that can be configured
@@ -71,7 +72,8 @@ class Action(NamedTuple):
     new: Value
 
 
-class OwnWrite(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class OwnWrite:
     """A write by a client of this node.
 
     Attributes:
@@ -86,6 +88,10 @@ class OwnWrite(NamedTuple):
     intent: Intent = PERMANENT
     dismisses: Path | None = None
     retries: State | None = None
+    transition: Transition = field(init=False, repr=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "transition", shared_transition(self.before, self.state))
 
 
 Hook: TypeAlias = Callable[[sqlite3.Connection, "Transaction"], None]

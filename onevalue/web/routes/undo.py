@@ -10,7 +10,7 @@ from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Condition, Store
-from onevalue.store.timer_changes import timer_changes
+from onevalue.store.transition import timer_changes
 from onevalue.store.undo import CannotUndoError, Reversal, Undo, UnknownStateError
 from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer

@@ -6,7 +6,8 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli.changes import changes, diff
+from onevalue.cli.changes import change_lines, diff
+from onevalue.document.diffs import differences
 from onevalue.document.values import Value
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import EPOCH_SIZE
@@ -124,11 +125,11 @@ class ChangesTests(SynchronousTestCase):
             ({"a": "\x1b"}, {}, ['.a: "\\u001b" (removed)']),
         ]
         for old, new, lines in cases:
-            assert changes(old, new) == lines
+            assert change_lines(differences(old, new)) == lines
 
     def test_many_changes_are_counted(self) -> None:
         many: Value = {str(number): 0 for number in range(9)}
-        assert changes({}, many)[4:] == [".4: 0 (new)", "and 4 more"]
+        assert change_lines(differences({}, many))[4:] == [".4: 0 (new)", "and 4 more"]
 
     def test_a_diff_has_context_lines(self) -> None:
         old: Value = {"b": 1, "a": 2, **{f"c{number}": 0 for number in range(9)}, "d": 1}

@@ -4,11 +4,11 @@ import pytest
 from hypothesis import given
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.document.diffs import changed_paths, differences, within_lists
 from onevalue.document.paths import (
+    ABSENT,
     MergeConflictError,
     PathError,
-    changed_paths,
-    differences,
     merged,
     patch_at,
     patched,
@@ -139,20 +139,20 @@ class DifferenceTests(SynchronousTestCase):
     def test_the_deepest_paths_are_reported(self) -> None:
         old: Value = {"flags": {"a": True, "b": 1, "c": {}}, "hosts": ["x", "y", "z"], "same": [1, {"q": None}]}
         new: Value = {"flags": {"a": 1, "b": 1, "d": None}, "hosts": ["w", "x", "z"], "same": [1, {"q": None}]}
-        assert [(path_text(path), sides) for path, sides in differences(old, new)] == [
+        assert [(path_text(each.path), each.sides) for each in within_lists(differences(old, new))] == [
             (".flags.a", {"old": True, "new": 1}),
             (".flags.c", {"old": {}}),
             (".flags.d", {"new": None}),
             (".hosts.0", {"old": "x", "new": "w"}),
             (".hosts.1", {"old": "y", "new": "x"}),
         ]
-        assert list(differences(7, 8)) == [((), {"old": 7, "new": 8})]
+        assert differences(7, 8) == [((), 7, 8)]
 
     def test_a_list_insertion_does_not_shift_the_rest(self) -> None:
         for index in range(4):
             longer: list[Value] = [1, 2, 2]
             longer.insert(index, "new")
-            assert list(differences([1, 2, 2], longer)) == [((str(index),), {"new": "new"})]
+            assert [*within_lists(differences([1, 2, 2], longer))] == [((str(index),), ABSENT, "new")]
 
     @LAW
     @given(values, values)

@@ -135,7 +135,7 @@ class DeliveryTests(SynchronousTestCase):
         """A plain merge patch could carry neither."""
         writer, reader = pair()
         deliver(reader, write(writer, limit(None)))
-        deliver(reader, write(writer, with_key(limit(None), ("allowed", "250"), "other")))
+        deliver(reader, write(writer, with_key(limit(None), ("allowed", "250"), "other", in_lists=True)))
         assert_in_sync_without_fetch(writer, reader)
 
     def test_message_that_does_not_fit_is_fetched(self) -> None:

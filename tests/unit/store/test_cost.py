@@ -4,9 +4,10 @@ import sys
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.store.crdt.attribution import changes_of_others, credits_between
+from onevalue.store.crdt.attribution import changes_of_others
 from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.overrides import Layers, reverts
+from onevalue.store.transition import Transition
 from tests.support.writes import EMPTY, write
 
 
@@ -42,7 +43,7 @@ class CostTests(SynchronousTestCase):
         def cost(count):
             base = write(EMPTY, {"ads": {}})
             state = write(base, {"ads": numbered(count, 1)}, for_s=600.0)
-            return calls(lambda: credits_between(base, state))
+            return calls(lambda: Transition(base, state).credits)
 
         assert cost(400) < 2.2 * cost(200)
 

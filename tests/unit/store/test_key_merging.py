@@ -13,7 +13,6 @@ from onevalue.common.types import Generation
 from onevalue.document.paths import path_text
 from onevalue.document.values import canonical
 from onevalue.health.document import flag_problems
-from onevalue.store.crdt.attribution import credits_between
 from onevalue.store.crdt.conflict_reports import conflict_reports
 from onevalue.store.crdt.conflicts import KEYS_LISTED_MAX
 from onevalue.store.crdt.local_writes import Intent, after_expiry, apply_write
@@ -21,6 +20,7 @@ from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.overrides import TIMERS_MAX
 from onevalue.store.crdt.registers import diff, overlay, patch_from_json, patch_to_json
 from onevalue.store.state import State, context_of, with_context
+from onevalue.store.transition import Transition
 from tests.support import writes
 from tests.support.strategies import LAW, values
 from tests.support.writes import EMPTY, received
@@ -213,7 +213,7 @@ class OverrideTests(SynchronousTestCase):
 
     def test_nobody_is_credited_with_an_expiry(self):
         state = write(write(EMPTY, {"x": 0}, "ann"), {"x": 1}, "bob", 2.0, HOUR)
-        assert credits_between(state, expire(state)) == {}
+        assert Transition(state, expire(state)).credits == {}
 
     def test_large_values_can_be_overridden(self):
         first = {"banner": "x" * 50_000}

@@ -8,11 +8,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
 from onevalue.document.values import Value, canonical
-from onevalue.store.crdt.attribution import changes_of_others, credits_between
+from onevalue.store.crdt.attribution import changes_of_others
 from onevalue.store.crdt.conflict_reports import conflict_reports
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.crdt.merging import is_intact, merge
 from onevalue.store.state import EPOCH_SIZE, State, with_context
+from onevalue.store.transition import Transition
 from tests.support.strategies import LAW
 
 FIRST = with_context(State(Generation(0), {"a": 0, "b": {"x": 0}}))
@@ -107,7 +108,7 @@ class AttributionTests(SynchronousTestCase):
     def test_each_key_has_its_author(self) -> None:
         ann = write(FIRST, "n1", {"a": 1, "b": {"x": 0}})
         bob = write(ann, "n2", {"a": 1, "b": {"x": 1}})
-        found = {path: stamp.author for path, stamp in credits_between(FIRST, bob).items()}
+        found = {path: stamp.author for path, stamp in Transition(FIRST, bob).credits.items()}
         assert found == {("a",): "n1's", ("b", "x"): "n2's"}
         assert {path: stamp.author for path, stamp in changes_of_others(FIRST, bob).items()} == {("a",): "n1's"}
         assert changes_of_others(ann, bob) == {}

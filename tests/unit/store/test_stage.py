@@ -8,10 +8,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import TooLargeError
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value
-from onevalue.store.reports import Report, fails_on, report_from_json, step_between
+from onevalue.store.reports import Report, fails_on, report_from_json
 from onevalue.store.stage import ROLLOUT, Stage, UnfitRolloutError, plain, stage_of, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
+from onevalue.store.transition import Transition
 from tests.support.strategies import LAW, strings, values
 
 OLD: Value = {"release": "v1.2", "checkout": True}
@@ -71,7 +72,7 @@ class StepTests(SynchronousTestCase):
             (OLD, new, ""),
         ]
         for old, written, step in steps:
-            assert step_between(state(old), state(written)) == step
+            assert Transition(state(old), state(written)).step == step
 
     def test_the_newest_value_is_that_of_the_stage(self) -> None:
         examples: list[tuple[Value, Value]] = [(staged(OLD, STAGE), dict(STAGE.next)), (OLD, OLD), (7, 7)]

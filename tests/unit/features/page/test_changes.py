@@ -15,6 +15,7 @@ from onevalue.features.page.topics import (
 )
 from onevalue.health.node_status import HostStatus
 from onevalue.store.state import State
+from onevalue.store.transition import Transition
 from tests.support.page_node import PageNode
 from tests.support.web_node import WebNode
 
@@ -220,7 +221,7 @@ class UnchangedValueTests(SynchronousTestCase):
     def differences(self, *write, **query):
         before = self.node.store.current
         self.node.write(*write, **query)
-        return serialize_change(before, self.node.store.current)["differences"]
+        return serialize_change(Transition(before, self.node.store.current))["differences"]
 
     def test_a_change_of_a_ttl(self):
         self.node.override({"on": False})

@@ -9,10 +9,11 @@ from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_DEFAULT, canoni
 from onevalue.health import applied
 from onevalue.health.applied import SILENT_S
 from onevalue.health.progress import STUCK_AFTER_S
-from onevalue.store.reports import Report, step_between
+from onevalue.store.reports import Report
 from onevalue.store.schema import Schema
 from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State, context_of
+from onevalue.store.transition import Transition
 from tests.support.fakes import make_member
 from tests.support.rollout_node import RolloutTestCase
 from tests.support.web_node import Response, WebNode
@@ -109,9 +110,9 @@ class RouteTests(IdTestCase):
         self.patch_value({"checkout": False}, "?author=bob")
         started = self.node.get("/v1/status").json["rollout"]["started"]
         assert (started["author"], started["origin"], started["generation"]) == ("ann", "n1", 6)
-        assert step_between(before, self.node.store.current) == ""
+        assert Transition(before, self.node.store.current).step == ""
         self.promote()
-        assert step_between(before, self.node.store.current) == "on all hosts"
+        assert Transition(before, self.node.store.current).step == "on all hosts"
 
 
 class OtherWriteTests(IdTestCase):

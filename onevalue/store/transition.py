@@ -1,0 +1,102 @@
+"""Describe the change between two states. The log, history, audit log, page and command only format this record."""
+
+from dataclasses import dataclass
+from typing import NamedTuple
+from weakref import WeakValueDictionary
+
+from onevalue.common.caching import cached_property
+from onevalue.document.diffs import Difference, differences
+from onevalue.document.paths import ABSENT, Path, text_at
+from onevalue.store.crdt.attribution import attributed_merge, changes_of_others, credits_between
+from onevalue.store.crdt.rebasing import is_promoted
+from onevalue.store.crdt.registers import json_at
+from onevalue.store.crdt.stamps import Stamp, Timer
+from onevalue.store.stage import is_same_stage
+from onevalue.store.state import State, context_of
+
+EVERYWHERE = "on all hosts"  # the description of a rollout's last step, which gives the new value to all hosts
+
+
+class TimerChange(NamedTuple):
+    path: Path
+    old: Timer | None
+    new: Timer | None
+    keeps_value: bool
+
+
+@dataclass(frozen=True)
+class Transition:
+    """What changed from `old`, which is None if unknown, to `new`. Each field is computed on first use."""
+
+    old: State | None
+    new: State
+
+    @cached_property
+    def differences(self) -> list[Difference]:
+        """The changed keys, as hosts outside a rollout read them."""
+        return differences(ABSENT if self.old is None else self.old.value, self.new.value)
+
+    @cached_property
+    def newest_differences(self) -> list[Difference]:
+        """The changed keys, as hosts in a rollout's stage read them."""
+        if self.new.stage is None and (self.old is None or self.old.stage is None):
+            return self.differences
+        return differences(ABSENT if self.old is None else self.old.newest, self.new.newest)
+
+    @cached_property
+    def step(self) -> str:
+        """The rollout step: "on 2 hosts", "on all hosts" or "taken back"; "" for other writes."""
+        before, stage = None if self.old is None else self.old.stage, self.new.stage
+        if stage is not None:
+            return "" if is_same_stage(before, stage) else f"on {len(stage.on)} host{'s' * (len(stage.on) != 1)}"
+        if self.old is None or before is None:
+            return ""
+        return EVERYWHERE if is_promoted(before, self.old.value, self.new.value) else "taken back"
+
+    @cached_property
+    def timers(self) -> list[TimerChange]:
+        return [] if self.old is None else timer_changes(self.old, self.new)
+
+    @cached_property
+    def credits(self) -> dict[Path, Stamp]:
+        """Who changed each register that differs."""
+        return {} if self.old is None else credits_between(self.old, self.new, self.differences)
+
+    @cached_property
+    def others(self) -> dict[Path, Stamp]:
+        """The keys of all writes in between, except the one that produced `new`."""
+        return {} if self.old is None else changes_of_others(self.old, self.new)
+
+    @cached_property
+    def listed(self) -> State:
+        """The new state as the history lists it."""
+        return self.new if self.old is None else attributed_merge(self.old, self.new, self.others)
+
+    def changes_key(self, path: Path) -> bool:
+        """Return whether a key has changed. If the old state is unknown, only the first write counts."""
+        if self.old is None:
+            return not path or (self.new.count <= 1 and text_at(path, self.new.value) is not None)
+        return not path or text_at(path, self.new.value) != text_at(path, self.old.value)
+
+
+_IN_USE: WeakValueDictionary[tuple[int, int], Transition] = WeakValueDictionary()
+
+
+def shared_transition(old: State | None, new: State) -> Transition:
+    """Return the record for these two state objects, reusing one that a write or an observer still holds.
+
+    The key is their identity, since equal states can differ in context. The record keeps both ids from being reused.
+    """
+    return _IN_USE.setdefault((id(old), id(new)), Transition(old, new))
+
+
+def timer_changes(base: State, state: State) -> list[TimerChange]:
+    """Return the keys whose TTL differs between two states, sorted by path."""
+    if context_of(base).overrides == context_of(state).overrides:
+        return []
+    before, after = ({(each.path, each.timer) for each in context_of(side).overrides} for side in (base, state))
+    old, new = (dict(sorted(each, key=lambda pair: pair[1].until)) for each in (before - after, after - before))
+    return [
+        TimerChange(path, old.get(path), new.get(path), json_at(base.value, path) == json_at(state.value, path))
+        for path in sorted(old | new)
+    ]
