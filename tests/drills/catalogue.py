@@ -8,7 +8,7 @@ from pathlib import Path
 from tests.drills import disks, network
 from tests.drills.exercise import Exercise, Pace
 from tests.drills.report import Report
-from tests.drills.scenes.clock import clock, why_no_clock
+from tests.drills.scenes.clock import clock, clock_skip_reason
 from tests.drills.scenes.crash import crash
 from tests.drills.scenes.folder import folder
 from tests.drills.scenes.full import full
@@ -47,9 +47,9 @@ class Drill:
 DRILLS = (
     Drill("kill", "a node is killed (kill -9) during writes, then restarted", crash),
     Drill("stop", "a node stalls (SIGSTOP)", stop),
-    Drill("full", "a node's disk fills up, then space is freed", full, disks.why_no_small_disk),
-    Drill("readonly", "a node's disk becomes read-only, then is repaired", readonly, disks.why_no_failing_disk),
-    Drill("clock", "a node's clock jumps forward and back by hours", clock, why_no_clock),
+    Drill("full", "a node's disk fills up, then space is freed", full, disks.small_disk_skip_reason),
+    Drill("readonly", "a node's disk becomes read-only, then is repaired", readonly, disks.failing_disk_skip_reason),
+    Drill("clock", "a node's clock jumps forward and back by hours", clock, clock_skip_reason),
     Drill("port", "a node starts while its port is in use", ports),
     Drill("partition", "the network is partitioned, then heals", partition, network.why_not),
     Drill("folder", "a running node's data directory is removed", folder),

@@ -25,7 +25,7 @@ def _command(name: str) -> str | None:
     return shutil.which(name, path=f"{os.environ.get('PATH', '')}:{SBIN}")
 
 
-def why_no_small_disk() -> str | None:
+def small_disk_skip_reason() -> str | None:
     if os.geteuid() != 0:
         return "mounting a small disk needs root"
     if not _command("mount"):
@@ -33,8 +33,8 @@ def why_no_small_disk() -> str | None:
     return _reason(lambda directory: small_disk(directory / "disk"))
 
 
-def why_no_failing_disk() -> str | None:
-    reason = why_no_small_disk()
+def failing_disk_skip_reason() -> str | None:
+    reason = small_disk_skip_reason()
     if reason is None and not Path("/dev/loop-control").exists():
         reason = "there are no loop devices (/dev/loop-control)"
     missing = [each for each in ("mkfs.ext4", "e2fsck", "findmnt") if _command(each) is None]

@@ -42,15 +42,15 @@ class Pace:
     Attributes:
         options: passed to each node.
         stop_s: how long a node is stopped (SIGSTOP).
-        spell_s: the duration of other faults, and of normal operation before and after them.
+        fault_s: the duration of other faults, and of normal operation before and after them.
     """
 
     options: tuple[str, ...]
     stop_s: float
-    spell_s: float
+    fault_s: float
 
 
-DESK = Pace(options=(), stop_s=30.0, spell_s=3.0)
+DESK = Pace(options=(), stop_s=30.0, fault_s=3.0)
 """Production timing, for operators who watch the drill."""
 
 QUICK = Pace(
@@ -63,7 +63,7 @@ QUICK = Pace(
         for word in ("--setting", setting)
     ),
     stop_s=7.0,
-    spell_s=0.5,
+    fault_s=0.5,
 )
 """For tests: failure detection takes about 4 s, and no less, since the machine may be busy."""
 
@@ -152,7 +152,7 @@ class Exercise:
     def report_restart(self, node: Node, took_s: float) -> None:
         """Report what a restarted node logged, and how long it took to become ready."""
         self.report.seen(f"{node.name}, log", node.first_line())
-        self.report.seen(f"{node.name}, /readyz", f"{node.ask('/readyz').text}, {took_s:.1f} s after its start")
+        self.report.seen(f"{node.name}, /readyz", f"{node.request('/readyz').text}, {took_s:.1f} s after its start")
 
     def write(self, node: Node) -> int:
         """Write once and return the value. Raise DrillError unless it is acknowledged."""
@@ -175,7 +175,7 @@ class Exercise:
 
     def pause(self) -> None:
         """Wait while readers and writers continue."""
-        time.sleep(self.pace.spell_s)
+        time.sleep(self.pace.fault_s)
 
     def work(self, *, without: Node | None = None) -> None:
         """Wait until each writer has had a write acknowledged, except at a node that is down."""
@@ -191,11 +191,11 @@ class Exercise:
     @contextmanager
     def away(self, node: Node) -> Iterator[None]:
         """Declare planned downtime for a node. Afterwards it must serve reads again."""
-        self._readers[node].expect_silence()
+        self._readers[node].expect_downtime()
         yield
-        self._readers[node].expect_answers()
+        self._readers[node].expect_responses()
 
-    def comes_back(self, node: Node) -> float:
+    def restart_with_disk(self, node: Node) -> float:
         """Restart a node with its disk, and return how long it took to accept writes."""
         acknowledged = max(self.acknowledged_by(node), default=None)
         shown = self._readers[node].forget()
@@ -203,7 +203,7 @@ class Exercise:
         node.start()
         until(node.is_ready, START_WITHIN_S, f"{node.name} accepts writes")
         took_s = time.monotonic() - begun
-        held = self.held_at_start(node)
+        held = self.loaded_at_start(node)
         if acknowledged is not None:
             newest = (acknowledged.generation, acknowledged.value)
             self._restarts.append(Restart(node.name, held, newest))
@@ -214,7 +214,7 @@ class Exercise:
             )
         return took_s
 
-    def held_at_start(self, node: Node) -> tuple[int, int]:
+    def loaded_at_start(self, node: Node) -> tuple[int, int]:
         """Return the generation and value that the node loaded, according to the first line of its log."""
         for line in node.lines("at generation"):
             found = _HELD.search(line)
@@ -266,7 +266,7 @@ class Exercise:
         if not found:
             self.report.value(f"{len(acknowledged)} writes were acknowledged ({counts}); none is lost")
         slowest = ", ".join(
-            f"{name} {each.answered} (slowest {each.slowest_s * 1000:.0f} ms)" for name, each in reads.items()
+            f"{name} {each.succeeded} (slowest {each.slowest_s * 1000:.0f} ms)" for name, each in reads.items()
         )
         self.report.value(f"reads answered: {slowest}")
         for fault in found:
@@ -282,5 +282,5 @@ def _written(node: Node) -> Written:
 
 
 def _tags(node: Node) -> frozenset[str]:
-    entries = node.ask(f"/v1/history?limit={HISTORY_MAX}").json()["history"]
+    entries = node.request(f"/v1/history?limit={HISTORY_MAX}").json()["history"]
     return frozenset(entry["tag"] for entry in entries)

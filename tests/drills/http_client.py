@@ -18,7 +18,7 @@ HERE: Place = nullcontext
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class Response:
     status: int
     body: bytes
 
@@ -39,20 +39,20 @@ def connect(host: str, place: Place = HERE, timeout_s: float = RESPONSE_TIME_MAX
     return connection
 
 
-def ask_on(
+def request_on(
     connection: HTTPConnection,
     path: str,
     method: str = "GET",
     body: bytes | None = None,
     headers: Mapping[str, str] | None = None,
-) -> Answer:
+) -> Response:
     """Return the response to one request. Raise OSError or HTTPException if there is none."""
     connection.request(method, path, body, headers or {})
     response = connection.getresponse()
-    return Answer(response.status, response.read())
+    return Response(response.status, response.read())
 
 
-def ask(
+def request(
     host: str,
     path: str,
     method: str = "GET",
@@ -61,6 +61,6 @@ def ask(
     place: Place = HERE,
     timeout_s: float = RESPONSE_TIME_MAX_S,
     headers: Mapping[str, str] | None = None,
-) -> Answer:
+) -> Response:
     with closing(connect(host, place, timeout_s)) as connection:
-        return ask_on(connection, path, method, body, headers)
+        return request_on(connection, path, method, body, headers)

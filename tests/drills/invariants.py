@@ -86,7 +86,7 @@ def _reading(evidence: Evidence) -> list[str]:
     found = []
     for name, reads in evidence.reads.items():
         found += [f"{name}: {what}" for what in _few([*reads.steps_back, *reads.failures])]
-        if not reads.answered:
+        if not reads.succeeded:
             found.append(f"{name} answered no read at all")
     return found
 

@@ -11,7 +11,7 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
-from tests.drills.http_client import HERE, RESPONSE_TIME_MAX_S, Answer, Place, ask
+from tests.drills.http_client import HERE, RESPONSE_TIME_MAX_S, Place, Response, request
 from tests.drills.waiting import DrillError
 
 GOSSIP_PORT = 7946
@@ -94,31 +94,31 @@ class Node:
         self.signal(signal.SIGTERM)
         return self.ended()
 
-    def ask(
+    def request(
         self,
         path: str,
         method: str = "GET",
         body: bytes | None = None,
         timeout_s: float = RESPONSE_TIME_MAX_S,
         headers: Mapping[str, str] | None = None,
-    ) -> Answer:
-        return ask(self.host, path, method, body, place=self.place, timeout_s=timeout_s, headers=headers)
+    ) -> Response:
+        return request(self.host, path, method, body, place=self.place, timeout_s=timeout_s, headers=headers)
 
-    def put(self, value: int) -> Answer:
-        return self.ask("/v1/value", "PUT", b"%d" % value)
+    def put(self, value: int) -> Response:
+        return self.request("/v1/value", "PUT", b"%d" % value)
 
     def state(self) -> dict[str, Any]:
-        found: dict[str, Any] = self.ask("/v1/value").json()
+        found: dict[str, Any] = self.request("/v1/value").json()
         return found
 
     def statuses(self) -> dict[str, str]:
-        return {member["name"]: member["status"] for member in self.ask("/v1/members").json()["members"]}
+        return {member["name"]: member["status"] for member in self.request("/v1/members").json()["members"]}
 
     def is_ready(self) -> bool:
         if self.process is None or self.process.poll() is not None:
             raise DrillError(f"{self.name} has ended: {' | '.join(self.lines()[-LOG_LINES_SHOWN:])}")
         try:
-            return self.ask("/readyz").status == 200
+            return self.request("/readyz").status == 200
         except (OSError, HTTPException):
             return False
 

@@ -6,7 +6,7 @@ from contextlib import closing
 from http.client import HTTPException
 from threading import Event, Thread
 
-from tests.drills.http_client import ask_on, connect
+from tests.drills.http_client import connect, request_on
 from tests.drills.nodes import Node
 from tests.drills.records import Reads
 
@@ -35,10 +35,10 @@ class Reader(Thread):
         self._lives = 0
         self._newest: tuple[int, int] | None = None
 
-    def expect_silence(self) -> None:
+    def expect_downtime(self) -> None:
         self._away = True
 
-    def expect_answers(self) -> None:
+    def expect_responses(self) -> None:
         self._away = False
 
     def forget(self) -> tuple[int, int] | None:
@@ -66,8 +66,8 @@ class Reader(Thread):
         excused, life, begun = self._away, self._lives, self._clock()
         try:
             with closing(connect(self.node.host)) as connection:
-                int(ask_on(connection, "/get").body)
-                document = ask_on(connection, "/v1/value").json()
+                int(request_on(connection, "/get").body)
+                document = request_on(connection, "/v1/value").json()
             shown = (int(document["generation"]), int(document["value"]))  # a problem document has neither
         except (OSError, HTTPException, ValueError, KeyError) as error:
             if not (excused or self._away):
@@ -75,7 +75,7 @@ class Reader(Thread):
             return
         if not (excused or self._away):
             self.reads.slowest_s = max(self.reads.slowest_s, self._clock() - begun)
-        self.reads.answered += 1
+        self.reads.succeeded += 1
         if life != self._lives:  # an answer from before the node ended
             return
         if self._newest is not None and shown < self._newest:

@@ -18,13 +18,13 @@ class Reads:
     """The observations of one reader.
 
     Attributes:
-        answered: the number of successful reads, each of both /get and /v1/value.
+        succeeded: the number of successful reads, each of both /get and /v1/value.
         failures: errors while the node should have been up.
         steps_back: states that were followed by a smaller one.
         slowest_s: the longest response time while the node should have been up.
     """
 
-    answered: int = 0
+    succeeded: int = 0
     failures: list[str] = field(default_factory=list)
     steps_back: list[str] = field(default_factory=list)
     slowest_s: float = 0.0

@@ -36,7 +36,7 @@ class Checker:
 
     def __init__(self) -> None:
         self.violations: list[str] = []
-        self.answers: dict[int, int] = {}  # by HTTP status; 0: none came
+        self.responses: dict[int, int] = {}  # by HTTP status; 0: none came
         self.reported = 0  # the largest generation returned to a client
         self._written: dict[int, object] = {}
         self._refused: dict[object, None] = {}
@@ -53,7 +53,7 @@ class Checker:
             base: the generation that the write required; None for any.
         """
         with self._lock:
-            self.answers[status] = self.answers.get(status, 0) + 1
+            self.responses[status] = self.responses.get(status, 0) + 1
             if status == 200:
                 generation = state["generation"]
                 assert isinstance(generation, int)
@@ -63,14 +63,14 @@ class Checker:
                     )
                 if base is not None and generation != base + 1:
                     self._report_violation(f"{value} has generation {generation}, which does not follow {base}")
-                self._keep(generation, state["value"])
+                self._check_state(generation, state["value"])
                 self.reported = max(self.reported, generation)
             elif value is not None and status in {412, 503}:
                 self._refused[value] = None
                 if value in self._written.values():
                     self._report_violation(f"{value} was refused with {status}, and is there")
 
-    def _keep(self, generation: int, value: object) -> None:
+    def _check_state(self, generation: int, value: object) -> None:
         if self._written.setdefault(generation, value) != value:
             self._report_violation(f"generation {generation} has {self._written[generation]} and {value}")
         if value in self._refused:
@@ -100,7 +100,7 @@ class Drill:
             stack.callback(node.kill)
             node.start()
 
-    def play(self, seconds: float) -> None:
+    def simulate(self, seconds: float) -> None:
         self._wait(lambda: all(node.is_ready() for node in self.nodes), 40, "the voters decide")
         clients = [Thread(target=self._client, args=(number,), daemon=True) for number in range(CLIENTS)]
         for client in clients:
@@ -108,11 +108,13 @@ class Drill:
         end, reported = time.monotonic() + seconds, time.monotonic()
         while time.monotonic() < end and not self.checker.violations:
             time.sleep(self._rng.uniform(1, 6))
-            fault = self._rng.choice((self._kill, self._kill, self._stop, self._cut, self._cut, self._fill, self._lose))
+            fault = self._rng.choice(
+                (self._kill, self._kill, self._stop, self._partition, self._partition, self._fill, self._wipe_disk)
+            )
             fault()
             if time.monotonic() - reported > 60:
                 reported = time.monotonic()
-                print(f"{end - reported:.0f} s left; responses by status: {self.checker.answers}", flush=True)
+                print(f"{end - reported:.0f} s left; responses by status: {self.checker.responses}", flush=True)
         self._over.set()
         for client in clients:
             client.join(2 * RESPONSE_TIME_MAX_S)
@@ -130,11 +132,13 @@ class Drill:
                     state = node.state()
                     base, headers = state["generation"], {"If-Match": f'"{state["tag"]}"'}
                 if value is None:
-                    answer = node.ask("/v1/value?consistent=yes", timeout_s=RESPONSE_TIME_MAX_S)
+                    response = node.request("/v1/value?consistent=yes", timeout_s=RESPONSE_TIME_MAX_S)
                 else:
                     body = json.dumps(value).encode()
-                    answer = node.ask("/v1/value", "PUT", body, timeout_s=RESPONSE_TIME_MAX_S, headers=headers)
-                self.checker.verify(answer.status, answer.json() if answer.status == 200 else {}, value, floor, base)
+                    response = node.request("/v1/value", "PUT", body, timeout_s=RESPONSE_TIME_MAX_S, headers=headers)
+                self.checker.verify(
+                    response.status, response.json() if response.status == 200 else {}, value, floor, base
+                )
             except (OSError, HTTPException, ValueError):
                 self.checker.verify(0, {}, None, floor, None)  # open
 
@@ -157,7 +161,7 @@ class Drill:
         for node in nodes:
             node.signal(signal.SIGCONT)
 
-    def _cut(self) -> None:
+    def _partition(self) -> None:
         addresses = [node.host for node in self._rng.sample(self.nodes, self._rng.randrange(1, 4))]
         self._network.cut(addresses)
         time.sleep(self._rng.uniform(1, 12))
@@ -168,24 +172,24 @@ class Drill:
         time.sleep(self._rng.uniform(1, 6))
         ballast.unlink()
 
-    def _lose(self) -> None:
+    def _wipe_disk(self) -> None:
         """Wipe a voter's disk while all voters are up, and wait until it votes again."""
         node = self._rng.choice(self.nodes[:3])
         other = next(each for each in self.nodes[:3] if each is not node)
-        self._wait(self._is_whole, SETTLE_S, "all voters answer")
+        self._wait(self._is_healthy, SETTLE_S, "all voters answer")
         epoch = self._epoch(other)
         node.kill()
         shutil.rmtree(node.data_dir)
         began = time.monotonic()
         node.start()
         self._wait(lambda: self._epoch(other) > epoch, SETTLE_S, f"the new disk of {node.name} votes")
-        self._wait(self._is_whole, SETTLE_S, "all voters answer")
+        self._wait(self._is_healthy, SETTLE_S, "all voters answer")
         print(f"the new disk of {node.name} votes after {time.monotonic() - began:.0f} s", flush=True)
 
     def _epoch(self, node: Node) -> int:
-        return int(node.ask("/v1/status").json()["strict"]["era"])
+        return int(node.request("/v1/status").json()["strict"]["era"])
 
-    def _is_whole(self) -> bool:
+    def _is_healthy(self) -> bool:
         """Return whether all voters are in one epoch and a write succeeds."""
         return len({self._epoch(node) for node in self.nodes[:3]}) == 1 and self.nodes[0].is_ready()
 
@@ -206,9 +210,11 @@ def main() -> int:
     options = parser.parse_args()
     with TemporaryDirectory(prefix="onevalue-strict-") as directory, ExitStack() as stack:
         drill = Drill(Path(directory), stack, options.seed)
-        drill.play(60 * options.minutes)
-        answers = drill.checker.answers
-        print(f"{sum(answers.values())} operations; by status: {answers}; {len(drill.checker.violations)} violations")
+        drill.simulate(60 * options.minutes)
+        responses = drill.checker.responses
+        print(
+            f"{sum(responses.values())} operations; by status: {responses}; {len(drill.checker.violations)} violations"
+        )
         return int(bool(drill.checker.violations))
 
 

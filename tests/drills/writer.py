@@ -22,25 +22,25 @@ class Writes:
         acknowledged: in the order of the responses.
         refused: the number of rejections, by status.
         refusal: the node's message for the latest rejection.
-        unanswered: writes whose outcome is unknown, or that reached no node.
+        indeterminate: writes whose outcome is unknown, or that reached no node.
     """
 
     acknowledged: list[Written] = field(default_factory=list)
     refused: dict[int, int] = field(default_factory=dict)
     refusal: str = ""
-    unanswered: int = 0
+    indeterminate: int = 0
 
     def write(self, node: Node, value: int) -> bool:
         """Attempt and record one write. Return whether it was acknowledged."""
         try:
-            answer = node.put(value)
-            document = answer.json()
+            response = node.put(value)
+            document = response.json()
         except (OSError, HTTPException, ValueError):
-            self.unanswered += 1
+            self.indeterminate += 1
             return False
-        if answer.status != 200:
-            self.refused[answer.status] = self.refused.get(answer.status, 0) + 1
-            self.refusal = f"{answer.status} {document.get('detail')}"
+        if response.status != 200:
+            self.refused[response.status] = self.refused.get(response.status, 0) + 1
+            self.refusal = f"{response.status} {document.get('detail')}"
             return False
         self.acknowledged.append(Written(document["generation"], document["value"], document["tag"], node.name))
         return True

@@ -23,7 +23,7 @@ from tests.support.waiting import PATIENCE, ensure_deferred, eventually, pause, 
 
 LEAP = 2**32
 HALF_REQUESTS = 200
-LIFE_OF_HALF_A_REQUEST_S = REQUEST_TIME_MAX_S + SWEEP_INTERVAL_S + LINGER_TIME_MAX_S + 4 * PATIENCE
+INCOMPLETE_REQUEST_LIFE_S = REQUEST_TIME_MAX_S + SWEEP_INTERVAL_S + LINGER_TIME_MAX_S + 4 * PATIENCE
 WORK_MAX_S = 1.0
 """CPU time between a request and its response."""
 
@@ -56,27 +56,27 @@ async def test_an_unauthenticated_client_cannot_freeze_the_value(sandbox: Sandbo
 
     assert (await one.call("GET", f"/notify/666/{GENERATION_MAX}")).status == 400
     for generation in (GENERATION_MAX - 1, 2**62, 1 + LEAP + 1):
-        answer = (await one.call("GET", f"/notify/666/{generation}?notifier=outsider")).json()
-        assert (answer["changed"], answer["value"]) == (False, 5)
-        assert "ahead of ours" in answer["refused"]
+        response = (await one.call("GET", f"/notify/666/{generation}?notifier=outsider")).json()
+        assert (response["changed"], response["value"]) == (False, 5)
+        assert "ahead of ours" in response["refused"]
     state = {"value": 666, "generation": 2**62, "origin": "outsider", "time": 0.0}
     sync_message = {"name": "outsider", "learning": False, "state": state}
-    answer = (await one.call("POST", "/notify", json=sync_message)).json()
-    assert (answer["changed"], answer["state"]["value"]) == (False, 5)
+    response = (await one.call("POST", "/notify", json=sync_message)).json()
+    assert (response["changed"], response["state"]["value"]) == (False, 5)
     state["generation"] = GENERATION_MAX + 1
     assert (await one.call("POST", "/notify", json=sync_message)).status == 400
 
-    so_far = await refused(one)
+    seen_before = await refused(one)
     await send_datagrams(one.host, [value_event(State(Generation(2**62), 666))])
 
     async def event_refused() -> bool:
-        return await refused(one) > so_far
+        return await refused(one) > seen_before
 
     await eventually(event_refused, 10, "the event has come and is refused")
     assert (await tag_of(one), await tag_of(two)) == (before, before)
     for generation, node in enumerate((one, two, one), start=2):
-        answer = (await node.call("PUT", "/v1/value", data=b"%d" % generation)).json()
-        assert answer["generation"] == generation
+        response = (await node.call("PUT", "/v1/value", data=b"%d" % generation)).json()
+        assert response["generation"] == generation
         await one.holds(generation)
         await two.holds(generation)
 
@@ -100,8 +100,8 @@ async def test_states_far_ahead_are_accepted_when_pulled(sandbox: Sandbox) -> No
         assert (await ahead.call("GET", f"/notify/{step}0/{step * LEAP}")).json()["changed"]
     assert await fresh.get() == "4"  # no peer has sent it the value
     await pause(PULL_PAUSE_S + 0.1)  # refused pushes, as that of the first exchange, make a node ask once in a while
-    answer = (await fresh.call("GET", f"/notify/666/{2**62}")).json()
-    assert (answer["changed"], answer["value"]) == (False, 4)
+    response = (await fresh.call("GET", f"/notify/666/{2**62}")).json()
+    assert (response["changed"], response["value"]) == (False, 4)
     await fresh.holds(50)
     assert (await fresh.value())["generation"] == 5 * LEAP
 
@@ -127,11 +127,11 @@ async def test_a_maximal_lamport_clock_does_not_stop_replication(sandbox: Sandbo
     ]
     await send_datagrams(one.host, [encode_message(User(body)) for body in bodies])
 
-    async def at_the_end() -> bool:
+    async def is_saturated() -> bool:
         engine = (await two.call("GET", "/v1/status")).json()["engine"]
         return bool(engine["clocks"]["event"] == LAMPORT_TIME_MAX)
 
-    await eventually(at_the_end, 10, "the forged time has reached the other node")
+    await eventually(is_saturated, 10, "the forged time has reached the other node")
     for value in range(1, 4):
         assert (await one.set(value)).status == 200
         await two.holds(value)  # by anti-entropy, if need be
@@ -209,7 +209,7 @@ BAD_REQUESTS = [
 ]
 
 
-def spelt_out(request: bytes) -> bytes:
+def complete_request(request: bytes) -> bytes:
     """Complete a request from its first part, which includes the end of the headers if it has a body."""
     line, _, rest = request.partition(b"\r\n")
     head = line + b" HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n" + rest
@@ -223,11 +223,11 @@ async def test_bad_requests_are_rejected_with_a_reason_and_change_nothing(sandbo
     await node.set(41)
     before = await tag_of(node)
     for request, status, content_type in BAD_REQUESTS:
-        answer = await exchange(node.host, HTTP_PORT, spelt_out(request))
-        head, _, reason = answer.partition(b"\r\n\r\n")
-        assert head.startswith(b"HTTP/1.1 %d " % status), (request[:80], answer[:300])
+        response = await exchange(node.host, HTTP_PORT, complete_request(request))
+        head, _, reason = response.partition(b"\r\n\r\n")
+        assert head.startswith(b"HTTP/1.1 %d " % status), (request[:80], response[:300])
         assert content_type in head, (request[:80], head)
-        assert len(reason) > 10, (request[:80], answer)
+        assert len(reason) > 10, (request[:80], response)
         assert (b"\r\nAllow: " in head) == (status == 405), head
         assert await tag_of(node) == before, request[:80]
     assert b"400" in await exchange(node.host, HTTP_PORT, b"GET /set/7 HTTP/1.1\r\n\r\n")  # no Host
@@ -269,7 +269,7 @@ async def test_incomplete_requests_time_out_while_others_are_served(sandbox: San
         assert (await node.set(value)).status == 200
         assert await node.get() == str(value)
         most_s = max(most_s, processor_s(node.process.pid) - before_s)
-        assert max(raw.life_s for raw in slow) < LIFE_OF_HALF_A_REQUEST_S
+        assert max(raw.life_s for raw in slow) < INCOMPLETE_REQUEST_LIFE_S
         await pause(0.1)
     await gatherResults(drips)
     assert most_s < WORK_MAX_S, most_s

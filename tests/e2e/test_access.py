@@ -147,9 +147,9 @@ async def test_a_page_that_rebinds_its_name_is_misdirected(sandbox: Sandbox) -> 
         (f"{node.host}:8080", 200),
     ]:
         line = f"GET /get HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"
-        answer = await exchange(node.host, HTTP_PORT, line.encode())
-        assert answer.startswith(f"HTTP/1.1 {status} ".encode()), (host, answer)
-        assert (b"--host-names" in answer) == (status == 421)
+        response = await exchange(node.host, HTTP_PORT, line.encode())
+        assert response.startswith(f"HTTP/1.1 {status} ".encode()), (host, response)
+        assert (b"--host-names" in response) == (status == 421)
 
 
 @pytest.mark.without("key-file")  # with a key nodes call each other at the port of gossip, without TLS

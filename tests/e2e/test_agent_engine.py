@@ -64,48 +64,48 @@ async def test_a_write_spreads_through_agents_without_anti_entropy(sandbox: Sand
 async def test_a_node_survives_a_restart_of_its_agent(sandbox: Sandbox) -> None:
     """The node keeps serving and replicating meanwhile, and makes the agent rejoin without an operator."""
     nodes = await three(sandbox)
-    lonely, other = nodes[1], nodes[2]
-    await lonely.agent.kill()
+    isolated, other = nodes[1], nodes[2]
+    await isolated.agent.kill()
 
     async def is_away() -> bool:
-        status = await lonely.engine()
+        status = await isolated.engine()
         return status["connected"] is False and "is unavailable" in str(status["trouble"])
 
     await eventually(is_away, 5, "the node says that its agent is unavailable")
     await other.set(200)
-    await lonely.holds(200, within_s=10)
-    assert (await lonely.set(201)).status == 200
+    await isolated.holds(200, within_s=10)
+    assert (await isolated.set(201)).status == 200
     await at_once(*(node.holds(201, within_s=10) for node in nodes))
-    assert (await lonely.call("GET", "/readyz")).status == 200
+    assert (await isolated.call("GET", "/readyz")).status == 200
 
-    lonely.agent.options = ["-tag", "kind=agent"]
-    await lonely.agent.start()
+    isolated.agent.options = ["-tag", "kind=agent"]
+    await isolated.agent.start()
 
     async def is_back() -> bool:
-        return (await lonely.engine())["connected"] is True
+        return (await isolated.engine())["connected"] is True
 
     await eventually(is_back, 10, "the node has found its agent again")
     await at_once(*(all_tagged(node, ["a1", "a2", "a3"]) for node in nodes))
     await other.set(202)
-    await lonely.holds(202)
-    metrics = (await lonely.call("GET", "/metrics")).text
+    await isolated.holds(202)
+    metrics = (await isolated.call("GET", "/metrics")).text
     assert "\nonevalue_agent_connected 1.0\n" in metrics
 
 
 @ensure_deferred
 async def test_a_node_that_starts_without_its_agent_contacts_the_members_of_its_last_run(sandbox: Sandbox) -> None:
     nodes = await three(sandbox)
-    lonely, other = nodes[1], nodes[2]
-    await lonely.stop()
-    await lonely.agent.kill()
+    isolated, other = nodes[1], nodes[2]
+    await isolated.stop()
+    await isolated.agent.kill()
     await other.set(300)
-    await lonely.start()
-    assert (await lonely.engine())["connected"] is False
-    assert await lonely.get() == "300"
-    assert (await lonely.set(301)).status == 200
+    await isolated.start()
+    assert (await isolated.engine())["connected"] is False
+    assert await isolated.get() == "300"
+    assert (await isolated.set(301)).status == 200
     await at_once(*(node.holds(301, within_s=10) for node in nodes))
-    lonely.agent.options = ["-tag", "kind=agent"]
-    await lonely.agent.start()
+    isolated.agent.options = ["-tag", "kind=agent"]
+    await isolated.agent.start()
     await at_once(*(all_tagged(node, ["a1", "a2", "a3"]) for node in nodes))
 
 
@@ -141,10 +141,10 @@ async def test_a_cluster_of_both_engines_holds_one_value(sandbox: Sandbox) -> No
     large = json.dumps("x" * 20_000).encode()
     assert (await first.call("PUT", "/v1/value", data=large)).status == 200
 
-    async def have_it() -> bool:
+    async def all_in_sync() -> bool:
         return all([len((await node.value())["value"]) == 20_000 for node in nodes])
 
-    await eventually(have_it, 10, "all hold the large value")
+    await eventually(all_in_sync, 10, "all hold the large value")
     confirmed = await second.call("PUT", "/v1/value?ack=all", data=b"304")
     assert confirmed.status == 200, confirmed.text
 

@@ -98,11 +98,11 @@ async def test_the_user_of_a_login_proxy_is_the_author(sandbox: Sandbox) -> None
     def login(user: bytes) -> dict[str, str]:
         return {"Authorization": f"Basic {b64encode(user + b':secret').decode()}"}
 
-    async def asks_for_a_login() -> bool:
+    async def requires_login() -> bool:
         return (await request("GET", f"http://{address}/")).status == 401
 
     try:
-        await eventually(asks_for_a_login, 20, "nginx is up")
+        await eventually(requires_login, 20, "nginx is up")
         for user, status in ((b"bob", 403), (b"ann", 200)):
             written = await request("PUT", f"http://{address}/v1/value?author=eve", data=b"7", headers=login(user))
             assert written.status == status

@@ -41,7 +41,7 @@ DATAGRAMS = 2000
 STREAMS = 150
 REQUESTS = 200
 FLOOD = 20_000
-ANSWER_WITHIN_S = 2.0
+RESPONSE_WITHIN_S = 2.0
 WORK_MAX_S = 1.0
 """CPU time between a request and its response."""
 
@@ -67,12 +67,12 @@ class Watched:
         self.node = node
         self._tag = tag
 
-    async def is_as_before(self) -> None:
+    async def is_unharmed(self) -> None:
         assert self.node.process is not None
         before_s = processor_s(self.node.process.pid)
-        answer = await self.node.call("GET", "/v1/value")
+        response = await self.node.call("GET", "/v1/value")
         assert processor_s(self.node.process.pid) - before_s < WORK_MAX_S
-        assert answer.header("ETag") == self._tag
+        assert response.header("ETag") == self._tag
         assert "Traceback" not in self.node.output
         assert "Unhandled" not in self.node.output
 
@@ -134,7 +134,7 @@ async def test_input_that_crashes_a_real_agent_is_harmless(sandbox: Sandbox) -> 
     assert await node.malformed() == expected + len(streams)
     assert (await node.counters())["push_pulls"] == 0
     assert list(await node.node.members()) == ["n1"]
-    await node.is_as_before()
+    await node.is_unharmed()
 
 
 @pytest.mark.without("key-file", "label")  # the packets are plain
@@ -148,7 +148,7 @@ async def test_arbitrary_bytes_at_the_udp_port_are_harmless(sandbox: Sandbox) ->
     large = [rng.randbytes(size) for size in (1400, 9000, 65_000)]
     mutations = [mutated(rng.choice(captured), rng) for _ in range(DATAGRAMS)]
     await send_datagrams(node.node.host, [*random_bytes, *with_id, *large, *mutations], per_s=3000)
-    await node.is_as_before()
+    await node.is_unharmed()
 
     async def counted() -> bool:
         return await node.malformed() > len(mutations) / 10
@@ -174,12 +174,12 @@ async def test_arbitrary_bytes_at_the_tcp_gossip_port_are_harmless(sandbox: Sand
             raw.end()
         for raw in raws:
             await raw.closed(15)
-    await node.is_as_before()
+    await node.is_unharmed()
     assert await node.malformed() > STREAMS / 2
     # A captured one as it was is taken as ever.
     answered = await exchange(node.node.host, GOSSIP_PORT, moved(vectors("tcp")[0].data))
     assert answered
-    await node.is_as_before()
+    await node.is_unharmed()
 
 
 def http_requests(rng: random.Random) -> list[bytes]:
@@ -214,7 +214,7 @@ async def test_arbitrary_bytes_at_the_http_port_are_harmless(sandbox: Sandbox) -
         for raw in raws:
             assert raw.received.startswith(b"HTTP/1.") or not raw.received, raw.received[:100]
             raw.abort()
-    await node.is_as_before()
+    await node.is_unharmed()
     assert (await node.node.call("GET", "/v1/status")).json()["http"]["errors"] == 0
 
 
@@ -247,8 +247,8 @@ async def test_node_stays_responsive_during_a_packet_flood(sandbox: Sandbox) -> 
         begun = time.monotonic()
         assert await node.node.get() == "41"
         slowest = max(slowest, time.monotonic() - begun)
-    assert slowest < ANSWER_WITHIN_S, slowest
-    await node.is_as_before()
+    assert slowest < RESPONSE_WITHIN_S, slowest
+    await node.is_unharmed()
     assert (await node.counters())["packets_in"] > FLOOD / 4  # the system drops what no buffer holds
     assert resident_mb(process.pid) - before < GROWTH_MAX_MB
     assert (await node.node.set(42)).status == 200

@@ -26,7 +26,7 @@ from tests.support.command_process import COMMAND_TIME_MAX_S, NOBODY, ROOT, run
 from tests.support.harness import Sandbox
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
-from tests.support.scripted_node import STREAM_HEAD, Script, answer, certified, event, scripted_node, state_json
+from tests.support.scripted_node import STREAM_HEAD, Script, certified, event, raw_response, scripted_node, state_json
 from tests.support.waiting import ensure_deferred, eventually, reactor
 from tools.loopback import refusing_port
 
@@ -62,8 +62,8 @@ async def test_any_stored_value_round_trips_through_get_and_set(sandbox: Sandbox
             assert (await run(node, sandbox, "set", "5", "--yes"))[::2] == (0, "")
             assert (await run(node, sandbox, "undo", "--yes"))[0] == 0
             assert (await node.value())["value"] == {**value, "percent": 5}
-            answer = await node.call("PUT", "/v1/value", data=text.encode())
-            assert (answer.status, answer.json()["value"]) == (200, value)
+            response = await node.call("PUT", "/v1/value", data=text.encode())
+            assert (response.status, response.json()["value"]) == (200, value)
 
 
 @ensure_deferred
@@ -148,7 +148,7 @@ async def test_an_interrupted_write_has_an_unknown_outcome(sandbox: Sandbox) -> 
 
     def drop_writes(connection: socket.socket, request: bytes) -> None:
         if request.startswith(b"GET "):
-            connection.sendall(answer(200, state_json(0, 42)))
+            connection.sendall(raw_response(200, state_json(0, 42)))
 
     with scripted_node(drop_writes) as cutting:
         urls = f"{cutting.url},{node.url}"
@@ -170,17 +170,17 @@ async def test_confirmation_history_and_undo(sandbox: Sandbox) -> None:
         written, winner = state_json(6, 7), state_json(6, 8)
         match line.split(" ")[:2]:
             case ["GET", "/v1/value"]:
-                connection.sendall(answer(200, state_json(5, 1)))
+                connection.sendall(raw_response(200, state_json(5, 1)))
             case ["GET", path] if path.startswith("/v1/history"):
                 entries = [{**state_json(5, 1), "source": "set"}, {**state_json(4, {"a": 1}), "source": "event"}]
-                connection.sendall(answer(200, {"history": entries, "history_max": 100}))
+                connection.sendall(raw_response(200, {"history": entries, "history_max": 100}))
             case ["PUT", path] if path.startswith("/v1/value?ack=all&timeout=1.0&"):
                 acks = {"needed": 3, "held": 2}
-                connection.sendall(answer(504, {"detail": "too few", "acks": acks, "written": written}))
+                connection.sendall(raw_response(504, {"detail": "too few", "acks": acks, "written": written}))
             case ["PUT", path] if path.startswith("/v1/value?ack=2&timeout=5.0&"):
-                connection.sendall(answer(409, {"detail": "lost", "winner": winner, "written": written}))
+                connection.sendall(raw_response(409, {"detail": "lost", "winner": winner, "written": written}))
             case ["PUT", _]:
-                connection.sendall(answer(200, state_json(6, {"a": 1})))
+                connection.sendall(raw_response(200, state_json(6, {"a": 1})))
 
     with scripted_node(script) as node:
         assert (await run(node.url, sandbox, "set", "7", "--ack", "all", "--ack-timeout", "1"))[0] == 4
@@ -233,16 +233,16 @@ async def test_a_request_is_bounded_in_time_and_size(sandbox: Sandbox) -> None: 
     stop.set()
     assert await in_thread(NOBODY, request, 5.0) == NotSent("Connection refused")
     assert isinstance(await in_thread("http://empty..label", request, 5.0), NotSent)
-    with scripted_node(lambda connection, _: connection.sendall(answer(404, {}))) as node:
+    with scripted_node(lambda connection, _: connection.sendall(raw_response(404, {}))) as node:
         assert await in_thread(node.url + "/base/", request, 5.0) == Response(404, None, b"{}")
         assert node.requests[0].startswith(b"GET /base/v1/value HTTP/1.1\r\n")
         assert isinstance(await in_thread(f"https://127.0.0.1:{node.port}", request, 0.5), NotSent)
 
 
 def test_each_address_of_a_name_is_tried(monkeypatch: pytest.MonkeyPatch) -> None:
-    request, response = Request("GET", "/v1/value"), answer(200, state_json(5, 1))
+    request, response = Request("GET", "/v1/value"), raw_response(200, state_json(5, 1))
     with silent_port() as silent, scripted_node(lambda connection, _: connection.sendall(response)) as node:
-        for ports, answers in [
+        for ports, responses in [
             ([silent, node.port], True),
             ([refusing_port(), silent, node.port], True),
             ([node.port, silent], True),
@@ -250,8 +250,8 @@ def test_each_address_of_a_name_is_tried(monkeypatch: pytest.MonkeyPatch) -> Non
         ]:
             found = [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", port)) for port in ports]
             monkeypatch.setattr(socket, "getaddrinfo", lambda *_, found=found, **__: found)
-            outcome = wire.exchange("http://onevalue.example:8080", request, 20.0 if answers else 0.5)
-            assert isinstance(outcome, Response if answers else NotSent), (ports, outcome)
+            outcome = wire.exchange("http://onevalue.example:8080", request, 20.0 if responses else 0.5)
+            assert isinstance(outcome, Response if responses else NotSent), (ports, outcome)
 
 
 @contextmanager
@@ -278,7 +278,7 @@ async def in_thread(url: str, request: Request, timeout_s: float) -> Any:
 @ensure_deferred
 async def test_https_requires_a_trusted_certificate(sandbox: Sandbox) -> None:
     tls, ca_file = certified(sandbox.directory)
-    response = answer(200, state_json(5, 1))
+    response = raw_response(200, state_json(5, 1))
     with scripted_node(lambda connection, _: connection.sendall(response), tls) as node:
         status, _, err = await run(node.url, sandbox, "set", "7")
         assert (status, node.requests) == (1, [])
@@ -343,7 +343,7 @@ async def test_the_example_of_the_documentation_runs(sandbox: Sandbox) -> None:
             connection.sendall(STREAM_HEAD + event(6, 43))
             connection.recv(1)
         else:
-            connection.sendall(answer(200, state_json(6, 43) if line.startswith(b"PUT") else state_json(5, 42)))
+            connection.sendall(raw_response(200, state_json(6, 43) if line.startswith(b"PUT") else state_json(5, 42)))
 
     [example] = [each.code for each in blocks_of("docs/python-client.md") if "react(main)" in each.code]
     path = sandbox.directory / "example.py"

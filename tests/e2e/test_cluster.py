@@ -76,8 +76,8 @@ async def test_concurrent_writes_leave_one_value(sandbox: Sandbox) -> None:
     nodes = await sandbox.cluster(3, options=["--debug-interval", "0"])
     for i in range(CONCURRENT_ROUNDS):
         both = [started(nodes[0].set(1000 + i)), started(nodes[1].set(2000 + i))]
-        answers: list[Any] = await gatherResults(both)
-        assert [answer.status for answer in answers] == [200, 200]
+        responses: list[Any] = await gatherResults(both)
+        assert [response.status for response in responses] == [200, 200]
         await wait_for_convergence(nodes, within_s=5)
         assert (await nodes[2].get()) in {str(1000 + i), str(2000 + i)}
 
@@ -86,8 +86,8 @@ async def test_concurrent_writes_leave_one_value(sandbox: Sandbox) -> None:
 async def test_two_writes_during_one_commit_get_two_generations(sandbox: Sandbox) -> None:
     node = await sandbox.node("alone").start()
     puts = [started(node.call("PUT", "/v1/value", data=str(i).encode())) for i in range(20)]
-    answers: list[Any] = await gatherResults(puts)
-    assert sorted(answer.json()["generation"] for answer in answers) == list(range(1, 21))
+    responses: list[Any] = await gatherResults(puts)
+    assert sorted(response.json()["generation"] for response in responses) == list(range(1, 21))
     assert (await node.value())["generation"] == 20
 
 
@@ -104,13 +104,13 @@ async def test_a_node_without_its_disk_loses_no_acknowledged_write(sandbox: Sand
         three.name = f"n3-{attempt}"  # a new data folder, as after the loss of a disk
         three.spawn()
         await eventually(three.is_up, 15, "n3 answers")
-        answer = await three.set(600 + attempt)
-        if answer.status == 200:
+        response = await three.set(600 + attempt)
+        if response.status == 200:
             await wait_for_convergence([one, two, three], within_s=10)
             assert await one.get() == str(600 + attempt)
         else:
-            assert answer.status == 503
-            assert answer.header("Retry-After")
+            assert response.status == 503
+            assert response.header("Retry-After")
         await eventually(three.is_ready, 10, "n3 is ready")
 
 

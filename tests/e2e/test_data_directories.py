@@ -10,15 +10,15 @@ from onevalue.document.paths import value_at_path
 from tests.support.harness import Sandbox
 from tests.support.waiting import ensure_deferred
 
-FOLDERS = Path(__file__).parents[1] / "data" / "folders"
+DIRECTORIES = Path(__file__).parents[1] / "data" / "folders"
 
 
-@pytest.mark.parametrize("name", sorted(path.stem for path in FOLDERS.glob("*.json")))
+@pytest.mark.parametrize("name", sorted(path.stem for path in DIRECTORIES.glob("*.json")))
 @ensure_deferred
 @pytest.mark.smoke
 async def test_a_data_directory_of_an_earlier_version_opens_intact(sandbox: Sandbox, name: str) -> None:
-    recorded = json.loads((FOLDERS / f"{name}.json").read_text(encoding="utf-8"))
-    directory = shutil.copytree(FOLDERS / name, sandbox.directory / "n1")
+    recorded = json.loads((DIRECTORIES / f"{name}.json").read_text(encoding="utf-8"))
+    directory = shutil.copytree(DIRECTORIES / name, sandbox.directory / "n1")
     (directory / "keyring.json").chmod(0o600)  # git does not keep that others may not read it
     node = await sandbox.node("n1", options=recorded["options"]).start(ready=False)
     assert recorded["value"].items() <= (await node.value()).items()

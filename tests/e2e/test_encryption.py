@@ -37,20 +37,20 @@ async def mixed(sandbox: Sandbox, key: str) -> tuple[list[Node], list[SerfAgent]
     options = ["--key-file", key_file(sandbox, key), "--tag", "role=node"]
     nodes = [sandbox.node(f"n{i}", join=agents, options=options) for i in (1, 2)]
     await at_once(*(node.start() for node in nodes))
-    everybody: list[Member] = [*nodes, *agents]
-    await all_see(everybody, {each.name: "alive" for each in everybody})
+    all_members: list[Member] = [*nodes, *agents]
+    await all_see(all_members, {each.name: "alive" for each in all_members})
     return nodes, agents
 
 
 async def keys_of(node: Node) -> dict[str, Any]:
-    answer = await node.call("GET", "/v1/keys")
-    assert answer.status == 200, answer.text
-    return dict(answer.json())
+    response = await node.call("GET", "/v1/keys")
+    assert response.status == 200, response.text
+    return dict(response.json())
 
 
 async def change(node: Node, action: str, key: str) -> None:
-    answer = await node.call("POST", f"/v1/keys/{action}", json={"key": key})
-    assert answer.status == 200, answer.text
+    response = await node.call("POST", f"/v1/keys/{action}", json={"key": key})
+    assert response.status == 200, response.text
 
 
 @pytest.mark.interop
@@ -67,7 +67,7 @@ async def test_keys_rotate_from_either_side_with_nothing_lost(sandbox: Sandbox) 
         assert (await n1.set(value)).status == 200
         await n2.holds(value, within_s=5)
 
-    async def agent_does(agent: SerfAgent, option: str, key: str) -> None:
+    async def run_at_agent(agent: SerfAgent, option: str, key: str) -> None:
         text, code = await agent.run("keys", f"-{option}={key}")
         assert code == 0, text
 
@@ -76,15 +76,15 @@ async def test_keys_rotate_from_either_side_with_nothing_lost(sandbox: Sandbox) 
         if from_node_first:
             await change(n1, "install", new)
             await a_value_passes()
-            await agent_does(agents[0], "use", new)
+            await run_at_agent(agents[0], "use", new)
             await a_value_passes()
             await change(n2, "remove", old)
         else:
-            await agent_does(agents[1], "install", new)
+            await run_at_agent(agents[1], "install", new)
             await a_value_passes()
             await change(n2, "use", new)
             await a_value_passes()
-            await agent_does(agents[0], "remove", old)
+            await run_at_agent(agents[0], "remove", old)
         await a_value_passes()
         listing = await keys_of(n1)
         assert (listing["keys"], listing["primary_keys"]) == ({print_of(new): 4}, {print_of(new): 4})
@@ -92,13 +92,13 @@ async def test_keys_rotate_from_either_side_with_nothing_lost(sandbox: Sandbox) 
         assert code == 0
         assert new in text
         assert "[4/4]" in text
-    everybody: list[Member] = [*nodes, *agents]
-    await all_see(everybody, {each.name: "alive" for each in everybody})
+    all_members: list[Member] = [*nodes, *agents]
+    await all_see(all_members, {each.name: "alive" for each in all_members})
 
     assert kept_keyring(sandbox, "n1") == ([third], 0o600)
     await n1.stop()
     await n1.start()  # with the same, now outdated, --key-file
-    await all_see(everybody, {each.name: "alive" for each in everybody})
+    await all_see(all_members, {each.name: "alive" for each in all_members})
     await a_value_passes()
     assert "is not in the saved keyring" in n1.output
     for each in nodes:
@@ -131,12 +131,12 @@ async def test_queries_acks_and_relays_cross_an_encrypted_mix(sandbox: Sandbox) 
     assert "Successfully contacted all live nodes" in text
 
     asked = {"name": "_serf_ping", "ack": True, "relay_factor": 1}
-    answer = (await nodes[0].call("POST", "/v1/query", json=asked, timeout_s=10)).json()
-    assert sorted(answer["acks"]) == ["a1", "a2", "n1", "n2"]
+    response = (await nodes[0].call("POST", "/v1/query", json=asked, timeout_s=10)).json()
+    assert sorted(response["acks"]) == ["a1", "a2", "n1", "n2"]
     asked = {"name": "onevalue", "ack": True, "tags": {"role": "^node$"}}
-    answer = (await nodes[1].call("POST", "/v1/query", json=asked, timeout_s=10)).json()
-    assert sorted(each["from"] for each in answer["answers"]) == ["n1", "n2"]
-    assert {json.loads(each["payload"])["value"] for each in answer["answers"]} == {4711}
+    response = (await nodes[1].call("POST", "/v1/query", json=asked, timeout_s=10)).json()
+    assert sorted(each["from"] for each in response["answers"]) == ["n1", "n2"]
+    assert {json.loads(each["payload"])["value"] for each in response["answers"]} == {4711}
 
     async def rtt_is_known() -> bool:
         text, code = await agents[0].run("rtt", "n1", "n2")
@@ -144,11 +144,11 @@ async def test_queries_acks_and_relays_cross_an_encrypted_mix(sandbox: Sandbox) 
 
     await eventually(rtt_is_known, 30, "an agent estimates the round trip between our nodes")
 
-    async def ours_know_too() -> bool:
+    async def nodes_estimate_rtts() -> bool:
         listed = (await nodes[0].call("GET", "/v1/members?rtt_from=a1")).json()["members"]
         return all(each["rtt_s"] is not None and 0 <= each["rtt_s"] < 1 for each in listed)
 
-    await eventually(ours_know_too, 30, "our node estimates the round trip from an agent to each member")
+    await eventually(nodes_estimate_rtts, 30, "our node estimates the round trip from an agent to each member")
 
 
 @pytest.mark.without("key-file")  # the cluster is plain at first
@@ -200,8 +200,8 @@ async def test_a_mixed_cluster_moves_from_plain_to_encrypted(sandbox: Sandbox) -
     hosts = [free_address(), free_address()]
     nodes = [sandbox.node(f"n{i + 1}", host=hosts[i], join=[*hosts, agents[0]]) for i in (0, 1)]
     await at_once(*(node.start() for node in nodes))
-    everybody: list[Member] = [*nodes, *agents]
-    await all_see(everybody, {each.name: "alive" for each in everybody})
+    all_members: list[Member] = [*nodes, *agents]
+    await all_see(all_members, {each.name: "alive" for each in all_members})
     key = new_key()
     keys = ["--key-file", key_file(sandbox, key)]
 
@@ -213,7 +213,7 @@ async def test_a_mixed_cluster_moves_from_plain_to_encrypted(sandbox: Sandbox) -
             await all_see(nodes, {each.name: "alive" for each in nodes})
 
     await restart([*keys, "--verify-incoming", "no", "--verify-outgoing", "no"])
-    await all_see(everybody, {each.name: "alive" for each in everybody})
+    await all_see(all_members, {each.name: "alive" for each in all_members})
     await at_once(*(agent.run("leave") for agent in agents))
     await all_see(nodes, {agent.name: "left" for agent in agents})
     await restart([*keys, "--verify-incoming", "no"])
@@ -221,9 +221,9 @@ async def test_a_mixed_cluster_moves_from_plain_to_encrypted(sandbox: Sandbox) -
         agent.options = [KEEP_NO_KEYRING, f"-encrypt={key}"]
     await at_once(*(agent.start() for agent in agents))
     await at_once(*(agent.join(nodes[0].host) for agent in agents))
-    await all_see(everybody, {each.name: "alive" for each in everybody})
+    await all_see(all_members, {each.name: "alive" for each in all_members})
     await restart(keys)
-    await all_see(everybody, {each.name: "alive" for each in everybody})
+    await all_see(all_members, {each.name: "alive" for each in all_members})
     assert not any("member failed" in node.output for node in nodes)
 
 
@@ -266,16 +266,16 @@ async def test_invalid_key_operations_are_refused(sandbox: Sandbox) -> None:
         ({}, 400, "key is missing"),
         ({"key": key, "more": 1}, 400, "'more'"),
     ]:
-        answer = await node.call("POST", "/v1/keys/install", json=body)
-        assert (answer.status, words in answer.text) == (status, True), answer.text
+        response = await node.call("POST", "/v1/keys/install", json=body)
+        assert (response.status, words in response.text) == (status, True), response.text
     assert (await node.call("POST", "/v1/keys/steal", json={"key": key})).status == 404
-    answer = await node.call("POST", "/v1/keys/remove", json={"key": key})
-    assert answer.status == 409
-    assert "primary" in answer.json()["messages"]["n"]
-    assert key not in answer.text
+    response = await node.call("POST", "/v1/keys/remove", json={"key": key})
+    assert response.status == 409
+    assert "primary" in response.json()["messages"]["n"]
+    assert key not in response.text
     browser = {"Sec-Fetch-Site": "cross-site"}
-    answer = await request("POST", f"{node.url}/v1/keys/install", json={"key": new_key()}, headers=browser)
-    assert answer.status == 403
+    response = await request("POST", f"{node.url}/v1/keys/install", json={"key": new_key()}, headers=browser)
+    assert response.status == 403
     assert (await keys_of(node))["keys"] == {print_of(key): 1}
 
 

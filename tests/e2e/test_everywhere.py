@@ -27,7 +27,7 @@ SEEN_WITHIN_S = 1.0
 STARTED_WITHIN_S = 30.0
 TOKEN = "a-token-to-write-of-tests"
 
-SAY = 'date +"$1 %s.%N"'
+PRINT = 'date +"$1 %s.%N"'
 """Prints whether the checkout is open, and when the program saw that."""
 
 # Each program prints "true TIME" at its start, and "false TIME" when it sees that the checkout is closed.
@@ -54,19 +54,19 @@ setInterval(async () => {
 }, 50);
 """
 EXEC = f"""
-exec onevalue watch --exec sh -c 'set -- $(grep -o "true\\|false" FILE); {SAY}'
+exec onevalue watch --exec sh -c 'set -- $(grep -o "true\\|false" FILE); {PRINT}'
 """
-FILE = f"while sleep 0.05; do set -- $(cat FOLDER/checkout); {SAY}; done"
+FILE = f"while sleep 0.05; do set -- $(cat FOLDER/checkout); {PRINT}; done"
 REDIS = f"""
-redis-cli -h HOST GET value | grep -q true && set -- true && {SAY}
-redis-cli -h HOST SUBSCRIBE value | while read -r line; do case $line in *false*) set -- false; {SAY};; esac; done
+redis-cli -h HOST GET value | grep -q true && set -- true && {PRINT}
+redis-cli -h HOST SUBSCRIBE value | while read -r line; do case $line in *false*) set -- false; {PRINT};; esac; done
 """
 HAPROXY = f"""
 (exec haproxy -f haproxy.cfg) & (exec onevalue watch --exec ./apply.sh) &
 while sleep 0.05; do
     code=$(curl -so /dev/null -w '%{{http_code}}' http://HOST:8000/checkout)
     case $code in 200) set -- true;; 503) set -- false;; esac
-    {SAY}
+    {PRINT}
 done
 """
 

@@ -70,16 +70,18 @@ async def test_a_write_has_an_unknown_outcome_when_its_fsync_fails(disk: Failing
     assert (await node.set(5)).status == 200
     tag = (await node.value())["tag"]
     disk.fail()
-    upon = {"If-Match": f'"{tag}"'}
-    answers = await at_once(
-        node.call("PUT", "/v1/value", data=b"900", headers=upon),
+    condition = {"If-Match": f'"{tag}"'}
+    responses = await at_once(
+        node.call("PUT", "/v1/value", data=b"900", headers=condition),
         *(node.call("PUT", "/v1/value", data=b"%d" % value) for value in range(901, 909)),
     )
-    refused = {answer.status for answer in answers} - {412}  # the conditional write, if another one came first
+    refused = {response.status for response in responses} - {412}  # the conditional write, if another one came first
     assert refused in ({504}, {503, 504})
-    for answer in answers:
-        assert ("outcome of this write is unknown" in answer.json()["detail"]) == (answer.status == 504), answer.text
-        assert "written" not in answer.json()
+    for response in responses:
+        assert ("outcome of this write is unknown" in response.json()["detail"]) == (response.status == 504), (
+            response.text
+        )
+        assert "written" not in response.json()
     assert (await node.set(950)).status == 504
     assert (await run(node, sandbox, "set", "960"))[0] == 5
     assert await node.get() == "5"

@@ -135,7 +135,7 @@ def context(rng):
     return found if user is None else found | {"targetingKey": user}
 
 
-async def answers(sandbox, node, value, cases):
+async def evaluations(sandbox, node, value, cases):
     response = await node.call("PUT", "/v1/value", data=json.dumps(value).encode())
     assert response.status == 200, response.text
     file, expected = sandbox.directory / "agreement.flags", json.loads(export(value).flagd_json())
@@ -179,7 +179,7 @@ async def test_all_evaluation_methods_select_the_same_users(sandbox):
     value = {f"team{n}": team(rng) for n in range(TEAMS)} | ODD | {"segments": {"shared": audience(rng)}}
     value["shop"] = {"nav": {"enabled": True, "enabled_for": {"percent": 10}}}
     users = [["shop.nav", {"targetingKey": f"user-{number}"}] for number in range(USERS)]
-    first = agreed(await answers(sandbox, node, value, users), users)
+    first = agreed(await evaluations(sandbox, node, value, users), users)
     assert (0.09 < first.count("1") / USERS < 0.11, "-" in first) == (True, False)
 
     names = [f"team{n}.{key}" for n in range(TEAMS) for key in ("f0", "f1", "f2")]
@@ -190,7 +190,7 @@ async def test_all_evaluation_methods_select_the_same_users(sandbox):
     value["shop"]["late"] = ON | {"targeting": {"if": [after, "on", "off"]}}
     days = [["shop.late", each] for each in ({}, {"day": "2025-01-01"}, {"day": "2026-02-01"})]
     cases = [*users[:1000], *generated, *others]
-    found = await answers(sandbox, node, value, [*cases, *days])
+    found = await evaluations(sandbox, node, value, [*cases, *days])
     assert {way: each[-3:] for way, each in found.items()} == dict.fromkeys(WAYS, "001") | {"client": "---"}
     second = agreed({way: each[:-3] for way, each in found.items()}, cases)
     assert ("1", "0") not in zip(first, second[:1000], strict=False)

@@ -78,8 +78,8 @@ class Fleet:
         response = await self.peer.call(method, path, data=json.dumps(value).encode())
         assert response.status == 200, response.text
 
-    async def prints(self, *answers):
-        self.expected += answers
+    async def prints(self, *responses):
+        self.expected += responses
 
         async def have_printed():
             for program in self.programs:
@@ -88,7 +88,7 @@ class Fleet:
             assert all(len(lines) >= len(self.expected) for lines in outputs), outputs
             return outputs
 
-        assert await eventually(have_printed, SEEN_WITHIN_S, f"the programs print {answers}") == [self.expected] * 2
+        assert await eventually(have_printed, SEEN_WITHIN_S, f"the programs print {responses}") == [self.expected] * 2
 
     async def step(self, name, **other_keys):
         await self.write("/v1/value?force=true", {"shop": {"step": name}, **other_keys})

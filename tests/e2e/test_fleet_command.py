@@ -23,7 +23,7 @@ async def shell(node: Node, sandbox: Sandbox, line: str) -> tuple[int, str]:
 async def test_each_problem_is_reported_to_people_cron_and_monitoring(sandbox: Sandbox) -> None:
     one, two, three = await sandbox.cluster(3)
 
-    async def is_well() -> bool:
+    async def is_healthy() -> bool:
         results = (
             await run(one, sandbox, "status", "--check"),
             await shell(one, sandbox, "exit $(("),
@@ -31,7 +31,7 @@ async def test_each_problem_is_reported_to_people_cron_and_monitoring(sandbox: S
         )
         return results == ((0, "healthy\n", ""), (0, "healthy\n"), (0, ""))
 
-    await eventually(is_well, 20, "all is well")
+    await eventually(is_healthy, 20, "all is well")
 
     await three.kill()
     await one.sees({"n3": "failed"}, 20)
@@ -53,10 +53,10 @@ async def test_each_problem_is_reported_to_people_cron_and_monitoring(sandbox: S
 
     await eventually(warns, 20, "a write that reaches nobody says so")
 
-    async def is_cut_off() -> bool:
+    async def is_partitioned() -> bool:
         return (await run(one, sandbox, "status", "--check"))[0] == 1
 
-    await eventually(is_cut_off, 20, "this host reports its own problem")
+    await eventually(is_partitioned, 20, "this host reports its own problem")
 
 
 @ensure_deferred

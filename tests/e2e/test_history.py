@@ -15,7 +15,7 @@ from onevalue.replication.signing import Signer
 from onevalue.replication.sync_messages import SyncMessage, encode_sync_message
 from onevalue.store.state import State, state_from_json
 from tests.support.convergence import wait_for_convergence
-from tests.support.harness import Answer, Node, Sandbox
+from tests.support.harness import Node, Response, Sandbox
 from tests.support.secured_processes import key_file, new_key
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
@@ -29,8 +29,10 @@ async def values(node: Node, query: str = "") -> list[Any]:
     return [entry["value"] for entry in await history(node, query)]
 
 
-async def put(node: Node, value: int, upon: str | None = None) -> Answer:
-    return await node.call("PUT", "/v1/value", data=b"%d" % value, headers={} if upon is None else {"If-Match": upon})
+async def put(node: Node, value: int, condition: str | None = None) -> Response:
+    return await node.call(
+        "PUT", "/v1/value", data=b"%d" % value, headers={} if condition is None else {"If-Match": condition}
+    )
 
 
 def content(path: Path) -> str:
@@ -60,12 +62,12 @@ async def test_each_node_lists_what_it_has_accepted(sandbox: Sandbox) -> None:
     assert before["value"] == 5
     assert f'"{newest["tag"]}"' == (await one.call("GET", "/v1/value")).header("ETag")
 
-    async def learnt() -> bool:
+    async def has_replicated() -> bool:
         listed = await history(two, "?limit=1")
         assert [entry["value"] for entry in listed] == [6]
         return listed[0]["source"] in {"event", "anti-entropy", "notify"}
 
-    await eventually(learnt, 5, "the other has journalled what it learnt")
+    await eventually(has_replicated, 5, "the other has journalled what it learnt")
 
 
 @ensure_deferred
@@ -148,11 +150,11 @@ async def test_a_value_file_that_cannot_be_written_stops_nothing(sandbox: Sandbo
     shutil.rmtree(path.parent)
     assert (await node.set(5)).status == 200
 
-    async def troubled() -> bool:
+    async def reports_problem() -> bool:
         shown = (await node.call("GET", "/v1/status")).json()["value_file"]
         return shown["healthy"] is False and "No such file" in shown["trouble"]
 
-    await eventually(troubled, 5, "it says so")
+    await eventually(reports_problem, 5, "it says so")
     assert (await node.set(6)).status == 200
     path.parent.mkdir()
     await reads(path, "6\n", within_s=10)
@@ -200,8 +202,8 @@ async def test_a_cluster_is_reset(sandbox: Sandbox) -> None:
         shutil.rmtree(sandbox.directory / node.name)
     key_file(sandbox, new)
     await start_all(nodes)
-    answer = await nodes[1].call("POST", "/notify", **call)
-    assert answer.status == 403
+    response = await nodes[1].call("POST", "/notify", **call)
+    assert response.status == 403
     for node in nodes:
         state = await node.value()
         assert (state["value"], state["generation"]) == (42, 0)

@@ -89,7 +89,7 @@ async def test_daemon_set_pods_find_each_other_and_keep_the_value(sandbox):
     token, dns = (await create_secret(sandbox)).read_text().strip(), NameServer(sandbox.directory)
     pods = [Pod(f"host-{i}", "", sandbox.directory) for i in range(2)]
     sandbox.nodes += pods
-    everybody = {pod.name: "alive" for pod in pods}
+    all_members = {pod.name: "alive" for pod in pods}
 
     def move(*moved):
         for pod in moved:
@@ -103,7 +103,7 @@ async def test_daemon_set_pods_find_each_other_and_keep_the_value(sandbox):
         pod.spawn()
     await at_once(*(pod.fails_to_resolve() for pod in pods))
     publish()
-    await at_once(*(pod.sees(everybody) for pod in pods))
+    await at_once(*(pod.sees(all_members) for pod in pods))
     await eventually(pods[0].is_ready, START_WITHIN_S, "the first pod accepts writes")
     assert (await pods[0].set(7)).status == 401
     assert (await pods[0].call("GET", "/set/7", headers={"Authorization": f"Bearer {token}"})).status == 200
@@ -115,13 +115,13 @@ async def test_daemon_set_pods_find_each_other_and_keep_the_value(sandbox):
         publish()
         await pod.start()
         assert await pod.get() == "7"
-    await at_once(*(pod.sees(everybody) for pod in pods))
+    await at_once(*(pod.sees(all_members) for pod in pods))
 
     await at_once(*(pod.kill() for pod in pods))
     move(*pods)
     publish()
     await at_once(*(pod.start() for pod in pods))
-    await at_once(*(pod.sees(everybody) for pod in pods), *(pod.holds(7) for pod in pods))
+    await at_once(*(pod.sees(all_members) for pod in pods), *(pod.holds(7) for pod in pods))
 
 
 class Member(Pod, HostNode):

@@ -53,10 +53,10 @@ async def sees(watched: Watched, within_s: float = 20.0, **wanted: str) -> None:
 
 
 async def until(check: Callable[[], object], what: str, within_s: float = 15.0) -> None:
-    async def ask() -> bool:
+    async def poll() -> bool:
         return bool(check())
 
-    await eventually(ask, within_s, what)
+    await eventually(poll, within_s, what)
 
 
 @ensure_deferred

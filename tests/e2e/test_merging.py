@@ -35,11 +35,11 @@ class Fleet:
             await self.cut(partitioned)
         await at_once(*(node.start() for node in self.nodes))
         if partitioned is None:
-            await self.meet()
+            await self.wait_for_members()
 
-    async def meet(self) -> None:
-        everybody = dict.fromkeys([node.name for node in self.nodes], "alive")
-        await at_once(*(node.sees(everybody) for node in self.nodes))
+    async def wait_for_members(self) -> None:
+        all_members = dict.fromkeys([node.name for node in self.nodes], "alive")
+        await at_once(*(node.sees(all_members) for node in self.nodes))
 
     async def command(self, at: int, *words: str) -> str:
         return await printed(self.nodes[at - 1], self.sandbox, *words)
@@ -68,7 +68,7 @@ class Fleet:
         for host in self.hosts:
             if host is not self.hosts[at - 1]:
                 await self.network.heal(host, self.hosts[at - 1])
-        await self.meet()
+        await self.wait_for_members()
 
     async def hold(self, value: object) -> None:
         text = json.dumps(value, separators=(",", ":"), sort_keys=True)

@@ -37,9 +37,9 @@ async def mixed(sandbox: Sandbox, *originals: Original) -> tuple[Node, Node]:
         await other.agent.join(first.host)
     n1, n2 = sandbox.node("n1", join=[first]), sandbox.node("n2", join=[first])
     await at_once(n1.start(), n2.start())
-    everybody = dict.fromkeys(["n1", "n2", *(each.agent.name for each in originals)], "alive")
+    all_members = dict.fromkeys(["n1", "n2", *(each.agent.name for each in originals)], "alive")
     members: list[Node | SerfAgent] = [n1, n2, *(each.agent for each in originals)]
-    await at_once(*(each.sees(everybody) for each in members))
+    await at_once(*(each.sees(all_members) for each in members))
     return n1, n2
 
 
@@ -141,6 +141,6 @@ async def test_nodes_that_join_originals_learn_before_they_write(
     only = original("o1")
     only.value, only.generation = 5, 100
     nodes = await mixed(sandbox, only)
-    answer = await nodes[0].set(77)  # as soon as it says that it is ready
-    assert answer.status == 200
+    response = await nodes[0].set(77)  # as soon as it says that it is ready
+    assert response.status == 200
     await all_hold(77, 101, nodes, (only,))

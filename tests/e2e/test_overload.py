@@ -11,8 +11,8 @@ import pytest
 from twisted.internet.defer import gatherResults
 
 from onevalue.gossip.settings import ReplicationSettings
-from tests.drills.disks import fill, small_disk, why_no_small_disk
-from tests.support.harness import TWISTD, Answer, Node, Sandbox, free_address
+from tests.drills.disks import fill, small_disk, small_disk_skip_reason
+from tests.support.harness import TWISTD, Node, Response, Sandbox, free_address
 from tests.support.raw import connect
 from tests.support.skips import skip_if_missing
 from tests.support.waiting import PATIENCE, ensure_deferred, eventually, pause, started
@@ -50,14 +50,14 @@ async def test_a_thousand_writes_cause_few_events(sandbox: Sandbox) -> None:
     for agent in agents:
         await agent.sees(dict.fromkeys(("n1", "n2", "n3", "a1", "a2"), "alive"))
 
-    async def others_speak() -> None:
+    async def send_other_events() -> None:
         for index in range(OTHER_EVENTS):
             text, code = await agents[0].run("event", f"deploy-{index}", "now")
             assert code == 0, text
 
-    speaking = started(others_speak())
+    sending = started(send_other_events())
     took_s = await write_many(one.host, range(1, WRITES + 1))
-    await speaking
+    await sending
     last = await one.value()
     assert last["generation"] == WRITES
     for node in (two, three):
@@ -78,12 +78,12 @@ async def test_a_thousand_writes_cause_few_events(sandbox: Sandbox) -> None:
     assert all(1 <= count <= sent for count in event_counts), event_counts
 
 
-async def refuses_writes(node: Node) -> Answer:
+async def refuses_writes(node: Node) -> Response:
     """Write until the response is 503. Earlier writes may still fit into the journal's file."""
     for value in range(500, 2500):
-        answer = await node.set(value)
-        if answer.status != 200:
-            return answer
+        response = await node.set(value)
+        if response.status != 200:
+            return response
     raise AssertionError("the disk took everything")
 
 
@@ -109,14 +109,14 @@ async def assert_serves_despite_disk_error(node: Node, other: Node) -> Any:
     return await node.value()
 
 
-async def works_again(node: Node, learnt: Any) -> None:
+async def check_recovery(node: Node, learned: Any) -> None:
     async def takes_writes() -> bool:
         return (await node.set(8000)).status == 200
 
     await eventually(takes_writes, 45, "it takes writes again")
     assert (await node.call("GET", "/v1/status")).json()["journal"]["healthy"]
     written = await node.value()
-    assert written["generation"] > learnt["generation"]
+    assert written["generation"] > learned["generation"]
     await node.kill()
     node.join = ()
     await node.start(ready=False)
@@ -128,7 +128,7 @@ async def works_again(node: Node, learnt: Any) -> None:
 @ensure_deferred
 async def test_a_full_disk_stops_own_writes_only(sandbox: Sandbox) -> None:
     other = await sandbox.node("other").start()
-    skip_if_missing(why_no_small_disk())
+    skip_if_missing(small_disk_skip_reason())
     directory = sandbox.directory / "small"
     with small_disk(directory):
         node = sandbox.node("n", join=[other])
@@ -136,12 +136,12 @@ async def test_a_full_disk_stops_own_writes_only(sandbox: Sandbox) -> None:
         await node.start()
         assert (await node.set(1)).status == 200
         ballast = fill(directory)
-        learnt = await assert_serves_despite_disk_error(node, other)
+        learned = await assert_serves_despite_disk_error(node, other)
         await node.kill()
         await node.start(ready=False)
         await node.holds(7001)
         ballast.unlink()
-        await works_again(node, learnt)
+        await check_recovery(node, learned)
         await node.kill()
 
 
@@ -154,9 +154,9 @@ async def test_a_file_that_cannot_grow_stops_own_writes_only(sandbox: Sandbox) -
     assert node.process is not None
     soft, hard = resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE)
     resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (4096, hard))
-    learnt = await assert_serves_despite_disk_error(node, other)
+    learned = await assert_serves_despite_disk_error(node, other)
     resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (soft, hard))
-    await works_again(node, learnt)
+    await check_recovery(node, learned)
 
 
 class Writers:
@@ -171,11 +171,11 @@ class Writers:
         value = first
         while True:
             try:
-                answer = await self._node.call("PUT", "/v1/value", data=b"%d" % value)
+                response = await self._node.call("PUT", "/v1/value", data=b"%d" % value)
             except Exception:  # noqa: BLE001  # it was killed: no answer, in one of many ways
                 return
-            if answer.status == 200:
-                state = answer.json()
+            if response.status == 200:
+                state = response.json()
                 assert state["value"] == value
                 assert state["generation"] not in self.acknowledged
                 self.acknowledged[state["generation"]] = value

@@ -138,18 +138,18 @@ async def test_a_port_waits_for_the_address_that_its_host_does_not_have_yet(sand
     assert await there.get() == "7"
     lacks = f"this host does not have {hosts[1].address}, the address of --bind"
 
-    async def tells() -> bool:
+    async def is_reported() -> bool:
         return lacks in (await there.call("GET", "/v1/fleet")).text
 
-    async def tells_no_more() -> bool:
-        return not await tells()
+    async def is_cleared() -> bool:
+        return not await is_reported()
 
-    await eventually(tells, FOLLOWED_WITHIN_S, "it says what it lacks")
+    await eventually(is_reported, FOLLOWED_WITHIN_S, "it says what it lacks")
 
     await plug(hosts[1])
     await there.holds(8, within_s=FOLLOWED_WITHIN_S)
     await lists(here, "n2", hosts[1].address)
-    await eventually(tells_no_more, FOLLOWED_WITHIN_S, "it lacks nothing")  # it looks every two seconds
+    await eventually(is_cleared, FOLLOWED_WITHIN_S, "it lacks nothing")  # it looks every two seconds
 
 
 @ensure_deferred

@@ -63,8 +63,8 @@ async def test_rapid_writes_on_all_hosts_are_each_notified_once(sandbox: Sandbox
         if number == 14:
             commands[0] = await watching(sandbox, nodes[0], "sh", "-c", POST)
         node = nodes[0] if number in {8, 12} else rng.choice(nodes)
-        answer = await node.call("PATCH", f"/v1/value?message=m{number}", json={f"p{number}": number})
-        assert answer.status == 200, answer.text
+        response = await node.call("PATCH", f"/v1/value?message=m{number}", json={f"p{number}": number})
+        assert response.status == 200, response.text
         written[node.name].append(f"{node.name} m{number}")
 
     async def all_are_reported() -> bool:
@@ -72,7 +72,7 @@ async def test_rapid_writes_on_all_hosts_are_each_notified_once(sandbox: Sandbox
 
     await eventually(all_are_reported, 30, "all writes are reported")
     last = [await node.call("PUT", "/v1/value?message=last", json=node.name) for node in nodes]
-    assert {answer.status for answer in last} == {200}
+    assert {response.status for response in last} == {200}
 
     async def is_over() -> bool:
         return sum(line.endswith(" last") for line in lines_in(sandbox.directory / "posts")) == 3
@@ -88,13 +88,13 @@ async def test_rapid_writes_on_all_hosts_are_each_notified_once(sandbox: Sandbox
 async def test_the_recipe_posts_strings_unchanged(sandbox: Sandbox) -> None:
     """Neither the shell nor the chat's markup may interpret user text. Rejected posts are retried."""
     posts: list[object] = []
-    answers, times = [429, 400, 200], []
+    responses, times = [429, 400, 200], []
 
     class Chat(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             posts.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
             times.append(time.monotonic())
-            self.send_response(answers.pop(0))
+            self.send_response(responses.pop(0))
             self.send_header("Retry-After", "2")
             self.end_headers()
 

@@ -61,10 +61,10 @@ async def test_the_page_shows_the_value_and_the_hosts(sandbox: Sandbox, browser:
     await nodes[1].kill()
     await browser.wait_for_text("headline", "this node is partitioned, or all the others are down", 20)
 
-    async def is_spoken() -> bool:
+    async def is_announced() -> bool:
         return "partitioned" in str(browser.script("return document.getElementById('announcer').textContent"))
 
-    await eventually(is_spoken, 10, "the change is announced")
+    await eventually(is_announced, 10, "the change is announced")
     assert browser.console_errors() == []
 
 
@@ -290,11 +290,11 @@ async def test_an_unreachable_node_is_reported(sandbox: Sandbox, browser: Browse
 @ensure_deferred
 async def test_a_joining_node_does_not_claim_to_be_in_sync(sandbox: Sandbox, browser: Browser) -> None:
     """It does not know the value of the other hosts yet."""
-    nobody = sandbox.node("n2")
-    node = await sandbox.node("n1", options=["--join", nobody.host, "--join-timeout", "600"]).start(ready=False)
+    unreachable = sandbox.node("n2")
+    node = await sandbox.node("n1", options=["--join", unreachable.host, "--join-timeout", "600"]).start(ready=False)
     browser.open(node.url)
     await browser.wait_for_text("headline", "This host is fetching the value")
-    await nobody.start(ready=False)
+    await unreachable.start(ready=False)
     await browser.wait_for_text("headline", "2 of 2 hosts in sync.", 30)
     assert browser.console_errors() == []
 
@@ -321,14 +321,14 @@ async def test_hidden_tabs_release_their_connections(sandbox: Sandbox, browser: 
 
 
 @pytest.mark.parametrize(
-    "looks", [[(320, True)], pytest.param([(1280, False), (768, True), (320, False)], marks=pytest.mark.extended)]
+    "layouts", [[(320, True)], pytest.param([(1280, False), (768, True), (320, False)], marks=pytest.mark.extended)]
 )
 @ensure_deferred
-async def test_the_json_view_is_accessible(sandbox: Sandbox, browser: Browser, looks: list[tuple[int, bool]]) -> None:
+async def test_the_json_view_is_accessible(sandbox: Sandbox, browser: Browser, layouts: list[tuple[int, bool]]) -> None:
     node = await sandbox.node("n1").start()
     hostile = "<img src=x onerror=alert(1)>" + "x" * 300
     await node.call("PUT", "/v1/value", json={hostile: [hostile, {"a": list(range(50))}]})
-    for width, dark in looks:
+    for width, dark in layouts:
         browser.open(node.url + JSON_VIEW, width, dark=dark)
         await browser.wait_for_text("value", "<img src=x")
         assert browser.overflow() == 0, width

@@ -127,18 +127,18 @@ async def test_names_descriptions_and_messages_stay_text(sandbox: Sandbox, brows
 
 
 @pytest.mark.parametrize(
-    "looks",
+    "layouts",
     [((1280, False), (390, True)), pytest.param(((1280, True), (390, False)), marks=pytest.mark.extended)],
     ids=["light-desktop-dark-phone", "dark-desktop-light-phone"],
 )
 @ensure_deferred
-async def test_axe_finds_nothing(sandbox: Sandbox, browser: Browser, looks: tuple[tuple[int, bool], ...]) -> None:
+async def test_axe_finds_nothing(sandbox: Sandbox, browser: Browser, layouts: tuple[tuple[int, bool], ...]) -> None:
     [node], page = await shop(sandbox), Switchboard(browser)
     await patch(node, {"pay": {"refunds": False}}, "for=600&author=ann")
     await node.call("PUT", "/v1/rollout", json={"id": "r", "on": ["n1"], "next": {**await value_of(node), "v": 2}})
 
     def check(what: str) -> None:
-        for width, dark in looks:
+        for width, dark in layouts:
             browser.set_viewport(width, dark=dark)
             assert (violations(browser), browser.overflow()) == ([], 0), (what, width, dark)
 

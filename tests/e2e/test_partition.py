@@ -62,8 +62,8 @@ async def test_a_partition_longer_than_every_timeout_heals_by_itself(sandbox: Sa
     ]
     sandbox.nodes += nodes
     await at_once(*(node.start() for node in nodes))
-    everybody = [node.name for node in nodes]
-    await at_once(*(node.sees(dict.fromkeys(everybody, "alive")) for node in nodes))
+    all_members = [node.name for node in nodes]
+    await at_once(*(node.sees(dict.fromkeys(all_members, "alive")) for node in nodes))
     first, *others = nodes
     await first.stop()
     names = [node.name for node in others]

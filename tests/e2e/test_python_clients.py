@@ -61,7 +61,7 @@ assert "twisted" not in sys.modules
 print("done")
 """
 
-ASK = "from fastapi.testclient import TestClient\nprint(TestClient(app).get('/').json())"
+REQUEST_ROOT = "from fastapi.testclient import TestClient\nprint(TestClient(app).get('/').json())"
 
 
 async def runs(program: str, node: Node, sandbox: Sandbox) -> str:
@@ -90,5 +90,5 @@ async def test_the_documented_web_application_reads_a_flag(sandbox):
     [example] = [each.code for each in blocks_of("docs/python-client.md") if each.code.startswith("from fastapi")]
     node = await sandbox.node("n").start()
     await node.call("PUT", "/v1/value", json={"checkout": True})
-    output = await runs(f"{example}\n{ASK}", node, sandbox)
+    output = await runs(f"{example}\n{REQUEST_ROOT}", node, sandbox)
     assert output.endswith("{'checkout': True}\n"), output

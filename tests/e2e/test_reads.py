@@ -55,16 +55,16 @@ async def test_a_slow_reader_uses_bounded_memory_and_gets_responses_in_order(san
     raw.send(b"".join(SET % number + GET * READS_PER_WRITE for number in range(WRITES)))
     counts = [0, 0]
 
-    async def stands_still() -> bool:
+    async def has_stalled() -> bool:
         counts.append(await count(node))
         return counts[-3] == counts[-2] == counts[-1] > 0
 
-    await eventually(stands_still, 60, "the node reads no more requests")
+    await eventually(has_stalled, 60, "the node reads no more requests")
     assert counts[-1] < WRITES * READS_PER_WRITE / 2, "the buffers of the system are larger than this test thinks"
     assert resident_mb(node.process.pid) - before_mb < GROWTH_MAX_MB
     transport.resumeProducing()
-    answers = WRITES * (READS_PER_WRITE + 1)
+    responses = WRITES * (READS_PER_WRITE + 1)
     end = b"\r\n\r\n%d" % (WRITES - 1)  # of a complete response to the last write's reads
-    await raw.until(lambda raw: end in raw.received[-8:] and raw.received.count(b"HTTP/1.1 ") == answers, 120)
+    await raw.until(lambda raw: end in raw.received[-8:] and raw.received.count(b"HTTP/1.1 ") == responses, 120)
     assert values(raw) == [number for number in range(WRITES) for _ in range(READS_PER_WRITE + 1)]
     raw.abort()

@@ -37,8 +37,8 @@ class Fleet:
             self.begin(node, "watch", "--exec", "sh", "-c", APPLY, node.name)
 
         async def reported() -> bool:
-            answers = (await self.nodes[0].call("POST", "/v1/query", data=b'{"name":"onevalue"}')).json()["answers"]
-            reports = [json.loads(each["payload"])["applied"] for each in answers]
+            responses = (await self.nodes[0].call("POST", "/v1/query", data=b'{"name":"onevalue"}')).json()["answers"]
+            reports = [json.loads(each["payload"])["applied"] for each in responses]
             return len(reports) == len(self.nodes) and all(each and each["ok"] for each in reports)
 
         await eventually(reported, 40, "all programs work with the first release")
@@ -76,7 +76,7 @@ async def test_a_release_that_fails_everywhere_reaches_two_of_twelve_hosts(sandb
             new = f'.release="bad {killed}"'
             command = found.begin(found.nodes[5], "rollout", new, "--stages", "n1,n2,100%", "--every", "5s")
             if killed:
-                await eventually(partial(_says, command, "1 of 12"), 10, "the first stage has begun")
+                await eventually(partial(_has_printed, command, "1 of 12"), 10, "the first stage has begun")
                 command.signal("KILL")
                 await found.nodes[5].kill()
 
@@ -94,7 +94,7 @@ async def test_a_release_that_fails_everywhere_reaches_two_of_twelve_hosts(sandb
                 assert "Rolled back on all hosts: n1: sh failed with status 1" in command.errors
 
 
-async def _says(command: Command, text: str) -> bool:
+async def _has_printed(command: Command, text: str) -> bool:
     return text in command.errors
 
 
@@ -192,7 +192,7 @@ async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten
     for host in hosts[:2]:
         await network.drop(host, hosts[2])
     await succeeds(n3, "set", ".checkout=false")
-    await eventually(partial(_says, rollout, "Paused until these hosts"), 30, "it waits")
+    await eventually(partial(_has_printed, rollout, "Paused until these hosts"), 30, "it waits")
     assert await read('{"checkout":true,"release":"v2"}', n1)
     for host in hosts[:2]:
         await network.heal(host, hosts[2])

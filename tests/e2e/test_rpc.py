@@ -57,7 +57,7 @@ def sections(text: str) -> list[str]:
     return [line.partition(" = ")[0] for line in text.splitlines()]
 
 
-def first_words(text: str) -> list[str]:
+def error_prefix(text: str) -> list[str]:
     """Return the last line up to its colon. The reason after it differs between the programs."""
     return [line.partition(":")[0] for line in text.splitlines() if line and not line.startswith("\t")][-1:]
 
@@ -132,7 +132,7 @@ async def test_every_command_matches_a_real_agent_in_status_and_output(sandbox: 
     for words in ORDERS:
         await compare(both, *words)
     for words in REFUSALS:
-        await compare(both, *words, by=first_words)
+        await compare(both, *words, by=error_prefix)
     await compare(both, "info", by=sections)
 
     async def measured() -> bool:
@@ -175,7 +175,7 @@ async def test_key_rotation_matches_a_real_agent(sandbox: Sandbox) -> None:
 
     for words in (["-install", new], ["-list"], ["-use", new], ["-remove", old], ["-list"]):
         await compare(both, "keys", *words, by=without_keys)
-    await compare(both, "keys", "-remove", new, by=first_words)
+    await compare(both, "keys", "-remove", new, by=error_prefix)
 
 
 @ensure_deferred
@@ -279,10 +279,10 @@ async def test_rejections_match_a_real_agent_byte_for_byte(sandbox: Sandbox, tmp
     await node.start()
     hosts = (agent.host, node.host)
     for name, sent in REFUSED.items():
-        answers = [await deferToThread(conversation, host, sent) for host in hosts]
-        objects = [_objects(data) for data, _ in answers]
+        responses = [await deferToThread(conversation, host, sent) for host in hosts]
+        objects = [_objects(data) for data, _ in responses]
         assert objects[1] == objects[0], name
-        assert answers[1][1] == answers[0][1], name
+        assert responses[1][1] == responses[0][1], name
     ended = [await deferToThread(conversation, host, HELLO + RIGHT + COORDINATE, ends=True) for host in hosts]
     assert ended[1] == ended[0]
     for words in (["members"], ["members", "-rpc-auth=wrong"], ["members", f"-rpc-auth={AUTH}", "-status=left"]):

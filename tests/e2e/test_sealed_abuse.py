@@ -80,9 +80,9 @@ async def test_unauthenticated_packets_and_streams_are_rejected_and_counted(sand
         (b"\xf4\x04blue\x0a\xff\xff\xff\xff" + bytes(100), False),
         (ours.seal_request(ping), True),
     ]:
-        answer = await exchange(node.host, GOSSIP_PORT, stream)
+        response = await exchange(node.host, GOSSIP_PORT, stream)
         if found:
-            assert StreamDecoder(ours, is_request=False).feed(answer) == Ack(SequenceNumber(1))
+            assert StreamDecoder(ours, is_request=False).feed(response) == Ack(SequenceNumber(1))
 
     async def counted() -> bool:
         now = await counters(node)
@@ -114,8 +114,8 @@ async def test_replayed_packets_change_nothing(sandbox: Sandbox) -> None:
     await eventually(refuted, 10, "the suspicion is refuted")
     await send_datagrams(node.host, recorded * 100)
     stream = ours.seal_request(encode_stream(PushPull(join=False, nodes=()), compress=True))
-    answers = [await exchange(node.host, GOSSIP_PORT, stream) for _ in range(3)]
-    assert all(ours.open_stream(answer) for answer in answers)
+    responses = [await exchange(node.host, GOSSIP_PORT, stream) for _ in range(3)]
+    assert all(ours.open_stream(response) for response in responses)
     assert (await counters(node))["refutations"] == 1
     assert list(await node.members()) == ["n"]
     assert (await node.value())["generation"] == 1
@@ -174,12 +174,12 @@ async def test_forged_and_replayed_responses_change_nothing(sandbox: Sandbox) ->
     try:
         for way in ("unsigned", "forged", "replayed"):
             impostor.way = way
-            so_far = impostor.seen
+            before = impostor.seen
 
-            async def refused(so_far: int = so_far) -> bool:
+            async def refused(before: int = before) -> bool:
                 await still_alive()
                 spread = (await node.call("GET", "/v1/status")).json()["spread"]
-                return impostor.seen > so_far + 3 and spread["answers_unauthenticated"] > so_far
+                return impostor.seen > before + 3 and spread["answers_unauthenticated"] > before
 
             await eventually(refused, 10, f"{way} answers are refused")
             assert await node.get() == "7", way

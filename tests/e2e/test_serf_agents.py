@@ -184,8 +184,8 @@ async def test_a_value_crosses_through_agents_alone(sandbox: Sandbox, network: N
     )
     sandbox.nodes += [n1, n2]
     await at_once(n1.start(), n2.start())
-    everybody: list[Member] = [n1, n2, a1, a2]
-    await all_see(everybody, {each.name: "alive" for each in everybody})
+    all_members: list[Member] = [n1, n2, a1, a2]
+    await all_see(all_members, {each.name: "alive" for each in all_members})
     plain = [address.strip("[]") for address in addresses]
     for port in (HTTP_PORT, GOSSIP_PORT):
         assert await at_once(hosts[0].reaches(plain[1], port), hosts[1].reaches(plain[0], port)) == [False, False]
@@ -198,12 +198,12 @@ async def test_a_value_crosses_through_agents_alone(sandbox: Sandbox, network: N
     assert held[0] == held[1]
     assert (held[0]["generation"], held[0]["origin"]) == (4, "n2")
     # They go on taking each other for alive: agents ping for them.
-    await all_see(everybody, {each.name: "alive" for each in everybody})
+    await all_see(all_members, {each.name: "alive" for each in all_members})
 
     async def exchanged() -> bool:
         spread = (await n1.call("GET", "/v1/status")).json()["spread"]
         compared = spread["exchanges"] - spread["failures"] + spread["compared"]
-        return bool(compared > len(everybody) - 1)  # more than can be under way
+        return bool(compared > len(all_members) - 1)  # more than can be under way
 
     assert not await exchanged()
     await network.heal(hosts[0], hosts[1])

@@ -32,8 +32,8 @@ async def strict_cluster(sandbox: Sandbox, count: int = 4) -> list[Node]:
 
 
 async def decides(node: Node, value: Value) -> bool:
-    answer = await node.call("PUT", "/v1/value", data=json.dumps(value).encode(), timeout_s=10)
-    assert answer.status == 200, answer.text
+    response = await node.call("PUT", "/v1/value", data=json.dumps(value).encode(), timeout_s=10)
+    assert response.status == 200, response.text
     return True
 
 
@@ -45,14 +45,14 @@ async def test_of_all_hosts_one_wins_and_lost_disks_are_replaced(sandbox: Sandbo
     tries = [
         node.call("PUT", "/v1/value", data=b"%d" % i, headers={"If-Match": f'"{tag}"'}) for i, node in enumerate(nodes)
     ]
-    statuses = sorted(answer.status for answer in await at_once(*tries))
+    statuses = sorted(response.status for response in await at_once(*tries))
     assert statuses == [200, 412, 412, 412]
     read = [(await node.call("GET", "/v1/value?consistent=yes")).json()["tag"] for node in nodes]
     assert len(set(read)) == 1
 
     wrote = await at_once(*(n4.call("PUT", "/v1/value", data=b"%d" % i) for i in range(8)))
     history = (await n4.call("GET", "/v1/history")).json()["history"]
-    assert {answer.json()["tag"] for answer in wrote} <= {entry["tag"] for entry in history}
+    assert {response.json()["tag"] for response in wrote} <= {entry["tag"] for entry in history}
 
     await n1.kill()
     shutil.rmtree(sandbox.directory / "n1")

@@ -139,10 +139,10 @@ async def test_http_is_served_on_a_systemd_socket(sandbox: Sandbox) -> None:
     assert members["n1"]["http"] == f"http://{node.host}:8081"
     await other.set(11)
 
-    async def has_come() -> bool:
+    async def has_started_up() -> bool:
         return f"Open http://{node.host}:8081/" in node.output  # the last line of a start
 
-    await eventually(has_come, 15, "n1 has learnt")
+    await eventually(has_started_up, 15, "n1 has learnt")
     assert "ready for writes: n2 responded" in node.output
     assert await node.stop() in {0, -15}
 

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from tests.drills.scenes.clock import faked_clock, why_no_clock
+from tests.drills.scenes.clock import clock_skip_reason, faked_clock
 from tests.support.command_process import printed, run
 from tests.support.harness import Node, Sandbox
 from tests.support.releases import code_of
@@ -83,7 +83,7 @@ async def remaining_s(node: Node, skew_s: float = 0.0) -> dict[str, float]:
     return {each["path"]: each["until"] - skew_s - time.time() for each in overrides}
 
 
-@pytest.mark.skipif(why_no_clock() is not None, reason=str(why_no_clock()))
+@pytest.mark.skipif(clock_skip_reason() is not None, reason=str(clock_skip_reason()))
 @ensure_deferred
 async def test_a_host_whose_clock_is_two_hours_ahead(sandbox: Sandbox) -> None:
     """It expires nothing early, adopts the remaining time when it joins, and is named on the other hosts."""
@@ -106,7 +106,7 @@ async def test_a_host_whose_clock_is_two_hours_ahead(sandbox: Sandbox) -> None:
     await eventually(is_named, 60.0, "n1 names the host with the wrong clock")
 
 
-@pytest.mark.skipif(why_no_clock() is not None, reason=str(why_no_clock()))
+@pytest.mark.skipif(clock_skip_reason() is not None, reason=str(clock_skip_reason()))
 @ensure_deferred
 async def test_a_ttl_survives_an_upgrade_and_a_restart(sandbox: Sandbox) -> None:
     """The upgrade resumes by the wall clock. The restart uses the saved remainder, although the clock has jumped."""

@@ -7,14 +7,14 @@ from typing import Any
 
 import pytest
 
-from tests.support.harness import SEEN_WITHIN_S, Answer, Node, Sandbox
+from tests.support.harness import SEEN_WITHIN_S, Node, Response, Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 LARGE = {"release": "v1.2", "notes": "ü" * 30_000}
 """60 KB of JSON: too large for an event, so it is announced and fetched."""
 
 
-async def write(node: Node, value: object, query: str = "", **headers: str) -> Answer:
+async def write(node: Node, value: object, query: str = "", **headers: str) -> Response:
     named = {name.replace("_", "-"): text for name, text in headers.items()}
     body = json.dumps(value, ensure_ascii=False).encode()
     return await node.call("PUT", f"/v1/value{query}", data=body, headers=named, timeout_s=30.0)
@@ -38,8 +38,8 @@ async def test_values_of_any_kind_are_read_on_all(sandbox: Sandbox) -> None:
     nodes = await sandbox.cluster(3)
     values: list[Any] = ["v1.2", 4.5, None, [1, {"b": [], "a": True}], LARGE, "x" * 500, {**LARGE, "n": 2}, 43]
     for turn, value in enumerate(values):
-        answer = await write(nodes[turn % 3], value)
-        assert answer.status == 200, answer.text[:200]
+        response = await write(nodes[turn % 3], value)
+        assert response.status == 200, response.text[:200]
         await all_show(nodes, value, within_s=5)
     tags = [(await node.call("GET", "/v1/value")).header("ETag") for node in nodes]
     assert tags == [tags[0]] * 3
@@ -65,8 +65,8 @@ async def test_an_oversized_value_is_413_and_changes_nothing(sandbox: Sandbox) -
     """A node accepts larger values from peers than from clients."""
     small = sandbox.node("n1", options=["--value-size-max", "100"])
     await small.start()
-    answer = await write(small, "x" * 99)
-    assert (answer.status, "limit of 100 bytes" in answer.json()["detail"]) == (413, True)
+    response = await write(small, "x" * 99)
+    assert (response.status, "limit of 100 bytes" in response.json()["detail"]) == (413, True)
     assert (await small.value())["generation"] == 0
     assert (await small.call("GET", "/v1/status")).json()["value_size_max"] == 100
     other = await sandbox.node("n2", join=[small]).start()
@@ -80,10 +80,10 @@ async def test_writes_wait_for_the_requested_number_of_acks(sandbox: Sandbox) ->
     nodes = await sandbox.cluster(3, options=["--cluster-size", "3"])
     for ack, needed in (("all", 3), ("3", 3), ("majority", 2), ("2", 2)):
         for value in (ack, {**LARGE, "ack": ack}):
-            answer = await write(nodes[0], value, f"?ack={ack}&timeout=20")
-            assert answer.status == 200, answer.text[:300]
-            assert answer.json()["acks"]["needed"] == needed
-            tag = answer.json()["tag"]
+            response = await write(nodes[0], value, f"?ack={ack}&timeout=20")
+            assert response.status == 200, response.text[:300]
+            assert response.json()["acks"]["needed"] == needed
+            tag = response.json()["tag"]
             statuses = [(await node.call("GET", "/v1/status")).json() for node in nodes]
             assert sum(status["journal"]["durable"] == tag for status in statuses) >= needed
 
@@ -94,10 +94,10 @@ async def test_too_few_acks_is_504_and_the_write_is_committed(sandbox: Sandbox) 
     for node in (two, three):
         node.process.signal("STOP")
     begun = time.monotonic()
-    answer = await write(one, 7, "?ack=2&timeout=1.5")
-    assert answer.status == 504, answer.text
+    response = await write(one, 7, "?ack=2&timeout=1.5")
+    assert response.status == 504, response.text
     assert time.monotonic() - begun > 1.0
-    assert answer.json()["acks"] == {"needed": 2, "held": 1}
+    assert response.json()["acks"] == {"needed": 2, "held": 1}
     for node in (two, three):
         node.process.signal("CONT")
     await all_show([one, two, three], 7, within_s=20)
@@ -110,8 +110,8 @@ async def test_a_confirmed_write_survives_the_loss_of_its_node(sandbox: Sandbox)
     """The node is killed as it responds, before all peers have received the write."""
     one, two, three = await sandbox.cluster(3)
     two.process.signal("STOP")
-    answer = await write(one, [1, 2], "?ack=2&timeout=20")
-    assert answer.status == 200, answer.text
+    response = await write(one, [1, 2], "?ack=2&timeout=20")
+    assert response.status == 200, response.text
     await one.kill()
     two.process.signal("CONT")
     await all_show([two, three], [1, 2], within_s=20)
@@ -123,10 +123,10 @@ async def test_of_many_conditional_writers_at_one_node_one_wins(sandbox: Sandbox
     one, two = await sandbox.cluster(2)
     for round_ in range(10):
         tag = (await one.call("GET", "/v1/value")).header("ETag") or ""
-        answers = await at_once(*(write(one, [round_, writer], If_Match=tag) for writer in range(8)))
-        assert sorted(answer.status for answer in answers) == [200] + [412] * 7
-        [winner] = [answer.json() for answer in answers if answer.status == 200]
-        currents = [answer.json()["current"]["generation"] for answer in answers if answer.status == 412]
+        responses = await at_once(*(write(one, [round_, writer], If_Match=tag) for writer in range(8)))
+        assert sorted(response.status for response in responses) == [200] + [412] * 7
+        [winner] = [response.json() for response in responses if response.status == 200]
+        currents = [response.json()["current"]["generation"] for response in responses if response.status == 412]
         assert all(generation <= winner["generation"] for generation in currents)
         await all_show([one, two], winner["value"], within_s=5)
         assert (await write(one, 0, If_None_Match=f'"{winner["tag"]}"')).status == 412
@@ -141,8 +141,8 @@ async def test_a_large_value_is_announced_through_agents_too(sandbox: Sandbox) -
     ).start()
     one, two = sandbox.node("n1", join=[agent]), sandbox.node("n2", join=[agent])
     await at_once(one.start(), two.start())
-    everybody = dict.fromkeys(["n1", "n2", "agent"], "alive")
-    await at_once(one.sees(everybody), two.sees(everybody), agent.sees(everybody))
+    all_members = dict.fromkeys(["n1", "n2", "agent"], "alive")
+    await at_once(one.sees(all_members), two.sees(all_members), agent.sees(all_members))
     await write(one, LARGE)
     await all_show([one, two], LARGE, within_s=5)
     tag = (await one.value())["tag"]

@@ -33,17 +33,17 @@ async def test_nodes_of_both_versions_share_a_cluster(sandbox: Sandbox, before: 
     await shows(old, '{"a":1}')
     assert (await old.call("PUT", "/v1/value", data=b'{"a":1,"b":2}')).status == 200
     await shows(new, '{"a":1,"b":2}')
-    undo = (await new.call("GET", "/v1/undo")).json()  # the old node does not say what stood before its write
+    undo = (await new.call("GET", "/v1/undo")).json()  # the old node does not report the value before its write
     assert (undo["undoes"]["origin"], undo["value"]) == ("old", {"a": 1})
     assert (undo["before"]["author"], undo["before"]["message"]) == ("ann", "INC-412")
     assert (await new.call("PATCH", "/v1/value?author=ann", data=b'{"b":null}')).status == 200
     await shows(old, '{"a":1}')
     exchanges = await exchanged(new)
 
-    async def twice_more() -> bool:
+    async def has_exchanged_twice() -> bool:
         return await exchanged(new) > exchanges + 1
 
-    await eventually(twice_more, 10, "the nodes have exchanged states")
+    await eventually(has_exchanged_twice, 10, "the nodes have exchanged states")
     assert (await new.value())["author"] == "ann", "the answers of the old node take nothing away"
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.command_process import COMMAND_TIME_MAX_S, NOBODY, ROOT, Command, run
 from tests.support.harness import Sandbox
-from tests.support.scripted_node import STREAM_HEAD, answer, event, scripted_node, state_json
+from tests.support.scripted_node import STREAM_HEAD, event, raw_response, scripted_node, state_json
 from tests.support.waiting import ensure_deferred, eventually, pause
 
 
@@ -83,7 +83,9 @@ async def test_watch_runs_a_command_and_the_latest_state_wins(sandbox: Sandbox) 
 
 @ensure_deferred
 async def test_watch_exits_if_no_node_or_no_command_is_available(sandbox: Sandbox) -> None:
-    with scripted_node(lambda connection, _: connection.sendall(answer(401, {"detail": "a token is wanted"}))) as node:
+    with scripted_node(
+        lambda connection, _: connection.sendall(raw_response(401, {"detail": "a token is wanted"}))
+    ) as node:
         for arguments in [[], ["--exec", "cat"]]:
             status, _, err = await run(node.url, sandbox, "watch", *arguments)
             assert (status, "a token is wanted" in err, "Traceback" in err) == (1, True, False)

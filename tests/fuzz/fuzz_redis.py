@@ -14,7 +14,7 @@ PIECE_SIZE = 13
 WORDS = ("value", "3", '{"a": 1}', "ON")
 
 
-def answers(data: bytes, size: int) -> tuple[bytes, bytes]:
+def replies(data: bytes, size: int) -> tuple[bytes, bytes]:
     """Return the node's output and final value for a client that sends the input in chunks of this size."""
     reactor = TurnReactor()
     node = WebNode(clock=reactor, serves=False)
@@ -28,9 +28,9 @@ def answers(data: bytes, size: int) -> tuple[bytes, bytes]:
 
 
 def run(data: bytes) -> None:
-    written, value = answers(data, max(1, len(data)))
+    written, value = replies(data, max(1, len(data)))
     assert b"-ERR internal error" not in written
-    assert (written, value) == answers(data, PIECE_SIZE)
+    assert (written, value) == replies(data, PIECE_SIZE)
 
 
 def _seeds() -> list[bytes]:

@@ -34,10 +34,10 @@ def run(data: bytes) -> None:
     assert (whole, taken) == objects(data, PIECE_SIZE)
     assert not taken or data.startswith(b"".join(whole))
     for item in whole:
-        _look_at(item)
+        _decode_as_each_type(item)
 
 
-def _look_at(item: bytes) -> None:
+def _decode_as_each_type(item: bytes) -> None:
     for command, kind in rpc.REQUESTS.items():
         if kind is not None and (body := _read(kind, item)) is not None:
             *_, again = objects(rpc.encode_request(command, 1, body), SIZE_MAX)[0]

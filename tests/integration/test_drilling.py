@@ -38,7 +38,7 @@ KEPT = Evidence(
     histories={"n1": frozenset({"1-10", "2-20", "2-21"}), "n2": frozenset({"2-21"})},
     final={"n1": written(2, 21), "n2": written(2, 21, "n2")},
     restarts=[Restart("n1", held=(2, 21), acknowledged=(2, 20))],
-    reads={"n1": Reads(answered=5), "n2": Reads(answered=5)},
+    reads={"n1": Reads(succeeded=5), "n2": Reads(succeeded=5)},
 )
 
 
@@ -68,7 +68,7 @@ class InvariantTests(SynchronousTestCase):
         assert "n1 came back" in fault
 
     def test_reads_must_succeed_and_be_monotonic(self) -> None:
-        broken = Reads(answered=5, failures=["no answer"] * 9, steps_back=["went back"])
+        broken = Reads(succeeded=5, failures=["no answer"] * 9, steps_back=["went back"])
         found = faults(replace(KEPT, reads={"n1": broken, "n2": Reads()}))
         assert found[0] == "n1: went back"
         assert found[-2:] == ["n1: and 7 more of that kind", "n2 answered no read at all"]
@@ -125,17 +125,17 @@ class ReaderTests(SynchronousTestCase):
 
     def test_a_failed_read_is_detected(self) -> None:
         with self.reading() as reader:
-            reader.expect_silence()
+            reader.expect_downtime()
             self.shows(reader, None)
             assert reader.reads.failures == []
-            reader.expect_answers()
+            reader.expect_responses()
             self.shows(reader, None)
         assert reader.reads.failures
 
     def test_a_restarted_node_may_serve_an_older_state(self) -> None:
         with self.reading() as reader:
             self.shows(reader, 7)
-            reader.expect_silence()
+            reader.expect_downtime()
             self.shows(reader, None)
             assert reader.forget() == (7, 5)
             self.shows(reader, 6)
@@ -146,7 +146,7 @@ class WritesTests(SynchronousTestCase):
     def test_a_write_without_a_response_is_not_acknowledged(self) -> None:
         writes = Writes()
         assert not writes.write(Node("n1", reserve_address(), Path()), 5)
-        assert (writes.acknowledged, writes.refused, writes.unanswered) == ([], {}, 1)
+        assert (writes.acknowledged, writes.refused, writes.indeterminate) == ([], {}, 1)
 
 
 class ProgramTests(SynchronousTestCase):

@@ -25,13 +25,13 @@ PROGRESS_S = 10.0
 """Seconds between two lines of progress."""
 
 
-def play(seed: int, *, rollouts: bool = False) -> Verdict:
+def simulate(seed: int, *, rollouts: bool = False) -> Verdict:
     """Return the verdict of one seed, and free its memory. For `rollouts` see `draw`.
 
     A cluster is one large reference cycle. With GC_THRESHOLDS, Python would collect it only after thousands of runs,
     and the process would grow by about 0.7 MB with each.
     """
-    verdict = Run(draw(seed, rollouts=rollouts)).play()
+    verdict = Run(draw(seed, rollouts=rollouts)).simulate()
     gc.collect()
     return verdict
 
@@ -46,7 +46,7 @@ def campaign(seeds: Sequence[int], jobs: int, out: TextIO, *, rollouts: bool = F
     failed, settled, steps, began = [], [], 0, time.monotonic()
     reported_at = began
     with get_context("spawn").Pool(jobs, prepare) as pool:
-        for done, verdict in enumerate(pool.imap_unordered(partial(play, rollouts=rollouts), seeds), 1):
+        for done, verdict in enumerate(pool.imap_unordered(partial(simulate, rollouts=rollouts), seeds), 1):
             steps += verdict.steps
             if verdict.settled_s is not None:
                 settled.append(verdict.settled_s)
@@ -83,7 +83,7 @@ def again(seed: int, out: TextIO, *, rollouts: bool = False) -> Verdict:
     globalLogBeginner.beginLoggingTo([write], redirectStandardIO=False, discardBuffer=True)
     run.trace = lambda text: print(f"{run.cluster.clock.now:10.4f} {text}", file=out)
     print(run.scenario, file=out)
-    verdict = run.play()
+    verdict = run.simulate()
     print(f"digest {verdict.digest:08x}, {verdict.steps} steps, {verdict.writes} writes", file=out)
     print(verdict.violation or f"no violation; converged {verdict.settled_s:g} s after the last fault", file=out)
     return verdict

@@ -38,7 +38,7 @@ class _Watched:
     host: Host
     current: State
     incarnation: int
-    elders: tuple[SimNode, ...]  # the nodes it joins that had run for long when it started
+    stable_peers: tuple[SimNode, ...]  # the nodes it joins that had run for long when it started
 
 
 class Checker:
@@ -70,8 +70,8 @@ class Checker:
     def starting(self, node: SimNode, host: Host, join: Sequence[Host]) -> None:
         """Watch a node that is about to start. `join` are the hosts whose nodes it will ask."""
         others = [each.node for each in join if each.node is not None]
-        elders = tuple(other for other in others if self._cluster.clock.now - other.started_at > STABLE_S)
-        self._watched[node.clock] = _Watched(node, host, node.current, 0, elders)
+        stable_peers = tuple(other for other in others if self._cluster.clock.now - other.started_at > STABLE_S)
+        self._watched[node.clock] = _Watched(node, host, node.current, 0, stable_peers)
         acknowledged = self._acknowledged.get(host.name)
         if acknowledged is not None and node.current < acknowledged:
             self.report_violation(
@@ -97,8 +97,8 @@ class Checker:
         stable = self._held[0] if len(self._held) == STABLE_S else None
         if stable is None:
             return None
-        running, elders = self._cluster.nodes, self._watched[node.clock].elders
-        return stable if any(elder in running and stable <= elder.current for elder in elders) else None
+        running, stable_peers = self._cluster.nodes, self._watched[node.clock].stable_peers
+        return stable if any(elder in running and stable <= elder.current for elder in stable_peers) else None
 
     def acknowledged(self, node: SimNode, host: Host, state: State, known: State | None) -> None:
         """Check a write that the node has acknowledged. `known` is what `known` returned when the write began."""

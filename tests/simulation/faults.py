@@ -16,7 +16,7 @@ from tests.simulation.scenario import NETWORK_FAULTS, Scenario
 STAYS_DOWN = 0.15
 """Share of crashed nodes that never come back."""
 
-UNHEARD = 0.5
+PARTITIONED_LEAVES = 0.5
 """With network faults, the fraction of leaves that happen during a partition, so that some peers miss them."""
 
 POWER_CUTS_MAX = 2
@@ -51,18 +51,18 @@ class Faults:
         self._start = start
         self._trace = trace
         self._rng = Random(f"{scenario.seed} faults")
-        self._at_work: dict[int, None] = {}  # faults under way that keep nodes from each other
-        self._lately = False
+        self._active: dict[int, None] = {}  # faults under way that keep nodes from each other
+        self._was_disturbed = False
         self._count = 0
         self._stopped = False
         self._power_cuts = 0
-        self._down_for_good: dict[str, None] = {}
+        self._permanently_down: dict[str, None] = {}
 
     def disturbed(self) -> bool:
         """Return whether a fault has separated nodes at any time since the last call."""
         link = self._cluster.network.link
-        lately, self._lately = self._lately, False
-        return lately or bool(self._at_work) or link.loss > CALM_LOSS_MAX or link.spikes > 0
+        lately, self._was_disturbed = self._was_disturbed, False
+        return lately or bool(self._active) or link.loss > CALM_LOSS_MAX or link.spikes > 0
 
     def begin(self) -> None:
         if self._scenario.faults:
@@ -76,20 +76,20 @@ class Faults:
         network.cuts.clear()
         network.without_udp.clear()
         network.link = replace(network.link, loss=0.0, copies=0.0, spikes=0.0)
-        self._at_work.clear()
+        self._active.clear()
         for host in self._cluster.hosts:
             host.disk.repair()
             node = host.node
             if node is not None:
                 node.clock.step_s = 0.0
-            elif host.name not in self._down_for_good:
+            elif host.name not in self._permanently_down:
                 self._cluster.power_on(host)
                 self._start(host)
 
     def _next(self) -> None:
-        self._later(self._rng.expovariate(1 / self._scenario.fault_pause_s), self._happen)
+        self._later(self._rng.expovariate(1 / self._scenario.fault_pause_s), self._inject)
 
-    def _happen(self) -> None:
+    def _inject(self) -> None:
         kind = self._rng.choice(self._scenario.faults)
         self._trace(f"fault: {kind}")
         getattr(self, f"_{kind}")()
@@ -106,12 +106,12 @@ class Faults:
         """Call `end` after a delay. Until then, count the fault as one that separates nodes."""
         self._count += 1
         number = self._count
-        self._at_work[number] = None
-        self._lately = True
+        self._active[number] = None
+        self._was_disturbed = True
 
         def over() -> None:
             end()
-            self._at_work.pop(number, None)
+            self._active.pop(number, None)
 
         self._later(seconds, over)
 
@@ -189,15 +189,15 @@ class Faults:
             self._for(self._rng.uniform(3, 20), over)
 
     def _crash(self) -> None:
-        self._go_down(self._any_host())
+        self._take_down(self._any_host())
 
     def _power(self) -> None:
-        self._go_down(self._any_host(), power=True)
+        self._take_down(self._any_host(), power=True)
 
     def _wipe(self) -> None:
         host = self._any_host()
         if host.node is not None:
-            self._go_down(host)
+            self._take_down(host)
             host.disk.wipe()
             self._checker.wiped(host)
 
@@ -205,26 +205,26 @@ class Faults:
         """Give a host another address. Seed nodes keep theirs, or they could not be found."""
         host = self._any_host()
         if host.node is not None and host.index >= self._scenario.seeds:
-            self._go_down(host)
+            self._take_down(host)
             host.moves += 1
 
-    def _go_down(self, host: Host, *, power: bool = False) -> None:
+    def _take_down(self, host: Host, *, power: bool = False) -> None:
         if host.node is None:
             return
         self._trace(f"{host.name} at {host.address} goes down")
         self._cluster.crash(host, power=power)
         if self._rng.random() < STAYS_DOWN and self._is_spare(host):
-            self._down_for_good[host.name] = None
+            self._permanently_down[host.name] = None
         else:
-            self._later(self._rng.choice((0.05, 1.0, 20.0)) * self._rng.random(), lambda: self._come_up(host))
+            self._later(self._rng.choice((0.05, 1.0, 20.0)) * self._rng.random(), lambda: self._start_again(host))
 
     def _is_spare(self, host: Host) -> bool:
         """Return whether the host may stay down: some host that all nodes join must be left."""
         seeds = self._cluster.hosts[: self._scenario.seeds]
-        left = [seed for seed in seeds if seed is not host and seed.name not in self._down_for_good]
+        left = [seed for seed in seeds if seed is not host and seed.name not in self._permanently_down]
         return bool(left)
 
-    def _come_up(self, host: Host) -> None:
+    def _start_again(self, host: Host) -> None:
         self._cluster.power_on(host)
         self._start(host)
 
@@ -233,21 +233,23 @@ class Faults:
         if self._power_cuts < POWER_CUTS_MAX:
             self._power_cuts += 1
             for host in self._cluster.hosts:
-                self._go_down(host, power=True)
+                self._take_down(host, power=True)
 
     def _leave(self) -> None:
         """Make a node leave, possibly during a partition so that some nodes miss it."""
         host = self._any_host()
         if host.node is not None and host.node.service.running:
-            if self._rng.random() < UNHEARD and any(kind in NETWORK_FAULTS for kind in self._scenario.faults):
+            if self._rng.random() < PARTITIONED_LEAVES and any(
+                kind in NETWORK_FAULTS for kind in self._scenario.faults
+            ):
                 self._divide(self._rng.uniform(1, 10))
             self._cluster.stop(host).addCallback(lambda _: self._has_left(host))
 
     def _has_left(self, host: Host) -> None:
         if self._stopped:  # nothing else restarts it: it was still running when the faults ended
-            self._come_up(host)
+            self._start_again(host)
         else:
-            self._later(self._rng.uniform(0, 10), lambda: self._come_up(host))
+            self._later(self._rng.uniform(0, 10), lambda: self._start_again(host))
 
     def _broken_disk(self) -> None:
         disk = self._any_host().disk

@@ -53,7 +53,7 @@ SEEDS = 600
 _Patch = tuple[Any, str, Any]
 
 _merge, _commit, _rule, _over = Store.merge, Journal.commit, serf_members.leave_rule, Dialler.over
-_answer_to = Replicator.response_to
+_response_to = Replicator.response_to
 _schedule, _problem, _stages_of = AutoRollback._schedule, plan._problem, plan.stages_of
 _set_current = Store._set_current
 
@@ -70,16 +70,16 @@ def _merge_within_bounds(self: Store, state: State, source: Source) -> bool:
     return state.generation <= self.current.generation + GENERATION_LEAP_MAX and _merge(self, state, source)
 
 
-def _commit_and_say_so(self: Journal, states: Sequence[State], *_: object) -> Any:
+def _acknowledge_before_commit(self: Journal, states: Sequence[State], *_: object) -> Any:
     if self._next_commit is None:  # otherwise the injected bug loses the states of this commit
         _commit(self, states)
     return succeed(None)
 
 
-def _durable_if_asked(
+def _confirm_without_disk(
     self: Replicator, sync_message: SyncMessage, held: State, *, durable: bool = False
 ) -> SyncMessage:
-    return _answer_to(self, sync_message, held, durable=durable or sync_message.confirm)
+    return _response_to(self, sync_message, held, durable=durable or sync_message.confirm)
 
 
 def _stale_at_equal_times(member: Any, ltime: LamportTime, *, disputed: bool) -> Any:
@@ -96,14 +96,14 @@ def _dialled_once(self: Dialler, text: str, now: float, **more: bool) -> None:
     self._set_deadline()
 
 
-def _look_once(self: Any, pause_s: float = 0.0) -> None:
+def _check_once(self: Any, pause_s: float = 0.0) -> None:
     if getattr(self, "looked", None) is not self._applied.report:
         self.looked = self._applied.report
         _schedule(self, pause_s)
 
 
-def _only_a_no_counts(answer: HostStatus | None, reports: bool, rollout_id: str) -> str:
-    return "" if answer is None or answer.works is None else _problem(answer, reports, rollout_id)
+def _ignore_missing_reports(response: HostStatus | None, reports: bool, rollout_id: str) -> str:
+    return "" if response is None or response.works is None else _problem(response, reports, rollout_id)
 
 
 def _only_new_hosts(*arguments: Any) -> list[tuple[str, ...]]:
@@ -126,8 +126,8 @@ def _keep_here(self: Store, state: State) -> None:
 
 
 OF_ROLLOUTS: dict[str, Sequence[_Patch]] = {
-    "a return is tried once": [(AutoRollback, "_schedule", _look_once)],
-    "silence means yes": [(plan, "_problem", _only_a_no_counts)],
+    "a return is tried once": [(AutoRollback, "_schedule", _check_once)],
+    "silence means yes": [(plan, "_problem", _ignore_missing_reports)],
     "a stage without the hosts of the one before": [(rollouts, "stages_of", _only_new_hosts)],
     "a return ends any rollout": [(module, "end_rollout", _end_any_rollout) for module in (service, rollouts)],
     "canaries miss other writes": [(rebasing, "rebased", lambda stage, _old, _new: stage)],
@@ -144,10 +144,10 @@ BUGS: dict[str, Sequence[_Patch]] = {
     "a relative bound inside merge": [(Store, "merge", _merge_within_bounds)],
     "does not refute": [(MemberStates, "_refute", _nothing)],
     "refutes with the same incarnation": [(swim_states, "next_incarnation", _same_incarnation)],
-    "acknowledges before the commit": [(Journal, "commit", _commit_and_say_so)],
+    "acknowledges before the commit": [(Journal, "commit", _acknowledge_before_commit)],
     "confirms before it is on the disk": [
         (Journal, "when_durable", lambda _self, _state: succeed(None)),
-        (Replicator, "response_to", _durable_if_asked),
+        (Replicator, "response_to", _confirm_without_disk),
     ],
     "the larger value wins whole": [(store, "merge", lambda one, other: max(with_context(other), one))],
     "takes a value whole during a partition": [(Contacts, "needs_http_port", lambda _self, _name: True)],
@@ -224,15 +224,15 @@ def scenario_of(name: str, seed: int) -> Scenario:
     return replace(draw(seed, rollouts=name in OF_ROLLOUTS), old=0.0, **NARROWED.get(name, {}))
 
 
-def play(name: str, seed: int) -> Verdict:
+def simulate(name: str, seed: int) -> Verdict:
     with injected(name):
-        return Run(scenario_of(name, seed)).play()
+        return Run(scenario_of(name, seed)).simulate()
 
 
-def hunt(name: str, first: int, seeds: int) -> tuple[str, int, Verdict | None]:
+def find_seed(name: str, first: int, seeds: int) -> tuple[str, int, Verdict | None]:
     """Return the bug, the number of seeds tried, and the verdict that found it or None."""
     for tried in range(1, seeds + 1):
-        verdict = play(name, first + tried - 1)
+        verdict = simulate(name, first + tried - 1)
         if verdict.violation is not None:
             return name, tried, verdict
     return name, seeds, None
@@ -255,7 +255,7 @@ def main() -> int:
     missed = 0
     with get_context("spawn").Pool(options.jobs, prepare) as pool:
         began = time.monotonic()
-        for result in [pool.apply_async(hunt, (name, first, options.seeds)) for name in names]:
+        for result in [pool.apply_async(find_seed, (name, first, options.seeds)) for name in names]:
             name, tried, verdict = result.get()
             missed += verdict is None
             how = "NOT FOUND" if verdict is None else f"seed {verdict.scenario.seed}: {verdict.violation}"

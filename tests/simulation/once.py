@@ -41,7 +41,7 @@ from onevalue.simulation.cluster import Cluster, Host, Settings, SimNode
 from onevalue.simulation.disk import Disk
 from onevalue.simulation.network import LATENCIES, HttpResponse, Link
 from tests.simulation.run import own_traceback
-from tests.simulation.seeds import parser_for, play_all
+from tests.simulation.seeds import parser_for, run_seeds
 
 HOSTS, VOTERS = 5, 3
 
@@ -60,7 +60,7 @@ CALLED_S = 2.0
 ROUND_S = 200.0
 """Virtual seconds after which all clients of a round must have ended."""
 
-FAULTS = ("calm", "kill_client", "crash", "crash", "power", "cut", "cut", "one_way", "stall")
+FAULTS = ("no_fault", "kill_client", "crash", "crash", "power", "partition", "partition", "one_way", "stall")
 
 
 @dataclass(frozen=True)
@@ -75,12 +75,12 @@ class Calls:
             self.node.clock.callLater(CALL_TIME_MAX_S, lost.errback, ConnectError())
             return lost
 
-        def answered(answer: HttpResponse) -> bytes:
-            if did_nothing(answer[0]):
+        def on_response(response: HttpResponse) -> bytes:
+            if did_nothing(response[0]):
                 raise NotReadyError("refused", 1.0)
-            return answer[2]
+            return response[2]
 
-        return endpoint.network.post(endpoint, contact.host, TASKS, body, CALL_S).addCallback(answered)
+        return endpoint.network.post(endpoint, contact.host, TASKS, body, CALL_S).addCallback(on_response)
 
     def is_present(self, name: str) -> bool:
         return self.node.parts.replicator.is_present(name)
@@ -112,7 +112,7 @@ class Client:
         return self.was_killed or max(pauses, default=0.0) > SILENCE_MAX_S - LIVE_INTERVAL_S
 
 
-class Game:
+class Run:
     """One cluster, running a sequence of rounds."""
 
     def __init__(self, seed: int) -> None:
@@ -152,7 +152,7 @@ class Game:
             if headers is not TASKS:
                 return notify(headers, body)
             asked = Deferred.fromCoroutine(tasks.receive(body))
-            return asked.addCallbacks(lambda answer: (200, {}, answer), lambda _: (503, {}, b""))
+            return asked.addCallbacks(lambda response: (200, {}, response), lambda _: (503, {}, b""))
 
         node.endpoint.http = receive
 
@@ -172,32 +172,32 @@ class Game:
         for _ in range(rng.randrange(1, 4)):
             at_s = rng.choice((0.0, rng.uniform(0, CALLED_S), CALLED_S + rng.uniform(0, 0.05), rng.uniform(0, takes_s)))
             self.cluster.clock.call(at_s, None, getattr(self, f"_{rng.choice(FAULTS)}"), clients)
-        self._play(name, clients)
+        self._run_clients(name, clients)
         ran = [each for each in clients if each.began_s is not None]
         killed = [each for each in clients if each.was_killed]
-        self._must(len(ran) == 1 or (killed and not ran), f"{name} has run {len(ran)} times", clients)
+        self._require(len(ran) == 1 or (killed and not ran), f"{name} has run {len(ran)} times", clients)
         statuses = dict.fromkeys(each.status for each in clients if not each.was_killed)
         may_fail = not ran or ran[0].was_silent
-        self._must(all(each == STATUS or (each == FAILED and may_fail) for each in statuses), name, clients)
+        self._require(all(each == STATUS or (each == FAILED and may_fail) for each in statuses), name, clients)
         if FAILED in statuses:
             self.lost += 1
             self._pass(30)  # all nodes are there
             clients = [self._client(name, host, takes_s, again=True) for host in self.cluster.hosts]
-            self._play(name, clients)
+            self._run_clients(name, clients)
             ran = [each for each in clients if each.began_s is not None]
-            self._must(len(ran) == 1, f"{name} has run {len(ran)} times again", clients)
-            self._must(all(each.status == STATUS for each in clients), f"{name}: wrong statuses again", clients)
+            self._require(len(ran) == 1, f"{name} has run {len(ran)} times again", clients)
+            self._require(all(each.status == STATUS for each in clients), f"{name}: wrong statuses again", clients)
         self.runs += len(ran)
         self._pass(rng.uniform(0, 10))
 
-    def _play(self, name: str, clients: list[Client]) -> None:
+    def _run_clients(self, name: str, clients: list[Client]) -> None:
         for client in clients:
-            self.cluster.clock.call(CALLED_S + self.rng.uniform(0, 0.01), client.clock, self._go_on, client)
+            self.cluster.clock.call(CALLED_S + self.rng.uniform(0, 0.01), client.clock, self._advance, client)
         until = self.cluster.clock.now + ROUND_S
         while any(each.status is None and not each.was_killed for each in clients):
             self._pass(1.0)
             if self.cluster.clock.now > until:
-                self._must(False, f"{name}: a client has not ended", clients)
+                self._require(False, f"{name}: a client has not ended", clients)
                 return
 
     def _client(self, name: str, host: Host, takes_s: float, *, again: bool = False) -> Client:
@@ -205,7 +205,7 @@ class Game:
         turn = TaskAttempt(name, run, clock.seconds, Random(run), again=again)
         return Client(name, host, turn.play(), clock, takes_s)
 
-    def _must(self, holds: object, what: str, clients: list[Client]) -> None:
+    def _require(self, holds: object, what: str, clients: list[Client]) -> None:
         """Record a violation unless the condition holds."""
         if not holds and self.violation is None:
             output = "; ".join(f"{each.host.name} {each.status}: {' '.join(each.output)}" for each in clients)
@@ -213,7 +213,7 @@ class Game:
 
     # Clients ----------------------------------------------------------------------------------------------------------
 
-    def _go_on(self, client: Client, result: Any = None) -> None:
+    def _advance(self, client: Client, result: Any = None) -> None:
         clock = client.clock
         while True:
             try:
@@ -227,7 +227,7 @@ class Game:
                     self._ask(client, request)
                     return
                 case Pause(seconds):
-                    clock.callLater(seconds, self._go_on, client)
+                    clock.callLater(seconds, self._advance, client)
                     return
                 case Start():
                     client.began_s = clock.seconds()
@@ -235,7 +235,7 @@ class Game:
                     assert client.began_s is not None, "a command starts before its end"
                     left_s = max(0.0, client.began_s + client.takes_s - clock.seconds())
                     status = STATUS if left_s <= seconds else None
-                    clock.callLater(min(seconds, left_s), self._go_on, client, status)
+                    clock.callLater(min(seconds, left_s), self._advance, client, status)
                     return
                 case Print(sentence):
                     client.output.append(sentence)
@@ -246,7 +246,7 @@ class Game:
         def end(result: Any) -> None:
             if not over:
                 over.append(None)
-                self.cluster.clock.call(0.0001, client.clock, self._go_on, client, result)
+                self.cluster.clock.call(0.0001, client.clock, self._advance, client, result)
 
         node = client.host.node
         if node is None:
@@ -256,9 +256,9 @@ class Game:
 
         def ask() -> None:
             asked = Deferred.fromCoroutine(self.tasks[client.host.name].ask(TaskRequest(**request)))
-            asked.addCallbacks(answer, refuse)
+            asked.addCallbacks(respond, refuse)
 
-        def answer(run: Any) -> None:
+        def respond(run: Any) -> None:
             if run is not None and run.run == request.get("run") and request["do"] != "look":
                 client.reported_s.append(self.cluster.clock.now)
             end(None if run is None else {"name": request["name"], **run._asdict()})
@@ -270,7 +270,7 @@ class Game:
 
     # Faults -----------------------------------------------------------------------------------------------------------
 
-    def _calm(self, _clients: list[Client]) -> None:
+    def _no_fault(self, _clients: list[Client]) -> None:
         """Do nothing."""
 
     def _kill_client(self, clients: list[Client]) -> None:
@@ -289,7 +289,7 @@ class Game:
         for client, node in zip(clients, before, strict=True):
             client.clock.is_dead |= node is not None and client.host.node is None
 
-    def _cut(self, _clients: list[Client], *, both: bool = True) -> None:
+    def _partition(self, _clients: list[Client], *, both: bool = True) -> None:
         side = self.rng.sample([host.address for host in self.cluster.hosts], self.rng.randrange(1, 3))
         pairs = [
             (a.address, b.address)
@@ -301,7 +301,7 @@ class Game:
         self.cluster.clock.call(self.rng.uniform(0.5, 25), None, lambda: [cuts.pop(pair, None) for pair in pairs])
 
     def _one_way(self, clients: list[Client]) -> None:
-        self._cut(clients, both=False)
+        self._partition(clients, both=False)
 
     def _stall(self, _clients: list[Client]) -> None:
         node = self.rng.choice(self.cluster.hosts).node
@@ -309,8 +309,8 @@ class Game:
             node.clock.stalled_until = self.cluster.clock.now + self.rng.uniform(0.1, 8)
 
 
-def play(seed: int, rounds: int) -> tuple[int, str | None, int, int]:
-    """Play some rounds. Return the seed, the first violation, how many tasks have run, and how many hosts were lost."""
+def simulate(seed: int, rounds: int) -> tuple[int, str | None, int, int]:
+    """Run some rounds. Return the seed, the first violation, how many tasks have run, and how many hosts were lost."""
     broken: list[str] = []
 
     def observe(event: Mapping[str, Any]) -> None:
@@ -319,17 +319,17 @@ def play(seed: int, rounds: int) -> tuple[int, str | None, int, int]:
 
     globalLogPublisher.addObserver(observe)
     try:
-        game = Game(seed)
+        simulation = Run(seed)
         for number in range(rounds):
-            game.round(number)
-            if game.violation or broken:
+            simulation.round(number)
+            if simulation.violation or broken:
                 break
     finally:
         globalLogPublisher.removeObserver(observe)
-    played = seed, game.violation or next(iter(broken), None), game.runs, game.lost
-    del game
+    result = seed, simulation.violation or next(iter(broken), None), simulation.runs, simulation.lost
+    del simulation
     gc.collect()
-    return played
+    return result
 
 
 def main() -> int:
@@ -337,7 +337,7 @@ def main() -> int:
     parser.add_argument("--rounds", type=int, default=10, help="rounds with each seed (10)")
     options = parser.parse_args()
     summary = f"{options.seeds * options.rounds} rounds, {{}} runs, {{}} whose host died"
-    return play_all(options, partial(play, rounds=options.rounds), summary)
+    return run_seeds(options, partial(simulate, rounds=options.rounds), summary)
 
 
 if __name__ == "__main__":

@@ -62,7 +62,7 @@ class RolloutChecker:
         elif stage is not None and stage.next.get(RELEASE) == release:
             self._failed.setdefault(release, node.name)
 
-    def goes_on(self, on: Collection[str], reporting: Collection[str], value: Value) -> None:
+    def check_next_stage(self, on: Collection[str], reporting: Collection[str], value: Value) -> None:
         """Check that the next stage may begin: a program on each of these hosts has reported success."""
         silent = [name for name in on if name in reporting and (name, _key(value, RELEASE)) not in self._works]
         if silent:

@@ -83,10 +83,10 @@ class Program:
         self._checker = checker
         self._tag = ""
         self._run: IDelayedCall | None = None
-        node.parts.store.observe(lambda _: self._look())
-        node.clock.callLater(0.0, self._look)
+        node.parts.store.observe(lambda _: self._check_value())
+        node.clock.callLater(0.0, self._check_value)
 
-    def _look(self) -> None:
+    def _check_value(self) -> None:
         here = self._node.parts.store.here
         if here.value_tag != self._tag:
             self._tag = here.value_tag
@@ -100,7 +100,7 @@ class Program:
         self._node.parts.applied.take(Report(read.value_tag, ok, "" if ok else "it fails here"))
 
 
-class Commander:
+class Operator:
     """An operator running `onevalue rollout` on one host. Mirrors `features/rollouts/command.py` in virtual time.
 
     Args:
@@ -155,13 +155,13 @@ class Commander:
         except (ConflictError, NoRolloutError):
             self.outcome = self._overtaken()
         except OneValueError as error:
-            self.outcome = await self._take_back(str(error))
+            self.outcome = await self._roll_back(str(error))
 
     async def _prepare(self, wanted: Sequence[str]) -> Generator[Step, Any, None]:
-        answers = (await self._ask()).answers
-        self._hosts = list(answers)
-        self._reporting = [name for name, answer in answers.items() if answer.report is not None]
-        stages = stages_of(wanted, {name: {} for name in answers}, canonical(self._new))
+        responses = (await self._query_hosts()).answers
+        self._hosts = list(responses)
+        self._reporting = [name for name, response in responses.items() if response.report is not None]
+        stages = stages_of(wanted, {name: {} for name in responses}, canonical(self._new))
         if not any(name in self._reporting for name in stages[0]):
             raise EmptyStageError("nobody would notice if the new value fails")
         return plan(stages, self._hosts, self._reporting, self._key)
@@ -176,20 +176,20 @@ class Commander:
                     outcome = await self._begin(on)
                 case Observe():
                     await self._pause(every_s)
-                    self._look()
+                    self._check_value()
                 case QueryMembers():
-                    outcome = await self._ask()
+                    outcome = await self._query_hosts()
                     if self.id:
-                        self._look()
+                        self._check_value()
                     else:
                         outcome = replace(outcome, answers={n: self._by_tag(s) for n, s in outcome.answers.items()})
                 case RollBack(why):
-                    return await self._take_back(why)
+                    return await self._roll_back(why)
                 case Finish():
                     return await self._finish()
-        return KILLED if self.end == KILLED else await self._take_back("stopped by hand")
+        return KILLED if self.end == KILLED else await self._roll_back("stopped by hand")
 
-    def _look(self) -> None:
+    def _check_value(self) -> None:
         current = self._node.current
         if (current.stage is None or current.stage.id != self.id) if self.id else current.tag != self._tag:
             raise ConflictError("another client has written")
@@ -206,7 +206,7 @@ class Commander:
         return f"overtaken: {self._node.current.message or 'another write'}"
 
     async def _begin(self, on: tuple[str, ...]) -> str:
-        self._checker.goes_on(self._on, self._reporting, self._new)
+        self._checker.check_next_stage(self._on, self._reporting, self._new)
         writer = self._node.parts.writer
         if not self.id:
             begin = begin_stage(writer, Stage(on, self._new), WriteOptions(Condition.of(self._tag)))
@@ -219,7 +219,7 @@ class Commander:
         return self._tag
 
     async def _finish(self) -> str:
-        self._checker.goes_on(self._on, self._reporting, self._new)
+        self._checker.check_next_stage(self._on, self._reporting, self._new)
         writer = self._node.parts.writer
         write = (
             promote(writer, self.id)
@@ -229,7 +229,7 @@ class Commander:
         await self._write(self._node, write)
         return FINISHED
 
-    async def _ask(self) -> MemberResponses:
+    async def _query_hosts(self) -> MemberResponses:
         await self._pause(ASK_PAUSE_S)
         engine = self._node.parts.membership
         result = await engine.query(QueryRequest(EVENT_NAME, timeout_s=QUERY_TIME_S))
@@ -237,11 +237,11 @@ class Commander:
         present = [member.name for member in engine.members() if member.status is not Status.LEFT]
         return MemberResponses(
             self._node.clock.seconds(),
-            {name: answer for name, answer in found.items() if answer is not None},
+            {name: response for name, response in found.items() if response is not None},
             [name for name in self._hosts if name not in present],
         )
 
-    async def _take_back(self, why: str) -> str:
+    async def _roll_back(self, why: str) -> str:
         """Roll back this rollout, and no other."""
         present = self._node.parts.store.current.stage
         back = end_rollout(self._node.parts.writer, self._key, WriteOptions(message=f"{TAKEN_BACK}{why}"))
@@ -313,32 +313,32 @@ class Rollouts:
             self._change(self._any_node())
             for _ in range(HOLD_S):
                 yield
-        commander = self._roll_out(self._any_node())
+        operator = self._roll_out(self._any_node())
         for _ in range(self._rng.randrange(12)):
             yield
         written: list[State] = []
         node, number = self._any_node(), self._number()
         switch = self._patch(node, number) if self._rng.random() < 0.5 else node.parts.writer.write({"off": number})
         self._trace(f"{node.name} writes the kill switch {number}")
-        self._play(self._write(node, switch), written.append)
+        self._spawn(self._write(node, switch), written.append)
         for _ in range(HOLD_S):
             yield
         if (why := next(filter(None, map(self._of_rollouts.holds, written)), None)) is not None:
             raise Violation(f"after a kill switch: {why}")
-        if commander is not None:  # its rollout may have survived
-            commander.end = INTERRUPTED
-        self._back(node)
+        if operator is not None:  # its rollout may have survived
+            operator.end = INTERRUPTED
+        self._run_back(node)
 
     def _rollback_race(self) -> Iterator[None]:
         """Roll back concurrently with a write that still carries the rollout."""
         yield
         number = self._number()
-        commander = self._commander(self._any_node(), f"r{number}")
-        self._play(commander.roll_out({RELEASE: number, FAILS_ON: []}, ("100%",), HOLD_S))
+        operator = self._operator(self._any_node(), f"r{number}")
+        self._spawn(operator.roll_out({RELEASE: number, FAILS_ON: []}, ("100%",), HOLD_S))
         for _ in range(START_S):
             yield
-        commander.end = INTERRUPTED
-        self._back(self._any_node())
+        operator.end = INTERRUPTED
+        self._run_back(self._any_node())
 
     def _settle(self) -> Iterator[None]:
         for _ in range(HOLD_S):
@@ -355,20 +355,20 @@ class Rollouts:
     def _good_value(self) -> Iterator[None]:
         """Roll out a value that works everywhere while another key changes every second, and expect both everywhere."""
         number, other = self._number(), self._any_node()
-        commander = self._commander(self._any_node(), f"r{number}")
-        self._play(commander.roll_out({RELEASE: number, FAILS_ON: []}, self._rng.choice(STAGES), 1.0))
+        operator = self._operator(self._any_node(), f"r{number}")
+        self._spawn(operator.roll_out({RELEASE: number, FAILS_ON: []}, self._rng.choice(STAGES), 1.0))
         written: list[State] = []
         for _ in range(FINISH_S):
-            if commander.outcome:
+            if operator.outcome:
                 break
-            self._play(self._write(other, self._patch(other, self._number())), written.append)
+            self._spawn(self._write(other, self._patch(other, self._number())), written.append)
             yield
         for _ in range(HOLD_S):
             yield
         if written and (why := self._of_rollouts.holds(written[-1])) is not None:
             raise Violation(f"after a rollout under a steady writer: {why}")
-        if commander.outcome != FINISHED and not commander.outcome.startswith(REFUSED):
-            raise Violation(f"a good value does not reach all hosts: {commander.outcome or 'the rollout takes long'}")
+        if operator.outcome != FINISHED and not operator.outcome.startswith(REFUSED):
+            raise Violation(f"a good value does not reach all hosts: {operator.outcome or 'the rollout takes long'}")
 
     def _next(self) -> None:
         self._later(self._rng.expovariate(1 / PAUSE_S), self._roll_out_some)
@@ -378,7 +378,7 @@ class Rollouts:
         if self._cluster.nodes:
             for _ in range(self._rng.choice((1, 1, 2))):
                 self._roll_out(self._any_node(), self._rng.uniform(0, 30))
-            interfere = self._rng.choice((self._back, self._change, self._change_what_is_read))
+            interfere = self._rng.choice((self._run_back, self._change, self._read_modify_write))
             self._later(self._rng.uniform(0, 60), lambda: self._cluster.nodes and interfere(self._any_node()))
         self._next()
 
@@ -394,10 +394,10 @@ class Rollouts:
 
     # What people and programs do
 
-    def _commander(self, node: SimNode, rollout_id: str) -> Commander:
-        return Commander(node, self._write, self._of_rollouts, self._checker.report_violation, rollout_id)
+    def _operator(self, node: SimNode, rollout_id: str) -> Operator:
+        return Operator(node, self._write, self._of_rollouts, self._checker.report_violation, rollout_id)
 
-    def _roll_out(self, node: SimNode, end_s: float | None = None) -> Commander | None:
+    def _roll_out(self, node: SimNode, end_s: float | None = None) -> Operator | None:
         """Roll a value out from a node. After `end_s` the command may be killed or interrupted."""
         if not isinstance(node.current.value, dict):
             self._change(node)
@@ -405,22 +405,22 @@ class Rollouts:
         hosts = [host.name for host in self._cluster.hosts]
         failing = self._rng.choice(([], [], hosts, self._rng.sample(hosts, self._rng.randrange(1, len(hosts)))))
         number = self._number()
-        commander = self._commander(node, "" if self._rng.random() < WITHOUT_ID else f"r{number}")
+        operator = self._operator(node, "" if self._rng.random() < WITHOUT_ID else f"r{number}")
         how = self._rng.choice(STAGES), self._rng.choice(EVERY_S)
         self._trace(f"{node.name} rolls out {number} by {how}; it fails on {' '.join(failing) or 'no host'}")
         changes: dict[str, Value] = {RELEASE: number, FAILS_ON: list(failing)}
-        self._play(
-            commander.roll_out(changes, *how), lambda _: self._trace(f"the rollout of {number}: {commander.outcome}")
+        self._spawn(
+            operator.roll_out(changes, *how), lambda _: self._trace(f"the rollout of {number}: {operator.outcome}")
         )
         if end_s is not None:
             end = self._rng.choice((KILLED, INTERRUPTED, ""))
-            self._later(end_s, lambda: setattr(commander, "end", end))
-        return commander
+            self._later(end_s, lambda: setattr(operator, "end", end))
+        return operator
 
-    def _back(self, node: SimNode) -> None:
+    def _run_back(self, node: SimNode) -> None:
         """Run `onevalue rollout --back`, while another node changes a key."""
         self._trace(f"{node.name} takes any rollout back")
-        self._play(
+        self._spawn(
             self._write(node, end_rollout(node.parts.writer, options=WriteOptions(message=f"{TAKEN_BACK}by hand")))
         )
         self._change(self._any_node())
@@ -428,9 +428,9 @@ class Rollouts:
     def _change(self, node: SimNode) -> None:
         number = self._number()
         self._trace(f"{node.name} changes a part: {number}")
-        self._play(self._write(node, self._patch(node, number)))
+        self._spawn(self._write(node, self._patch(node, number)))
 
-    def _change_what_is_read(self, node: SimNode) -> None:
+    def _read_modify_write(self, node: SimNode) -> None:
         """Do a conditional read-modify-write, as a program would."""
         store, number = node.parts.store, self._number()
         rolls = store.current.stage is not None
@@ -441,7 +441,7 @@ class Rollouts:
                 self._checker.report_violation(f"{node.name} lets a program change what only some hosts read")
 
         self._trace(f"the program on {node.name} changes what it reads: {number}")
-        self._play(
+        self._spawn(
             self._write(node, node.parts.writer.write(value, WriteOptions(Condition.of(store.here.tag)))), written
         )
 
@@ -457,7 +457,7 @@ class Rollouts:
         self._checker.acknowledged(node, host, state, known)
         return state
 
-    def _play(self, doing: Coroutine[Any, Any, Any], done: Callable[[Any], object] = lambda _: None) -> None:
+    def _spawn(self, doing: Coroutine[Any, Any, Any], done: Callable[[Any], object] = lambda _: None) -> None:
         def bug(failure: Failure) -> None:
             self._checker.report_violation(f"a fault: {failure.getTraceback()}")
 

@@ -100,7 +100,7 @@ class Run:
         self._writing = True
         self._of_writes = Random(f"{scenario.seed} of writes")
 
-    def play(self) -> Verdict:
+    def simulate(self) -> Verdict:
         """Run the scenario to its end or its first violation. An exception in a node is a violation too."""
         broken: list[str] = []
 

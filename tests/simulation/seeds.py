@@ -18,19 +18,21 @@ def parser_for(module: str, description: str | None, seeds: int) -> argparse.Arg
     return parser
 
 
-def play_all(options: argparse.Namespace, play: Callable[[int], tuple[int, str | None, int, int]], summary: str) -> int:
+def run_seeds(
+    options: argparse.Namespace, simulate: Callable[[int], tuple[int, str | None, int, int]], summary: str
+) -> int:
     """Run all seeds. Return 1 if there was a violation.
 
     Args:
         options: what the parser has read.
-        play: returns the seed, its violation, and two numbers.
+        simulate: returns the seed, its violation, and two numbers.
         summary: says what the sums of these numbers are: "{} operations, {} open".
     """
     first = secrets.randbelow(FRESH_SEEDS) if options.first is None else options.first
     failed = one = other = 0
     began = time.monotonic()
     with get_context("spawn").Pool(options.jobs, prepare) as pool:
-        for seed, violation, *counts in pool.imap_unordered(play, range(first, first + options.seeds)):
+        for seed, violation, *counts in pool.imap_unordered(simulate, range(first, first + options.seeds)):
             one, other = one + counts[0], other + counts[1]
             if violation is not None:
                 failed += 1

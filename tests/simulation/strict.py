@@ -24,7 +24,7 @@ from tests.simulation.checker import Violation
 from tests.simulation.faults import Faults
 from tests.simulation.run import own_traceback
 from tests.simulation.scenario import Scenario, draw
-from tests.simulation.seeds import parser_for, play_all
+from tests.simulation.seeds import parser_for, run_seeds
 
 FAULTS = (
     *("partition", "one_way", "partial", "loss", "stall", "slow", "crash", "power", "wipe", "move", "leave"),
@@ -43,7 +43,7 @@ class VoterFaults(Faults):
     def _wipe(self) -> None:
         host = self._any_host()
         if host.node is not None and (host.name not in self.voters or self._may_lose(host)):
-            self._go_down(host)
+            self._take_down(host)
             host.disk.wipe()
 
     def _may_lose(self, lost: Host) -> bool:
@@ -57,9 +57,9 @@ class VoterFaults(Faults):
             return False  # the disk of a host that is down could be in any era
         disks = [each.voting.me for name, each in deciders.items() if each is not None and name != lost.name]
         votes = [each.voting.vote for each in deciders.values() if each is not None]
-        eras = [vote.epoch for vote in votes]
-        eras += [vote.proposal.next_epoch for vote in votes if vote.proposal is not None and vote.proposal.closes]
-        return all(epoch.voters and sum(disk in epoch.voters for disk in disks) >= epoch.majority for epoch in eras)
+        epochs = [vote.epoch for vote in votes]
+        epochs += [vote.proposal.next_epoch for vote in votes if vote.proposal is not None and vote.proposal.closes]
+        return all(epoch.voters and sum(disk in epoch.voters for disk in disks) >= epoch.majority for epoch in epochs)
 
     def _is_spare(self, host: Host) -> bool:
         return host.name not in self.voters and super()._is_spare(host)
@@ -97,12 +97,12 @@ class Run:
         self._written: dict[int, object] = {}
         self._places: dict[object, int] = {}  # how many writes were before each value
         self._refused: dict[object, None] = {}
-        self._under_way: dict[int, SimNode] = {}
+        self._in_flight: dict[int, SimNode] = {}
         self._writing = True
         self.violation: str | None = None
         self.ended = self.open = 0
 
-    def play(self) -> str | None:
+    def simulate(self) -> str | None:
         """Run until all nodes agree. Return the first violation."""
         broken: list[str] = []
 
@@ -124,7 +124,7 @@ class Run:
         for host in self.cluster.hosts:
             clock.call(self._rng.uniform(0, 1), None, self._start, host)
         clock.call(self._rng.choice((1.0, 12.0)), None, self._faults.begin)
-        self._ask_later()
+        self._request_later()
         self._pass(12.0 + self.scenario.faults_s)
         self._faults.stop()
         stopped, observed = clock.now, self._observed
@@ -138,7 +138,7 @@ class Run:
             self._pass(1.0)
 
     def _unsettled(self) -> str | None:
-        if any(not node.clock.is_dead for node in self._under_way.values()):
+        if any(not node.clock.is_dead for node in self._in_flight.values()):
             return "operations have not ended"
         states = {node.current.order: node.name for node in self.cluster.nodes}
         return None if len(states) == 1 else f"the nodes hold different states: {states}"
@@ -153,13 +153,13 @@ class Run:
 
     # Clients
 
-    def _ask_later(self) -> None:
-        self.cluster.clock.call(self._rng.expovariate(1 / 0.15), None, self._ask)
+    def _request_later(self) -> None:
+        self.cluster.clock.call(self._rng.expovariate(1 / 0.15), None, self._request)
 
-    def _ask(self) -> None:
+    def _request(self) -> None:
         if not self._writing:
             return
-        self._ask_later()
+        self._request_later()
         node = self.cluster.hosts[self._rng.randrange(len(self.cluster.hosts))].node
         if node is not None and node.service.running and not node.parts.replicator.learning:
             node.clock.callLater(0, self._call, node)
@@ -168,7 +168,7 @@ class Run:
         self._number += 1
         number, floor, decider = self._number, self._observed, node.parts.writer.voters
         assert decider is not None
-        self._under_way[number] = node
+        self._in_flight[number] = node
         if self._rng.random() < 0.2:
             reading = decider.submit_read()
             reading.addCallbacks(self._read, self._failed, callbackArgs=(floor,), errbackArgs=(None,))
@@ -177,7 +177,7 @@ class Run:
             writing = node.parts.writer.write(number, WriteOptions(None if base is None else Condition.of(base.tag)))
             writing.addCallbacks(self._wrote, self._failed, callbackArgs=(number, floor, base), errbackArgs=(number,))
             reading = writing
-        reading.addBoth(lambda _: self._under_way.pop(number))
+        reading.addBoth(lambda _: self._in_flight.pop(number))
 
     def _read(self, state: State, floor: int) -> None:
         if state.generation < floor:
@@ -190,7 +190,7 @@ class Run:
             self._report_violation(f"write {number} has generation {state.generation}, after {floor} was acknowledged")
         if base is not None and state.generation != base.generation + 1:
             self._report_violation(f"write {number} stands at {state.generation}, not upon {base.generation}")
-        self._keep(state)
+        self._check_state(state)
         self._observed = max(self._observed, state.generation)
         self.ended += 1
 
@@ -211,9 +211,9 @@ class Run:
             raise Violation(self.violation)
         node = next((node for node in self.cluster.nodes if node.clock is clock), None)
         if node is not None:
-            self._keep(node.current)
+            self._check_state(node.current)
 
-    def _keep(self, state: State) -> None:
+    def _check_state(self, state: State) -> None:
         """Check that a generation has one write, a write one generation, and that no refused write is there."""
         if not state.is_strict or self._written.get(state.generation) == state.value:
             return
@@ -233,21 +233,21 @@ class Run:
             self.violation = f"at {self.cluster.clock.now:.3f} s: {what}"
 
 
-def play(seed: int) -> tuple[int, str | None, int, int]:
+def simulate(seed: int) -> tuple[int, str | None, int, int]:
     """Return the seed, its violation, and the numbers of completed and indeterminate operations.
 
     Also collect garbage. A collection during a later run could resume coroutines of dead nodes, which would fail.
     """
     run = Run(seed)
-    played = seed, run.play(), run.ended, run.open
+    result = seed, run.simulate(), run.ended, run.open
     del run
     gc.collect()
-    return played
+    return result
 
 
 def main() -> int:
     options = parser_for("strict", __doc__, 200).parse_args()
-    return play_all(options, play, "{} operations, {} open")
+    return run_seeds(options, simulate, "{} operations, {} open")
 
 
 if __name__ == "__main__":

@@ -19,7 +19,7 @@ from onevalue.store.write_options import WriteOptions
 from tests.simulation.checker import Violation
 from tests.simulation.faults import Faults
 from tests.simulation.scenario import draw
-from tests.simulation.seeds import parser_for, play_all
+from tests.simulation.seeds import parser_for, run_seeds
 from tests.simulation.strict import Wiped
 
 FAULTS = ("partition", "one_way", "partial", "loss", "stall", "slow", "crash", "power", "clock", "restart_all")
@@ -44,11 +44,11 @@ class Run:
         self.scenario = replace(drawn, nodes=self._rng.choice((4, 5, 7)), seeds=1, profile="lan", faults=faults)
         self.cluster = Cluster(seed, self.scenario.nodes, self.scenario.link, self.scenario.settings)
         self._faults = Faults(self.scenario, self.cluster, Wiped(), self._start, lambda _: None)
-        self._number, self._for_good, self._writing = 0, {None}, True
+        self._number, self._permanent, self._writing = 0, {None}, True
         self._begun, self._early = {}, []  # the true time at which each timer first appeared on any node
-        self.made = self.for_a_while = 0
+        self.made = self.overrides_attempted = 0
 
-    def play(self):
+    def simulate(self):
         """Run until all overrides have expired. Return the first violation."""
         clock = self.cluster.clock
         try:
@@ -98,7 +98,7 @@ class Run:
         value = self._value()
         if wrong := {part: value.get(part) for part in PARTS if value.get(part) != wanted[part]}:
             raise Violation(f"at the end {when}: {wrong}, not {wanted}")
-        if wrong := {part: value.get(part) for part in PARTS if value.get(part) not in self._for_good}:
+        if wrong := {part: value.get(part) for part in PARTS if value.get(part) not in self._permanent}:
             raise Violation(f"at the end {when} these overrides have not expired: {wrong}")
 
     def _value(self):
@@ -142,26 +142,28 @@ class Run:
             writing.addCallbacks(self._written, lambda _: None)
 
         if for_s:
-            self.for_a_while += 1
+            self.overrides_attempted += 1
         else:
-            self._for_good |= set(change.values())
+            self._permanent |= set(change.values())
         node.clock.callLater(0, write)
 
     def _written(self, _):
         self.made += 1
 
 
-def play(seed):
+def simulate(seed):
     """Return the seed, its violation, and the numbers of acknowledged writes and of attempted overrides."""
     run = Run(seed)
-    played = seed, run.play(), run.made, run.for_a_while
+    result = seed, run.simulate(), run.made, run.overrides_attempted
     del run
     gc.collect()
-    return played
+    return result
 
 
 def main():
-    return play_all(parser_for("temporary", __doc__, 100).parse_args(), play, "{} writes made, {} overrides attempted")
+    return run_seeds(
+        parser_for("temporary", __doc__, 100).parse_args(), simulate, "{} writes made, {} overrides attempted"
+    )
 
 
 if __name__ == "__main__":

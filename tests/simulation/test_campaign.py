@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from tests.simulation.__main__ import main
-from tests.simulation.campaign import campaign, play
+from tests.simulation.campaign import campaign, simulate
 from tests.simulation.run import Run
 from tests.simulation.scenario import FAULTS, draw
 from tests.simulation.upgrade import is_old
@@ -28,7 +28,7 @@ EXTENDED_SEEDS = (0, 1, 3, 5, 11, 12, 15, 17)
     ],
 )
 def test_no_invariant_is_violated(seed: int) -> None:
-    verdict = play(seed)
+    verdict = simulate(seed)
     assert verdict.violation is None, f"python -m tests.simulation --seed {seed}"
     assert verdict.settled_s is not None
 
@@ -38,14 +38,14 @@ def test_a_rolling_upgrade_loses_nothing(seed: int, *, is_finished: bool) -> Non
     if not is_importable(PREVIOUS):
         pytest.skip(NO_HISTORY)
     run = Run(draw(seed))
-    assert run.play().violation is None, f"python -m tests.simulation --seed {seed}"
+    assert run.simulate().violation is None, f"python -m tests.simulation --seed {seed}"
     assert run.cluster.old_generation > 0
     assert any(map(is_old, run.cluster.nodes)) != is_finished
 
 
 def test_first_writes_after_a_restart_merge_by_key() -> None:
     """A new cluster restarts before its first write, so that its nodes know each other's names but not their tags."""
-    assert play(122534617).violation is None
+    assert simulate(122534617).violation is None
 
 
 def test_the_seeds_have_all_kinds_of_faults_and_none() -> None:

@@ -34,9 +34,9 @@ KNOWN = {
     "the larger value wins whole": 1,
     "takes a value whole during a partition": 43,
 }
-PLAYED = [draw(seed) for seed in SEEDS]
+SIMULATED = [draw(seed) for seed in SEEDS]
 """Scenarios that test_campaign.py plays, without any bug."""
-SCENARIOS = [each for each in dict.fromkeys(starmap(injected.scenario_of, KNOWN.items())) if each not in PLAYED]
+SCENARIOS = [each for each in dict.fromkeys(starmap(injected.scenario_of, KNOWN.items())) if each not in SIMULATED]
 CI_SEEDS = {1, 2, 8, 13, 121}
 """Seeds of small clusters. Most find several bugs, or are played by test_campaign.py anyway."""
 
@@ -48,14 +48,14 @@ def case(*values: object, seed: int) -> object:
 
 @pytest.mark.parametrize(("bug", "seed"), [case(bug, seed, seed=seed) for bug, seed in KNOWN.items()])
 def test_an_injected_bug_causes_a_violation(bug: str, seed: int) -> None:
-    assert injected.play(bug, seed).violation is not None
+    assert injected.simulate(bug, seed).violation is not None
 
 
 @pytest.mark.parametrize(
     "scenario", [case(each, seed=each.seed) for each in SCENARIOS], ids=lambda scenario: str(scenario.seed)
 )
 def test_without_the_bug_there_is_no_violation(scenario: Scenario) -> None:
-    assert Run(scenario).play().violation is None
+    assert Run(scenario).simulate().violation is None
 
 
 def test_each_bug_has_its_seed() -> None:
@@ -64,4 +64,4 @@ def test_each_bug_has_its_seed() -> None:
 
 def test_a_kill_switch_merged_with_the_end_of_a_rollout_is_not_a_violation() -> None:
     """Both are written within 15 ms, and both survive."""
-    assert Run(injected.scenario_of("a return ends any rollout", 463652323)).play().violation is None
+    assert Run(injected.scenario_of("a return ends any rollout", 463652323)).simulate().violation is None

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.simulation.strict import play
+from tests.simulation.strict import simulate
 
 
 @pytest.mark.parametrize("seed", range(4))
 def test_voters_violate_no_invariant(seed: int) -> None:
-    _, violation, ended, _ = play(seed)
+    _, violation, ended, _ = simulate(seed)
     assert (violation, ended > 50) == (None, True), f"python -m tests.simulation.strict --seeds 1 --first {seed}"

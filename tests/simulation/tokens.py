@@ -18,7 +18,7 @@ from onevalue.features.tokens.sync import LedgerSync
 from onevalue.simulation.cluster import Cluster, Settings
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.write_options import WriteOptions
-from tests.simulation.seeds import parser_for, play_all
+from tests.simulation.seeds import parser_for, run_seeds
 
 HOSTS, STEPS = 4, 60
 
@@ -109,7 +109,7 @@ class Run:
             stored |= {row.key for row in host.disk.contents.rows if row.text == REVOKED}
             assert host.node is None or not stored & self.accepted(host.node), f"{host.name} accepts a revoked token"
 
-    def play(self):
+    def simulate(self):
         self.wait(3)
         for _ in range(STEPS):
             self.step()
@@ -124,15 +124,15 @@ class Run:
             assert set(host.disk.contents.rows) == set(first.disk.contents.rows), f"{host.name} has stored other tokens"
 
 
-def play(seed):
+def simulate(seed):
     """Return the seed, its violation if any, and the numbers of tokens and revocations."""
     run, violation = Run(seed), None
     try:
-        run.play()
+        run.simulate()
     except AssertionError as error:
         violation = str(error)
     return seed, violation, len(run.tokens), run.revocations
 
 
 if __name__ == "__main__":
-    sys.exit(play_all(parser_for("tokens", __doc__, 100).parse_args(), play, "{} tokens, {} revocations"))
+    sys.exit(run_seeds(parser_for("tokens", __doc__, 100).parse_args(), simulate, "{} tokens, {} revocations"))

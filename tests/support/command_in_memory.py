@@ -27,7 +27,7 @@ RESPONSE_TIME_MAX_S = 30.0
 """Seconds of the node's clock within which it must respond."""
 
 
-def answer(status: int, obj: object) -> Response:
+def json_response(status: int, obj: object) -> Response:
     return Response(status, None, json.dumps(obj).encode())
 
 
@@ -64,7 +64,7 @@ class CommandTestCase(SynchronousTestCase):
         [response] = responses
         return Response(response.status, response.headers.get("etag"), response.body)
 
-    def others_answer(self, **hosts: Mapping[str, object]) -> None:
+    def add_responding_members(self, **hosts: Mapping[str, object]) -> None:
         """Add these hosts as members that answer health queries. By default they are in sync."""
         membership, clock = self.node.membership, self.node.clock
         membership.set_members(*(make_member(name, http="http:8080") for name in ("n1", *hosts)))
@@ -72,10 +72,10 @@ class CommandTestCase(SynchronousTestCase):
 
         def query(_: object) -> Deferred[QueryResult]:
             tag = self.node.store.current.tag
-            answers = [
-                (name, json.dumps({"tag": tag, "applied": None, **said}).encode()) for name, said in hosts.items()
+            responses = [
+                (name, json.dumps({"tag": tag, "applied": None, **message}).encode()) for name, message in hosts.items()
             ]
-            return succeed(QueryResult((), answers, [clock.seconds()] * len(answers)))
+            return succeed(QueryResult((), responses, [clock.seconds()] * len(responses)))
 
         self.patch(membership, "query", query)
 

@@ -149,8 +149,8 @@ class FakeMembership(Observable):
         self.queries.append(request)
         return self.query_result
 
-    def serve_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
-        self.answers[name] = answer
+    def serve_query(self, name: str, response: Callable[[bytes], bytes]) -> None:
+        self.answers[name] = response
 
     def change_keys(self, action: str, key: bytes, relay_factor: int) -> Deferred[KeyResult]:
         self.key_changes.append((action, key, relay_factor))

@@ -16,9 +16,9 @@ class FleetTestCase(SynchronousTestCase):
         self.clock = Clock()
         self.node = WebNode(clock=self.clock, serves=False)
         self.fleet, self.membership, self.store = self.node.fleet, self.node.membership, self.node.store
-        self.meet("n1", "n2", "n3")
+        self.set_peers("n1", "n2", "n3")
 
-    def meet(self, *names, **more):
+    def set_peers(self, *names, **more):
         self.membership.set_members(*(make_member(name, http="http:8080") for name in names), *more.values())
 
     def write(self, value=7, origin="n1"):

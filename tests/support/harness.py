@@ -42,7 +42,7 @@ def free_address() -> str:
 
 
 @dataclass
-class Answer:
+class Response:
     status: int
     body: bytes
     headers: Any
@@ -59,12 +59,12 @@ class Answer:
         return values[0] if values else None
 
 
-async def request(method: str, url: str, *, timeout_s: float = 5.0, **keywords: Any) -> Answer:
+async def request(method: str, url: str, *, timeout_s: float = 5.0, **keywords: Any) -> Response:
     """Make one HTTP request on a new connection. `timeout_s` is sized for an idle machine."""
     timeout_s *= PATIENCE
     agent = Agent(reactor, pool=HTTPConnectionPool(reactor, persistent=False), connectTimeout=timeout_s)
     response = await treq.request(method, url, agent=agent, timeout=timeout_s, allow_redirects=False, **keywords)
-    return Answer(response.code, await treq.content(response), response.headers)
+    return Response(response.code, await treq.content(response), response.headers)
 
 
 @dataclass
@@ -145,13 +145,13 @@ class Node:
         self.process.signal("TERM")
         return await self.process.ended(within_s)
 
-    async def call(self, method: str, path: str, **keywords: Any) -> Answer:
+    async def call(self, method: str, path: str, **keywords: Any) -> Response:
         return await request(method, self.url + path, **keywords)
 
     async def get(self) -> str:
         return (await self.call("GET", "/get")).text
 
-    async def set(self, value: int) -> Answer:
+    async def set(self, value: int) -> Response:
         return await self.call("GET", f"/set/{value}")
 
     async def value(self) -> Any:
@@ -214,10 +214,10 @@ class SerfAgent:
         command = [*self.prefix, SERF, "agent", f"-node={self.name}", f"-bind={self.host}:{GOSSIP_PORT}"]
         command += [f"-rpc-addr={self.host}:{RPC_PORT}", "-log-level=debug", *self.options]
         self.process = Process(self.name, command, {"PATH": os.environ["PATH"]}, self.directory)
-        await eventually(self._answers, START_WITHIN_S, f"agent {self.name} is up")
+        await eventually(self._responds, START_WITHIN_S, f"agent {self.name} is up")
         return self
 
-    async def _answers(self) -> bool:
+    async def _responds(self) -> bool:
         return (await self.run("info"))[1] == 0
 
     async def run(self, command: str, *arguments: str) -> tuple[str, int]:

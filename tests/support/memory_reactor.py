@@ -110,7 +110,7 @@ class Names:
         self.asked.append((host, receiver))
         return None
 
-    def answer(self, index: int, *hosts: str) -> None:
+    def respond(self, index: int, *hosts: str) -> None:
         receiver = self.asked[index][1]
         for host in hosts:
             receiver.addressResolved(IPv4Address("TCP", host, 0))

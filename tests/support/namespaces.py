@@ -15,9 +15,9 @@ from twisted.internet.threads import deferToThread
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.web.http_headers import Headers
 
-from tests.drills.http_client import ask
+from tests.drills.http_client import request
 from tests.drills.network import inside
-from tests.support.harness import NAMESPACE_OPTION, Answer, Node
+from tests.support.harness import NAMESPACE_OPTION, Node, Response
 from tests.support.processes import Process
 from tests.support.waiting import eventually
 
@@ -153,9 +153,9 @@ class Network:
 class HostNode(Node):
     """A node in a network namespace. HTTP requests to it originate in the same namespace."""
 
-    async def call(self, method: str, path: str, **keywords: Any) -> Answer:
+    async def call(self, method: str, path: str, **keywords: Any) -> Response:
         """Make one HTTP request without a body. The response has no headers."""
         assert not keywords
         place = partial(inside, self.prefix[1].removeprefix(NAMESPACE_OPTION))
-        response = await deferToThread(ask, self.host.strip("[]"), path, method, place=place, timeout_s=30.0)
-        return Answer(response.status, response.body, Headers())
+        response = await deferToThread(request, self.host.strip("[]"), path, method, place=place, timeout_s=30.0)
+        return Response(response.status, response.body, Headers())

@@ -18,7 +18,7 @@ from onevalue.store.journal.records import HISTORY_MAX_DEFAULT
 from onevalue.store.state import State
 
 Steps: TypeAlias = Generator["Deferred[Any]", Any, None]
-ANSWER_TIMEOUT_S = 60.0
+RESPONSE_TIMEOUT_S = 60.0
 
 
 def state(generation: int, value: int = 0, origin: str = "n1") -> State:
@@ -66,10 +66,10 @@ class JournalTestCase(TestCase):
 
     def hang(self) -> Callable[[], None]:
         """Block the disk until the returned function is called."""
-        answer = threading.Event()
-        self.addCleanup(answer.set)  # before the close, which was added earlier
-        self.in_thread(lambda _: answer.wait(ANSWER_TIMEOUT_S))
-        return answer.set
+        response = threading.Event()
+        self.addCleanup(response.set)  # before the close, which was added earlier
+        self.in_thread(lambda _: response.wait(RESPONSE_TIMEOUT_S))
+        return response.set
 
     def commits(self) -> object:
         return self.journal.status()["commits"]

@@ -172,10 +172,10 @@ def _whole(schema: Mapping[str, Any], parts: Mapping[str, Any]) -> Mapping[str, 
     return found
 
 
-def status(answer: Mapping[str, Any], described: set[str]) -> Iterator[str]:
+def status(response: Mapping[str, Any], described: set[str]) -> Iterator[str]:
     """Yield the fields of GET /v1/status that its schema leaves open, except those of `engine`."""
     known = {line.rpartition(" ")[0].rstrip("?") for line in described}
-    fields = _names({**answer, "engine": None}, "GET /v1/status answers ")
+    fields = _names({**response, "engine": None}, "GET /v1/status answers ")
     yield from (field for field in fields if field not in known)
 
 

@@ -50,7 +50,7 @@ class Client(StalledWire):
         self.connection.dataReceived(data)
         return self.drain()
 
-    def ask(self, *words: str | bytes) -> bytes:
+    def call(self, *words: str | bytes) -> bytes:
         return self.send(request(*words))
 
 
@@ -100,7 +100,7 @@ class RedisTestCase(SynchronousTestCase):
         client = connect(self.service)
         assert client is not None
         if resp3:
-            assert client.ask("HELLO", "3").startswith(b"%7\r\n")
+            assert client.call("HELLO", "3").startswith(b"%7\r\n")
         return client
 
     def learn(self, value: str) -> None:

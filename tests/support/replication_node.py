@@ -72,11 +72,11 @@ class Node:
 
     def start(self, *, has_peers: bool = True) -> None:
         self.replicator.start(self.now, has_peers=has_peers)
-        self.meet()
+        self.set_peers()
 
-    def meet(self, *others: Member) -> None:
-        everybody = sorted([*others, member(self.replicator.name)], key=lambda one: one.name)
-        self.replicator.members_changed(everybody, self.now)
+    def set_peers(self, *others: Member) -> None:
+        all_members = sorted([*others, member(self.replicator.name)], key=lambda one: one.name)
+        self.replicator.members_changed(all_members, self.now)
         self.turn()
 
     def write(self, value: Value) -> None:
@@ -85,7 +85,7 @@ class Node:
         written = State(above, value, self.replicator.name, time=self.now)
         self.store.merge(apply_write(self.store.current, written, self.store.writer), Source.SET)
 
-    def answer(self, name: str, held: State | None, *, learning: bool = False) -> None:
+    def respond(self, name: str, held: State | None, *, learning: bool = False) -> None:
         """Respond for a member. With None, respond as the original program does."""
         message = None if held is None else SyncMessage(name, learning, held)
         self.replicator.answered(self.under_way.pop(name), message, self.now)

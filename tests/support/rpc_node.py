@@ -50,7 +50,7 @@ class Client:
         return bool(self.transport.disconnecting)
 
     @property
-    def is_cut_off(self) -> bool:
+    def is_aborted(self) -> bool:
         """Whether the node has aborted the connection."""
         return bool(self.transport.disconnected)
 
@@ -59,7 +59,7 @@ class Client:
         self.protocol.dataReceived(data)
         return self.more()
 
-    def ask(self, command: str, seq: int, body: object | None = None) -> list[Any]:
+    def call(self, command: str, seq: int, body: object | None = None) -> list[Any]:
         """Send a request, and return the response without its success header."""
         found = self.send(encode_request(command, seq, body))
         return found[1:] if found[:1] == [{"Error": "", "Seq": seq}] else found

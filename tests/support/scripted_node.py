@@ -57,7 +57,7 @@ class Peer(StringTransport):
     def closed(self) -> bool:
         return self.disconnecting or self.disconnected
 
-    def answer(self, status: int, obj: object, **headers: str) -> None:
+    def respond(self, status: int, obj: object, **headers: str) -> None:
         """Send this JSON as the complete response, and close the connection."""
         body = json.dumps(obj).encode()
         lines = {"Content-Length": str(len(body)), **headers}
@@ -121,7 +121,7 @@ REQUEST_SIZE_MAX = 1_000_000
 TIME_MAX_S = 30.0
 
 
-def answer(status: int, obj: object) -> bytes:
+def raw_response(status: int, obj: object) -> bytes:
     body = json.dumps(obj).encode()
     return f"HTTP/1.1 {status} X\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n".encode() + body
 
@@ -159,7 +159,7 @@ class ScriptedNode:
                 connection, _ = listener.accept()
                 connection.settimeout(TIME_MAX_S)
                 self._open.append(connection)
-                threading.Thread(target=self._answer, args=[connection], daemon=True).start()
+                threading.Thread(target=self._serve, args=[connection], daemon=True).start()
 
     def close(self) -> None:
         for connection in self._open:
@@ -167,7 +167,7 @@ class ScriptedNode:
                 connection.shutdown(socket.SHUT_RDWR)
             connection.close()
 
-    def _answer(self, connection: socket.socket) -> None:
+    def _serve(self, connection: socket.socket) -> None:
         if self.tls is not None:
             try:
                 connection = self.tls.wrap_socket(connection, server_side=True)

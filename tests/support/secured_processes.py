@@ -10,7 +10,7 @@ from twisted.internet.ssl import Certificate
 from twisted.web.client import Agent, BrowserLikePolicyForHTTPS, HTTPConnectionPool
 
 from tests.support.certificates import Authority
-from tests.support.harness import Answer, Node, Sandbox, free_address
+from tests.support.harness import Node, Response, Sandbox, free_address
 from tests.support.switchboard import SHOP
 from tests.support.waiting import PATIENCE, reactor
 
@@ -35,12 +35,12 @@ class TlsNode(Node):
     def url(self) -> str:
         return f"https://{self.host}:8443"
 
-    async def call(self, method: str, path: str, **keywords: Any) -> Answer:
+    async def call(self, method: str, path: str, **keywords: Any) -> Response:
         root = Certificate.loadPEM(self.authority.file.read_bytes())
         pool = HTTPConnectionPool(reactor, persistent=False)
         agent = Agent(reactor, BrowserLikePolicyForHTTPS(root), connectTimeout=5 * PATIENCE, pool=pool)
         response = await treq.request(method, self.url + path, agent=agent, timeout=5 * PATIENCE, **keywords)
-        return Answer(response.code, await treq.content(response), response.headers)
+        return Response(response.code, await treq.content(response), response.headers)
 
 
 def tls_node(

@@ -24,7 +24,7 @@ def envelope(*keys: bytes, label: bytes = b"", incoming: bool = True, outgoing: 
     return Envelope(label, ring, incoming, outgoing)
 
 
-class Answer:
+class AgentResponse:
     def __init__(self, response: Response) -> None:
         self.code = response.status
         self.headers = Headers({name: [value] for name, value in response.headers.items()})
@@ -36,18 +36,18 @@ class Answer:
 
 
 class TamperingConnection:
-    """A connection that records all messages. `on_request` and `on_answer` may tamper with them."""
+    """A connection that records all messages. `on_request` and `on_response` may tamper with them."""
 
     def __init__(self, node: WebNode) -> None:
         self.node = node
         self.on_request: Callable[[Request], Request] = lambda request: request
-        self.on_answer: Callable[[Response], Response] = lambda response: response
+        self.on_response: Callable[[Response], Response] = lambda response: response
         self.requests: list[Request] = []
-        self.answers: list[Response] = []
+        self.responses: list[Response] = []
 
     def post(self, url: Any, *, data: bytes = b"", headers: Headers | None = None, **_: Any) -> "Deferred[Any]":
         lines = {name.decode(): values[0].decode() for name, values in (headers or Headers()).getAllRawHeaders()}
         self.requests.append(("/" + "/".join(url.path), data, lines))
         path, body, lines = self.on_request(self.requests[-1])
-        self.answers.append(self.node.request("POST", path, body, lines))
-        return succeed(Answer(self.on_answer(self.answers[-1])))
+        self.responses.append(self.node.request("POST", path, body, lines))
+        return succeed(AgentResponse(self.on_response(self.responses[-1])))

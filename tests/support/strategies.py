@@ -10,10 +10,10 @@ from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_MAX, VALUE_MIN, Value
 from onevalue.store.state import GENERATION_MAX, State
 
-LAW = settings(database=None, deadline=None, max_examples=200)
+PROPERTY = settings(database=None, deadline=None, max_examples=200)
 """Settings for a law about one call."""
 
-LONG_LAW = settings(database=None, deadline=None, max_examples=150, stateful_step_count=40)
+LONG_PROPERTY = settings(database=None, deadline=None, max_examples=150, stateful_step_count=40)
 """Settings for a law about many steps."""
 
 integers = st.integers(VALUE_MIN, VALUE_MAX)

@@ -1,4 +1,4 @@
-"""Variants of the consensus rules, each with one injected bug. `strict_game` must detect all of them."""
+"""Variants of the consensus rules, each with one injected bug. `voter_simulation` must detect all of them."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -8,91 +8,93 @@ from onevalue.features.consensus import register, rounds
 from onevalue.features.consensus.register import Accept, Call, EnterEpoch, Prepare, Proposal, Vote, Voter, VoterReply
 from onevalue.features.consensus.rounds import Operation, OperationResult, Proposer, Round
 from onevalue.store.state import State
-from tests.support.strict_game import Game, Node
+from tests.support.voter_simulation import Node, VoterSimulation
 
 
 class Bug:
-    """A game with one rule broken. The docstring of each subclass says which."""
+    """A simulation with one rule broken. The docstring of each subclass says which."""
 
     proposer: type[Proposer] = Proposer
     node: type[Node] = Node
 
-    def answer(
+    def handle_call(
         self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call
     ) -> tuple[Vote, VoterReply]:
         return register.handle_call(vote, me, names, held, epoch, call)
 
 
-class VoteStays(Bug):
+class KeepsVoteAcrossEpochs(Bug):
     """V2: the vote is not cleared when a new epoch begins."""
 
-    def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call) -> Any:
-        new, said = super().answer(vote, me, names, held, epoch, call)
+    def handle_call(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call) -> Any:
+        new, reply = super().handle_call(vote, me, names, held, epoch, call)
         return (
-            (replace(vote, epoch=call.epoch), said) if isinstance(call, EnterEpoch) and new is not vote else (new, said)
+            (replace(vote, epoch=call.epoch), reply)
+            if isinstance(call, EnterEpoch) and new is not vote
+            else (new, reply)
         )
 
 
 class NewDiskVotes(Bug):
     """V3: a new disk votes under the name of the old one."""
 
-    def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call) -> Any:
+    def handle_call(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call) -> Any:
         known = next((voter for voter in vote.epoch.voters if voter.name == me.name), me)
-        new, said = super().answer(vote, known, names, held, epoch, call)
-        return new, replace(said, disk=me.disk)
+        new, reply = super().handle_call(vote, known, names, held, epoch, call)
+        return new, replace(reply, disk=me.disk)
 
 
 class PromisesTwice(Bug):
     """V4: a voter promises the same ballot twice."""
 
-    def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call) -> Any:
+    def handle_call(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call) -> Any:
         if isinstance(call, Prepare) and call.ballot == vote.promised:
             vote = replace(vote, promised=vote.promised - 1)
-        return super().answer(vote, me, names, held, epoch, call)
+        return super().handle_call(vote, me, names, held, epoch, call)
 
 
-class AcceptsBelow(Bug):
+class AcceptsBelowPromise(Bug):
     """V5: a voter accepts below its promise."""
 
-    def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call) -> Any:
+    def handle_call(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call) -> Any:
         if isinstance(call, Accept) and epoch == vote.epoch.number:
             vote = replace(vote, promised=min(vote.promised, call.ballot))
-        return super().answer(vote, me, names, held, epoch, call)
+        return super().handle_call(vote, me, names, held, epoch, call)
 
 
-class ForgetsWhatItAccepts(Bug):
+class AcceptsWithoutPromise(Bug):
     """V5: a voter that accepts does not promise that ballot."""
 
-    def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call) -> Any:
-        new, said = super().answer(vote, me, names, held, epoch, call)
-        return (replace(new, promised=vote.promised) if isinstance(call, Accept) and said.yes else new), said
+    def handle_call(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, epoch: int, call: Call) -> Any:
+        new, reply = super().handle_call(vote, me, names, held, epoch, call)
+        return (replace(new, promised=vote.promised) if isinstance(call, Accept) and reply.yes else new), reply
 
 
-class _Half(Proposer):
+class _MinorityProposer(Proposer):
     def decide(
         self, operations: Sequence[Operation], voters: tuple[Voter, ...] = (), held: State | None = None
     ) -> Round:
-        return _asking(super().decide(operations, voters, held), lambda needed: needed - 1)
+        return _with_quorum(super().decide(operations, voters, held), lambda needed: needed - 1)
 
 
-class HalfIsEnough(Bug):
+class MinorityQuorum(Bug):
     """P1: less than a majority is enough."""
 
-    proposer = _Half
+    proposer = _MinorityProposer
 
 
-def _asking(running: Round, needed: Any) -> Round:
-    """Run a round whose questions need another number of voters."""
-    answers: Any = None
+def _with_quorum(running: Round, needed: Any) -> Round:
+    """Run a round whose calls need another number of voters."""
+    replies: Any = None
     try:
         while True:
-            question = running.send(answers)
-            answers = yield replace(question, needed=needed(question.needed))
+            quorum_call = running.send(replies)
+            replies = yield replace(quorum_call, needed=needed(quorum_call.needed))
     except StopIteration as end:
         return end.value
 
 
-class _Forgetful(Proposer):
+class _ForgetfulProposer(Proposer):
     def decide(
         self, operations: Sequence[Operation], voters: tuple[Voter, ...] = (), held: State | None = None
     ) -> Round:
@@ -103,10 +105,10 @@ class _Forgetful(Proposer):
 class ForgetsItsRounds(Bug):
     """P2: a voter does not notice that another voter has finished its round."""
 
-    proposer = _Forgetful
+    proposer = _ForgetfulProposer
 
 
-class _Hasty(Proposer):
+class _EarlyProposer(Proposer):
     def _accept(
         self, ballot: int, proposal: Proposal, outcomes: Mapping[Operation, OperationResult], needed: int
     ) -> Any:
@@ -115,26 +117,26 @@ class _Hasty(Proposer):
         return chosen or (rounds.Chosen(self.epoch.base, done) if done and self.epoch.base else None)
 
 
-class AnswersEarly(Bug):
-    """P3: reads and refusals are answered after the promises."""
+class RespondsAfterPrepare(Bug):
+    """P3: reads and refusals return after the prepare phase."""
 
-    proposer = _Hasty
+    proposer = _EarlyProposer
 
 
-class _FirstYes(Proposer):
+class _SingleAcceptProposer(Proposer):
     def _accept(
         self, ballot: int, proposal: Proposal, outcomes: Mapping[Operation, OperationResult], needed: int
     ) -> Any:
         return (yield from super()._accept(ballot, proposal, outcomes, min(1, needed)))
 
 
-class FirstYes(Bug):
+class SingleAcceptQuorum(Bug):
     """P3: a single acceptance is enough."""
 
-    proposer = _FirstYes
+    proposer = _SingleAcceptProposer
 
 
-class _Presuming(Proposer):
+class _UnpreparedProposer(Proposer):
     def _accept(
         self, ballot: int, proposal: Proposal, outcomes: Mapping[Operation, OperationResult], needed: int
     ) -> Any:
@@ -143,61 +145,61 @@ class _Presuming(Proposer):
         return chosen
 
 
-class TakesPromisesForGranted(Bug):
+class SkipsPrepare(Bug):
     """P1: a round skips the prepare phase although the previous one had no majority."""
 
-    proposer = _Presuming
+    proposer = _UnpreparedProposer
 
 
-class _Few(Proposer):
+class _MajorityProposer(Proposer):
     def begin(self) -> Round:
         needed = len(self._names) // 2 + 1
         ballot, promises = yield from self._prepare(needed)
         if len(promises) < needed:
             return None
-        states = [answer.state for answer in promises.values() if answer.state is not None]
+        states = [reply.state for reply in promises.values() if reply.state is not None]
         voters = tuple(Voter(name, promises[name].disk if name in promises else "") for name in self._names)
         proposal = rounds._newest(promises) or Proposal(max(states), closes=voters)
         return (yield from self._accept(ballot, proposal, {}, needed))
 
 
-class AMajorityBegins(Bug):
+class MajorityBeginsEpoch(Bug):
     """E2: a mere majority may begin an epoch."""
 
-    proposer = _Few
+    proposer = _MajorityProposer
 
 
-class _Again(Node):
+class _RetryingNode(Node):
     def entered(self) -> None:
         for operation in self.operations:
             operation.sent = False
         super().entered()
 
 
-class WritesAgain(Bug):
+class RepeatsInDoubtWrite(Bug):
     """E4: a write that was in flight when a new epoch began is treated as not applied."""
 
-    node = _Again
+    node = _RetryingNode
 
 
-class _Unkept(Node):
+class _NonWithdrawingNode(Node):
     def withdraw(self, operation: Operation) -> None:
         """Do nothing, which is the bug."""
 
 
-class WritesWhatWasWithdrawn(Bug):
+class ProposesWithdrawnWrite(Bug):
     """P2: a write times out during the prepare phase, and the round still proposes it."""
 
-    node = _Unkept
+    node = _NonWithdrawingNode
 
 
-class _Quick(Node):
+class _LazyDiskNode(Node):
     """Responds immediately, and persists its vote some steps later."""
 
     written = Vote()
 
     def receive(self, epoch: int, call: Call) -> VoterReply:
-        if self.game.rng.random() < 0.5:
+        if self.simulation.rng.random() < 0.5:
             self.written = self.vote
         return super().receive(epoch, call)
 
@@ -207,33 +209,33 @@ class _Quick(Node):
         super().start()
 
 
-class AnswersBeforeTheDisk(Bug):
+class RespondsBeforePersisting(Bug):
     """V1: a voter responds before its vote is on disk."""
 
-    node = _Quick
+    node = _LazyDiskNode
 
 
 BUGS: Mapping[type[Bug], int] = {
-    VoteStays: 0,
+    KeepsVoteAcrossEpochs: 0,
     NewDiskVotes: 160,
     PromisesTwice: 41,
-    AcceptsBelow: 13,
-    ForgetsWhatItAccepts: 21,
-    HalfIsEnough: 0,
+    AcceptsBelowPromise: 13,
+    AcceptsWithoutPromise: 21,
+    MinorityQuorum: 0,
     ForgetsItsRounds: 19,
-    AnswersEarly: 5,
-    FirstYes: 1,
-    TakesPromisesForGranted: 55,
-    AMajorityBegins: 46,
-    WritesWhatWasWithdrawn: 17,
-    WritesAgain: 9,
-    AnswersBeforeTheDisk: 125,
+    RespondsAfterPrepare: 5,
+    SingleAcceptQuorum: 1,
+    SkipsPrepare: 55,
+    MajorityBeginsEpoch: 46,
+    ProposesWithdrawnWrite: 17,
+    RepeatsInDoubtWrite: 9,
+    RespondsBeforePersisting: 125,
 }
 """Each bug, and a seed that finds it."""
 
 
-def play(bug: type[Bug], seed: int) -> None:
-    """Play a game with this bug. Raise Violation if the checker finds it."""
-    game = Game(seed, 3 if seed % 2 else 5, bug().answer, bug.proposer, bug.node)
-    game.play(1500)
-    game.settle()
+def simulate(bug: type[Bug], seed: int) -> None:
+    """Run a simulation with this bug. Raise Violation if the checker finds it."""
+    simulation = VoterSimulation(seed, 3 if seed % 2 else 5, bug().handle_call, bug.proposer, bug.node)
+    simulation.simulate(1500)
+    simulation.settle()

@@ -195,12 +195,12 @@ class Net:
                 self._later(receiver.paused_until, arrive)
             else:
                 message = receiver.read(request.data, is_request=True)
-                answer = None if message is None else receiver.engine.receive_stream(message, self.now)
+                response = None if message is None else receiver.engine.receive_stream(message, self.now)
                 self.drain(receiver)
-                self._later(self.now + self._delay_s(), lambda: reply(answer))
+                self._later(self.now + self._delay_s(), lambda: reply(response))
 
-        def reply(answer: Outgoing | None) -> None:
-            message = None if answer is None else sender.read(answer, is_request=False)
+        def reply(response: Outgoing | None) -> None:
+            message = None if response is None else sender.read(response, is_request=False)
             if message is None:
                 fail("closed without an answer")
             elif sender.up:

@@ -20,7 +20,7 @@ from onevalue.node.value_file import (
 )
 from onevalue.store.state import State
 from onevalue.store.store import Store
-from tests.support.open_journal import ANSWER_TIMEOUT_S, HalfClock, Steps
+from tests.support.open_journal import RESPONSE_TIMEOUT_S, HalfClock, Steps
 
 
 def state(generation: int, value: Value = 0) -> State:
@@ -51,12 +51,12 @@ class FollowedStoreTestCase(DirectoryTestCase):
 
     def hang(self) -> Callable[[], None]:
         """Block the disk until the returned function is called."""
-        answer = threading.Event()
-        patch = mock.patch("os.fsync", side_effect=lambda _: answer.wait(ANSWER_TIMEOUT_S))
+        response = threading.Event()
+        patch = mock.patch("os.fsync", side_effect=lambda _: response.wait(RESPONSE_TIMEOUT_S))
         patch.start()
         self.addCleanup(patch.stop)
-        self.addCleanup(answer.set)
-        return answer.set
+        self.addCleanup(response.set)
+        return response.set
 
     def pauses(self) -> list[float]:
         return [each.getTime() - self.clock.seconds() for each in self.clock.getDelayedCalls()]

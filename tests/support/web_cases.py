@@ -33,8 +33,8 @@ class Cluster:
 
     def __init__(self, *names: str, cluster_size: int | None = None, journal: MemoryJournal | None = None) -> None:
         self.node = WebNode(journal or MemoryJournal(on_disk=True), cluster_size=cluster_size)
-        everybody = sorted(["n1", *names])
-        self.node.replicator.members_changed([member(name) for name in everybody], self.node.context.now)
+        all_members = sorted(["n1", *names])
+        self.node.replicator.members_changed([member(name) for name in all_members], self.node.context.now)
         for exchange in self.node.replicator.exchanges_to_start():
             self.node.replicator.failed(exchange, self.node.context.now)
 

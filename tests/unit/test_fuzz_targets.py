@@ -65,25 +65,25 @@ class FailureTests(SynchronousTestCase):
     def _break(self, module: ModuleType | type, name: str, by: object) -> None:
         self.patch(module, name, by)
 
-    def _check_tells(self, name: str) -> None:
+    def _check_detects(self, name: str) -> None:
         with pytest.raises(AssertionError):
             run_seeds(load(name))
 
     def test_a_lost_message_is_detected(self) -> None:
         self._break(fuzz_packets, "decode_packet", lambda data: Packet(decode_packet(data).messages[:-1]))
-        self._check_tells("packets")
+        self._check_detects("packets")
 
     def test_a_wrong_encoding_is_detected(self) -> None:
         self._break(fuzz_streams, "encode_stream", lambda _, compress: encode_stream(Err("no"), compress=compress))
-        self._check_tells("streams")
+        self._check_detects("streams")
 
     def test_an_oversized_datagram_is_detected(self) -> None:
         self._break(fuzz_node, "DATAGRAM_SIZE_MAX", 64)
-        self._check_tells("node")
+        self._check_detects("node")
 
     def test_a_stale_cached_response_is_detected(self) -> None:
         self._break(ResponseCache, "clear", lambda _: None)
-        self._check_tells("reads")
+        self._check_detects("reads")
 
     def test_slow_inputs(self) -> None:
         target = Target(run=lambda _: sorted(range(1000)).clear(), seeds=list, size_max=1)

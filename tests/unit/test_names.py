@@ -16,14 +16,14 @@ ROOT = Path(__file__).parents[2]
 class NameTests(SynchronousTestCase):
     def test_programs_import_errors_from_their_module(self) -> None:
         names = [name for name, found in vars(errors).items() if isinstance(found, type) and name.endswith("Error")]
-        handed_on = import_module("onevalue.errors")
+        reexported = import_module("onevalue.errors")
         assert len(names) >= 25
-        assert [name for name in names if getattr(handed_on, name, None) is not getattr(errors, name)] == []
+        assert [name for name in names if getattr(reexported, name, None) is not getattr(errors, name)] == []
 
     def test_programs_import_the_client_for_asyncio_as_a_module(self) -> None:
-        handed_on = import_module("onevalue.aio")
+        reexported = import_module("onevalue.aio")
         for name in ("get", "set", "patch", "watch"):
-            assert getattr(handed_on, name) is getattr(aio, name)
+            assert getattr(reexported, name) is getattr(aio, name)
 
     def test_campaigns_and_figures_keep_their_commands(self) -> None:
         for words in (["-m", "onevalue.simulation"], ["tools/figures.py"]):

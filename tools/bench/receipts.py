@@ -79,7 +79,7 @@ def _answering(selector: selectors.BaseSelector) -> Iterator[None]:
     """Read the streams in a thread, and acknowledge each PING. A full HTTP/2 client would cost more than the node."""
     stopped, buffers = threading.Event(), dict.fromkeys(selector.get_map(), b"")
 
-    def answer() -> None:
+    def respond() -> None:
         while not stopped.is_set():
             for ready, _ in selector.select(0.2):
                 data = buffers[ready.fd] + ready.data.recv(1 << 16)
@@ -89,7 +89,7 @@ def _answering(selector: selectors.BaseSelector) -> Iterator[None]:
                     data = data[end:]
                 buffers[ready.fd] = data
 
-    thread = threading.Thread(target=answer)
+    thread = threading.Thread(target=respond)
     thread.start()
     try:
         yield

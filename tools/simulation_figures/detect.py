@@ -72,7 +72,7 @@ def detect_draw(results: Results, path: Path) -> None:
                 over_loss.plot([100 * loss + shift] * len(dots), dots, mark, color=color, ms=3, alpha=0.6)
     over_size.plot(list(REAL_SERF_S), list(REAL_SERF_S.values()), "k^", label="real Serf, process killed")
     over_nodes(over_size, DETECT_NODES)
-    over_size.set(title="no loss, median", ylabel="s from the crash until the last knows it", ylim=(0, None))
+    over_size.set(title="no loss, median", ylabel="s until the last node detects the crash", ylim=(0, None))
     over_size.legend(fontsize="x-small")
     over_loss.set(title=f"{DETECT_LOSSES_AT} nodes, each seed (x: without Lifeguard)", xlabel="loss, %")
     over_loss.grid(visible=True, alpha=0.3)

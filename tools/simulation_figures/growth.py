@@ -74,7 +74,7 @@ def growth_draw(results: Results, path: Path) -> None:
     time_axes, memory_axes = figure.subplots(1, 2)
     costs = [(median(values(results, p, "cpu_s")) or 0.0) / p.duration_s for p in points]
     curve(time_axes, points, costs, color=OURS)
-    time_axes.set(title="processor time of a virtual second", ylabel="s", yscale="log")
+    time_axes.set(title="CPU time per virtual second", ylabel="s", yscale="log")
     curve(memory_axes, points, middles(results, points, "peak_mib"), color=OURS)
     memory_axes.set(title="peak resident memory", ylabel="MiB", yscale="log")
     for axes in (time_axes, memory_axes):

@@ -83,8 +83,8 @@ def stalls_draw(results: Results, path: Path) -> None:
                 if kind == "stalls" or name == "false":  # with loss alone all members are healthy
                     label = f"{word} Lifeguard, {description}"
                     axes.plot(at, heights, marker=".", color=color, linestyle=style, label=label)
-    by_loss.set(title="loss alone", xlabel="loss, %", ylabel="called failed though it runs,\nper node and hour")
-    by_stall.set(title="a tenth of the nodes stands still at times", xlabel="for up to, s")
+    by_loss.set(title="packet loss only", xlabel="loss, %", ylabel="false failure reports\nper node and hour")
+    by_stall.set(title="10% of the nodes stall", xlabel="longest stall, s")
     for axes in (by_loss, by_stall):
         axes.set_ylim(bottom=0)
         axes.grid(visible=True, alpha=0.3)

@@ -47,7 +47,7 @@ def traffic_draw(results: Results, path: Path) -> None:
             points = sorted(point for point in results if point.kind == kind)
             curve(axes, points, middles(results, points, name), color=color, label=label)
         over_nodes(axes, TRAFFIC_S)
-        axes.set(title=f"{name} a node sends in a second", ylim=(0, None))
+        axes.set(title=f"{name} sent per node and second", ylim=(0, None))
         axes.legend(fontsize="small")
     write_picture(figure, path)
 

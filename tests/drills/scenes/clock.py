@@ -16,7 +16,7 @@ def library() -> Path | None:
     return next((path for pattern in LIBRARIES for path in sorted(Path("/usr").glob(pattern))), None)
 
 
-def why_no_clock() -> str | None:
+def clock_skip_reason() -> str | None:
     return None if library() else "libfaketime is missing (Debian's package libfaketime)"
 
 
@@ -73,9 +73,9 @@ def _written_ahead_s(node: Node) -> float:
     times: list[float] = []
 
     def written() -> bool:
-        answer = node.put(1)
-        if answer.status == 200:
-            times.append(float(answer.json()["time"]))
+        response = node.put(1)
+        if response.status == 200:
+            times.append(float(response.json()["time"]))
         return bool(times)
 
     until(written, 10.0, f"{node.name} takes a write")

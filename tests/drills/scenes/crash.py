@@ -15,7 +15,7 @@ def crash(exercise: Exercise) -> None:
         report.seen("n2, /v1/members", f"n1 failed, {took_s:.1f} s after the kill")
         exercise.work(without=one)
         report.done("n1 is restarted with its disk")
-        took_s = exercise.comes_back(one)
+        took_s = exercise.restart_with_disk(one)
     exercise.report_restart(one, took_s)
     exercise.all_alive()
     exercise.work()

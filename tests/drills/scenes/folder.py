@@ -5,7 +5,7 @@ import shutil
 from tests.drills.exercise import START_WITHIN_S, Exercise
 from tests.drills.waiting import until
 
-LEARNT_WITHIN_S = 10.0
+SYNCED_WITHIN_S = 10.0
 
 
 def folder(exercise: Exercise) -> None:
@@ -19,10 +19,10 @@ def folder(exercise: Exercise) -> None:
     exercise.pause()
     later = len(exercise.acknowledged_by(one))
     report.require(before == later, f"n1 acknowledged {later - before} writes that are on no disk")
-    report.require("writes are refused" in one.ask("/readyz").text, "n1 says nothing about it")
+    report.require("writes are refused" in one.request("/readyz").text, "n1 says nothing about it")
     refusal = one.put(1)
     report.seen("n1, PUT /v1/value", f"{refusal.status} {refusal.json().get('detail', 'written')}")
-    report.seen("n1, /readyz", one.ask("/readyz").text)
+    report.seen("n1, /readyz", one.request("/readyz").text)
     report.seen("n1, log", one.last_line("The journal cannot write"))
     report.done("n1 is killed and restarted without its data; a client writes to it immediately")
     with exercise.away(one):
@@ -30,7 +30,7 @@ def folder(exercise: Exercise) -> None:
         exercise.disk_lost(one)
         known = max(exercise.acknowledged)
         one.start()
-        until(lambda: one.ask("/healthz").status == 200, START_WITHIN_S, "n1 answers")
+        until(lambda: one.request("/healthz").status == 200, START_WITHIN_S, "n1 answers")
         early = one.put(1)
         shown = early.json()
         outcome = shown["detail"] if early.status != 200 else f"written, at generation {shown['generation']}"
@@ -42,6 +42,6 @@ def folder(exercise: Exercise) -> None:
             early.status == 503 or shown["generation"] > known.generation,
             f"its first write is older than an acknowledged one: {known.tag}",
         )
-        until(lambda: one.state()["generation"] >= known.generation, LEARNT_WITHIN_S, "n1 has learnt")
+        until(lambda: one.state()["generation"] >= known.generation, SYNCED_WITHIN_S, "n1 has learnt")
     exercise.work()
     exercise.verify()

@@ -30,7 +30,7 @@ def full(exercise: Exercise) -> None:
     check_serves_without_disk(exercise, one, two)
     report.done("space is freed; the node is not restarted")
     ballast.unlink()
-    took_s = until(lambda: one.ask("/readyz").text == "ready", REPAIRED_WITHIN_S, "n1 takes writes again")
+    took_s = until(lambda: one.request("/readyz").text == "ready", REPAIRED_WITHIN_S, "n1 takes writes again")
     report.seen("n1, /readyz", f"ready, after {took_s:.1f} s")
     report.seen("n1, log", one.last_line("the journal works again"))
     exercise.work()
@@ -40,16 +40,16 @@ def full(exercise: Exercise) -> None:
 def check_serves_without_disk(exercise: Exercise, node: Node, other: Node) -> None:
     """Check that a node with a full disk refuses only local writes, and reports why."""
     report = exercise.report
-    until(lambda: "writes are refused" in node.ask("/readyz").text, REFUSED_WITHIN_S, f"{node.name} refuses writes")
+    until(lambda: "writes are refused" in node.request("/readyz").text, REFUSED_WITHIN_S, f"{node.name} refuses writes")
     refusal = node.put(1)
     report.seen(f"{node.name}, PUT /v1/value", f"{refusal.status} {refusal.json()['detail']}")
     report.require(refusal.status == 503, f"a write that the disk did not take was answered {refusal.status}")
-    ready = node.ask("/readyz")
+    ready = node.request("/readyz")
     report.seen(f"{node.name}, /readyz", f"{ready.status} {ready.text}")
     report.require(ready.status == 200, f"/readyz says {ready.status}, so no more reads would be sent there")
-    journal = node.ask("/v1/status").json()["journal"]
+    journal = node.request("/v1/status").json()["journal"]
     report.require(not journal["healthy"], f"/v1/status of {node.name} calls its journal healthy")
     report.seen(f"{node.name}, log", node.last_line("The journal cannot write"))
     written = exercise.write(other)
-    took_s = until(lambda: int(node.ask("/get").body) >= written, RECEIVED_WITHIN_S, f"{node.name} receives writes")
+    took_s = until(lambda: int(node.request("/get").body) >= written, RECEIVED_WITHIN_S, f"{node.name} receives writes")
     report.seen(f"{node.name}, /get", f"what was written through {other.name}, {took_s:.1f} s later")

@@ -27,7 +27,7 @@ def partition(exercise: Exercise) -> None:
     alone, two, three = nodes
     exercise.open(nodes)
     exercise.write(two)
-    until(lambda: len({node.ask("/get").text for node in nodes}) == 1, 10.0, "all hold the same value")
+    until(lambda: len({node.request("/get").text for node in nodes}) == 1, 10.0, "all hold the same value")
     report.done("the network is partitioned: n1 is separated from n2 and n3")
     network.cut([alone.host])
     report.done(f"{WRITES_ALONE} writes through n1, then {WRITES_OF_TWO} through n2. The last write, on n2, should win")
@@ -50,7 +50,7 @@ def partition(exercise: Exercise) -> None:
 
 def _report_both_sides(exercise: Exercise, alone: Node, two: Node) -> None:
     report, state = exercise.report, alone.state()
-    refused = alone.ask(f"/v1/value?max_stale={STALE_S:g}")
+    refused = alone.request(f"/v1/value?max_stale={STALE_S:g}")
     report.seen("n1, /v1/value", f"value {state['value']}, last_contact_s {state['last_contact_s']:.1f}")
     report.seen(f"n1, /v1/value?max_stale={STALE_S:g}", f"{refused.status} {refused.json()['detail']}")
     report.require(refused.status == 503, f"max_stale was answered {refused.status}")
@@ -61,4 +61,4 @@ def _report_both_sides(exercise: Exercise, alone: Node, two: Node) -> None:
 
 
 def _holds(node: Node, value: int) -> bool:
-    return int(node.ask("/get").body) == value
+    return int(node.request("/get").body) == value

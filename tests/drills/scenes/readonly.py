@@ -31,7 +31,7 @@ def readonly(exercise: Exercise) -> None:
         report.require(status == 1, f"the start on a read-only disk ended with {status}")
         report.done("the disk is unmounted, checked (e2fsck -p) and mounted again; n1 is started")
         disk.repair()
-        took_s = exercise.comes_back(one)
+        took_s = exercise.restart_with_disk(one)
         exercise.report_restart(one, took_s)
     exercise.all_alive()
     exercise.work()

@@ -87,7 +87,9 @@ class Scene:
     def call(self, index, route, body=None, token=None):
         method, path = route.split()
         headers = {"Authorization": f"Bearer {token or self.admin}", "Content-Type": "application/json"}
-        return self.nodes[index].ask(path, method, body and json.dumps(body).encode(), timeout_s=10, headers=headers)
+        return self.nodes[index].request(
+            path, method, body and json.dumps(body).encode(), timeout_s=10, headers=headers
+        )
 
     def command(self, *words):
         line = [sys.executable, "-m", "onevalue", *words, "--url", self.nodes[0].host]

@@ -26,11 +26,11 @@ def stop(exercise: Exercise) -> None:
     with exercise.away(one):
         one.signal(signal.SIGSTOP)
         try:
-            report.seen("n1, /get", _asked(one))
+            report.seen("n1, /get", _read_status(one))
             for node in (two, three):
                 exercise.sees(node, one, "failed")
             report.seen("n2 and n3, /v1/members", f"n1 failed, {time.monotonic() - begun:.1f} s after it stopped")
-            report.seen("n2, /get", two.ask("/get").text)
+            report.seen("n2, /get", two.request("/get").text)
             missed = exercise.write(three)
             time.sleep(max(0.0, begun + stop_s - time.monotonic()))
         finally:
@@ -38,7 +38,7 @@ def stop(exercise: Exercise) -> None:
             one.signal(signal.SIGCONT)
         took_s = until(one.is_ready, START_WITHIN_S, "n1 answers again")
     caught_s = until(lambda: _value(one) >= missed, CAUGHT_UP_WITHIN_S, "n1 holds what it has missed")
-    report.seen("n1, /get", f"{one.ask('/get').text}, {took_s + caught_s:.1f} s after it resumed")
+    report.seen("n1, /get", f"{one.request('/get').text}, {took_s + caught_s:.1f} s after it resumed")
     back_s = exercise.all_alive()
     report.seen("n2, log", two.last_line("member joined: n1"))
     report.seen("all, /v1/members", f"all alive, {took_s + caught_s + back_s:.1f} s after it resumed")
@@ -48,12 +48,12 @@ def stop(exercise: Exercise) -> None:
     exercise.verify()
 
 
-def _asked(node: Node) -> str:
+def _read_status(node: Node) -> str:
     try:
-        return node.ask("/get", timeout_s=IMPATIENT_S).text
+        return node.request("/get", timeout_s=IMPATIENT_S).text
     except (OSError, HTTPException) as error:
         return f"no answer ({error})"
 
 
 def _value(node: Node) -> int:
-    return int(node.ask("/get").body)
+    return int(node.request("/get").body)

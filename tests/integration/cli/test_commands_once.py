@@ -14,7 +14,7 @@ from onevalue.cli import task_runner as task_player
 from onevalue.client.failover import Lost, Outcome, Request
 from onevalue.client.responses import Response
 from onevalue.client.task_attempt import FAILED
-from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.golden import check_wording
 
 ENDED = {
@@ -51,10 +51,10 @@ class OnceTests(CommandTestCase):
             return super().exchange(url, request, timeout_s, ca_file)
         self.requests.append(json.loads(request.body))
         if self.requests[-1]["do"] == "forget":
-            return answer(200, {"task": None})
+            return json_response(200, {"task": None})
         if self.signal_at_begin:
             signal.raise_signal(self.signal_at_begin)
-        return answer(200, {"task": {**ENDED, "run": self.requests[-1]["run"], "status": None}})
+        return json_response(200, {"task": {**ENDED, "run": self.requests[-1]["run"], "status": None}})
 
     def test_it_exits_with_the_status_of_the_command(self) -> None:
         assert self.run_("once", "migrate", "sh", "-c", "exit 3")[0] == 3
@@ -117,7 +117,7 @@ class OnceTests(CommandTestCase):
     def test_a_failed_release_names_the_remedy(self) -> None:
         """The task would block all hosts."""
         with patch("secrets.token_hex", return_value=ENDED["run"]), patch("onevalue.client.task_attempt.PATIENCE_S", 0):
-            self.script["POST /v1/tasks"] = [answer(200, {"task": {**ENDED, "status": None}}), Lost("timeout")]
+            self.script["POST /v1/tasks"] = [json_response(200, {"task": {**ENDED, "status": None}}), Lost("timeout")]
             status, _, err = self.run_("once", "migrate", self.program("broken", "#!/no/such/shell\n"))
         assert (status, "--forget migrate" in err) == (127, True)
 
@@ -142,13 +142,16 @@ class OnceTests(CommandTestCase):
             {**ENDED, "name": "backup-new", "heard": now + 60},
             {**ENDED, "name": "backup-running", "heard": now - 5, "status": None},
         ]
-        self.script = {"GET /v1/tasks": [answer(200, {"tasks": tasks})], "POST /v1/tasks": [answer(200, {})]}
+        self.script = {
+            "GET /v1/tasks": [json_response(200, {"tasks": tasks})],
+            "POST /v1/tasks": [json_response(200, {})],
+        }
         assert self.run_("once", "--forget", "backup-*", "--older-than", "1s") == (0, "backup-old\n", "")
         assert json.loads(self.asked[1][1].body or b"") == {"do": "forget", "name": "backup-old", "over": ENDED["run"]}
 
     def test_the_list_shows_host_command_and_outcome(self) -> None:
         tasks = [{**ENDED, "status": None}, {**ENDED, "name": "b", "status": 3}, ENDED]
-        self.script["GET /v1/tasks"] = [answer(200, {"tasks": tasks}), answer(200, {"tasks": []})]
+        self.script["GET /v1/tasks"] = [json_response(200, {"tasks": tasks}), json_response(200, {"tasks": []})]
         status, out, _ = self.run_("once", "--list")
         first, second, third, fourth = out.splitlines()
         assert (status, first.split()) == (0, ["TASK", "HOST", "BEGAN", "ENDED"])

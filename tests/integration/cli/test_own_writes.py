@@ -18,11 +18,11 @@ from onevalue.client.failover import Outcome, Request
 from onevalue.client.responses import Response
 from onevalue.document.values import Value
 from onevalue.store.state import EPOCH_SIZE
-from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
 
-REFUSAL = answer(401, {"detail": "a token is wanted"})
+REFUSAL = json_response(401, {"detail": "a token is wanted"})
 """Ends the command."""
 
 PROGRAM = """
@@ -54,7 +54,7 @@ class OwnWritesTests(CommandTestCase):
             return super().exchange(url, request, timeout_s, ca_file)
         self.asked.append((url, request, timeout_s))
         entries = sorted(self.history, key=lambda each: each["generation"], reverse=True)
-        return answer(200, {"history": entries[: int(parse_qs(query)["limit"][0])], "history_max": 1000})
+        return json_response(200, {"history": entries[: int(parse_qs(query)["limit"][0])], "history_max": 1000})
 
     def write(self, generation: int, value: Value, source: str = "set", time: float = 0.0, **more: object) -> None:
         state = state_json(generation, value, time or 1000.0 + len(self.history))
@@ -162,19 +162,19 @@ class OwnWritesTests(CommandTestCase):
         self.write(EPOCH_SIZE + 2, 2, "event")
         self.write(EPOCH_SIZE + 3, 3, "vote", origin="n2")
         self.write(EPOCH_SIZE + 4, 4, "vote")
-        early = answer(200, {"history": self.history[1::-1], "history_max": 1000})
-        late = answer(200, {"history": self.history[::-1], "history_max": 1000})
+        early = json_response(200, {"history": self.history[1::-1], "history_max": 1000})
+        late = json_response(200, {"history": self.history[::-1], "history_max": 1000})
         self.script["GET /v1/history"] = [early, late]
         self.watch()
         assert self.lines() == [f"m{EPOCH_SIZE + 2} 1 -> 2", f"m{EPOCH_SIZE + 4} 3 -> 4"]
 
     def test_a_failed_history_read_is_retried(self) -> None:
         self.write(1, 1)
-        self.script["GET /v1/history"] = [answer(503, {"detail": "the disk does not answer"})]
+        self.script["GET /v1/history"] = [json_response(503, {"detail": "the disk does not answer"})]
         err = self.watch(beats=2)
         assert "retrying: http://127.0.0.1:8080: 503 the disk" in err, err
         assert self.cursor_file.exists()
-        self.script["GET /v1/history"] = [answer(403, {"detail": "not with this token"})]
+        self.script["GET /v1/history"] = [json_response(403, {"detail": "not with this token"})]
         assert "not with this token" in self.watch(beats=2)
 
     def test_a_full_disk_does_not_repeat_a_run(self) -> None:
@@ -200,9 +200,9 @@ class OwnWritesTests(CommandTestCase):
         assert json.loads(self.cursor_file.read_text())["tag"] == self.history[0]["tag"]
 
     def test_a_signal_ends_a_pause_at_once(self) -> None:
-        teller = own_writes.WriteNotifier(Program(["true"], {}), own_writes.OwnWrites(None, None, print), print)  # type: ignore[arg-type]
+        notifier = own_writes.WriteNotifier(Program(["true"], {}), own_writes.OwnWrites(None, None, print), print)  # type: ignore[arg-type]
         with pytest.raises(own_writes.EndedError):
-            teller.end()
+            notifier.end()
         assert signal.alarm(0) == 0
 
     def test_usage_errors_come_before_any_request(self) -> None:

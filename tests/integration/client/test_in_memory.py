@@ -18,7 +18,7 @@ from onevalue.client import in_memory
 from onevalue.client.responses import Reading
 from onevalue.store.stage import Stage, staged
 from tests.support.command_process import NOBODY
-from tests.support.scripted_node import STREAM_HEAD, ScriptedNode, answer, event, scripted_node, state_json
+from tests.support.scripted_node import STREAM_HEAD, ScriptedNode, event, raw_response, scripted_node, state_json
 
 PATIENCE_S = 20.0
 
@@ -109,9 +109,9 @@ class WatchTests(SynchronousTestCase):
 
     def test_continuing_without_a_node_is_logged(self) -> None:
         records = self.logged()
-        nobody = onevalue.Nodes([NOBODY, NOBODY]).watch(default=0)
-        self.addCleanup(nobody.stop)
-        assert nobody.value == 0
+        unreachable = onevalue.Nodes([NOBODY, NOBODY]).watch(default=0)
+        self.addCleanup(unreachable.stop)
+        assert unreachable.value == 0
         warning = records.get_nowait()
         assert (warning.levelname, "with the default: http" in warning.getMessage()) == ("WARNING", True)
         sender = Sender(event(4, 1), None, event(5, 2))
@@ -224,9 +224,9 @@ class AioTests(SynchronousTestCase):
             if b"/v1/watch" in request:
                 link.sendall(STREAM_HEAD + event(5, "watched"))
             elif request.startswith(b"PUT"):
-                link.sendall(answer(412, {}))
+                link.sendall(raw_response(412, {}))
             else:
-                link.sendall(answer(200, state_json(4, "read")))
+                link.sendall(raw_response(200, state_json(4, "read")))
 
         async def main() -> list[object]:
             with pytest.raises(onevalue.ConditionFailedError):

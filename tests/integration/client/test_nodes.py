@@ -10,12 +10,12 @@ from twisted.trial.unittest import SynchronousTestCase
 import onevalue
 from onevalue.client import nodes
 from tests.support.command_process import NOBODY
-from tests.support.scripted_node import answer, scripted_node, state_json
+from tests.support.scripted_node import raw_response, scripted_node, state_json
 
 
 class RequestTests(SynchronousTestCase):
     def test_the_last_responding_node_is_tried_first(self) -> None:
-        with scripted_node(lambda link, _: link.sendall(answer(200, state_json(3, "x")))) as node:
+        with scripted_node(lambda link, _: link.sendall(raw_response(200, state_json(3, "x")))) as node:
             asked = onevalue.Nodes([NOBODY, node.url], token="a-token")
             assert (asked.get().value, asked.urls[0]) == ("x", node.url)
             assert b"Authorization: Bearer a-token\r\n" in node.requests[0]
@@ -26,7 +26,7 @@ class RequestTests(SynchronousTestCase):
         assert "a-token" not in shown
 
     def test_a_write_sends_its_options(self) -> None:
-        with scripted_node(lambda link, _: link.sendall(answer(200, state_json(4, 1)))) as node:
+        with scripted_node(lambda link, _: link.sendall(raw_response(200, state_json(4, 1)))) as node:
             asked = onevalue.Nodes([node.url])
             written = asked.set([1], if_match="3-00", ack="all", timeout_s=2, author="ann", message="INC 4")
             assert written.generation == 4
@@ -45,8 +45,8 @@ class RequestTests(SynchronousTestCase):
         with pytest.raises(onevalue.UnfitValueError):
             asked.set(float("nan"))
         for status, error in ((412, onevalue.ConditionFailedError), (401, onevalue.RefusedError)):
-            refusal = answer(status, {})
-            with scripted_node(lambda link, _, said=refusal: link.sendall(said)) as node, pytest.raises(error):
+            refusal = raw_response(status, {})
+            with scripted_node(lambda link, _, message=refusal: link.sendall(message)) as node, pytest.raises(error):
                 onevalue.Nodes([node.url]).set(1)
         with scripted_node(lambda *_: None) as node, pytest.raises(onevalue.OutcomeOpenError):
             onevalue.Nodes([node.url]).set(1)

@@ -67,13 +67,13 @@ class InheritedTests(SynchronousTestCase):
     def test_an_unusable_socket_is_rejected(self) -> None:
         inet = self.listening(socket.AF_INET, "127.0.0.1")
         datagrams = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        deaf = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
-        for each in (datagrams, deaf):
+        unlistening = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
+        for each in (datagrams, unlistening):
             self.addCleanup(each.close)
         for found, domain, words in [
             (inet, socket.AF_INET6, "use domain=INET$"),
             (datagrams, socket.AF_INET, "ListenStream="),
-            (deaf, socket.AF_INET, "Accept=no"),
+            (unlistening, socket.AF_INET, "Accept=no"),
         ]:
             with pytest.raises(ValueError, match=words):
                 self.place(found, domain)

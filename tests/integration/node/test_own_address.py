@@ -200,15 +200,15 @@ class OwnAddressTests(SynchronousTestCase):
         """A name may have an IPv6 address to which the network carries nothing."""
         ipv4, ipv6 = "10.0.0.2", "2001:db8::2"
         self.patch(own_address, "source_towards", lambda host: "2001:db8::1" if ":" in host else FIRST)
-        for answers, emitted in [((), "2001:db8::1"), ((ipv4,), FIRST), ((ipv6, ipv4), "2001:db8::1")]:
+        for responses, emitted in [((), "2001:db8::1"), ((ipv4,), FIRST), ((ipv6, ipv4), "2001:db8::1")]:
             engine = self.start(replace(self.config, bind=("::", PORT), advertise=("127.0.0.1", PORT)))
             joiner = engine.serf_side._joiner
             joiner.about_to_join((ipv6, PORT))
-            for host in answers:
+            for host in responses:
                 joiner.has_joined((host, PORT))
             self.tick()
             self.tick()
-            assert engine.serf_side.address == (emitted, PORT), answers
+            assert engine.serf_side.address == (emitted, PORT), responses
 
     def test_an_unresolved_name_is_retried(self) -> None:
         names = Names()
@@ -218,10 +218,10 @@ class OwnAddressTests(SynchronousTestCase):
         assert [(event["log_level"].name, event["name"]) for event in written] == [("warn", "n1.example")]
         self.host = NEXT
         self.tick()
-        names.answer(0)
+        names.respond(0)
         assert engine.serf_side.address == (NEXT, PORT)
         self.tick()
-        names.answer(1, "192.0.2.7")
+        names.respond(1, "192.0.2.7")
         self.tick()
         assert engine.serf_side.address == ("192.0.2.7", PORT)
         assert [name for name, _ in names.asked] == ["n1.example"] * 2

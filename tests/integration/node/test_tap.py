@@ -132,9 +132,9 @@ class WholeNodeTests(WholeNodeTestCase):
         port = reserve_port()
         node = self.start("n1", f"--redis={port}", host="127.0.0.1")
         with socket.create_connection(("127.0.0.1", port), timeout=60) as client:
-            for request, answer in ((b"SET value 7\r\n", b"+OK\r\n"), (b"GET value\r\n", b"$1\r\n7\r\n")):
+            for request, response in ((b"SET value 7\r\n", b"+OK\r\n"), (b"GET value\r\n", b"$1\r\n7\r\n")):
                 client.sendall(request)
-                assert (yield deferToThread(client.recv, 100)) == answer
+                assert (yield deferToThread(client.recv, 100)) == response
             yield node.stopService()
             assert (yield deferToThread(client.recv, 100)) == b""
 

@@ -39,8 +39,8 @@ class NodeBesideAgentTests(TestCase):
 
     def start(self) -> Any:
         options = Options({})
-        nobody = f"127.0.0.1:{refusing_port()}"
-        arguments = ["--engine", "agent", "--agent", nobody, "--name", "n1", "--http", "tcp:0:interface=127.0.0.1"]
+        unreachable = f"127.0.0.1:{refusing_port()}"
+        arguments = ["--engine", "agent", "--agent", unreachable, "--name", "n1", "--http", "tcp:0:interface=127.0.0.1"]
         arguments += ["--key-file", str(self.file), "--data-dir", str(self.directory / "n1"), "--join-timeout", "0.05"]
         options.parseOptions([*arguments, "--debug-interval", "0"])
         config: NodeConfig = options["config"]

@@ -74,9 +74,9 @@ class SilentClient:
             return fail(self.fault)
         return Deferred(self._cancel)
 
-    def _cancel(self, asking: "Deferred[Any]") -> None:
+    def _cancel(self, pending: "Deferred[Any]") -> None:
         self.cancelled += 1
-        asking.errback(RequestTransmissionFailed([Failure(CancelledError())]))  # as Twisted's, once it is connected
+        pending.errback(RequestTransmissionFailed([Failure(CancelledError())]))  # as Twisted's, once it is connected
 
 
 class BroadcasterTests(SynchronousTestCase):
@@ -106,7 +106,7 @@ class BroadcasterTests(SynchronousTestCase):
         )
         self.broadcaster.startService()
 
-    def meet(self, *names: str) -> None:
+    def set_peers(self, *names: str) -> None:
         others = [make_member(name, f"10.0.0.{index}", http="http:8080") for index, name in enumerate(names, 2)]
         self.membership.set_members(make_member("n1"), *others)
         self.clock.advance(0)
@@ -116,7 +116,7 @@ class BroadcasterTests(SynchronousTestCase):
 
     def test_an_unresponsive_member_has_one_request_in_flight_at_most(self) -> None:
         self.broadcaster._rounds.interval = EXCHANGE_TIME_MAX_S / 4
-        self.meet("n2")
+        self.set_peers("n2")
         assert len(self.client.asked) == 1
         for _ in range(3):
             self.clock.advance(EXCHANGE_TIME_MAX_S / 4)
@@ -129,7 +129,7 @@ class BroadcasterTests(SynchronousTestCase):
         assert self.client.cancelled >= 1
 
     def test_the_log_explains_why_a_member_is_unresponsive(self) -> None:
-        self.meet("n2")
+        self.set_peers("n2")
         with capturedLogs() as logged:
             self.clock.advance(EXCHANGE_TIME_MAX_S)
         [line] = map(formatEvent, logged)
@@ -137,7 +137,7 @@ class BroadcasterTests(SynchronousTestCase):
         check_wording(line)
 
     def test_a_rejection_is_logged_even_after_earlier_timeouts(self) -> None:
-        self.meet("n2")
+        self.set_peers("n2")
         with capturedLogs() as logged:
             for fault in (None, UndecipherableError("refused"), OSError("away"), UndecipherableError("refused")):
                 self.client.fault = fault
@@ -166,7 +166,7 @@ class BroadcasterTests(SynchronousTestCase):
 
     def test_a_failing_member_never_stops_the_rounds(self) -> None:
         self.client.fault = ZeroDivisionError("a fault of the client")
-        self.meet("n2")
+        self.set_peers("n2")
         for _ in range(10):
             self.clock.advance(INTERVAL_S)
             self.clock.advance(0)
@@ -174,7 +174,7 @@ class BroadcasterTests(SynchronousTestCase):
 
     def test_an_internal_error_never_stops_the_rounds(self) -> None:
         self.replicator.faults = 1
-        self.meet("n2")
+        self.set_peers("n2")
         assert not self.client.asked
         assert self.faults_logged() == 1
         self.clock.advance(FAULT_PAUSE_S)
@@ -190,13 +190,13 @@ class BroadcasterTests(SynchronousTestCase):
     def test_a_deadline_that_is_always_past_does_not_spin(self) -> None:
         self.clock.advance(0)
         self.replicator.always_due = True
-        self.meet("n2")
+        self.set_peers("n2")
         before = self.replicator.turns
         self.clock.advance(1.0)
         assert self.replicator.turns <= before + 2
 
     def test_a_burst_of_writes_is_one_rumour(self) -> None:
-        self.meet("n2")
+        self.set_peers("n2")
         turns = self.replicator.turns
         for value in range(100):
             self.successResultOf(self.writer.write(value))
@@ -209,7 +209,7 @@ class BroadcasterTests(SynchronousTestCase):
 
     def test_a_remote_event_is_merged_and_relayed(self) -> None:
         """Pass on the same bytes, and make no event of our own."""
-        self.meet("n2")
+        self.set_peers("n2")
         held = State(Generation(7), 70)
         self.membership.receive_events(UserEvent(EVENT_NAME, encode_event(held), b"raw", relay_wanted=True))
         assert self.store.current == held
@@ -218,7 +218,7 @@ class BroadcasterTests(SynchronousTestCase):
         assert self.membership.sent_values == []
 
     def test_stopping_cancels_running_exchanges(self) -> None:
-        self.meet("n2", "n3")
+        self.set_peers("n2", "n3")
         self.clock.advance(INTERVAL_S)
         self.clock.advance(0)
         asked = len(self.client.asked)
@@ -228,7 +228,7 @@ class BroadcasterTests(SynchronousTestCase):
         for stopped in stops:
             self.successResultOf(stopped)
         assert self.client.cancelled == asked
-        self.meet("n2", "n3", "n4")
+        self.set_peers("n2", "n3", "n4")
         self.store.merge(State(Generation(10), 10), Source.SET)
         self.clock.advance(60)
         assert len(self.client.asked) == asked
@@ -239,8 +239,8 @@ class BroadcasterTests(SynchronousTestCase):
 class Scripted(Protocol):
     """A member that answers a request with the test's bytes, and then hangs."""
 
-    def __init__(self, answer: bytes, lost: "Deferred[None]", *, close: bool) -> None:
-        self._answer = answer
+    def __init__(self, response: bytes, lost: "Deferred[None]", *, close: bool) -> None:
+        self._answer = response
         self._lost = lost
         self._close = close
 
@@ -266,14 +266,14 @@ class ScriptedFactory(Factory):
 
 
 class ExchangeTests(TestCase):
-    def serve(self, answer: bytes, *, close: bool = False) -> tuple[Contact, "Deferred[None]"]:
+    def serve(self, response: bytes, *, close: bool = False) -> tuple[Contact, "Deferred[None]"]:
         """Start a member, and return it with a Deferred that fires when its connection is closed."""
         lost: Deferred[None] = Deferred()
         self.asked = asked = Deferred()
 
         def accept() -> Scripted:
             asked.callback(None)
-            return Scripted(answer, lost, close=close)
+            return Scripted(response, lost, close=close)
 
         factory = ScriptedFactory(accept)
         port = reactor.listenTCP(0, factory, interface="127.0.0.1")
@@ -296,14 +296,14 @@ class ExchangeTests(TestCase):
 
     @inlineCallbacks
     def test_a_malformed_response_fails(self) -> Steps:
-        for answer in [
+        for response in [
             b"HTTP/1.1 503 No\r\nContent-Length: 0\r\n\r\n",
             b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}",
             b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n",
             b"HTTP/1.1 302 There\r\nLocation: http://127.0.0.1:%d/\r\nContent-Length: 0\r\n\r\n" % refusing_port(),
             b"\xff\x00 nonsense\r\n\r\n",
         ]:
-            contact, lost = self.serve(answer, close=True)
+            contact, lost = self.serve(response, close=True)
             yield self.assertFailure(self.exchange(contact), Exception)
             yield lost
 
@@ -316,8 +316,8 @@ class ExchangeTests(TestCase):
 
     @inlineCallbacks
     def test_the_deadline_covers_the_whole_exchange(self) -> Steps:
-        for answer in [b"", b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{"]:
-            contact, lost = self.serve(answer)
+        for response in [b"", b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{"]:
+            contact, lost = self.serve(response)
             clock = Clock()
             exchange = self.exchange(contact).addTimeout(1, clock)
             yield self.asked
@@ -329,6 +329,6 @@ class ExchangeTests(TestCase):
     @inlineCallbacks
     def test_a_refused_connection_fails(self) -> Steps:
         contact, _ = self.serve(b"")
-        nobody = Contact("n3", "127.0.0.1", refusing_port(), "http", original=False)
-        assert contact.port != nobody.port
-        yield self.assertFailure(self.exchange(nobody), Exception)
+        unreachable = Contact("n3", "127.0.0.1", refusing_port(), "http", original=False)
+        assert contact.port != unreachable.port
+        yield self.assertFailure(self.exchange(unreachable), Exception)

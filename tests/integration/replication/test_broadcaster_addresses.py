@@ -35,14 +35,14 @@ THEIRS = SyncMessage("it", learning=False, state=State(Generation(4), 8))
 class _Member(Resource):
     isLeaf = True
 
-    def __init__(self, answer: bytes) -> None:
+    def __init__(self, response: bytes) -> None:
         super().__init__()
-        self.answer = answer
+        self.response = response
         self.asked: list[tuple[bytes, bytes | None]] = []
 
     def render(self, request: Request) -> bytes:
         self.asked.append((request.uri, request.getHeader(b"host")))
-        return self.answer
+        return self.response
 
 
 class AddressTests(TestCase):

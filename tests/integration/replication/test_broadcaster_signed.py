@@ -71,12 +71,12 @@ class SignedTests(SynchronousTestCase):
         self.broadcaster.startService()
         self.addCleanup(self.broadcaster.stopService)
 
-    def meet(self) -> None:
+    def set_peers(self) -> None:
         self.membership.set_members(make_member("me"), make_member("n1", http="http:8080"))
         self.clock.advance(0)
         assert len(self.between.requests) == 1
 
-    def ask_again(self) -> None:
+    def exchange_again(self) -> None:
         asked = len(self.between.requests)
         self.clock.advance(INTERVAL_S)
         self.clock.advance(0)
@@ -85,16 +85,16 @@ class SignedTests(SynchronousTestCase):
     def counted(self) -> tuple[int, int]:
         return self.replicator.counters["failures"], self.replicator.counters["answers_unauthenticated"]
 
-    def assert_refused(self, on_answer: Callable[[Response], Response]) -> None:
+    def assert_refused(self, on_response: Callable[[Response], Response]) -> None:
         """Check that the exchange fails with the changed answer, and works with the unchanged one."""
         self.build(envelope(OLD, label=b"blue"), envelope(OLD, label=b"blue"), learning=True)
-        self.between.on_answer = on_answer
-        self.meet()
+        self.between.on_response = on_response
+        self.set_peers()
         assert self.counted() == (1, 1)
         assert self.store.current == OURS
         assert self.replicator.learning
         assert self.membership.exchanged_with == []
-        self.between.on_answer = lambda response: response
+        self.between.on_response = lambda response: response
         self.clock.advance(1.0)  # learning asks again after a pause
         assert self.counted() == (1, 1)
         assert self.store.current == THEIRS
@@ -108,11 +108,11 @@ class SignedTests(SynchronousTestCase):
             (envelope(OLD, label=b"blue"), envelope(OLD, label=b"blue")),
         ]:
             self.build(ours, theirs)
-            self.meet()
+            self.set_peers()
             assert self.store.current == THEIRS
             assert self.counted() == (0, 0)
             self.successResultOf(self.broadcaster._writer.write(5))
-            self.ask_again()
+            self.exchange_again()
             assert self.node.store.current.value == 5
 
     def test_a_forged_response_fails(self) -> None:
@@ -128,15 +128,15 @@ class SignedTests(SynchronousTestCase):
 
     def test_a_replayed_response_fails(self) -> None:
         self.build(envelope(OLD), envelope(OLD))
-        self.meet()
-        earlier = self.between.answers[0]
+        self.set_peers()
+        earlier = self.between.responses[0]
         self.node.store.merge(State(Generation(9), 90), Source.SET)
-        self.between.on_answer = lambda _: earlier
-        self.ask_again()
+        self.between.on_response = lambda _: earlier
+        self.exchange_again()
         assert self.counted() == (1, 1)
         assert self.store.current == THEIRS
-        self.between.on_answer = lambda response: response
-        self.ask_again()
+        self.between.on_response = lambda response: response
+        self.exchange_again()
         assert self.store.current.value == 90
 
     def test_a_reflected_request_fails(self) -> None:
@@ -153,9 +153,9 @@ class SignedTests(SynchronousTestCase):
                 other = WebNode(state=State(Generation(5), 50), envelope=envelope(OLD, label=b"blue"))
                 other.replicator.name = name
                 path, body, headers = self.between.requests[-1]
-                answer = other.request("POST", path, body, headers)
-                assert decode_sync_message(answer.body).name == name
-                return answer
+                response = other.request("POST", path, body, headers)
+                assert decode_sync_message(response.body).name == name
+                return response
 
             self.assert_refused(pass_on)
 
@@ -168,7 +168,7 @@ class SignedTests(SynchronousTestCase):
             (envelope(OLD, outgoing=False), (1, 1)),
         ]:
             self.build(envelope(OLD), theirs)
-            self.meet()
+            self.set_peers()
             assert self.counted() == failed
             assert self.store.current == OURS
             assert self.node.store.current == THEIRS
@@ -177,12 +177,12 @@ class SignedTests(SynchronousTestCase):
         """Accept unsigned answers while a cluster moves to a key, but no invalid ones."""
         for theirs in (envelope(), envelope(NEW, incoming=False), envelope(OLD), envelope(OLD, label=b"red")):
             self.build(envelope(OLD, incoming=False, label=theirs.label), theirs)
-            self.between.on_answer = lambda response: replace(response, headers=without_signature(response.headers))
-            self.meet()
+            self.between.on_response = lambda response: replace(response, headers=without_signature(response.headers))
+            self.set_peers()
             assert self.store.current == THEIRS
             assert self.counted() == (0, 0)
-        self.between.on_answer = lambda response: replace(response, body=b"{}")
-        self.ask_again()
+        self.between.on_response = lambda response: replace(response, body=b"{}")
+        self.exchange_again()
         assert self.counted() == (1, 0)
 
     def test_an_original_style_response_fails_if_signatures_are_required(self) -> None:
@@ -191,7 +191,7 @@ class SignedTests(SynchronousTestCase):
         exchange, message = Exchange(contact, Source.ANTI_ENTROPY), SyncMessage("me", learning=False, state=OURS)
         for body in (b"", encode_sync_message(SyncMessage("old", learning=False, state=THEIRS))):
             self.build(envelope(OLD), envelope(OLD))
-            self.between.on_answer = lambda response, body=body: replace(response, status=200, body=body)
+            self.between.on_response = lambda response, body=body: replace(response, status=200, body=body)
             for ours, taken in ((envelope(OLD), False), (envelope(OLD, incoming=False), True)):
                 client: Any = self.between
                 done = exchange_states(client, Signer(ours, Random(3).randbytes), exchange, message)
@@ -211,18 +211,18 @@ class SignedTests(SynchronousTestCase):
             return request
 
         self.between.on_request = rotate
-        self.meet()
+        self.set_peers()
         assert self.store.current == THEIRS
         assert ours.keyring is not None
         ours.keyring = ours.keyring.used(NEW).removed(OLD)
-        self.ask_again()
+        self.exchange_again()
         assert self.counted() == (0, 0)
 
     def test_nonces_are_unique(self) -> None:
         self.build(envelope(OLD), envelope(OLD))
-        self.meet()
+        self.set_peers()
         for _ in range(20):
-            self.ask_again()
+            self.exchange_again()
         nonces = [headers[NONCE_HEADER] for _, _, headers in map(self._with_our_names, self.between.requests)]
         assert len(dict.fromkeys(nonces)) == len(nonces) == 21
 
@@ -237,9 +237,9 @@ class SignedTests(SynchronousTestCase):
         self.addCleanup(globalLogPublisher.removeObserver, observer)
         for theirs in (envelope(NEW), envelope()):
             self.build(envelope(OLD), theirs)
-            self.meet()
+            self.set_peers()
             for _ in range(3):
-                self.ask_again()
+                self.exchange_again()
             [line] = [line for line in lines if line.startswith("no exchange with n1: ")]
             check_wording(line)
             lines.clear()
@@ -261,7 +261,7 @@ class WireTests(TestCase):
         signer = Signer(envelope(OLD, label=b"blue"), Random(4).randbytes)
         message = SyncMessage("é", learning=False, state=OURS)
         exchange = Exchange(contact, Source.ANTI_ENTROPY)
-        answer = exchange_states(quiet_client(reactor, 30.0), signer, exchange, message)
-        announced = await answer.addTimeout(30, reactor)
+        response = exchange_states(quiet_client(reactor, 30.0), signer, exchange, message)
+        announced = await response.addTimeout(30, reactor)
         assert announced == SyncMessage("n1", learning=False, state=THEIRS)
         assert node.replicator.counters["statements_unauthenticated"] == 0

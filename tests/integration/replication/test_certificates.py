@@ -66,9 +66,9 @@ class ExchangeTests(TestCase):
     async def exchange_with(self, description: str, host: str = HOST) -> SyncMessage | None:
         port: Any = await endpoint_of(reactor, description).listen(Site(self.member))
         self.addCleanup(port.stopListening)
-        return await self.ask(host, port.getHost().port)
+        return await self.exchange_at(host, port.getHost().port)
 
-    async def ask(self, host: str, port: int) -> SyncMessage | None:
+    async def exchange_at(self, host: str, port: int) -> SyncMessage | None:
         contact = Contact("it", host, port, "https", original=False)
         client = quiet_client(reactor, 30.0, None if self.trusted is None else read_authorities(self.trusted.file))
         asked = exchange_states(client, Signer(Envelope(), bytes), Exchange(contact, Source.ANTI_ENTROPY), OURS)
@@ -128,7 +128,7 @@ class ExchangeTests(TestCase):
         port = await serverFromString(reactor, f"tcp:0:interface={HOST}").listen(Factory.forProtocol(Plain))
         self.addCleanup(port.stopListening)
         with pytest.raises(RemoteProtocolError, match="no TLS connection"):
-            await self.ask(HOST, port.getHost().port)
+            await self.exchange_at(HOST, port.getHost().port)
 
 
 class FileTests(SynchronousTestCase):

@@ -181,18 +181,18 @@ class CommitTests(JournalTestCase):
 
     @inlineCallbacks
     def test_history_reads_are_bounded(self) -> Steps:
-        go_on = self.hang()
+        resume = self.hang()
         readings = [self.journal.history(1) for _ in range(HISTORY_READS_MAX)]
         with pytest.raises(JournalError, match="already waiting"):
             yield self.journal.history(1)
-        go_on()
+        resume()
         yield gatherResults(readings)
         assert (yield self.journal.history(1)) == []
 
     @inlineCallbacks
     def test_a_read_has_a_deadline(self) -> Steps:
         """Fail after STALL_S, but count the reading until the disk has answered."""
-        go_on = self.hang()
+        resume = self.hang()
         readings = [self.journal.history(1) for _ in range(HISTORY_READS_MAX)]
         self.clock.advance(STALL_S)
         for reading in readings:
@@ -201,7 +201,7 @@ class CommitTests(JournalTestCase):
         with pytest.raises(JournalError, match="already waiting"):
             yield self.journal.history(1)
         done = self.quiet()
-        go_on()
+        resume()
         yield done
         assert (yield self.journal.history(1)) == []
         assert self.clock.getDelayedCalls() == []

@@ -171,7 +171,7 @@ class DiskFailureTests(FullDiskTestCase):
 
     @inlineCallbacks
     def test_a_stall_fails_everything_but_the_running_transaction(self) -> Steps:
-        go_on = self.hang()
+        resume = self.hang()
         under_way = self.journal.commit([state(1)])
         self.clock.advance(STALL_S)
         with pytest.raises(JournalError, match="not responded"):
@@ -179,7 +179,7 @@ class DiskFailureTests(FullDiskTestCase):
         with pytest.raises(JournalError, match="not responded"):
             yield self.journal.history(1)
         assert "not responded" in str(self.journal.problem)
-        go_on()
+        resume()
         yield under_way
         assert (self.journal.problem, self.journal.durable) == (None, state(1))
         yield self.journal.commit([state(2)])
@@ -187,14 +187,14 @@ class DiskFailureTests(FullDiskTestCase):
 
     @inlineCallbacks
     def test_a_stall_fails_the_queued_commit(self) -> Steps:
-        go_on = self.hang()
+        resume = self.hang()
         self.journal.learn(state(1), Source.EVENT)
         waiting = self.journal.commit([state(2)])
         self.clock.advance(STALL_S)
         with pytest.raises(JournalError, match="not responded"):
             yield waiting
         done = self.quiet()
-        go_on()
+        resume()
         yield done
         yield self.journal.commit([state(2)])
         assert self.journal.durable == state(2)
@@ -223,7 +223,7 @@ class WaitTests(FullDiskTestCase):
 
     @inlineCallbacks
     def test_a_stall_fails_current_and_new_waiters(self) -> Steps:
-        go_on = self.hang()
+        resume = self.hang()
         self.journal.learn(state(1), Source.EVENT)
         waiting = self.journal.when_durable(state(1))
         self.clock.advance(STALL_S)
@@ -231,26 +231,26 @@ class WaitTests(FullDiskTestCase):
             with pytest.raises(JournalError, match="not responded"):
                 yield waiter
         done = self.quiet()
-        go_on()
+        resume()
         yield done
         yield self.journal.when_durable(state(1))
 
     @inlineCallbacks
     def test_a_close_ends_every_wait(self) -> Steps:
         self.journal.learn(state(1), Source.EVENT)
-        well, not_so = self.journal.when_durable(state(1)), self.journal.when_durable(state(2))
+        durable, failing = self.journal.when_durable(state(1)), self.journal.when_durable(state(2))
         closing = self.journal.close()
-        for refused in (not_so, self.journal.when_durable(state(2))):
+        for refused in (failing, self.journal.when_durable(state(2))):
             with pytest.raises(JournalError, match="closed"):
                 yield refused
         yield closing
-        yield well
+        yield durable
         self.successResultOf(self.journal.when_durable(state(1)))
         assert self.clock.getDelayedCalls() == []
 
     @inlineCallbacks
     def test_a_close_does_not_wait_for_a_disk_that_hangs(self) -> Steps:
-        go_on = self.hang()
+        resume = self.hang()
         self.journal.learn(state(1), Source.EVENT)
         waiting = self.journal.when_durable(state(1))
         closing = self.journal.close()
@@ -259,7 +259,7 @@ class WaitTests(FullDiskTestCase):
         with pytest.raises(JournalError, match="before the disk responded"):
             yield waiting
         done = self.quiet()
-        go_on()
+        resume()
         yield done
         assert self.clock.getDelayedCalls() == []
 
@@ -315,7 +315,7 @@ class CloseTests(FullDiskTestCase):
     @inlineCallbacks
     def test_close_does_not_wait_for_a_disk_that_hangs(self) -> Steps:
         """Fire after CLOSE_TIMEOUT_S, and keep the lock, because the thread may still write."""
-        go_on = self.hang()
+        resume = self.hang()
         self.journal.learn(state(1), Source.EVENT)
         waiting = self.journal.commit([state(2)])
         closing = self.journal.close()
@@ -326,7 +326,7 @@ class CloseTests(FullDiskTestCase):
         with pytest.raises(JournalError, match="another onevalue"):
             self.open()
         done = self.quiet()
-        go_on()
+        resume()
         yield done
         assert self.clock.getDelayedCalls() == []
 

@@ -78,12 +78,12 @@ class SendingTests(SynchronousTestCase):
         self.transport = Server(ours, self.channel, ("127.0.0.1", 40000), None, 1, self.turns)
         self.channel.makeConnection(self.transport)
         self.addCleanup(self.close)
-        self.answers = {}
+        self.responses = {}
         for request in (VALUE, GET, NONE):
             self.client.sendall(request)
             self.turns.turn()
             self.turns.turn()
-            self.answers[request] = self.client.recv(4096)
+            self.responses[request] = self.client.recv(4096)
 
     def close(self) -> None:
         if self.transport.connected:
@@ -104,7 +104,7 @@ class SendingTests(SynchronousTestCase):
         self.channel.dataReceived(NONE)
         self.channel.dataReceived(GET)
         self.turns.turn()
-        assert self.client.recv(4096) == self.answers[NONE] + self.answers[GET]
+        assert self.client.recv(4096) == self.responses[NONE] + self.responses[GET]
         assert self.count == 1
 
     def test_a_slow_client_gets_responses_in_order_with_bounded_memory(self) -> None:
@@ -115,7 +115,7 @@ class SendingTests(SynchronousTestCase):
         assert self.turns.readers == [], "the server reads no more"
         waiting = len(self.transport.dataBuffer) + self.transport._tempDataLen
         assert 0 < waiting < self.transport.bufferSize + 4096
-        expected = b"".join(self.answers[request] for request in requests)
+        expected = b"".join(self.responses[request] for request in requests)
         assert self.receive(len(expected)) == expected
         assert self.count > REQUESTS / 10
 
@@ -123,7 +123,7 @@ class SendingTests(SynchronousTestCase):
         self.client.sendall(GET + NONE + VALUE)
         self.client.shutdown(socket.SHUT_WR)
         self.turns.turn()
-        expected = self.answers[GET] + self.answers[NONE] + self.answers[VALUE]
+        expected = self.responses[GET] + self.responses[NONE] + self.responses[VALUE]
         assert self.receive(len(expected)) == expected
         self.turns.turn()
         self.turns.turn()

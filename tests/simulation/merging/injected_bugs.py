@@ -14,7 +14,7 @@ from onevalue.store.crdt.view import View
 from onevalue.store.state import State, context_of
 from tests.simulation.merging.model import BrokenError
 from tests.simulation.merging.nodes import Node
-from tests.simulation.merging.schedules import play
+from tests.simulation.merging.schedules import simulate
 
 _merge, _winner, _start = merging.merge, merging._winner, Node.start
 _bounded, _context_after = CausalContext.bounded, local_writes._context_after
@@ -118,7 +118,7 @@ BUGS: dict[str, Bug] = {
 }
 
 
-def find(name: str, seeds: Iterable[int], run: Callable[[int], BrokenError | None] = play) -> int | None:
+def find(name: str, seeds: Iterable[int], run: Callable[[int], BrokenError | None] = simulate) -> int | None:
     """Return the first seed that fails with the bug and passes without it; None if none does."""
     bug = BUGS[name]
     for seed in seeds:

@@ -18,7 +18,7 @@ from onevalue.client.failover import NotSent
 from onevalue.client.responses import Response
 from onevalue.document.values import Value
 from tests.support.certificates import Authority
-from tests.support.command_in_memory import URL, CommandTestCase, answer
+from tests.support.command_in_memory import URL, CommandTestCase, json_response
 from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
 
@@ -39,11 +39,11 @@ class GetTests(CommandTestCase):
         ]
         for value, plain, raw in shown:
             for option, wanted in [([], plain), (["--raw"], raw or plain)]:
-                self.script = {"GET /v1/value": [answer(200, state_json(4, value))]}
+                self.script = {"GET /v1/value": [json_response(200, state_json(4, value))]}
                 assert self.run_("get", *option) == (0, wanted + "\n", "")
 
     def test_control_characters_are_escaped_on_a_terminal(self) -> None:
-        self.script = {"GET /v1/value": [answer(200, state_json(4, "a\x1b[2J\nb\u202e\xa0é")) for _ in range(3)]}
+        self.script = {"GET /v1/value": [json_response(200, state_json(4, "a\x1b[2J\nb\u202e\xa0é")) for _ in range(3)]}
         assert self.at_terminal("get", "--raw")[1] == "a\\u001b[2J\nb\\u202e\xa0é\n"
         assert self.run_("get", "--raw")[1] == "a\x1b[2J\nb\u202e\xa0é\n"
         assert self.run_("get")[1] == '"a\\u001b[2J\\nb\\u202e\xa0é"\n'
@@ -56,7 +56,7 @@ class GetTests(CommandTestCase):
             (1, {"last_contact_s": None}, False),
             (0, {}, False),
         ]:
-            self.script = {"GET /v1/value": [answer(200, {**state_json(generation, 42), **contact})]}
+            self.script = {"GET /v1/value": [json_response(200, {**state_json(generation, 42), **contact})]}
             status, out, err = self.run_("get")
             assert (status, out, "--initial" in err) == (0, "42\n", warns), (generation, contact)
 
@@ -95,7 +95,7 @@ class ConnectionOptionTests(CommandTestCase):
 
     def test_stray_quotes_and_whitespace_are_stripped(self) -> None:
         self.environ = {"ONEVALUE_URL": '"a:81"\r', "ONEVALUE_TOKEN": "'write eee'\n"}
-        self.script = {"GET /v1/value": [answer(200, state_json(4, 1))]}
+        self.script = {"GET /v1/value": [json_response(200, state_json(4, 1))]}
         assert self.run_("get", "--timeout", "1500ms")[0] == 0
         [(url, request, timeout_s)] = self.asked
         assert (url, request.headers["Authorization"], timeout_s) == ("http://a:81", "Bearer eee", 1.5)
@@ -148,7 +148,7 @@ class ConnectionOptionTests(CommandTestCase):
         assert token_in("sha256:00\nwrite sha256:00 ann\nwrite w", writes=True) == "w"
 
     def test_a_401_says_how_to_pass_a_token(self) -> None:
-        self.script["GET /v1/value"] = [answer(401, {"detail": "this needs a token"})]
+        self.script["GET /v1/value"] = [json_response(401, {"detail": "this needs a token"})]
         message = "onevalue: 401 this needs a token (here: ONEVALUE_TOKEN or --token-file)\n"
         assert self.run_("get") == (1, "", message)
 
@@ -159,7 +159,7 @@ class ConnectionOptionTests(CommandTestCase):
             assert self.run_("get", *arguments) == (1, "", f"onevalue: {URL}: Connection refused{hint}\n")
 
     def test_a_503_gets_no_hint_to_start_a_node(self) -> None:
-        self.script["GET /v1/value"] = [answer(503, {"detail": "the disk is full"})]
+        self.script["GET /v1/value"] = [json_response(503, {"detail": "the disk is full"})]
         assert self.run_("get") == (1, "", f"onevalue: {URL}: 503 the disk is full\n")
 
     def test_the_ca_file_is_validated_first(self) -> None:

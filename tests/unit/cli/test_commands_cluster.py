@@ -12,7 +12,7 @@ from onevalue.common.members import KeyResult, QueryResult, Status
 from onevalue.common.types import Generation
 from onevalue.store.reports import Report
 from onevalue.store.state import State
-from tests.support.command_in_memory import URL, CommandTestCase, answer
+from tests.support.command_in_memory import URL, CommandTestCase, json_response
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
 from tests.support.prompts import Terminal
@@ -29,7 +29,7 @@ class ClusterTests(CommandTestCase):
         return text, json.loads(line)
 
     def test_members_are_a_table(self) -> None:
-        self.others_answer()
+        self.add_responding_members()
         self.node.membership.set_members(
             make_member("n1", http="http:8080"),
             make_member("n2", "10.0.0.2", suspect=True, role="a\x1b[2J", ov="0.2.0.post7"),
@@ -55,7 +55,7 @@ class ClusterTests(CommandTestCase):
     def test_problems_follow_the_member_list(self) -> None:
         """Scripts count the lines that begin with a name, so a pipe gets no more of them."""
         report = Report(self.node.store.here.value_tag, ok=False, reason="no database")
-        self.others_answer(
+        self.add_responding_members(
             n1b={"trouble": "it is full"}, n2={"applied": report.to_json()}, n3={"tag": State(Generation(3), 1).tag}
         )
         disk = "the disk of n1b is not writable: it is full"
@@ -65,7 +65,12 @@ class ClusterTests(CommandTestCase):
         assert {request.method for _, request, _ in self.asked} == {"GET"}
 
     def test_members_are_listed_without_a_health_report(self) -> None:
-        for outcome in (Lost("reset"), answer(403, {}), answer(200, {}), answer(200, {"health": {"troubles": [7]}})):
+        for outcome in (
+            Lost("reset"),
+            json_response(403, {}),
+            json_response(200, {}),
+            json_response(200, {"health": {"troubles": [7]}}),
+        ):
             self.script = {"GET /v1/fleet": [outcome]}
             status, out, err = self.run_("members")
             assert (status, len(out.splitlines()), err) == (0, 2, "")
@@ -79,7 +84,9 @@ class ClusterTests(CommandTestCase):
             self.script = {f"POST /v1/{path}": [Lost("reset")]}
             status, _, err = self.run_(*arguments, "--url", f"{URL},{URL}")
             assert (status, what in err, len(self.asked)) == (5, True, 1)
-        self.script = {"POST /v1/query": [Lost("reset"), answer(503, {}), answer(200, {"acks": [], "answers": []})]}
+        self.script = {
+            "POST /v1/query": [Lost("reset"), json_response(503, {}), json_response(200, {"acks": [], "answers": []})]
+        }
         assert self.run_("query", "load", "--url", f"{URL},{URL},{URL}")[0] == 0
         self.script = {"POST /v1/query": [Lost("reset")]}
         status, _, err = self.run_("query", "load")

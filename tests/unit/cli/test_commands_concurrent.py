@@ -6,7 +6,7 @@ from onevalue.document.values import Value
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.fakes import make_member
 from tests.support.web_node import WebNode
 
@@ -18,7 +18,7 @@ class ConcurrentWriteTests(CommandTestCase):
         super().setUp()
         self.node = WebNode(state=State(Generation(4), BEFORE, "n2", 1_700_000_000.0))
         self.base = self.node.store.current
-        self.others_answer(n2={})
+        self.add_responding_members(n2={})
         self.n2_runs(ov="0.3.0")
         self.bob: tuple[Value, bool, int] | None = None
 
@@ -68,7 +68,7 @@ class ConcurrentWriteTests(CommandTestCase):
 
     def test_a_key_that_others_change_before_and_after_the_write_is_not_reported(self) -> None:
         """The state that the command read is older than the one that it wrote to."""
-        self.script["GET /v1/value"] = [answer(200, self.node.request("GET", "/v1/value").json)]
+        self.script["GET /v1/value"] = [json_response(200, self.node.request("GET", "/v1/value").json)]
         self.node.request("PATCH", "/v1/value", b'{"percent": 40}', {"Content-Type": "application/json"})
         self.bob_writes({"checkout": True, "percent": 50}, concurrently=False)
         assert self.outcome("set", ".checkout=true") == (0, {"checkout": True, "percent": 50}, "")
@@ -92,10 +92,10 @@ class ConcurrentWriteTests(CommandTestCase):
         assert self.node.store.current.value == {"won": 0}
 
     def test_a_conflict_during_the_wait_for_acknowledgements_is_status_3(self) -> None:
-        self.script["PATCH /v1/value"] = [answer(409, {"detail": "another value won", "winner": {}})]
+        self.script["PATCH /v1/value"] = [json_response(409, {"detail": "another value won", "winner": {}})]
         assert self.outcome("set", ".checkout=true", "--ack", "all")[:2] == (3, BEFORE)
 
     def test_a_node_that_stops_responding_after_the_write_does_not_fail_it(self) -> None:
         self.bob_writes(BEFORE, concurrently=False)
-        self.script["GET /v1/status"] = [answer(503, {})]
+        self.script["GET /v1/status"] = [json_response(503, {})]
         assert self.outcome("set", ".checkout=true") == (0, BEFORE, "")

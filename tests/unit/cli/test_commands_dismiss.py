@@ -12,7 +12,7 @@ from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State, context_of, with_context
-from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.web_node import WebNode
 
 
@@ -96,6 +96,8 @@ class DismissTests(CommandTestCase):
         assert (self.node.get("/v1/status").json["lost"], self.node.store.here.value["release"]) == ([], 2)
 
     def test_hosts_that_lack_the_dismissal_are_counted(self):
-        self.script["GET /v1/fleet"] = [answer(200, {"expected": 3, "asked": 1, "have": 1, "health": {"troubles": []}})]
+        self.script["GET /v1/fleet"] = [
+            json_response(200, {"expected": 3, "asked": 1, "have": 1, "health": {"troubles": []}})
+        ]
         status, _, err = self.run_("dismiss")
         assert (status, "on 1 of 3 hosts" in err) == (0, True)

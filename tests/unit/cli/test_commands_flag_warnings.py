@@ -11,7 +11,7 @@ from typing import Any
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.store.state import State
-from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
 from tests.support.web_node import WebNode
@@ -33,14 +33,16 @@ class FlagWarningTests(CommandTestCase):
 
     def test_an_unconfirmed_write_still_warns(self) -> None:
         problem = {"detail": "too few", "acks": {"needed": 2, "held": 1}, "written": state_json(5, 1)}
-        self.script = {"PUT /v1/value": [answer(504, problem)]}
+        self.script = {"PUT /v1/value": [json_response(504, problem)]}
         status, _, err = self.run_("set", json.dumps(BROKEN), "--ack", "2")
         assert (status, err.splitlines(keepends=True)[0]) == (4, f"onevalue: written, {FAULT}")
 
     def test_the_warnings_of_the_node_take_precedence(self) -> None:
         self.node = WebNode(options=["--ofrep"])
         assert self.run_("set", json.dumps(BROKEN))[2] == f"onevalue: written, {FAULT}"
-        self.script = {"PUT /v1/value": [answer(200, {**state_json(5, 1), "warnings": ["a\x1b[2J" + "b" * 9999]})]}
+        self.script = {
+            "PUT /v1/value": [json_response(200, {**state_json(5, 1), "warnings": ["a\x1b[2J" + "b" * 9999]})]
+        }
         err = self.run_("set", "1")[2]
         assert (err.startswith(r"onevalue: written, but a\u001b[2Jb"), len(err) < 600) == (True, True)
 
@@ -108,7 +110,7 @@ class FlagWarningTests(CommandTestCase):
         assert self.run_("set", ".flags.sale=false")[2] == "onevalue: written, and .flags.sale is new\n"
 
     def test_a_failed_read_for_warnings_does_not_block_the_write(self) -> None:
-        self.script = {"GET /v1/value": [answer(503, {"detail": "not now"})] * 9}
+        self.script = {"GET /v1/value": [json_response(503, {"detail": "not now"})] * 9}
         assert self.run_("set", '{"flags": {"sale": false}}')[0] == 0
 
     def test_flag_modules_are_imported_lazily(self) -> None:

@@ -6,7 +6,7 @@ from onevalue.common.members import Status
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.store.state import MESSAGE_SIZE_MAX, State
-from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
 from tests.support.web_node import WebNode
@@ -100,7 +100,7 @@ class SetTests(KeysTestCase):
 class SummaryTests(KeysTestCase):
     def test_a_terminal_shows_the_old_value_and_the_hosts_in_sync(self) -> None:
         self.node = WebNode(state=State(Generation(4), 50))
-        self.others_answer(n2={}, n3={"tag": State(Generation(4), 50).tag})
+        self.add_responding_members(n2={}, n3={"tag": State(Generation(4), 50).tag})
         members = [make_member("n4", http="http:8080", status=Status.FAILED), make_member("serf")]
         self.node.membership.set_members(*self.node.membership.members(), *members)
         shown = "25, on 2 of 4 hosts (was 50)\nn4 is down\nn3 has an older value\n"
@@ -119,12 +119,12 @@ class SummaryTests(KeysTestCase):
 
     def test_a_large_fleet_counts_the_queried_hosts(self) -> None:
         fleet = {"expected": 900, "asked": 31, "have": 30, "health": {"troubles": []}}
-        self.script = {"GET /v1/fleet": [answer(200, fleet)]}
+        self.script = {"GET /v1/fleet": [json_response(200, fleet)]}
         assert "25, on 30 of the 31 hosts queried (was " in self.at_terminal("set", "25")[1]
 
     def test_a_terminal_shows_the_name_of_the_cluster(self) -> None:
         fleet = {"cluster": "prod\x1b", "expected": 3, "asked": 3, "have": 3, "health": {"troubles": []}}
-        self.script = {"GET /v1/fleet": [answer(200, fleet)] * 2}
+        self.script = {"GET /v1/fleet": [json_response(200, fleet)] * 2}
         assert self.run_("set", ".percent=5")[1:] == (f"{self.node.store.current.tag}\n", "")
         assert "25, on 3 of 3 hosts in cluster prod\\u001b (was " in self.at_terminal("set", "25")[1]
 

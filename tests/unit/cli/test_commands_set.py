@@ -5,7 +5,7 @@ from typing import Any
 
 from onevalue.client.failover import Lost
 from onevalue.document.values import Value
-from tests.support.command_in_memory import URL, CommandTestCase, answer
+from tests.support.command_in_memory import URL, CommandTestCase, json_response
 from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
 
@@ -34,7 +34,7 @@ class SetTests(CommandTestCase):
         ]
         for arguments, body in ways:
             self.asked.clear()
-            self.script = {"PUT /v1/value": [answer(200, state_json(5, body))]}
+            self.script = {"PUT /v1/value": [json_response(200, state_json(5, body))]}
             assert self.run_("set", *arguments, stdin=b'"from stdin"\n')[0] == 0, arguments
             [_, (_, request, _)] = self.asked
             assert json.loads(request.body or b"") == body
@@ -99,9 +99,13 @@ class SetTests(CommandTestCase):
     def test_ack_is_sent(self) -> None:
         written, winner = state_json(5, 1), state_json(5, 2)
         for outcome, status, shown in [
-            (answer(200, {**written, "acks": {"needed": 2, "held": 2}}), 0, "acks"),
-            (answer(504, {"detail": "too few", "acks": {"needed": 2, "held": 1}, "written": written}), 4, "written"),
-            (answer(409, {"detail": "lost", "winner": winner, "written": written}), 3, "winner"),
+            (json_response(200, {**written, "acks": {"needed": 2, "held": 2}}), 0, "acks"),
+            (
+                json_response(504, {"detail": "too few", "acks": {"needed": 2, "held": 1}, "written": written}),
+                4,
+                "written",
+            ),
+            (json_response(409, {"detail": "lost", "winner": winner, "written": written}), 3, "winner"),
         ]:
             self.asked.clear()
             self.script = {"PUT /v1/value": [outcome]}
@@ -112,12 +116,12 @@ class SetTests(CommandTestCase):
             assert timeout_s == 10.0
 
     def test_hosts_that_did_not_acknowledge_are_named(self) -> None:
-        self.others_answer(n2={"tag": state_json(3, 1)["tag"]})
-        self.script = {"PUT /v1/value": [answer(504, {"detail": "1 of 2", "written": state_json(5, 1)})]}
+        self.add_responding_members(n2={"tag": state_json(3, 1)["tag"]})
+        self.script = {"PUT /v1/value": [json_response(504, {"detail": "1 of 2", "written": state_json(5, 1)})]}
         assert self.run_("set", "1", "--ack", "all") == (4, "", "onevalue: 504 1 of 2 (n2 has an older value)\n")
 
     def test_a_superseded_write_succeeds_with_a_notice(self) -> None:
-        self.script = {"PUT /v1/value": [answer(200, {**state_json(5, 1), "superseded_by": state_json(6, 2)})]}
+        self.script = {"PUT /v1/value": [json_response(200, {**state_json(5, 1), "superseded_by": state_json(6, 2)})]}
         status, out, err = self.run_("set", "1", "--ack", "2")
         assert (status, out) == (0, state_json(5, 1)["tag"] + "\n")
         assert state_json(6, 2)["tag"] in err
@@ -137,7 +141,7 @@ class SetTests(CommandTestCase):
         assert (self.node.store.current.generation, len(self.asked)) == (5, 3)
 
     def test_a_retried_write_still_needs_acknowledgements(self) -> None:
-        found = answer(412, {"detail": "no", "current": state_json(5, 1)})
+        found = json_response(412, {"detail": "no", "current": state_json(5, 1)})
         tag = self.node.store.current.tag
         for ack, status in [(["--ack", "majority"], 5), (["--ack", "all"], 5), (["--ack", "01"], 0), ([], 0)]:
             self.script = {"PUT /v1/value": [Lost("reset"), found]}
@@ -156,8 +160,8 @@ class SetTests(CommandTestCase):
         ]:
             self.asked.clear()
             self.script = {
-                "GET /v1/history": [answer(200, history)],
-                "PUT /v1/value": [answer(200, state_json(5, 7))],
+                "GET /v1/history": [json_response(200, history)],
+                "PUT /v1/value": [json_response(200, state_json(5, 7))],
             }
             assert self.run_("set", "--from-history", past, *arguments)[0] == 0
             [put] = [request for _, request, _ in self.asked if request.method == "PUT"]
@@ -167,14 +171,14 @@ class SetTests(CommandTestCase):
         newest: dict[str, Any] = {"history": [{**state_json(4, 42), "source": "set"}], "history_max": 1000}
         whole = {**newest, "history": [*newest["history"], {**state_json(2, 7), "source": "set"}]}
         self.script = {
-            "GET /v1/history": [answer(200, newest), answer(200, whole)],
-            "PUT /v1/value": [answer(200, state_json(5, 7))],
+            "GET /v1/history": [json_response(200, newest), json_response(200, whole)],
+            "PUT /v1/value": [json_response(200, state_json(5, 7))],
         }
         assert self.run_("set", "--from-history", state_json(2, 7)["tag"])[0] == 0
         asked = [request.path for _, request, _ in self.asked if request.path.startswith("/v1/history")]
         assert asked == ["/v1/history", "/v1/history?limit=1000"]
 
     def test_a_tag_that_is_not_in_the_history_is_an_error(self) -> None:
-        self.script = {"GET /v1/history": [answer(200, {"history": []})]}
+        self.script = {"GET /v1/history": [json_response(200, {"history": []})]}
         status, _, err = self.run_("set", "--from-history", TAG)
         assert (status, TAG in err, self.node.store.current.generation) == (1, True, 4)

@@ -9,7 +9,7 @@ from onevalue.cli.subcommand import utc
 from onevalue.client.failover import Lost
 from onevalue.store.reports import Report
 from onevalue.store.stage import Stage, staged
-from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
 
@@ -44,7 +44,10 @@ class StatusTests(CommandTestCase):
         self, *problems: dict[str, Any], fleet: dict[str, Any] | None = None, **changed: object
     ) -> dict[str, str]:
         report = FLEET | {"health": {"level": "", "troubles": problems}} | (fleet or {})
-        self.script = {"GET /v1/status": [answer(200, STATUS | changed)], "GET /v1/fleet": [answer(200, report)]}
+        self.script = {
+            "GET /v1/status": [json_response(200, STATUS | changed)],
+            "GET /v1/fleet": [json_response(200, report)],
+        }
         return self.shown()
 
     def test_a_conflict_shows_how_to_restore_the_change(self) -> None:
@@ -58,8 +61,8 @@ class StatusTests(CommandTestCase):
         ]
         conflicts = [{**change, **each, "by": by, "restore": [each] * (each["path"] != ".long")} for each in lost]
         self.script = {
-            "GET /v1/status": [answer(200, STATUS | {"lost": conflicts})],
-            "GET /v1/fleet": [answer(200, FLEET)],
+            "GET /v1/status": [json_response(200, STATUS | {"lost": conflicts})],
+            "GET /v1/fleet": [json_response(200, FLEET)],
         }
         _, out, _ = self.run_("status")
         check_wording(next(line for line in out.splitlines() if line.startswith("lost ")))
@@ -78,8 +81,8 @@ class StatusTests(CommandTestCase):
         ]
         for count, last in ((1, "checkout=true"), (3, "set true"), (7, "and 4 more")):
             self.script = {
-                "GET /v1/status": [answer(200, STATUS | {"left_off": switches[:count]})],
-                "GET /v1/fleet": [answer(200, FLEET)],
+                "GET /v1/status": [json_response(200, STATUS | {"left_off": switches[:count]})],
+                "GET /v1/fleet": [json_response(200, FLEET)],
             }
             lines = self.run_("status")[1].partition("\nhosts")[0].partition("\noff ")[2].splitlines()
             assert lines[-1].endswith(last)
@@ -110,7 +113,7 @@ class StatusTests(CommandTestCase):
         assert self.at_terminal("status")[1].count("\n") == len(LINES)
 
     def test_the_summary_has_six_lines(self) -> None:
-        self.others_answer(n2={})
+        self.add_responding_members(n2={})
         found = self.shown()
         assert found.pop("changed").startswith("2023-11-14T22:13:20Z (")
         assert found == {
@@ -138,13 +141,13 @@ class StatusTests(CommandTestCase):
 
     def test_the_remedy_is_labelled_fix_on_a_terminal_and_mend_in_a_pipe(self) -> None:
         fleet = FLEET | {"health": {"level": "bad", "troubles": [N2_IS_DOWN]}}
-        self.script = {"GET /v1/fleet": [answer(200, fleet)] * 2}
+        self.script = {"GET /v1/fleet": [json_response(200, fleet)] * 2}
         assert self.at_terminal("status")[1].splitlines()[1] == "fix      start n2 again"
         assert self.run_("status")[1].splitlines()[1] == "mend     start n2 again"
 
     def test_any_node_reports_the_unhealthy_host(self) -> None:
         report = Report(self.node.store.here.value_tag, ok=False, reason="no\x1bdatabase")
-        self.others_answer(n2={"trouble": "it is full"}, n3={"applied": report.to_json()})
+        self.add_responding_members(n2={"trouble": "it is full"}, n3={"applied": report.to_json()})
         disk = "the disk of n2 is not writable: it is full"
         program = "a program on n3 failed to apply the value: no\\u001bdatabase"
         assert self.shown()["health"] == f"not healthy: {disk}; {program}"
@@ -158,7 +161,7 @@ class StatusTests(CommandTestCase):
             ([N2_IS_DOWN, HERE_IS_FULL], 1, f"not healthy: n2 is down; {HERE_IS_FULL['text']}"),
         ):
             report = FLEET | {"health": {"level": "", "troubles": problems}}
-            self.script = {"GET /v1/fleet": [answer(200, report), answer(200, report)]}
+            self.script = {"GET /v1/fleet": [json_response(200, report), json_response(200, report)]}
             assert self.run_("status", "--check") == (ended, f"{line}\n", "")
             assert self.asked[-1][1].path == f"/v1/fleet?within={status_.CHECK_TIME_S:g}"
             status, out, _ = self.run_("status", "--check", "--json")
@@ -193,7 +196,7 @@ class StatusTests(CommandTestCase):
 
     def test_the_name_of_the_cluster_follows_the_other_lines(self) -> None:
         for cluster, last in (("production", ["cluster  production"]), ("", [])):
-            self.script = {"GET /v1/fleet": [answer(200, FLEET | {"cluster": cluster})]}
+            self.script = {"GET /v1/fleet": [json_response(200, FLEET | {"cluster": cluster})]}
             assert self.at_terminal("status")[1].splitlines()[len(LINES) :] == last
 
     def test_the_changed_line_has_author_and_message(self) -> None:
@@ -240,7 +243,7 @@ class StatusTests(CommandTestCase):
         assert self.lines(exposure=exposure)["open"] == f"{short}. To secure it: onevalue init"
 
     def test_both_requests_go_to_the_same_node(self) -> None:
-        self.script = {"GET /v1/status": [Lost("refused"), answer(200, STATUS)]}
+        self.script = {"GET /v1/status": [Lost("refused"), json_response(200, STATUS)]}
         assert self.run_("status", "--url", "a,b,c")[0] == 0
         assert [url for url, _, _ in self.asked] == ["http://a:8080", *["http://b:8080"] * 2]
 
@@ -251,7 +254,7 @@ class StatusTests(CommandTestCase):
         assert (lines["name"], lines["ready"]) == ("n1", "yes")
         assert lines["state"].startswith("42, tag 4-")
         assert lines["exposure"] == "gossip on 10.0.0.1:7946 is unencrypted"
-        self.others_answer(n2={"trouble": "it is full"})
+        self.add_responding_members(n2={"trouble": "it is full"})
         status, line, _ = self.run_("status", "--json")
         printed = json.loads(line)
         assert (status, line.count("\n"), printed["name"], printed["health"]["level"]) == (0, 1, "n1", "bad")
@@ -262,5 +265,5 @@ class StatusTests(CommandTestCase):
             ({**large, "value_size": 70000}, "70000 bytes, tag 4-"),
             (state_json(4, None), "null, tag 4-"),
         ]:
-            self.script = {"GET /v1/status": [answer(200, {"state": state})]}
+            self.script = {"GET /v1/status": [json_response(200, {"state": state})]}
             assert self.run_("status", "--all")[1].split(maxsplit=1)[1].startswith(shown)

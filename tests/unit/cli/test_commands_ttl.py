@@ -9,7 +9,7 @@ from onevalue.document.paths import patched
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Source
-from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.scripted_node import state_json
 from tests.support.web_node import WALL_TIME_S, WebNode
 
@@ -236,5 +236,5 @@ class TtlNoticeTests(CommandTestCase):
         assert (status, err.count("means minutes")) == (0, 1)
 
     def test_a_node_that_ignores_the_ttl_is_reported(self):
-        self.script["PUT /v1/value"] = [answer(200, state_json(1, 25))]
+        self.script["PUT /v1/value"] = [json_response(200, state_json(1, 25))]
         assert "may be permanent" in self.run_("set", "25", "--for", "1h")[2]

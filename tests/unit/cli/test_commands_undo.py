@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.command_in_memory import answer
+from tests.support.command_in_memory import json_response
 from tests.support.golden import check_wording
 from tests.support.prompts import PromptTestCase
 from tests.support.scripted_node import state_json
@@ -64,7 +64,7 @@ class UndoTests(PromptTestCase):
         assert self.run_("undo", tag, "--yes")[0] == 0
         assert self.value == {"on": True, "percent": 25}
         history = {"history": [{**made.to_json(), "tag": made.tag}]}
-        self.script = {"GET /v1/history": [answer(200, history)] * 2}
+        self.script = {"GET /v1/history": [json_response(200, history)] * 2}
         assert self.run_("undo", str(made.generation), "--yes")[0] == 0
         assert self.value == {"on": True, "percent": 10}
         assert "has no state 99" in self.run_("undo", "99", "--yes")[2]
@@ -72,7 +72,7 @@ class UndoTests(PromptTestCase):
     def test_an_ambiguous_generation_undoes_nothing(self) -> None:
         one, other = ({**state_json(2, each), "source": "set"} for each in (7, 8))
         pages = [[state_json(3, 9), one], [state_json(3, 9), one, other]]
-        self.script["GET /v1/history"] = [answer(200, {"history": each, "history_max": 9}) for each in pages]
+        self.script["GET /v1/history"] = [json_response(200, {"history": each, "history_max": 9}) for each in pages]
         status, _, err = self.run_("undo", "2", "--yes")
         assert (status, self.node.store.current.generation) == (1, 2)
         assert "several writes have generation 2. Nothing was written" in err
@@ -84,7 +84,7 @@ class UndoTests(PromptTestCase):
             changes = [{"path": ".a", "author": "bob", "origin": "n3", "generation": each} for each in numbers]
             serialized = [{key: each for key, each in change.items() if each is not None} for change in changes]
             entries = [{**state_json(4, 9), "changes": serialized}, state_json(2, 8), state_json(1, 7)]
-            self.script["GET /v1/history"] = [answer(200, {"history": entries})]
+            self.script["GET /v1/history"] = [json_response(200, {"history": entries})]
             err = self.run_("undo", "2", "--yes")[2]
             assert ("a write on n3: see `onevalue history` there" in err) != is_clear, err
 

@@ -5,7 +5,7 @@ import json
 from onevalue.common.types import Generation
 from onevalue.document.paths import path_of, path_text, similar_path
 from onevalue.store.state import State
-from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.scripted_node import state_json
 from tests.support.web_node import WebNode
 
@@ -95,7 +95,7 @@ class KeyHistoryTests(ShopTestCase):
 
     def test_the_oldest_entry_of_a_truncated_history_is_not_blamed(self):
         history = [state_json(generation, VALUE | {"n": generation}) for generation in (91, 90)]
-        self.script["GET /v1/history"] = [answer(200, {"history": history, "truncated": True})]
+        self.script["GET /v1/history"] = [json_response(200, {"history": history, "truncated": True})]
         status, out, err = self.run_("history", ".shop.checkout")
         assert (status, out, "onevalue audit .shop.checkout" in err) == (1, "", True)
 

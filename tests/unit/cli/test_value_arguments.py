@@ -212,9 +212,9 @@ class ValueTests(InputTestCase):
 
 class DestructiveWriteTests(InputTestCase):
     def test_a_terminal_prompts_before_most_keys_are_removed(self) -> None:
-        for answer, status, value in (("\n", 1, SETTINGS), ("n\n", 1, SETTINGS), ("y\n", 0, 0)):
+        for response, status, value in (("\n", 1, SETTINGS), ("n\n", 1, SETTINGS), ("y\n", 0, 0)):
             self.hold(SETTINGS)
-            assert (self.at_terminal("set", "0", types=answer)[0], self.holds(value)) == (status, True)
+            assert (self.at_terminal("set", "0", types=response)[0], self.holds(value)) == (status, True)
         self.hold({"shop": SETTINGS, "release": "v1"})
         assert "removes 60 of 61 keys\nWrite?" in self.at_terminal("set", ".shop=null", types="n\n")[2]
 

@@ -50,7 +50,7 @@ class GetTests(ClientTestCase):
         for words in [b"GET /v1/value HTTP/1.1", b"Authorization: Bearer secret", b"Connection: close"]:
             assert words in peer.request
         self.assertNoResult(getting)
-        peer.answer(200, {**state_json(5, {"a": 1}), "last_contact_s": 0.5})
+        peer.respond(200, {**state_json(5, {"a": 1}), "last_contact_s": 0.5})
         found: Reading = self.successResultOf(getting)
         assert (found.value, found.generation, found.tag) == ({"a": 1}, 5, state_json(5, {"a": 1})["tag"])
         assert found.document["last_contact_s"] == 0.5
@@ -60,16 +60,16 @@ class GetTests(ClientTestCase):
         getting = self.client.get()
         body = state_json(5, 43)
         tag = body.pop("tag")
-        self.net.accept().answer(200, body, ETag=f'"{tag}"')
+        self.net.accept().respond(200, body, ETag=f'"{tag}"')
         assert self.successResultOf(getting).tag == tag
 
     def test_it_fails_over_to_the_next_node(self) -> None:
         getting = self.client.get()
         self.net.refuse()
-        self.net.accept().answer(200, state_json(5, 43))
+        self.net.accept().respond(200, state_json(5, 43))
         assert self.successResultOf(getting).value == 43
         again = self.client.get()
-        self.net.accept().answer(200, state_json(6, 44))
+        self.net.accept().respond(200, state_json(6, 44))
         assert self.successResultOf(again).value == 44
         assert self.net.attempts == [81, 82, 82]
 
@@ -94,13 +94,13 @@ class GetTests(ClientTestCase):
         self.failure(getting, UnreachableError)
 
     def test_invalid_responses_and_rejections_are_errors(self) -> None:
-        answers: list[object] = [5, [], {}]
-        for nonsense in answers:
+        responses: list[object] = [5, [], {}]
+        for invalid in responses:
             getting = self.client.get()
-            self.net.accept().answer(200, nonsense)
+            self.net.accept().respond(200, invalid)
             self.failure(getting, RemoteProtocolError)
         getting = self.client.get()
-        self.net.accept().answer(401, {"status": 401, "detail": "a token\x1b is wanted"})
+        self.net.accept().respond(401, {"status": 401, "detail": "a token\x1b is wanted"})
         error = self.failure(getting, RefusedError)
         assert (error.status, str(error)) == (401, "401 a token  is wanted")
 
@@ -144,14 +144,14 @@ class SetTests(ClientTestCase):
         assert f'If-Match: "{TAG}"'.encode() in head
         assert b"Content-Type: application/json" in head
         assert json.loads(body) == {"a": [1, "é"]}
-        peer.answer(200, state_json(5, {"a": [1, "é"]}))
+        peer.respond(200, state_json(5, {"a": [1, "é"]}))
         assert self.successResultOf(setting).generation == 5
 
     def test_a_write_sends_its_author_and_message(self) -> None:
         setting = self.client.set(1, author="nightly job", message="INC-412 é")
         peer = self.net.accept()
         assert peer.request.startswith(b"PUT /v1/value?author=nightly+job&message=INC-412+%C3%A9 HTTP/1.1\r\n")
-        peer.answer(200, {**state_json(5, 1), "author": "nightly job"})
+        peer.respond(200, {**state_json(5, 1), "author": "nightly job"})
         assert self.successResultOf(setting).document["author"] == "nightly job"
 
     def test_a_patch_changes_some_keys(self) -> None:
@@ -160,10 +160,10 @@ class SetTests(ClientTestCase):
         peer = self.net.accept()
         assert peer.request.startswith(b"PATCH /v1/value?ack=2&timeout=5.0&message=INC-4 HTTP/1.1\r\n")
         assert peer.request.endswith(b'{"a":null}')
-        peer.answer(200, state_json(5, {"b": 1}))
+        peer.respond(200, state_json(5, {"b": 1}))
         assert self.successResultOf(patching).value == {"b": 1}
         patching = self.client.patch({"a": 1})
-        self.net.accept().answer(409, {"detail": "the value is no JSON object; use PUT"})
+        self.net.accept().respond(409, {"detail": "the value is no JSON object; use PUT"})
         self.failure(patching, RefusedError)
         patching = self.client.patch({"a": 1}, if_match=TAG)
         self.net.accept().lose()
@@ -189,17 +189,17 @@ class SetTests(ClientTestCase):
             (413, {}, RefusedError),
         ]:
             setting = self.client.set(1)
-            self.net.accept().answer(status, {**body, **more})
+            self.net.accept().respond(status, {**body, **more})
             assert self.failure(setting, kind).document == {**body, **more}
 
     def test_an_unsent_write_fails_over(self) -> None:
         setting = self.client.set(1)
         self.net.refuse()
-        self.net.accept().answer(200, state_json(5, 1))
+        self.net.accept().respond(200, state_json(5, 1))
         self.successResultOf(setting)
         setting = self.client.set(2)
-        self.net.accept().answer(503, {"detail": "learning"})
-        self.net.accept().answer(200, state_json(6, 2))
+        self.net.accept().respond(503, {"detail": "learning"})
+        self.net.accept().respond(200, state_json(6, 2))
         self.successResultOf(setting)
 
     def test_a_write_that_may_have_arrived_is_not_repeated(self) -> None:
@@ -214,7 +214,7 @@ class SetTests(ClientTestCase):
         """Repeat a write with `if_match`, because it makes the same state at the next node."""
         setting = self.client.set(1, if_match=TAG)
         self.net.accept().lose()
-        self.net.accept().answer(412, {"detail": "no", "current": state_json(5, 1)})
+        self.net.accept().respond(412, {"detail": "no", "current": state_json(5, 1)})
         assert self.successResultOf(setting).generation == 5
 
     def test_a_retried_write_still_needs_acknowledgements(self) -> None:
@@ -222,7 +222,7 @@ class SetTests(ClientTestCase):
         for ack, kind in [*cases, (1, None)]:
             setting = self.client.set(1, if_match=TAG, ack=ack)
             self.net.accept().lose()
-            self.net.accept().answer(412, {"detail": "no", "current": state_json(5, 1)})
+            self.net.accept().respond(412, {"detail": "no", "current": state_json(5, 1)})
             if kind is None:
                 assert self.successResultOf(setting).generation == 5
             else:

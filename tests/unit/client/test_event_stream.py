@@ -15,7 +15,7 @@ from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.store.state import State
 from tests.support.skips import takes_long
-from tests.support.strategies import LAW, any_states
+from tests.support.strategies import PROPERTY, any_states
 
 
 def event(state: State) -> bytes:
@@ -71,7 +71,7 @@ class StateFollowerTests(SynchronousTestCase):
             assert following.reading.generation == 2
 
     @takes_long
-    @LAW
+    @PROPERTY
     @given(st.lists(any_states, max_size=10))
     def test_reads_are_monotonic(self, sent: list[State]) -> None:
         following = StateFollower()

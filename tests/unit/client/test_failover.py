@@ -69,8 +69,8 @@ class WriteTests(SynchronousTestCase):
             run_plan(write(URLS, deed="the event was sent"), [GONE])
 
     def test_a_rejection_is_final(self) -> None:
-        for answer in [problem(412), problem(409), problem(400), problem(504, written={}), problem(504, answers=1)]:
-            assert run_plan(write(URLS), [answer]) == (URLS[:1], answer)
+        for response in [problem(412), problem(409), problem(400), problem(504, written={}), problem(504, answers=1)]:
+            assert run_plan(write(URLS), [response]) == (URLS[:1], response)
 
 
 class ConditionalWriteTests(SynchronousTestCase):
@@ -84,19 +84,19 @@ class ConditionalWriteTests(SynchronousTestCase):
         assert run_plan(write(URLS, proposed_state(TAG, 7)), [GONE, GOOD]) == (URLS[:2], GOOD)
 
     def test_finding_its_own_state_is_success(self) -> None:
-        asked, answer = run_plan(write(URLS, proposed_state(TAG, 7)), [GONE, conflict(5, 7)])
-        assert (asked, answer.status, json.loads(answer.body)["value"]) == (URLS[:2], 200, 7)
-        assert answer.etag == f'"{State(Generation(5), 7).tag}"'
+        asked, response = run_plan(write(URLS, proposed_state(TAG, 7)), [GONE, conflict(5, 7)])
+        assert (asked, response.status, json.loads(response.body)["value"]) == (URLS[:2], 200, 7)
+        assert response.etag == f'"{State(Generation(5), 7).tag}"'
 
     def test_finding_its_own_state_does_not_confirm_replication(self) -> None:
         plan = write(URLS, proposed_state(TAG, 7), confirmed=True)
         with pytest.raises(OutcomeOpenError, match=r"was written, but .*: reset; .*: 412") as raised:
             run_plan(plan, [GONE, conflict(5, 7)])
         assert raised.value.document["written"]["value"] == 7
-        answers = [GOOD, problem(504, written={}), problem(409, written={}, winner={})]
-        for answer in answers:
+        responses = [GOOD, problem(504, written={}), problem(409, written={}, winner={})]
+        for response in responses:
             plan = write(URLS, proposed_state(TAG, 7), confirmed=True)
-            assert run_plan(plan, [GONE, answer]) == (URLS[:2], answer)
+            assert run_plan(plan, [GONE, response]) == (URLS[:2], response)
 
     def test_in_a_strict_cluster_the_same_value_may_be_that_of_another_writer(self) -> None:
         """Of two writers of the same value, only one may be reported as the winner."""
@@ -113,5 +113,5 @@ class ConditionalWriteTests(SynchronousTestCase):
                 run_plan(write(URLS[:2], proposed_state(TAG, 7)), [GONE, other])
 
     def test_the_first_response_is_returned_as_is(self) -> None:
-        answer = conflict(5, 7)
-        assert run_plan(write(URLS, proposed_state(TAG, 7)), [REFUSED, answer]) == (URLS[:2], answer)
+        response = conflict(5, 7)
+        assert run_plan(write(URLS, proposed_state(TAG, 7)), [REFUSED, response]) == (URLS[:2], response)

@@ -10,15 +10,15 @@ VARIANTS = {"state": "ENABLED", "variants": {"on": True, "off": False}, "default
 RULE = {"fractional": [["on", 50], ["off", 50]]}
 
 
-def answers(flags, name):
+def evaluations(flags, name):
     return [flags.enabled(name, "7", default=default) for default in (False, True)]
 
 
 class EnabledTests(TestCase):
     def test_a_plain_boolean_ignores_the_default_and_the_user(self):
         flags = onevalue.FixedFlags({"shop": {"checkout": False}, "flags": {"sale": True}})
-        assert answers(flags, "shop.checkout") == answers(flags, ".shop.checkout") == [False, False]
-        assert answers(flags, "sale") == [True, True]
+        assert evaluations(flags, "shop.checkout") == evaluations(flags, ".shop.checkout") == [False, False]
+        assert evaluations(flags, "sale") == [True, True]
 
     def test_an_audience_matches_users_and_attributes_until_the_flag_is_off(self):
         nav = {"enabled": True, "enabled_for": {"users": {"7": True}, "plan": {"pro": True}, "name": {"ann": True}}}
@@ -28,13 +28,13 @@ class EnabledTests(TestCase):
         assert flags.enabled("nav", name="ann")
         assert not flags.enabled("nav", user="8", plan="free", default=True)
         flags.value = {"nav": {**nav, "enabled": False}}
-        assert answers(flags, "nav") == [False, False]
+        assert evaluations(flags, "nav") == [False, False]
 
     def test_a_flag_in_flagds_format_needs_no_provider_without_rules_or_while_it_is_off(self):
         off = {**VARIANTS, "targeting": {"if": [True, "off", RULE]}}
         flags = onevalue.FixedFlags({"shop": {"static": VARIANTS, "killed": off}})
-        assert answers(flags, "shop.static") == [True, True]
-        assert answers(flags, "shop.killed") == [False, False]
+        assert evaluations(flags, "shop.static") == [True, True]
+        assert evaluations(flags, "shop.killed") == [False, False]
 
     def test_anything_else_is_the_default_with_one_warning(self):
         shop = {"limit": 1, "rules": {**VARIANTS, "targeting": RULE}, "broken": {**VARIANTS, "defaultVariant": "no"}}
@@ -42,9 +42,9 @@ class EnabledTests(TestCase):
         for name, reason in reasons.items():
             flags = onevalue.FixedFlags({"shop": shop})
             with self.assertLogs("onevalue", logging.WARNING) as logs:
-                assert answers(flags, f"shop.{name}") == [False, True]
+                assert evaluations(flags, f"shop.{name}") == [False, True]
                 flags.value = {"shop": shop, "other": 1}
-                assert answers(flags, f"shop.{name}") == [False, True]
+                assert evaluations(flags, f"shop.{name}") == [False, True]
             (line,) = logs.output
             assert reason in line
 

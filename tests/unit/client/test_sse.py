@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.client.event_stream import EventParser, ServerSentEvent
 from onevalue.common.errors import RemoteProtocolError
-from tests.support.strategies import LAW
+from tests.support.strategies import PROPERTY
 
 _FIELDS = ["data", "data: one", "data:two", "data:  x", "event: kind", "id: 7", "id", "id: a\0b", "retry: 10", ": beat"]
 _FIELDS += ["retry: -1", "retry: 1x", "nonsense: 5", "data: héllo €", "\ufeffdata: no BOM here", ""]
@@ -94,7 +94,7 @@ class BoundTests(SynchronousTestCase):
 
 
 class PropertyTests(SynchronousTestCase):
-    @LAW
+    @PROPERTY
     @given(streams, st.lists(st.integers(0, 400), max_size=30))
     def test_any_chunking_gives_the_same_events(self, stream: bytes, cuts: list[int]) -> None:
         whole = events(stream)
@@ -102,7 +102,7 @@ class PropertyTests(SynchronousTestCase):
         assert events(*(stream[a:b] for a, b in pairwise(places))) == whole
         assert events(*(bytes([byte]) for byte in stream)) == whole
 
-    @LAW
+    @PROPERTY
     @given(st.binary(max_size=200))
     def test_arbitrary_bytes_do_not_crash_it(self, stream: bytes) -> None:
         assert isinstance(events(stream), list)

@@ -59,7 +59,7 @@ class WatchedTests(SynchronousTestCase):
             assert state_json(generation, generation - 4)["tag"].encode() in receipt.request
             stream.send("", event(generation + 1, generation - 3))
             assert self.watched.generation == generation + 1
-            receipt.answer(status, {"pause_s": 0.5})
+            receipt.respond(status, {"pause_s": 0.5})
             self.net.advance(pause_s)
         assert (len(self.net.tcpClients), self.watched.trouble) == (6, None)
 
@@ -143,7 +143,7 @@ class WatchedTests(SynchronousTestCase):
                     case "late":
                         self.net.advance(TIMEOUT_S)
                     case "404":
-                        peer.answer(404, {"detail": "nothing there"})
+                        peer.respond(404, {"detail": "nothing there"})
                     case "ended":
                         peer.stream(event(1, 1))
                         peer.lose()

@@ -19,7 +19,7 @@ from onevalue.document.paths import (
     value_at_path,
 )
 from onevalue.document.values import Value, canonical
-from tests.support.strategies import LAW, values
+from tests.support.strategies import PROPERTY, values
 
 FLAGS: Value = {"flags": {"checkout": True, "a.b": [10, {"x": None}]}, "percent": 25}
 
@@ -128,7 +128,7 @@ class MergeTests(SynchronousTestCase):
         assert merged({"a": 1}, {"a": 2, "b": 1}, {"a": 2, "c": 1}) == {"a": 2, "b": 1, "c": 1}
         assert merged(1, True, 1) is True
 
-    @LAW
+    @PROPERTY
     @given(values, values)
     def test_merging_is_idempotent_with_the_base_as_identity(self, base: Value, changed: Value) -> None:
         for ours, theirs in ((base, changed), (changed, base), (changed, changed)):
@@ -154,7 +154,7 @@ class DifferenceTests(SynchronousTestCase):
             longer.insert(index, "new")
             assert [*within_lists(differences([1, 2, 2], longer))] == [((str(index),), ABSENT, "new")]
 
-    @LAW
+    @PROPERTY
     @given(values, values)
     def test_only_equal_values_have_no_differences(self, one: Value, other: Value) -> None:
         assert bool(list(differences(one, other))) == (canonical(one) != canonical(other))

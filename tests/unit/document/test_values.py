@@ -20,7 +20,7 @@ from onevalue.document.values import (
     parse_value,
 )
 from tests.support.golden import check_wording
-from tests.support.strategies import LAW, values
+from tests.support.strategies import PROPERTY, values
 
 
 def nested(depth: int) -> bytes:
@@ -28,14 +28,14 @@ def nested(depth: int) -> bytes:
 
 
 class ReadingTests(SynchronousTestCase):
-    @LAW
+    @PROPERTY
     @given(values, st.booleans())
     def test_values_round_trip(self, value: Value, escaped: bool) -> None:
         assert canonical(parse_json(canonical(value))) == canonical(value)
         text = json.dumps(value, indent=1, ensure_ascii=escaped)
         assert canonical(parse_json(text.encode())) == canonical(value)
 
-    @LAW
+    @PROPERTY
     @given(st.binary(max_size=60) | st.text('[]{}":,\\u0dD8cefal1-.+ ', max_size=40).map(str.encode))
     def test_any_bytes_are_a_value_or_refused(self, text: bytes) -> None:
         try:
@@ -69,13 +69,13 @@ class ReadingTests(SynchronousTestCase):
     def test_integers_and_floats_stay_distinct(self) -> None:
         assert [type(parse_json(text)) for text in (b"1", b"1.0", b"1e0", b"true")] == [int, float, float, bool]
 
-    @LAW
+    @PROPERTY
     @given(values)
     def test_object_text_combines_canonical_fields(self, value: Value) -> None:
         members = {"b": value, "a": [value], 'é"': None}
         assert object_text({name: canonical(each) for name, each in members.items()}) == canonical(members)
 
-    @LAW
+    @PROPERTY
     @given(values)
     def test_depth_counts_arrays_and_objects(self, value: Value) -> None:
         def depth(each: Value) -> int:

@@ -44,7 +44,7 @@ class QueriesTestCase(SynchronousTestCase):
         self.serf.start(0.0)
         log = Logger("test", observer=lambda event: self.lines.append(formatEvent(event)))
         self.log = LimitedLog(log, self.reactor.seconds)
-        self.inquiries = self.make(self.kept.append)
+        self.queries = self.make(self.kept.append)
 
     def make(self, keep: Keep | None) -> QueryManager:
         """Return the queries of the node; `keep` writes its keyrings to disk."""
@@ -58,7 +58,7 @@ class QueriesTestCase(SynchronousTestCase):
             if address == OWN:
                 self.serf.receive_datagram(data, OWN, self.reactor.seconds())
         while (event := self.serf.next_event()) is not None:
-            self.inquiries.handle(event)
+            self.queries.handle(event)
             self.drain()
 
     def keys(self) -> tuple[bytes, ...]:
@@ -75,36 +75,36 @@ class QueriesTestCase(SynchronousTestCase):
 
 class QueryTests(QueriesTestCase):
     def test_a_query_fires_with_acks_and_responses(self) -> None:
-        self.inquiries.serve_query("which", lambda payload: payload.upper())
-        result = self.successResultOf(self.inquiries.query(QueryRequest("which", b"me", ack=True)))
+        self.queries.serve_query("which", lambda payload: payload.upper())
+        result = self.successResultOf(self.queries.query(QueryRequest("which", b"me", ack=True)))
         assert result == QueryResult(("n1",), (("n1", b"ME"),))
         assert len(result.times) == 1
 
     def test_a_query_without_responses_fires_at_its_deadline(self) -> None:
         request = QueryRequest("which", nodes=["n1"], tags={"role": "^$"}, ack=True, timeout_s=2.0)
-        asked = self.inquiries.query(request)
+        asked = self.queries.query(request)
         self.wait(1.9)
         assert not asked.called
         self.wait(0.2)
         assert self.successResultOf(asked) == QueryResult(("n1",), ())
 
     def test_the_expected_response_count_reaches_the_core(self) -> None:
-        self.inquiries.serve_query("which", lambda _: b"n1")
-        asked = self.inquiries.query(QueryRequest("which", expected=2))
+        self.queries.serve_query("which", lambda _: b"n1")
+        asked = self.queries.query(QueryRequest("which", expected=2))
         self.assertNoResult(asked)
         self.wait(60.0)
         assert len(self.successResultOf(asked).answers) == 1
 
     def test_a_query_can_be_cancelled(self) -> None:
-        asked = self.inquiries.query(QueryRequest("which"))
+        asked = self.queries.query(QueryRequest("which"))
         assert len(self.serf._queries) == 1
         asked.cancel()
         self.failureResultOf(asked, CancelledError)
         assert len(self.serf._queries) == 0
 
     def test_stop_ends_all_pending_requests(self) -> None:
-        query, keys = self.inquiries.query(QueryRequest("which")), self.inquiries.change_keys("install", NEW, 0)
-        self.inquiries.stop()
+        query, keys = self.queries.query(QueryRequest("which")), self.queries.change_keys("install", NEW, 0)
+        self.queries.stop()
         self.failureResultOf(query, LocalProtocolError)
         self.failureResultOf(keys, LocalProtocolError)
         self.wait(10.0)
@@ -112,7 +112,7 @@ class QueryTests(QueriesTestCase):
 
 class KeyTests(QueriesTestCase):
     def test_a_changed_keyring_is_saved_before_it_is_used(self) -> None:
-        asked = self.inquiries.change_keys("install", NEW, 0)
+        asked = self.queries.change_keys("install", NEW, 0)
         assert self.keys() == (OLD,)
         assert not asked.called
         assert self.reactor.pool.run() == 1
@@ -124,15 +124,15 @@ class KeyTests(QueriesTestCase):
         assert encode_key(NEW) not in line
 
     def test_keys_are_identified_by_fingerprint(self) -> None:
-        result = self.result(self.inquiries.change_keys("list", b"", 0))
+        result = self.result(self.queries.change_keys("list", b"", 0))
         assert (dict(result.keys), dict(result.primary_keys)) == ({fingerprint(OLD): 1}, {fingerprint(OLD): 1})
 
     def test_a_keyring_that_cannot_be_saved_is_not_used(self) -> None:
         def full(_: Sequence[bytes]) -> None:
             raise OSError(28, "No space left on device")
 
-        self.inquiries = self.make(full)
-        asked = self.inquiries.change_keys("install", NEW, 0)
+        self.queries = self.make(full)
+        asked = self.queries.change_keys("install", NEW, 0)
         self.reactor.pool.run()
         result = self.result(asked)
         assert (result.errors, "No space left" in result.messages["n1"]) == (1, True)
@@ -140,7 +140,7 @@ class KeyTests(QueriesTestCase):
         assert "No space left" in self.lines[0]
 
     def test_a_disk_that_hangs_blocks_nothing(self) -> None:
-        asked = self.inquiries.change_keys("install", NEW, 0)
+        asked = self.queries.change_keys("install", NEW, 0)
         self.reactor.advance(KEEPING_TIME_MAX_S)
         self.wait(0.0)
         assert self.result(asked).answers == 0  # it came too late to be heard
@@ -152,10 +152,10 @@ class KeyTests(QueriesTestCase):
         assert self.kept == [(OLD, NEW), (OLD,)]
 
     def test_keyring_writes_are_serialized(self) -> None:
-        self.inquiries.change_keys("install", NEW, 0)
+        self.queries.change_keys("install", NEW, 0)
         self.reactor.advance(KEEPING_TIME_MAX_S)
         self.wait(0.0)
-        self.inquiries.change_keys("install", OTHER, 0)
+        self.queries.change_keys("install", OTHER, 0)
         assert self.reactor.pool.run() == 1
         for _ in range(3):
             self.reactor.pool.run()
@@ -166,8 +166,8 @@ class KeyTests(QueriesTestCase):
         assert OTHER in self.keys()
 
     def test_without_a_journal_keys_change_immediately(self) -> None:
-        self.inquiries = self.make(None)
-        assert self.result(self.inquiries.change_keys("install", NEW, 0)).complete
+        self.queries = self.make(None)
+        assert self.result(self.queries.change_keys("install", NEW, 0)).complete
 
     def result(self, asked: Deferred[KeyResult]) -> KeyResult:
         result: KeyResult = self.successResultOf(asked)

@@ -18,11 +18,11 @@ class ResolverTests(SynchronousTestCase):
         self.reactor.nameResolver = self.names
         self.resolver = Resolver(self.reactor)
 
-    def found(self, looking: "Deferred[list[str]]") -> list[str]:
-        return self.successResultOf(looking)
+    def found(self, lookup: "Deferred[list[str]]") -> list[str]:
+        return self.successResultOf(lookup)
 
-    def pending(self, looking: "Deferred[Any]") -> None:
-        self.assertNoResult(looking)
+    def pending(self, lookup: "Deferred[Any]") -> None:
+        self.assertNoResult(lookup)
 
     def test_numeric_hosts_are_not_looked_up(self) -> None:
         assert self.found(self.resolver.resolve("10.0.0.1")) == ["10.0.0.1"]
@@ -30,23 +30,23 @@ class ResolverTests(SynchronousTestCase):
         assert not self.names.asked
 
     def test_a_name_resolves_to_unique_addresses(self) -> None:
-        looking = self.resolver.resolve("n1.example")
+        lookup = self.resolver.resolve("n1.example")
         assert verifyObject(IResolutionReceiver, self.names.asked[0][1])
-        self.names.answer(0, "10.0.0.2", "10.0.0.1", "10.0.0.2")
-        assert self.found(looking) == ["10.0.0.2", "10.0.0.1"]
+        self.names.respond(0, "10.0.0.2", "10.0.0.1", "10.0.0.2")
+        assert self.found(lookup) == ["10.0.0.2", "10.0.0.1"]
         assert not self.reactor.getDelayedCalls()
 
     def test_an_unknown_name_resolves_to_nothing(self) -> None:
-        looking = self.resolver.resolve("n1.example")
-        self.names.answer(0)
-        assert self.found(looking) == []
+        lookup = self.resolver.resolve("n1.example")
+        self.names.respond(0)
+        assert self.found(lookup) == []
 
     def test_a_lookup_has_a_deadline(self) -> None:
-        looking = self.resolver.resolve("n1.example")
+        lookup = self.resolver.resolve("n1.example")
         self.reactor.advance(RESOLVE_TIME_MAX_S)
-        assert self.found(looking) == []
+        assert self.found(lookup) == []
         assert self.found(self.resolver.resolve("n1.example")) == []
-        self.names.answer(0, "10.0.0.1")
+        self.names.respond(0, "10.0.0.1")
         self.pending(self.resolver.resolve("n1.example"))
         assert len(self.names.asked) == 2
 
@@ -59,9 +59,9 @@ class ResolverTests(SynchronousTestCase):
         assert len(self.names.asked) == LOOKUPS_MAX + 1
 
     def test_a_lookup_can_be_cancelled(self) -> None:
-        looking = self.resolver.resolve("n1.example")
-        looking.cancel()
-        assert self.found(looking) == []
+        lookup = self.resolver.resolve("n1.example")
+        lookup.cancel()
+        assert self.found(lookup) == []
         assert not self.reactor.getDelayedCalls()
 
     def test_an_invalid_host_name_resolves_to_nothing(self) -> None:

@@ -15,7 +15,7 @@ from onevalue.gossip.serf.coordinates import ERROR_MAX, HEIGHT_MIN_S, ORIGIN, RT
 from onevalue.gossip.swim.members import MEMBERS_MAX
 from onevalue.gossip.wire.serf_messages import DIMENSIONS, Coordinate
 from tests.support.skips import takes_long
-from tests.support.strategies import LAW
+from tests.support.strategies import PROPERTY
 
 NS_PER_S = 1e9
 HUGE = 1e308
@@ -133,7 +133,7 @@ class ClientTests(SynchronousTestCase):
 
 class HostileTests(SynchronousTestCase):
     @takes_long
-    @LAW
+    @PROPERTY
     @given(st.lists(st.tuples(st.sampled_from("abc"), coordinates, rtts), max_size=30))
     def test_the_own_coordinate_stays_finite_and_nothing_raises(
         self, updates: list[tuple[str, Coordinate, float]]

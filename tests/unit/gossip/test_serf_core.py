@@ -282,12 +282,12 @@ class PushPullTests(SynchronousTestCase):
         deliver(serf, JoinIntent(time_of(5), "n2"))
         deliver(serf, _event(8))
         deliver(serf, _query(ltime=3))
-        answer = _exchange(serf, _state(ltime=time_of(100)))
-        assert (answer.ltime, answer.event_ltime, answer.query_ltime) == (6, 9, 4)
-        assert answer.status_ltimes == {"n1": 0, "n2": 5}
-        assert answer.left_members == ()
-        assert len(answer.events) == 512
-        assert answer.events[8] == EventSlot(time_of(8), (("deploy", b"p"),))
+        response = _exchange(serf, _state(ltime=time_of(100)))
+        assert (response.ltime, response.event_ltime, response.query_ltime) == (6, 9, 4)
+        assert response.status_ltimes == {"n1": 0, "n2": 5}
+        assert response.left_members == ()
+        assert len(response.events) == 512
+        assert response.events[8] == EventSlot(time_of(8), (("deploy", b"p"),))
 
     def test_the_clocks_are_not_behind_the_peers(self) -> None:
         """Ignore a time of 0."""

@@ -14,7 +14,7 @@ from onevalue.gossip.serf.filters import (
     matches,
 )
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter, encode_filter
-from tests.support.strategies import LAW
+from tests.support.strategies import PROPERTY
 
 EVIL = "(a+)+$"
 BAD = ("(", "a**", "(?=a)", "(?!b)", "(?<=a)", r"(a)\1", "(?P=a)", "a{1001}", "\udcff", "\ud800")
@@ -73,7 +73,7 @@ class FilterTests(SynchronousTestCase):
         assert matches([tag("web")] * FILTERS_MAX, "n1", {"role": "web"})
         assert not matches([tag("web")] * (FILTERS_MAX + 1), "n1", {"role": "web"})
 
-    @LAW
+    @PROPERTY
     @given(st.lists(st.binary() | st.binary().map(lambda data: b"\x01" + data), max_size=3), st.text(), st.text())
     def test_nothing_raises(self, filters: list[bytes], name: str, value: str) -> None:
         assert matches(filters, name, {"": value}) in {True, False}

@@ -50,14 +50,14 @@ class ForceLeaveTests(SynchronousTestCase):
 
     def test_an_alive_member_refutes(self) -> None:
         for prune in (False, True):
-            for deaf_s in (0.0, 4.8):  # not long enough to fail
+            for unreachable_s in (0.0, 4.8):  # not long enough to fail
                 net = self.cluster()
-                net.pause("n4", deaf_s)
+                net.pause("n4", unreachable_s)
                 self.force(net, prune=prune)
-                net.run(deaf_s)
-                assert self.seen(net) == [ALIVE] * 3, (prune, deaf_s)
+                net.run(unreachable_s)
+                assert self.seen(net) == [ALIVE] * 3, (prune, unreachable_s)
                 net.run(60.0)
-                assert self.seen(net) == [ALIVE] * 3, (prune, deaf_s)
+                assert self.seen(net) == [ALIVE] * 3, (prune, unreachable_s)
                 assert not any(net.emitted(at, MemberReap) for at in net.names)
 
     def test_a_member_that_fails_later_is_marked_left_or_pruned_then(self) -> None:
@@ -87,15 +87,15 @@ class ForceLeaveTests(SynchronousTestCase):
             assert net.all_see(ALIVE, net.names), prune
 
     def test_a_joining_member_learns_that_it_was_force_left(self) -> None:
-        for made_to_leave in (True, False):
+        for is_force_left in (True, False):
             serf = make_serf(1)
             serf.start(0.0)
-            if made_to_leave:
+            if is_force_left:
                 deliver(serf, LeaveIntent(time_of(7), "n2"))
             while serf.broadcasts(3, 1300):
                 pass  # what came as gossip is sent on, as often as it should be
             receive_alive(serf, "n2", 2)
-            assert serf.broadcasts(3, 1300) == ([encode_serf(LeaveIntent(time_of(7), "n2"))] if made_to_leave else [])
+            assert serf.broadcasts(3, 1300) == ([encode_serf(LeaveIntent(time_of(7), "n2"))] if is_force_left else [])
 
     def test_an_unreachable_member_is_alive_when_it_returns(self) -> None:
         """The member is partitioned, alone or with others, while n1 forces it to leave. Then either side dials.

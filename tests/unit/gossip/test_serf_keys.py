@@ -62,7 +62,7 @@ class KeyNet(SerfNet):
     def _kept(serf: Serf, change_id: int, error: str | None, _: object, now: float) -> None:
         serf.keyring_kept(change_id, error, now)
 
-    def ask(self, at: str, action: KeyAction, key: bytes = b"") -> KeyOutcome:
+    def request_keys(self, at: str, action: KeyAction, key: bytes = b"") -> KeyOutcome:
         outcome = KeyOutcome(self.serfs[at].present)
         self.call(at, lambda _, now: self.serfs[at].ask_about_keys(action, key, 0, now))
 
@@ -71,8 +71,8 @@ class KeyNet(SerfNet):
             return bool(self.emitted(at, events.QueryDone))
 
         assert self.run_until(over, 5.0)
-        for answer in self.emitted(at, events.QueryAnswered):
-            add_answer(outcome, answer.sender, answer.payload)
+        for response in self.emitted(at, events.QueryAnswered):
+            add_answer(outcome, response.sender, response.payload)
         self.clear_events()
         return outcome
 
@@ -141,7 +141,7 @@ class RotationTests(SynchronousTestCase):
             ("n2", KeyAction.USE, NEW, (NEW, OLD)),
             ("n3", KeyAction.REMOVE, OLD, (NEW,)),
         ]:
-            outcome = self.net.ask(at, action, key)
+            outcome = self.net.request_keys(at, action, key)
             assert (outcome.nodes, outcome.answers, outcome.errors) == (4, 4, 0)
             assert self.net.rings() == [rings] * 4
             assert [kept[-1] for kept in self.net.kept.values()] == [rings] * 4
@@ -149,8 +149,8 @@ class RotationTests(SynchronousTestCase):
         assert self.net.all_see(Status.ALIVE, self.net.names)
 
     def test_keys_are_counted(self) -> None:
-        self.net.ask("n1", KeyAction.INSTALL, NEW)
-        outcome = self.net.ask("n2", KeyAction.LIST)
+        self.net.request_keys("n1", KeyAction.INSTALL, NEW)
+        outcome = self.net.request_keys("n2", KeyAction.LIST)
         assert outcome.keys == {encode_key(OLD): 4, encode_key(NEW): 4}
         assert outcome.primary_keys == {encode_key(OLD): 4}
         assert encode_key(OLD) not in repr(outcome)
@@ -161,24 +161,24 @@ class RotationTests(SynchronousTestCase):
             (KeyAction.REMOVE, OLD, "primary"),
             (KeyAction.INSTALL, b"short", "16, 24 or 32"),
         ]:
-            outcome = self.net.ask("n1", action, key)
+            outcome = self.net.request_keys("n1", action, key)
             assert (outcome.answers, outcome.errors) == (4, 4)
             assert all(words in message for message in outcome.messages.values())
-        assert self.net.ask("n1", KeyAction.INSTALL, OLD).errors == 0
-        assert self.net.ask("n1", KeyAction.REMOVE, OTHER).errors == 0
+        assert self.net.request_keys("n1", KeyAction.INSTALL, OLD).errors == 0
+        assert self.net.request_keys("n1", KeyAction.REMOVE, OTHER).errors == 0
         assert self.net.rings() == [(OLD,)] * 4
         assert not any(self.net.kept.values())
 
     def test_a_node_that_cannot_save_its_keyring_does_not_change_it(self) -> None:
         self.net.fault["n3"] = "no space left"
-        outcome = self.net.ask("n1", KeyAction.INSTALL, NEW)
+        outcome = self.net.request_keys("n1", KeyAction.INSTALL, NEW)
         assert (outcome.answers, outcome.errors) == (4, 1)
         assert "no space left" in outcome.messages["n3"]
         assert self.net.rings() == [(OLD, NEW), (OLD, NEW), (OLD,), (OLD, NEW)]
 
     def test_an_unresponsive_member_leaves_the_request_incomplete(self) -> None:
         self.net.crash("n4")
-        outcome = self.net.ask("n1", KeyAction.INSTALL, NEW)
+        outcome = self.net.request_keys("n1", KeyAction.INSTALL, NEW)
         assert (outcome.nodes, outcome.answers, outcome.errors) == (4, 3, 0)
 
 

@@ -100,16 +100,16 @@ class ConflictTests(SynchronousTestCase):
     def test_a_disputed_node_announces_its_address_with_backoff(self) -> None:
         serf = make_serf(1)
         serf.start(now := 0.0)
-        with patch.object(serf.swim, "repeat_alive") as insisted:
+        with patch.object(serf.swim, "repeat_alive") as repeat_alive:
             for until_s, is_there, times in ((INSIST_SOON_S, True, 30), (300.0, True, 8), (600.0, False, 6)):
-                insisted.reset_mock()
+                repeat_alive.reset_mock()
                 while now < until_s - 1:
                     now += 1
                     if is_there:
                         receive_alive(serf, "n1", 99, now, incarnation=3)
                     serf.handle_timer(now)
                     serf.datagrams_to_send()
-                assert insisted.call_count == times, until_s
+                assert repeat_alive.call_count == times, until_s
         assert serf.names.dispute is None
 
 
@@ -145,10 +145,10 @@ class DuplicateNameTests(SynchronousTestCase):
     def test_all_nodes_list_the_conflicting_machines_until_they_are_renamed(self) -> None:
         net = self.begin("raspberrypi", "raspberrypi", "raspberrypi", "web-4")
         self.run_on(net, 12.0)
-        everybody = {"raspberrypi": ["10.0.0.1", "10.0.0.2", "10.0.0.3"]}
-        assert self.reports(net, "1", "2", "3", "4") == [everybody] * 4
+        all_members = {"raspberrypi": ["10.0.0.1", "10.0.0.2", "10.0.0.3"]}
+        assert self.reports(net, "1", "2", "3", "4") == [all_members] * 4
         self.run_on(net, 600.0)
-        assert self.reports(net, "1", "2", "3", "4") == [everybody] * 4, "as long as it is so"
+        assert self.reports(net, "1", "2", "3", "4") == [all_members] * 4, "as long as it is so"
         for index in (2, 3):
             net.crash(str(index))
             del net.serfs[str(index)]
@@ -185,8 +185,8 @@ class ResponseTests(SynchronousTestCase):
         serf.datagrams_to_send()
         found = []
         for number, name in enumerate(("n2", "n3", "n1"), 1):
-            asker, payload = bytes([10, 0, 9, 9]), name.encode()
-            deliver(serf, Query(time_of(number), number, asker, PORT, "a", (), 0, 0, 10**9, CONFLICT, payload))
+            requester, payload = bytes([10, 0, 9, 9]), name.encode()
+            deliver(serf, Query(time_of(number), number, requester, PORT, "a", (), 0, 0, 10**9, CONFLICT, payload))
             for data, _ in serf.datagrams_to_send():
                 for message in decode_packet(data).messages:
                     assert isinstance(message, User)
@@ -238,8 +238,8 @@ class MovedTests(SynchronousTestCase):
             net.serfs["second"] = second
             net.add("second", second, SECOND)
             for name in ("n2", "n3"):
-                for hear_news in (receive_move, receive_failure) if is_before else (receive_failure, receive_move):
-                    net.call(name, partial(hear_news, net.serfs[name]))
+                for receive in (receive_move, receive_failure) if is_before else (receive_failure, receive_move):
+                    net.call(name, partial(receive, net.serfs[name]))
             assert net.status("n2", "n1") is Status.FAILED
             assert net.run_until(lambda: knows_second(net, "n2") and knows_second(net, "n3"), 5.0), is_before  # noqa: B023
 

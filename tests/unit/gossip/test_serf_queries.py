@@ -31,11 +31,11 @@ from onevalue.gossip.wire.serf_messages import Query, QueryResponse, Relay, Serf
 from tests.support.serf_net import SerfNet, deliver, emitted, make_serf, receive_alive, time_of
 from tests.support.swim_net import PORT
 
-ASKER = bytes([10, 0, 9, 9])
+SENDER = bytes([10, 0, 9, 9])
 
 
 def query(**fields: object) -> Query:
-    asked = Query(time_of(7), 4, ASKER, PORT, "asker", (), ACK_WANTED, 0, 10**9, "which", b"payload")
+    asked = Query(time_of(7), 4, SENDER, PORT, "asker", (), ACK_WANTED, 0, 10**9, "which", b"payload")
     return replace(asked, **fields)
 
 
@@ -61,7 +61,7 @@ class ResponseTests(SynchronousTestCase):
         serf = started()
         deliver(serf, query(), 1.0)
         ack = QueryResponse(time_of(7), 4, "n1", IS_ACK, b"")
-        assert sent(serf) == [(ack, to_address(ASKER, PORT))]
+        assert sent(serf) == [(ack, to_address(SENDER, PORT))]
         (event,) = emitted(serf)
         assert isinstance(event, events.QueryReceived)
         assert (event.received.name, event.received.payload, event.received.deadline) == ("which", b"payload", 2.0)
@@ -75,13 +75,13 @@ class ResponseTests(SynchronousTestCase):
         assert len(emitted(serf)) == 1
 
     def test_a_timely_response_is_sent_and_a_late_one_is_not(self) -> None:
-        for now, answers in [(1.9, 1), (2.1, 0)]:
+        for now, responses in [(1.9, 1), (2.1, 0)]:
             serf = started()
             deliver(serf, query(flags=0), 1.0)
             (event,) = emitted(serf)
             assert isinstance(event, events.QueryReceived)
             serf.respond(event.received, b"answer", now)
-            assert len(sent(serf)) == answers
+            assert len(sent(serf)) == responses
 
     def test_an_oversized_response_is_rejected(self) -> None:
         serf = started()
@@ -120,7 +120,7 @@ class ResponseTests(SynchronousTestCase):
             assert len(copies) == relays
             for message, _ in copies:
                 assert isinstance(message, Relay)
-                assert (message.dest_addr, message.dest_port, message.dest_name) == (ASKER, PORT, "asker")
+                assert (message.dest_addr, message.dest_port, message.dest_name) == (SENDER, PORT, "asker")
                 assert decode_serf(message.inner) == first[0]
 
     def test_a_response_too_long_to_relay_is_only_sent_directly(self) -> None:
@@ -156,13 +156,13 @@ class ResponseTests(SynchronousTestCase):
 
 
 class RequestTests(SynchronousTestCase):
-    def ask(self, net: SerfNet, question: OutgoingQuery, at: str = "n1") -> int:
+    def ask(self, net: SerfNet, query: OutgoingQuery, at: str = "n1") -> int:
         ids: list[int] = []
-        net.call(at, lambda _, now: ids.append(net.serfs[at].ask(question, now)))
+        net.call(at, lambda _, now: ids.append(net.serfs[at].ask(query, now)))
         return ids[0]
 
-    def answering(self, net: SerfNet, *names: str) -> Callable[[], bool]:
-        def answer() -> bool:
+    def responder(self, net: SerfNet, *names: str) -> Callable[[], bool]:
+        def respond() -> bool:
             for name in names:
                 for event in net.emitted(name, events.QueryReceived):
                     net.nodes[name].events.remove(event)
@@ -170,7 +170,7 @@ class RequestTests(SynchronousTestCase):
                     net.drain(net.nodes[name])
             return False
 
-        return answer
+        return respond
 
     def joined(self, size: int, **keywords: object) -> SerfNet:
         net = SerfNet(size, **keywords)
@@ -192,10 +192,10 @@ class RequestTests(SynchronousTestCase):
         net = self.joined(5)
         begun = net.now
         request = self.ask(net, OutgoingQuery("which", ack=True))
-        net.run_until(self.answering(net, *net.names), 1.0)
+        net.run_until(self.responder(net, *net.names), 1.0)
         assert sorted(event.sender for event in net.emitted("n1", events.QueryAcked)) == net.names
-        answers = net.emitted("n1", events.QueryAnswered)
-        assert sorted((event.request_id, event.sender, event.payload) for event in answers) == [
+        responses = net.emitted("n1", events.QueryAnswered)
+        assert sorted((event.request_id, event.sender, event.payload) for event in responses) == [
             (request, name, name.encode()) for name in net.names
         ]
         assert net.emitted("n1", events.QueryDone) == [events.QueryDone(request)]
@@ -212,7 +212,7 @@ class RequestTests(SynchronousTestCase):
     def test_only_matching_members_are_awaited(self) -> None:
         net = self.joined(4)
         self.ask(net, OutgoingQuery("which", filters=[NodeFilter(("n2", "n3")), TagFilter("index", "[3-9]")]))
-        net.run_until(self.answering(net, *net.names), 1.0)
+        net.run_until(self.responder(net, *net.names), 1.0)
         assert [event.sender for event in net.emitted("n1", events.QueryAnswered)] == ["n3"]
         assert len(net.emitted("n1", events.QueryDone)) == 1
 
@@ -220,7 +220,7 @@ class RequestTests(SynchronousTestCase):
         for expected, is_over in ((2, True), (None, False)):
             net = self.joined(9)
             self.ask(net, OutgoingQuery("which", filters=[TagFilter("index", "[34]")], expected=expected))
-            net.run_until(self.answering(net, *net.names), 1.0)
+            net.run_until(self.responder(net, *net.names), 1.0)
             assert sorted(event.sender for event in net.emitted("n1", events.QueryAnswered)) == ["n3", "n4"]
             assert bool(net.emitted("n1", events.QueryDone)) is is_over
 
@@ -234,7 +234,7 @@ class RequestTests(SynchronousTestCase):
         net = self.joined(6)
         net.cut(["n1"], ["n6"])
         self.ask(net, OutgoingQuery("which", ack=True, relay_factor=4))
-        net.run_until(self.answering(net, *net.names), 3.0)
+        net.run_until(self.responder(net, *net.names), 3.0)
         assert sorted(event.sender for event in net.emitted("n1", events.QueryAnswered)) == net.names
         assert sorted(event.sender for event in net.emitted("n1", events.QueryAcked)) == net.names
 
@@ -260,7 +260,7 @@ class RequestTests(SynchronousTestCase):
 
     def test_an_invalid_query_is_rejected(self) -> None:
         serf = started()
-        for question in (
+        for query in (
             OutgoingQuery("_serf_install-key", b"x"),
             OutgoingQuery("_serf_ping", b"payload"),
             OutgoingQuery("q", bytes(1100)),
@@ -272,7 +272,7 @@ class RequestTests(SynchronousTestCase):
             OutgoingQuery("q", filters=[TagFilter("index", "(")]),
         ):
             with pytest.raises(LocalProtocolError):
-                serf.ask(question, 0.0)
+                serf.ask(query, 0.0)
         assert serf.broadcasts(3, 1400) == []
         for _ in range(QUERIES_MAX):
             serf.ask(OutgoingQuery("q"), 0.0)

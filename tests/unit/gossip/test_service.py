@@ -247,13 +247,13 @@ class FaultTests(GossipTestCase):
 
     def test_requests_to_a_stopped_node_fail(self) -> None:
         """Fail queries before the start and after the stop: no timer would ever end them."""
-        self.refuses_questions()
+        self.assert_rejects_queries()
         self.gossip.startService()
         self.gossip.stopService()
         self.reactor.advance(LEAVE_TIME_MAX_S)
-        self.refuses_questions()
+        self.assert_rejects_queries()
 
-    def refuses_questions(self) -> None:
+    def assert_rejects_queries(self) -> None:
         for asked in (self.gossip.query(QueryRequest("uptime")), self.gossip.change_keys("list", b"", 0)):
             self.failureResultOf(asked, LocalProtocolError)
 
@@ -349,7 +349,7 @@ class StopTests(GossipTestCase):
         self.gossip = self.make(["somewhere.example"])
         self.gossip.startService()
         self.check_stopped(self.gossip.stopService())
-        self.names.answer(0, "10.0.0.9")
+        self.names.respond(0, "10.0.0.9")
         assert not self.reactor.tcpClients
         assert not self.reactor.getDelayedCalls()
 
@@ -399,17 +399,17 @@ class JoinTests(GossipTestCase):
         self.gossip.startService()
         assert [host for host, _ in self.names.asked] == ["somewhere.example"]
         with capturedLogs() as written:
-            self.names.answer(0)
+            self.names.respond(0)
         assert [event["log_level"].name for event in written if "target" in event] == ["warn"]
         self.reactor.advance(1.0)
         assert [host for host, _ in self.names.asked] == ["somewhere.example"] * 2
-        self.names.answer(1, "10.0.0.2", "10.0.0.3")
+        self.names.respond(1, "10.0.0.2", "10.0.0.3")
         assert [client[0] for client in self.reactor.tcpClients] == ["10.0.0.2", "10.0.0.3"]
 
     def test_a_name_is_refreshed_although_it_leads_to_a_member(self) -> None:
         self.gossip = self.make(["all.example"])
         self.gossip.startService()
-        self.names.answer(0, OTHER[0])
+        self.names.respond(0, OTHER[0])
         for incarnation in range(1, 600):  # the member refutes every suspicion
             self.receive(
                 encode_message(Alive(Incarnation(incarnation), "n2", bytes([10, 0, 0, 2]), OTHER[1], b"", VSN))
@@ -418,7 +418,7 @@ class JoinTests(GossipTestCase):
             if len(self.names.asked) > 1:
                 break
         self.reactor.tcpClients.clear()
-        self.names.answer(1, OTHER[0], "10.0.0.3")
+        self.names.respond(1, OTHER[0], "10.0.0.3")
         assert [client[0] for client in self.reactor.tcpClients] == ["10.0.0.3"]
 
     def test_a_join_returns_the_number_of_responders(self) -> None:

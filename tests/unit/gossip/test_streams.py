@@ -62,13 +62,13 @@ class InboundTests(StreamsTestCase):
         self.malformed: list[RemoteProtocolError] = []
 
     def make(self) -> tuple[InboundStream, StringTransport]:
-        stream = InboundStream(self.around, TIME_MAX_S, self.open_streams, self.answer, self.refused)
+        stream = InboundStream(self.around, TIME_MAX_S, self.open_streams, self.respond, self.refused)
         return stream, self.connect(stream)
 
     def refused(self, error: RemoteProtocolError, _host: str) -> None:
         self.malformed.append(error)
 
-    def answer(self, message: StreamMessage) -> Outgoing | None:
+    def respond(self, message: StreamMessage) -> Outgoing | None:
         self.received.append(message)
         return plain(Ack(message.seq_no)) if isinstance(message, Ping) else None
 
@@ -88,7 +88,7 @@ class InboundTests(StreamsTestCase):
     def test_a_call_is_handed_over_with_its_first_bytes(self) -> None:
         for calls in ([AccumulatingProtocol()], []):
             stream = InboundStream(
-                *(self.around, TIME_MAX_S, self.open_streams, self.answer, self.refused),
+                *(self.around, TIME_MAX_S, self.open_streams, self.respond, self.refused),
                 take_call=lambda _, found=calls: found[0] if found else None,
             )
             transport = self.connect(stream)
@@ -101,7 +101,7 @@ class InboundTests(StreamsTestCase):
         assert not self.malformed
 
     def test_only_the_first_byte_identifies_a_call(self) -> None:
-        stream = InboundStream(self.around, TIME_MAX_S, self.open_streams, self.answer, self.refused, lambda _: None)
+        stream = InboundStream(self.around, TIME_MAX_S, self.open_streams, self.respond, self.refused, lambda _: None)
         transport = self.connect(stream)
         stream.dataReceived(PING[:1])
         stream.dataReceived(b"P")

@@ -77,9 +77,9 @@ class PingTests(SynchronousTestCase):
     def test_stream_pings_are_acked_without_payload_unless_addressed_to_another_node(self) -> None:
         bench = Bench()
         bench.delegate.payload = b"coordinate"
-        answer = bench.swim.receive_stream(Ping(SequenceNumber(4), "a"), 0.0)
-        assert answer is not None
-        assert decode_stream(answer) == Ack(SequenceNumber(4), None)
+        response = bench.swim.receive_stream(Ping(SequenceNumber(4), "a"), 0.0)
+        assert response is not None
+        assert decode_stream(response) == Ack(SequenceNumber(4), None)
         assert bench.swim.receive_stream(Ping(SequenceNumber(4), "b"), 0.0) is None
 
     def test_unexpected_streams_are_closed_silently(self) -> None:
@@ -100,10 +100,10 @@ class DefenceTests(SynchronousTestCase):
             ([Dead(Incarnation(2), "a", "b"), Dead(Incarnation(3), "a", "a")], [alive("a", 4)]),
             ([Suspect(accused, "c", "b")], []),
         ]
-        for messages, answers in table:
+        for messages, responses in table:
             bench.sent()
             bench.deliver(*messages, source=address_of("b"))
-            assert bench.sent() == [(answer, address_of("b")) for answer in answers], messages
+            assert bench.sent() == [(response, address_of("b")) for response in responses], messages
 
     def test_a_leaving_node_does_not_refute(self) -> None:
         bench = Bench("b")

@@ -43,11 +43,11 @@ class TableTests(SynchronousTestCase):
         for seed in range(30):
             rng = random.Random(seed)
             table = _table("abcdef", rng)
-            met = [record.name for _ in range(3) if (record := table.next_in_turn())]
-            gone = next(name for name in "abcdef" if name not in met)
+            probed = [record.name for _ in range(3) if (record := table.next_in_turn())]
+            gone = next(name for name in "abcdef" if name not in probed)
             table.put(_record("new", 9), rng)
-            table.forget([met[0], gone])
-            counts = Counter(met + _round(table, rng))
+            table.forget([probed[0], gone])
+            counts = Counter(probed + _round(table, rng))
             assert all(counts[name] == 1 for name in "abcdef" if name != gone)
             assert counts[gone] == 0
             assert counts["new"] <= 1

@@ -179,23 +179,23 @@ def _before(bench: Bench) -> list[MemberRecord]:
 class BurstTests(SynchronousTestCase):
     def test_a_long_response_is_encoded_once_and_reused(self) -> None:
         bench = Bench(settings=SLOW)
-        self.ask(bench, _list("m", MANY_NODES).nodes)
+        self.push_pull_from(bench, _list("m", MANY_NODES).nodes)
         bench.wait(0.1)
-        first, second = self.ask(bench, [_entry("b")]), self.ask(bench, [_entry("c")])
+        first, second = self.push_pull_from(bench, [_entry("b")]), self.push_pull_from(bench, [_entry("c")])
         assert second is first
         bench.wait(RESPONSE_AGE_MAX_S)
-        third = _push_pull(self.ask(bench, [_entry("d")]))
+        third = _push_pull(self.push_pull_from(bench, [_entry("d")]))
         assert {"b", "c"} <= {node.name for node in third.nodes}
 
     def test_a_short_response_is_never_cached(self) -> None:
         bench = Bench(settings=SLOW)
-        self.ask(bench, [_entry("b")])
-        assert [node.name for node in _push_pull(self.ask(bench, [_entry("c")])).nodes] == ["a", "b"]
+        self.push_pull_from(bench, [_entry("b")])
+        assert [node.name for node in _push_pull(self.push_pull_from(bench, [_entry("c")])).nodes] == ["a", "b"]
 
-    def ask(self, bench: Bench, nodes: Sequence[NodeState]) -> Outgoing:
-        answer = bench.swim.receive_stream(PushPull(True, tuple(nodes)), bench.now)
-        assert answer is not None
-        return answer
+    def push_pull_from(self, bench: Bench, nodes: Sequence[NodeState]) -> Outgoing:
+        response = bench.swim.receive_stream(PushPull(True, tuple(nodes)), bench.now)
+        assert response is not None
+        return response
 
 
 class UpdateTests(SynchronousTestCase):
@@ -224,26 +224,26 @@ class UpdateTests(SynchronousTestCase):
         bench = Bench(settings=SLOW)
         bench.swim.receive_stream(_list("m", 500), bench.now)
         bench.wait(0.005)
-        answer = _push_pull(bench.swim.receive_stream(PushPull(True, (_entry("z"),)), bench.now))
-        emitted = len(answer.nodes) - 1
+        response = _push_pull(bench.swim.receive_stream(PushPull(True, (_entry("z"),)), bench.now))
+        emitted = len(response.nodes) - 1
         assert 0 < emitted < 500
         assert self.gossiped(bench) == 500 - emitted + 1
 
 
 class RequestTests(SynchronousTestCase):
     def test_every_failure_has_a_readable_error(self) -> None:
-        answers: list[tuple[StreamMessage | None, str]] = [
+        responses: list[tuple[StreamMessage | None, str]] = [
             (Err("go away"), "go away"),
             (Ack(SequenceNumber(1)), "Ack"),
             (None, "refused"),
         ]
-        for answer, words in answers:
+        for response, words in responses:
             bench = Bench()
             request_id = bench.swim.join(address_of("b"), 0.0)
-            if answer is None:
+            if response is None:
                 bench.swim.stream_failed(request_id, "refused", 0.0)
             else:
-                bench.swim.stream_answered(request_id, answer, 0.0)
+                bench.swim.stream_answered(request_id, response, 0.0)
             (event,) = bench.events()
             assert isinstance(event, PushPullDone)
             assert words in str(event.error)

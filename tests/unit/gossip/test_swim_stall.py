@@ -129,13 +129,13 @@ class HealthTests(SynchronousTestCase):
             (4.3, 1, slow),
             (6.0, 2, slow),
         ]
-        for still_s, score, settings in table:
+        for stall_s, score, settings in table:
             bench = Bench(settings=settings)
             bench.wait(5.0)
             due = bench.swim._stalls._due
             assert due is not None
-            stall_for(bench, due - bench.now + still_s)
-            assert bench.swim.health_score == score, still_s
+            stall_for(bench, due - bench.now + stall_s)
+            assert bench.swim.health_score == score, stall_s
             assert bench.swim.counters["stalls"] == 1
 
     def test_a_small_delay_is_not_a_stall(self) -> None:

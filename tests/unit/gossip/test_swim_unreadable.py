@@ -77,7 +77,7 @@ class SwimTests(SynchronousTestCase):
         bench.deliver(alive("b", 2))
         assert bench.swim.unreadable.found(bench.now) == {}
 
-    def ask(self) -> int:
+    def start_push_pull(self) -> int:
         return self.bench.swim.join(B, self.bench.now)
 
     def test_the_source_of_an_undecryptable_packet_is_recorded(self) -> None:
@@ -95,9 +95,9 @@ class SwimTests(SynchronousTestCase):
             lambda asked: self.bench.swim.stream_answered(asked, Ack(1), 0.0),
             lambda asked: self.bench.swim.stream_failed(asked, "connection refused", 0.0, refused=True),
         ):
-            self.bench.swim.stream_failed(self.ask(), KEY, 0.0)
+            self.bench.swim.stream_failed(self.start_push_pull(), KEY, 0.0)
             assert self.why() == OTHER_KEY
-            over(self.ask())
+            over(self.start_push_pull())
             assert self.why() is None
 
     def test_the_peer_reports_a_label_mismatch(self) -> None:
@@ -107,7 +107,7 @@ class SwimTests(SynchronousTestCase):
             try:
                 theirs.check_label(label)
             except MislabelledError as error:
-                self.bench.swim.stream_answered(self.ask(), Err(str(error)), 0.0)
+                self.bench.swim.stream_answered(self.start_push_pull(), Err(str(error)), 0.0)
             assert self.why() == OTHER_LABEL
-        self.bench.swim.stream_answered(self.ask(), Err("a stream of more than 5 bytes"), 0.0)
+        self.bench.swim.stream_answered(self.start_push_pull(), Err("a stream of more than 5 bytes"), 0.0)
         assert self.why() is None

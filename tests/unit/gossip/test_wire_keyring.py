@@ -100,11 +100,11 @@ class KeyringTests(SynchronousTestCase):
         ring = keyring(OLD)
         both = ring.installed(NEW)
         assert (ring.keys, both.keys, both.installed(NEW).keys) == ((OLD,), (OLD, NEW), (OLD, NEW))
-        turned = both.used(NEW)
-        assert turned.keys == (NEW, OLD)
-        assert keyring(NEW).decrypt(turned.encrypt(b"value", b""), b"") == b"value"
-        assert turned.removed(OLD).keys == (NEW,)
-        assert turned.removed(bytes(16)).keys == (NEW, OLD)  # nobody had it
+        rotated = both.used(NEW)
+        assert rotated.keys == (NEW, OLD)
+        assert keyring(NEW).decrypt(rotated.encrypt(b"value", b""), b"") == b"value"
+        assert rotated.removed(OLD).keys == (NEW,)
+        assert rotated.removed(bytes(16)).keys == (NEW, OLD)  # nobody had it
 
     def test_an_impossible_change_of_keys_is_refused(self) -> None:
         ring = keyring(OLD)

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.gossip.wire.lzw import compress, decompress
 from tests.support.skips import takes_long
-from tests.support.strategies import LAW
+from tests.support.strategies import PROPERTY
 from tests.support.wire_vectors import DATA
 
 CLEAR, EOF = 256, 257
@@ -80,21 +80,21 @@ class LzwTests(SynchronousTestCase):
 
 
 class LzwPropertyTests(SynchronousTestCase):
-    @LAW
+    @PROPERTY
     @given(st.binary(max_size=300), st.integers(1, 60))
     def test_compressed_data_round_trips(self, piece: bytes, times: int) -> None:
         plain = piece * times
         assert decompress(compress(plain), len(plain)) == plain
 
     @takes_long
-    @LAW
+    @PROPERTY
     @given(st.integers(0), st.integers(3500, 9000), st.integers(2, 256))
     def test_data_that_resets_the_table_round_trips(self, seed: int, size: int, letters: int) -> None:
         rng = random.Random(seed)
         plain = bytes(rng.randrange(letters) for _ in range(size))
         assert decompress(compress(plain), size) == plain
 
-    @LAW
+    @PROPERTY
     @given(st.binary(max_size=300))
     def test_any_bytes_are_decompressed_or_refused(self, data: bytes) -> None:
         with contextlib.suppress(RemoteProtocolError):

@@ -51,8 +51,8 @@ def push_pull(*nodes: dict[str, Any], count: int | None = None, user_state_size:
 
 def feed_in_pieces(data: bytes, size: int) -> StreamMessage | None:
     decoder = StreamDecoder()
-    answers = [decoder.feed(data[start : start + size]) for start in range(0, len(data), size)]
-    return answers[-1]
+    responses = [decoder.feed(data[start : start + size]) for start in range(0, len(data), size)]
+    return responses[-1]
 
 
 class StreamTests(SynchronousTestCase):

@@ -83,7 +83,7 @@ class InSyncTests(FleetTestCase):
         for number in range(RESPONSES_KEPT_MAX + 5):
             self.receive(f"m{number}", self.store.current)
         assert [self.fleet.last_response(name) is None for name in ("m0", f"m{RESPONSES_KEPT_MAX}")] == [False, True]
-        self.meet("n1", "m1")
+        self.set_peers("n1", "m1")
         assert [self.fleet.last_response(name) is None for name in ("m0", "m1")] == [True, False]
 
 
@@ -109,7 +109,7 @@ class HostsTests(FleetTestCase):
         assert self.fleet.hosts().failing == {}
 
     def test_other_programs_do_not_count(self):
-        self.meet("n1", agent=make_member("agent"), down=make_member("gone", status=Status.FAILED))
+        self.set_peers("n1", agent=make_member("agent"), down=make_member("gone", status=Status.FAILED))
         hosts = self.fleet.hosts()
         assert (hosts.count, hosts.down, self.condition("agent")) == (1, {}, "other")
 
@@ -127,7 +127,7 @@ class HostsTests(FleetTestCase):
 
     def test_only_sampled_hosts_count_in_a_large_fleet(self):
         names = [f"m{number}" for number in range(ALL_ASKED_MAX)]
-        self.meet("n1", *names)
+        self.set_peers("n1", *names)
         self.clock.advance(1.0)
         state = self.write()
         assert (self.fleet.hosts().have, self.fleet.hosts().unasked) == (1, ALL_ASKED_MAX)

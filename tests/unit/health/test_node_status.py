@@ -32,16 +32,16 @@ class HostStatusTests(SynchronousTestCase):
 
     def test_round_trip(self) -> None:
         state, report = State(Generation(3), 7), Report("0" * 16, ok=False, reason="no database")
-        answer = encode_host_status(state, learning=False, held_s=2.0, report=report, problem="the disk is full")
-        assert decode_host_status(answer) == HostStatus(state.tag, report, "the disk is full", held_s=2.0)
+        response = encode_host_status(state, learning=False, held_s=2.0, report=report, problem="the disk is full")
+        assert decode_host_status(response) == HostStatus(state.tag, report, "the disk is full", held_s=2.0)
 
     def test_fields_that_do_not_fit_are_omitted(self) -> None:
         state = State(Generation(2**62), "x" * RESPONSE_SIZE_MAX, "€" * 256, 1.5)
         report = Report("0" * 16, ok=False, reason="\u0001" * REASON_SIZE_MAX)
         for problem, length in (("", 0), ("x" * 500, PROBLEM_SIZE_MAX)):
-            answer = encode_host_status(state, learning=False, held_s=0.0, report=None, problem=problem)
-            assert len(answer) <= RESPONSE_SIZE_MAX
-            found = decode_host_status(answer)
+            response = encode_host_status(state, learning=False, held_s=0.0, report=None, problem=problem)
+            assert len(response) <= RESPONSE_SIZE_MAX
+            found = decode_host_status(response)
             assert (found.tag, len(found.problem)) == (state.tag, length)
         assert decode_host_status(encode_host_status(state, learning=False, held_s=0.0, report=report)).report == report
 

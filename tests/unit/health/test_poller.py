@@ -20,14 +20,14 @@ class PollerTests(SynchronousTestCase):
         self.clock = Clock()
         self.node = WebNode(clock=self.clock, serves=False)
         self.membership, self.poller = self.node.membership, self.node.context.poller
-        self.meet("n1", "n2", "n3")
+        self.set_peers("n1", "n2", "n3")
 
-    def meet(self, *names):
+    def set_peers(self, *names):
         self.membership.set_members(*(make_member(name, http="http:8080") for name in names))
 
-    def answer(self, **tags):
-        answers = [(name, json.dumps({"tag": tag, "held_s": 0.0}).encode()) for name, tag in tags.items()]
-        result = QueryResult((), answers, [self.clock.seconds()] * len(answers))
+    def respond(self, **tags):
+        responses = [(name, json.dumps({"tag": tag, "held_s": 0.0}).encode()) for name, tag in tags.items()]
+        result = QueryResult((), responses, [self.clock.seconds()] * len(responses))
 
         def query(request):
             self.membership.queries.append(request)
@@ -41,31 +41,31 @@ class PollerTests(SynchronousTestCase):
     def test_a_poll_ends_with_the_last_response(self):
         self.membership.set_members(*self.membership.members(), make_member("agent"))
         tag = self.node.store.current.tag
-        self.answer(n2=tag, n3=tag)
+        self.respond(n2=tag, n3=tag)
         self.successResultOf(self.settle())
         [request] = self.membership.queries
         assert (request.name, request.expected) == ("onevalue", 3)
         assert self.node.fleet.hosts().have == 3
 
     def test_a_single_node_sends_no_query(self):
-        self.meet("n1")
+        self.set_peers("n1")
         self.successResultOf(self.settle())
         assert self.membership.queries == []
 
     def test_lagging_hosts_are_polled_again(self):
         tag = self.node.store.current.tag
-        self.answer(n2=tag)
+        self.respond(n2=tag)
         settling = self.settle()
         self.assertNoResult(settling)
         self.clock.advance(0.02)
         self.assertNoResult(settling)
         assert len(self.membership.queries) == 2
-        self.answer(n2=tag, n3=tag)
+        self.respond(n2=tag, n3=tag)
         self.clock.advance(0.04)
         self.successResultOf(settling)
 
     def test_a_lagging_host_cannot_prolong_the_wait(self):
-        self.answer(n2=self.node.store.current.tag)
+        self.respond(n2=self.node.store.current.tag)
         settling = self.settle()
         self.clock.pump([0.01] * 100)
         self.successResultOf(settling)
@@ -94,8 +94,8 @@ class PollerTests(SynchronousTestCase):
 
     def test_a_large_fleet_is_sampled_for_state_and_fully_queried_for_problems(self):
         names = [f"host-{number}.shop.example" for number in range(2 * ALL_ASKED_MAX)]
-        self.meet("n1", *names)
-        self.answer()
+        self.set_peers("n1", *names)
+        self.respond()
         self.poller.ask()
         some, problem = self.membership.queries
         assert set(some.nodes) <= set(names)

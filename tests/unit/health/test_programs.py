@@ -128,13 +128,13 @@ class ReceiptTests(WatchTestCase):
 
 class FleetCountTests(FleetTestCase):
     def test_hosts_are_summed_and_the_programs_of_a_lagging_host_lack_the_value(self):
-        self.meet("n1", "n2", "n3", "n4")
+        self.set_peers("n1", "n2", "n3", "n4")
         old, new = self.store.current, self.write()
         self.receive("n2", new, programs=Tally(5, 4, 1, 2, 48.0, "api on 10.2.0.7"))
         self.receive("n3", old, programs=Tally(3, 3))
         self.receive("n4", new)  # release 0.3
         assert self.fleet.programs() == Tally(8, 4, 1, 2, 48.0, "api on 10.2.0.7")
-        self.meet("n1", "n3")
+        self.set_peers("n1", "n3")
         assert self.fleet.programs() == Tally(3)
 
     def test_the_counts_fit_in_a_response_that_is_otherwise_full(self):

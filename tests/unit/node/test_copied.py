@@ -15,7 +15,7 @@ class FingerprintTests(SynchronousTestCase):
         self.file = Path(self.directory.name) / "machine-id"
 
     def test_the_fingerprint_is_stable_distinct_and_hides_the_machine_id(self) -> None:
-        one, same, other = (self.fingerprint_of(f"{letter * 32}\n") for letter in "aab")
+        one, same, other = (self.fingerprint_of(f"{character * 32}\n") for character in "aab")
         assert one == same != other
         assert one
         assert "aaaa" not in one

@@ -39,7 +39,7 @@ class StillReactor:
 
 class ReloadingTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.former_heard = 0
+        self.previous_calls = 0
         self.addCleanup(signal.signal, signal.SIGHUP, signal.signal(signal.SIGHUP, self._former))
         self.reactor = StillReactor()
         self.reloader = Reloader()
@@ -50,7 +50,7 @@ class ReloadingTests(SynchronousTestCase):
         self.called: list[str] = []
 
     def _former(self, _number: int, _frame: object) -> None:
-        self.former_heard += 1
+        self.previous_calls += 1
 
     def hang_up(self) -> None:
         os.kill(os.getpid(), signal.SIGHUP)
@@ -68,7 +68,7 @@ class ReloadingTests(SynchronousTestCase):
         self.hang_up()
         self.reactor.run()
         assert self.called == ["a", "b"] * 3
-        assert self.former_heard == 0
+        assert self.previous_calls == 0
 
     def test_a_failing_step_does_not_block_the_next(self) -> None:
         def wrong() -> None:
@@ -105,13 +105,13 @@ class ReloadingTests(SynchronousTestCase):
     def test_the_handler_is_installed_only_while_the_reactor_runs(self) -> None:
         self.service.startService()
         self.hang_up()
-        assert self.former_heard == 1
+        assert self.previous_calls == 1
         self.reactor.run()
         self.hang_up()
         self.service.stopService()
         self.reactor.run()
         self.hang_up()
-        assert (self.former_heard, self.called) == (2, [])
+        assert (self.previous_calls, self.called) == (2, [])
         assert signal.getsignal(signal.SIGHUP) == self._former
 
     def test_a_terminal_that_was_closed_stops_the_node(self) -> None:

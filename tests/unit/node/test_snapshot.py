@@ -18,13 +18,13 @@ from tests.support.journals import MemoryJournal
 class RecordingJournal(MemoryJournal):
     def __init__(self) -> None:
         super().__init__()
-        self.learnt: list[tuple[int, Source]] = []
+        self.learned: list[tuple[int, Source]] = []
         self.peers: list[list[str]] = []
         self.places: dict[str, str] = {}
         self.clocks: list[LamportClocks] = []
 
     def learn(self, state: State, source: Source) -> None:
-        self.learnt.append((state.generation, source))
+        self.learned.append((state.generation, source))
 
     def save_peers(self, peers: Sequence[Peer]) -> None:
         self.peers.append([peer.name for peer in peers])
@@ -49,10 +49,10 @@ class SnapshotterTests(SynchronousTestCase):
         self.store = Store(State(Generation(0), 42))
         self.membership = TickingMembership()
         self.journal = RecordingJournal()
-        self.keeper = Snapshotter(
+        self.snapshotter = Snapshotter(
             reactor=self.clock, store=self.store, membership=self.membership, journal=self.journal
         )
-        self.keeper.startService()
+        self.snapshotter.startService()
 
     def test_the_number_of_peers_is_bounded(self) -> None:
         self.membership.set_members(*(make_member(f"m{index:05}") for index in range(PEERS_MAX + 100)))
@@ -70,7 +70,7 @@ class SnapshotterTests(SynchronousTestCase):
     def test_received_states_are_saved(self) -> None:
         self.store.merge(State(Generation(1), 5), Source.EVENT)
         self.store.merge(State(Generation(2), 6), Source.SET)
-        assert self.journal.learnt == [(1, Source.EVENT)]
+        assert self.journal.learned == [(1, Source.EVENT)]
 
     def test_peers_are_saved_for_the_next_start(self) -> None:
         members = [
@@ -90,15 +90,15 @@ class SnapshotterTests(SynchronousTestCase):
             self.clock.advance(CLOCKS_INTERVAL_S)
         assert self.journal.clocks == [LamportClocks(1, 2, 3)]
         self.membership.ticks = (4, 5, 6)
-        self.keeper.stopService()
+        self.snapshotter.stopService()
         assert self.journal.clocks[1:] == [LamportClocks(4, 5, 6)]
         assert not self.clock.getDelayedCalls()
 
     def test_the_clock_after_leaving_is_saved(self) -> None:
         """The leave intent comes after the stop; the next join intent must be later than that."""
-        self.keeper.stopService()
+        self.snapshotter.stopService()
         self.membership.ticks = (9, 2, 3)
-        self.keeper.save_clocks()
+        self.snapshotter.save_clocks()
         assert self.journal.clocks[-1] == LamportClocks(9, 2, 3)
 
     def test_it_continues_after_an_error(self) -> None:
@@ -110,8 +110,8 @@ class SnapshotterTests(SynchronousTestCase):
         assert self.journal.clocks == [LamportClocks(1, 1, 1)]
 
     def test_stopping_is_idempotent_and_needs_no_start(self) -> None:
-        self.keeper.stopService()
-        self.keeper.stopService()
+        self.snapshotter.stopService()
+        self.snapshotter.stopService()
         Snapshotter(
             reactor=self.clock, store=self.store, membership=self.membership, journal=self.journal
         ).stopService()
@@ -127,11 +127,11 @@ class SnapshotterTests(SynchronousTestCase):
     def test_members_that_leave_while_this_node_does_stay_peers(self) -> None:
         """This lets a cluster re-form after all nodes were stopped at once."""
         self.membership.set_members(make_member("n2"))
-        self.keeper.stopService()
+        self.snapshotter.stopService()
         self.membership.set_members(make_member("n2", status=Status.LEFT))
         assert self.journal.peers == [["n2"]]
         self.store.merge(State(Generation(3), 1), Source.EVENT)
-        assert self.journal.learnt == [(3, Source.EVENT)]
+        assert self.journal.learned == [(3, Source.EVENT)]
 
     def test_peers_of_the_last_run_stay_until_they_are_seen(self) -> None:
         """A crash before they return must not isolate this node. They are listed after the present members, since the

@@ -17,9 +17,9 @@ from tests.support.replication_node import Node, member, members, state
 class AckRig:
     def __init__(self, others: Sequence[Member]) -> None:
         self.node = Node()
-        self.node.meet(*others)
+        self.node.set_peers(*others)
         for name in list(self.node.under_way):
-            self.node.answer(name, state(0, 42))
+            self.node.respond(name, state(0, 42))
         self.results: list[Confirmed] = []
 
     def write(self, value: int, needed: int, *, by_all: bool = False, within_s: float = 5.0) -> State:
@@ -156,10 +156,10 @@ class CountingTests(SynchronousTestCase):
 
     def test_an_earlier_confirmation_counts(self) -> None:
         rig = AckRig(members(3))
-        for came, superseded_by, winner in ((state(5, 50), state(5, 50), None), (state(6, 60), None, state(6, 60))):
+        for arrived, superseded_by, winner in ((state(5, 50), state(5, 50), None), (state(6, 60), None, state(6, 60))):
             rig.node.write(7)
             written = rig.node.store.current
-            assert rig.node.store.merge(came, Source.EVENT)
+            assert rig.node.store.merge(arrived, Source.EVENT)
             until = rig.node.now + 1.0
             rig.node.replicator.confirm(written, 4, by_all=False, until=until, done=rig.results.append)
             rig.node.turn()
@@ -179,7 +179,7 @@ class CountingTests(SynchronousTestCase):
     def test_a_later_member_is_not_part_of_all(self) -> None:
         rig = AckRig([member("a"), member("b")])
         written = rig.write(7, 1, by_all=True)
-        rig.node.meet(member("a"), member("b"), member("late"))
+        rig.node.set_peers(member("a"), member("b"), member("late"))
         rig.holds("a", written)
         assert rig.asked() == ["b"]
         while "late" not in rig.node.round():

@@ -57,7 +57,7 @@ class PushTests(SynchronousTestCase):
 
     def test_a_bad_push_cannot_freeze_the_value(self) -> None:
         node = Node()
-        node.meet(*members(5))
+        node.set_peers(*members(5))
         outcome = node.replicator.receive_original(state(GENERATION_MAX - 1, 666), node.now)
         assert not outcome.changed
         assert outcome.refused
@@ -68,18 +68,18 @@ class PushTests(SynchronousTestCase):
 
     def test_a_refused_push_pulls_from_two_members(self) -> None:
         node = Node()
-        node.meet(*members(5))
-        node.answer("m00000", state(0, 42))  # the first contact of all
+        node.set_peers(*members(5))
+        node.respond("m00000", state(0, 42))  # the first contact of all
         node.replicator.receive_original(state(2**40, 5), node.now)
         node.turn()
         assert len(node.under_way) == PULLS_AFTER_REFUSAL == 2
-        node.answer(next(iter(node.under_way)), state(2**40, 5))
+        node.respond(next(iter(node.under_way)), state(2**40, 5))
         assert node.store.current == state(2**40, 5)
 
     def test_a_flood_of_refused_pushes_pulls_once_a_second(self) -> None:
         node = Node()
-        node.meet(*members(50))
-        node.answer("m00000", state(0, 42))
+        node.set_peers(*members(50))
+        node.respond("m00000", state(0, 42))
         before = len(node.asked)
         for _ in range(40):
             node.replicator.receive_original(state(2**40, 5), node.now)
@@ -91,8 +91,8 @@ class PushTests(SynchronousTestCase):
 
     def test_only_members_that_report_their_state_are_queried(self) -> None:
         node = Node()
-        node.meet(member("b"), *[member(f"plain{number}", None) for number in range(9)])
-        node.answer("b", state(0, 42))
+        node.set_peers(member("b"), *[member(f"plain{number}", None) for number in range(9)])
+        node.respond("b", state(0, 42))
         for _ in range(5):
             node.replicator.receive_original(state(2**40, 5), node.now)
             node.turn()
@@ -101,6 +101,6 @@ class PushTests(SynchronousTestCase):
 
     def test_a_pulled_state_beyond_the_bound_is_refused(self) -> None:
         node = Node()
-        node.meet(member("b"))
-        node.answer("b", state(PULLED_GENERATION_MAX + 1, 1))
+        node.set_peers(member("b"))
+        node.respond("b", state(PULLED_GENERATION_MAX + 1, 1))
         assert (node.store.current, node.replicator.counters["states_refused"]) == (state(0, 42), 1)

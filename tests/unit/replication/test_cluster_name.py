@@ -155,7 +155,7 @@ class ReplicationTests(SynchronousTestCase):
     def test_response_is_refused(self) -> None:
         """Another cluster has taken over a member's address."""
         node = self.production
-        node.meet(member("stage"))
+        node.set_peers(member("stage"))
         node.replicator.answered(node.under_way.pop("stage"), self.staging.replicator.sync_message(), node.now)
         assert (node.store.current, node.replicator.counters["failures"]) == (state(0, 42), 1)
 

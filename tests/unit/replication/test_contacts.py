@@ -17,9 +17,9 @@ SETTINGS = ReplicationSettings()
 
 def settled(*names_and_tags: tuple[str, str | None]) -> Node:
     node = Node()
-    node.meet(*[member(name, tag) for name, tag in names_and_tags])
+    node.set_peers(*[member(name, tag) for name, tag in names_and_tags])
     for name in list(node.under_way):
-        node.answer(name, state(0, 42))
+        node.respond(name, state(0, 42))
     node.asked.clear()
     return node
 
@@ -78,15 +78,15 @@ class ContactTests(SynchronousTestCase):
 class PickTests(SynchronousTestCase):
     def test_a_round_contacts_random_members(self) -> None:
         node = Node()
-        node.meet(*members(10))
-        node.answer("m00000", state(0, 42))
+        node.set_peers(*members(10))
+        node.respond("m00000", state(0, 42))
         often: Counter[str] = Counter()
         for _ in range(500):
             asked = node.round()
             assert len(asked) == len(dict.fromkeys(asked)) == SETTINGS.members_to_notify
             often.update(asked)
             for name in asked:
-                node.answer(name, state(0, 42))
+                node.respond(name, state(0, 42))
         assert len(often) == 10
         assert 60 < min(often.values()) <= max(often.values()) < 140
 
@@ -97,7 +97,7 @@ class PickTests(SynchronousTestCase):
             assert node.round() == []
             node.replicator.receive_original(state(2**50), node.now)
             node.run(2.0)
-        node.answer("b", state(0, 42))
+        node.respond("b", state(0, 42))
         assert node.round() == ["b"]
         node.fail("c")
         assert node.round() == ["c"]
@@ -110,8 +110,8 @@ class PickTests(SynchronousTestCase):
     def test_an_exchange_outlives_its_member(self) -> None:
         node = settled(("b", "http:1"))
         assert node.round() == ["b"]
-        node.meet()
-        node.meet(member("b", "http:2"))
+        node.set_peers()
+        node.set_peers(member("b", "http:2"))
         assert node.round() == []
         node.fail("b")
         assert node.round() == ["b"]
@@ -119,15 +119,15 @@ class PickTests(SynchronousTestCase):
     def test_the_response_is_merged(self) -> None:
         node = settled(("b", "http:1"))
         node.round()
-        node.answer("b", state(2**40, 5))
+        node.respond("b", state(2**40, 5))
         node.round()
-        node.answer("b", state(1, 1))
+        node.respond("b", state(1, 1))
         assert (node.store.current, node.sources) == (state(2**40, 5), [Source.ANTI_ENTROPY])
 
     def test_departed_members_and_self_are_skipped(self) -> None:
         node = Node()
         statuses = {"f": Status.FAILED, "g": Status.LEFT, "h": Status.LEAVING, "i": Status.ALIVE}
-        node.meet(*[member(name, status=status) for name, status in statuses.items()])
+        node.set_peers(*[member(name, status=status) for name, status in statuses.items()])
         for name in list(node.under_way):
             node.fail(name)
         asked: list[str] = []
@@ -141,7 +141,7 @@ class PickTests(SynchronousTestCase):
     def test_a_fan_out_of_zero_is_allowed(self) -> None:
         assert settled().round() == []
         node = Node(settings=ReplicationSettings(members_to_notify=0))
-        node.meet(member("b"))
+        node.set_peers(member("b"))
         node.fail("b")
         assert node.round() == []
 
@@ -150,21 +150,21 @@ class FirstContactTests(SynchronousTestCase):
     def test_a_previously_isolated_node_syncs_immediately(self) -> None:
         node = Node()
         node.start(has_peers=False)
-        node.meet(member("b"), member("c"))
+        node.set_peers(member("b"), member("c"))
         assert [name for _, name in node.asked] == ["b"]
-        node.answer("b", state(3, 3))
+        node.respond("b", state(3, 3))
         assert (node.store.current, node.sources) == (state(3, 3), [Source.JOIN])
-        node.meet(member("b"), member("c"), member("d"))
+        node.set_peers(member("b"), member("c"), member("d"))
         assert len(node.asked) == 1
-        node.meet(member("b", status=Status.FAILED), member("c", status=Status.FAILED))
-        node.meet(member("b", status=Status.FAILED), member("c"))
+        node.set_peers(member("b", status=Status.FAILED), member("c", status=Status.FAILED))
+        node.set_peers(member("b", status=Status.FAILED), member("c"))
         assert [name for _, name in node.asked] == ["b", "c"]
 
     def test_plain_members_do_not_count_as_peers(self) -> None:
         node = Node()
-        node.meet(member("a", None))
+        node.set_peers(member("a", None))
         assert node.asked == []
-        node.meet(member("a", None), member("b"))
+        node.set_peers(member("a", None), member("b"))
         assert [name for _, name in node.asked] == ["b"]
 
 
@@ -188,10 +188,10 @@ class PlainTests(SynchronousTestCase):
     def test_a_confirmed_original_counts_as_a_member(self) -> None:
         node = settled(("old", None))
         assert node.round() == ["old"]
-        node.answer("old", None)
+        node.respond("old", None)
         for _ in range(5):
             assert node.round() == ["old"]
-            node.answer("old", None)
+            node.respond("old", None)
             node.run(2.0)
         assert node.round() == ["old"]
         node.fail("old")
@@ -201,11 +201,11 @@ class PlainTests(SynchronousTestCase):
 
     def test_no_trials_in_an_encrypted_cluster(self) -> None:
         node = Node(settings=ReplicationSettings(encrypted=True))
-        node.meet(member("b"), *[member(f"agent{number}", None) for number in range(20)])
-        node.answer("b", state(0, 42))
+        node.set_peers(member("b"), *[member(f"agent{number}", None) for number in range(20)])
+        node.respond("b", state(0, 42))
         for _ in range(100):
             assert node.round() == ["b"]
-            node.answer("b", state(0, 42))
+            node.respond("b", state(0, 42))
             node.run(2.0)
         node.replicator.receive_original(state(2**50), node.now)
         node.run(2.0)
@@ -214,16 +214,16 @@ class PlainTests(SynchronousTestCase):
     def test_an_original_at_a_new_address_is_tried_again(self) -> None:
         node = settled(("old", None))
         node.round()
-        node.answer("old", None)
-        node.meet(member("old", None, address="10.0.0.2"))
+        node.respond("old", None)
+        node.set_peers(member("old", None, address="10.0.0.2"))
         assert node.round() == []
 
     def test_a_response_from_the_old_address_confirms_nothing(self) -> None:
-        for now_there in ([member("old", None, address="10.0.0.2")], []):
+        for members_now in ([member("old", None, address="10.0.0.2")], []):
             node = settled(("old", None))
             assert node.round() == ["old"]
-            node.meet(*now_there)
-            node.answer("old", None)
+            node.set_peers(*members_now)
+            node.respond("old", None)
             assert node.round() == []
             assert node.replicator._contacts.originals == 0
 
@@ -246,8 +246,8 @@ class PlainTests(SynchronousTestCase):
         node = settled(*[(f"plain{number}", None) for number in range(20)])
         for _ in range(20):
             for name in node.round():
-                node.answer(name, None)
-        node.meet()
+                node.respond(name, None)
+        node.set_peers()
         contacts = node.replicator._contacts
         assert (contacts._confirmed, contacts._next_trial, contacts._in_flight) == ({}, {}, {})
 
@@ -256,7 +256,7 @@ class OriginalTests(SynchronousTestCase):
     def test_originals_are_skipped_for_a_non_integer_value(self) -> None:
         node = settled(("old", None))
         assert node.round() == ["old"]
-        node.answer("old", None)
+        node.respond("old", None)
         node.write("v1")
         assert node.round() == []
         assert node.replicator.counters["originals_skipped"] == 1
@@ -266,20 +266,20 @@ class OriginalTests(SynchronousTestCase):
     def test_a_picked_original_is_dropped_if_the_value_stops_being_an_integer(self) -> None:
         node = settled(("b", "http:1"), ("old", None))
         node.round()
-        node.answer("old", None)
-        node.answer("b", state(0, 42))
+        node.respond("old", None)
+        node.respond("b", state(0, 42))
         node.asked.clear()
         node.replicator.round(node.now)
         node.write("v1")
         node.turn()
         assert [name for _, name in node.asked] == ["b"]
-        node.answer("b", node.store.current)
+        node.respond("b", node.store.current)
         node.write(7)
         assert sorted(node.round()) == ["b", "old"]
 
     def test_a_tie_with_a_string_is_left_alone(self) -> None:
         node = Node(initial=state(3, "v1"))
-        node.meet(member("old", None))
+        node.set_peers(member("old", None))
         node.replicator.receive_original(state(3, 5), node.now)
         node.run(60.0)
         assert node.raised == []

@@ -42,8 +42,8 @@ class Writer:
 class EventTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.node = Node()
-        self.node.meet(member("b"))
-        self.node.answer("b", FIRST)
+        self.node.set_peers(member("b"))
+        self.node.respond("b", FIRST)
         self.other = Writer()
 
     def receive(self, **more: Any) -> None:
@@ -94,7 +94,7 @@ class EventTests(SynchronousTestCase):
         self.other.write(2)
         self.receive()
         assert (self.held.value, list(self.node.under_way)) == (42, ["b"])
-        self.node.answer("b", self.other.current)
+        self.node.respond("b", self.other.current)
         assert self.held.digest == self.other.current.digest
 
     def test_a_value_without_context_is_merged_after_a_timeout(self) -> None:
@@ -139,13 +139,13 @@ class EventTests(SynchronousTestCase):
         self.node.now += 3 * PATIENCE_S
         self.node.turn()
         assert self.held.value == 7
-        self.node.answer("b", self.other.current)
+        self.node.respond("b", self.other.current)
         assert self.held.context is not None
         assert self.held.context.contains(self.other.current.context)
         assert self.node.store.writer in self.held.context.versions
 
     def test_a_value_from_an_uncallable_node_is_merged_at_once(self) -> None:
-        self.node.meet(member("b", http="-"))
+        self.node.set_peers(member("b", http="-"))
         self.other.write(1)
         self.other.event()
         self.other.write(2)
@@ -156,7 +156,7 @@ class EventTests(SynchronousTestCase):
         """The events of a push/pull may come from the other side."""
         self.node.write(7)
         self.node.turn()
-        self.node.meet()  # b is not a member yet
+        self.node.set_peers()  # b is not a member yet
         for value in range(1, 5):
             self.other.write(value)
         self.other.event()

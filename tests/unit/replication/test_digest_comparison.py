@@ -11,9 +11,9 @@ WANTED = ReplicationSettings().members_to_notify
 
 def _settled(**options: object) -> Node:
     node = Node(**options)
-    node.meet(*members(10))
+    node.set_peers(*members(10))
     for name in list(node.under_way):
-        node.answer(name, node.store.current)
+        node.respond(name, node.store.current)
     return node
 
 
@@ -26,7 +26,7 @@ class ComparingTests(SynchronousTestCase):
             asked = node.round()
             called.append(len(asked))
             for name in asked:
-                node.answer(name, node.store.current)
+                node.respond(name, node.store.current)
         assert called == [WANTED, WANTED - 1, 0, 0, WANTED]
 
     def test_some_rounds_ignore_the_comparisons(self) -> None:
@@ -38,7 +38,7 @@ class ComparingTests(SynchronousTestCase):
             asked = node.round()
             called += len(asked)
             for name in asked:
-                node.answer(name, node.store.current)
+                node.respond(name, node.store.current)
         assert called == 3 * WANTED
 
     def test_a_member_that_holds_another_state_is_called_at_once(self) -> None:
@@ -62,7 +62,7 @@ class ComparingTests(SynchronousTestCase):
         idle.replicator.compare("m00003", b"?")
         learning = Node()
         learning.start()
-        learning.meet(*members(10))
+        learning.set_peers(*members(10))
         assert learning.replicator.ack_digest == b""
         learning.replicator.compare("m00009", b"?")
         for node in (foreign, idle, learning):
@@ -73,11 +73,11 @@ class ComparingTests(SynchronousTestCase):
 
     def test_original_programs_are_called_as_often_as_ever(self) -> None:
         node = Node()
-        node.meet(member("b"), member("c"), member("old", None))
-        node.answer("b", node.store.current)
+        node.set_peers(member("b"), member("c"), member("old", None))
+        node.respond("b", node.store.current)
         assert "old" in node.round()  # it is tried
         for name in list(node.under_way):
-            node.answer(name, None if name == "old" else node.store.current)
+            node.respond(name, None if name == "old" else node.store.current)
         for name in ("b", "c"):
             node.replicator.compare(name, node.replicator.ack_digest)
         assert len(node.round()) == WANTED

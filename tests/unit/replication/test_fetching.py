@@ -35,9 +35,9 @@ def large(generation: int, origin: str = "b") -> State:
 
 def node_with(*others: Member, initial: State | None = None) -> Node:
     node = Node(initial=initial)
-    node.meet(*others)
+    node.set_peers(*others)
     for name in list(node.under_way):
-        node.answer(name, None if name == "old" else state(0, 42))
+        node.respond(name, None if name == "old" else state(0, 42))
     node.asked.clear()
     return node
 
@@ -69,7 +69,7 @@ class EventTests(SynchronousTestCase):
         node.run(4 * SPACING_S)
         assert [name for _, name in node.asked] == ["b"]
         assert node.asked[0][0] - began <= 4 * SPACING_S
-        node.answer("b", large(3))
+        node.respond("b", large(3))
         assert (node.store.current, node.sources) == (large(3), [Source.EVENT])
         assert node.replicator.next_deadline() is None
 
@@ -90,10 +90,10 @@ class EventTests(SynchronousTestCase):
             node.run(PAUSE_S)
             [name] = node.under_way
             assert name != "b" or len(node.asked) > 1
-            node.answer(name, state(0, 42))
+            node.respond(name, state(0, 42))
         node.run(PAUSE_S)
         [name] = node.under_way
-        node.answer(name, large(3))
+        node.respond(name, large(3))
         assert node.store.current == large(3)
         times = [at for at, _ in node.asked]
         assert all(later - earlier >= PAUSE_S for earlier, later in pairwise(times))
@@ -130,7 +130,7 @@ class EventTests(SynchronousTestCase):
             for _ in range(ATTEMPTS_MAX + 2):
                 node.run(PAUSE_S)
                 for name in list(node.under_way):
-                    node.answer(name, state(0, 42))
+                    node.respond(name, state(0, 42))
         assert len(node.asked) == ATTEMPTS_MAX
         node.run(GIVE_UP_S)
         node.replicator.receive_events([announcement(large(3, "gone"))], node.now)
@@ -143,7 +143,7 @@ class EventTests(SynchronousTestCase):
         for _ in range(ATTEMPTS_MAX + 2):
             node.run(WAIT_MAX_S)
             for name in list(node.under_way):
-                node.answer(name, state(0, 42))
+                node.respond(name, state(0, 42))
         other = State(Generation(3), "z" * 2000, "b", 5.0)
         node.replicator.receive_events([announcement(other)], node.now)
         node.run(WAIT_MAX_S)
@@ -161,9 +161,9 @@ class EventTests(SynchronousTestCase):
             node.turn()
         assert [rumour.raw for _, rumour in node.rumours] == [b"one", b"two"]
         node.run(WAIT_MAX_S)
-        node.answer("a", one)
+        node.respond("a", one)
         node.run(WAIT_MAX_S)
-        node.answer("b", two)
+        node.respond("b", two)
         assert node.store.current == two
 
     def test_a_newer_announcement_replaces_the_pending_one(self) -> None:
@@ -172,7 +172,7 @@ class EventTests(SynchronousTestCase):
         node.replicator.receive_events([announcement(large(4))], node.now)
         node.run(WAIT_MAX_S)
         assert list(node.under_way) == ["b"]
-        node.answer("b", large(4))
+        node.respond("b", large(4))
         node.replicator.receive_events([announcement(large(5))], node.now)
         node.store.merge(large(6), Source.ANTI_ENTROPY)
         node.run(WAIT_MAX_S)
@@ -186,12 +186,12 @@ class EventTests(SynchronousTestCase):
         assert len(node.rumours) == 1
         node.run(WAIT_MAX_S)
         assert list(node.under_way) == ["b"]
-        node.answer("b", large(4))
+        node.respond("b", large(4))
         node.run(WAIT_MAX_S)
         assert node.under_way == {}
 
     def test_only_a_state_that_is_not_lower_cancels_the_fetch(self) -> None:
-        for learnt, wanted in (
+        for learned, wanted in (
             (state(1, 1), True),
             (state(3, 1), True),
             (large(3), False),
@@ -200,9 +200,9 @@ class EventTests(SynchronousTestCase):
             node = node_with(member("b"))
             node.replicator.receive_events([announcement(large(3))], node.now)
             node.turn()
-            node.store.merge(learnt, Source.ANTI_ENTROPY)
+            node.store.merge(learned, Source.ANTI_ENTROPY)
             node.run(WAIT_MAX_S)
-            assert (list(node.under_way) == ["b"]) is wanted, learnt.tag
+            assert (list(node.under_way) == ["b"]) is wanted, learned.tag
 
     def test_a_higher_generation_cancels_both_fetches_of_a_lower_one(self) -> None:
         node = node_with(member("a"), member("b"))
@@ -219,8 +219,8 @@ class EventTests(SynchronousTestCase):
             waits: list[float] = []
             for seed in range(20):
                 node = Node(seed=seed)
-                node.meet(member("b"), *members(count))
-                node.answer("b", state(0, 42))
+                node.set_peers(member("b"), *members(count))
+                node.respond("b", state(0, 42))
                 node.replicator.receive_events([announcement(large(3))], node.now)
                 node.turn()
                 assert node.under_way == {}
@@ -251,7 +251,7 @@ class EventTests(SynchronousTestCase):
         node.run(WAIT_MAX_S)
         assert list(node.under_way) == ["b"]
         for name in node.round():
-            node.answer(name, state(0, 42))
+            node.respond(name, state(0, 42))
         node.run(10 * PAUSE_S)
         assert list(node.under_way) == ["b"]
         assert node.replicator.counters["fetches"] == 1
@@ -263,7 +263,7 @@ class EventTests(SynchronousTestCase):
                 node.replicator.receive_events([announcement(large(3))], node.now)
                 node.run(WAIT_MAX_S)
                 for name in list(node.under_way):
-                    node.answer(name, large(3))
+                    node.respond(name, large(3))
             assert node.store.current.value == after
             assert len(node.asked) == 1
 
@@ -298,7 +298,7 @@ class SyncMessageTests(SynchronousTestCase):
         assert (outcome.changed, outcome.refused) == (False, None)
         node.run(WAIT_MAX_S)
         assert list(node.under_way) == ["b"]
-        node.answer("b", large(3))
+        node.respond("b", large(3))
         assert (node.store.current, node.sources) == (large(3), [Source.NOTIFY])
 
     def test_an_announcement_too_far_ahead_is_refused(self) -> None:
@@ -309,26 +309,26 @@ class SyncMessageTests(SynchronousTestCase):
         node.turn()
         assert sorted(node.under_way) == ["a", "b"]
         for name in list(node.under_way):
-            node.answer(name, state(0, 42))
+            node.respond(name, state(0, 42))
         node.run(WAIT_MAX_S)
         assert node.replicator.counters["fetches"] == 0
 
     def test_two_nodes_converge_on_a_large_value(self) -> None:
         for first in ("one", "two"):
             one, two = Node("one", initial=large(3)), Node("two", initial=State(Generation(3), "a" * 3000))
-            asker, asked = (one, two) if first == "one" else (two, one)
+            requester, asked = (one, two) if first == "one" else (two, one)
             for node, other in ((one, "two"), (two, "one")):
-                node.meet(member(other))
-            asker.round()
+                node.set_peers(member(other))
+            requester.round()
             for _ in range(4):
-                for this, that in ((asker, asked), (asked, asker)):
+                for this, that in ((requester, asked), (asked, requester)):
                     for name, exchange in list(this.under_way.items()):
                         message = decode_sync_message(encode_sync_message(this.replicator.request_for(exchange)))
                         that.replicator.receive_sync_message(message, that.now)
-                        answer = decode_sync_message(
+                        response = decode_sync_message(
                             encode_sync_message(that.replicator.response_to(message, that.replicator.held))
                         )
-                        this.replicator.answered(this.under_way.pop(name), answer, this.now)
+                        this.replicator.answered(this.under_way.pop(name), response, this.now)
                         this.run(WAIT_MAX_S)
                         that.run(WAIT_MAX_S)
             assert one.store.current == two.store.current == large(3), first
@@ -342,11 +342,11 @@ class SendingTests(SynchronousTestCase):
 
     def test_pushed_at_the_next_exchange_if_not_fetched(self) -> None:
         node = Node(initial=large(3))
-        node.meet(member("b"))
+        node.set_peers(member("b"))
         for whole, held in ((False, state(0, 42)), (True, large(3)), (False, large(3))):
             node.round()
             assert self.sent(node, "b") is whole
-            node.answer("b", held)
+            node.respond("b", held)
             assert not node.under_way
 
     def test_pushed_at_once_if_this_node_is_unreachable(self) -> None:
@@ -354,9 +354,9 @@ class SendingTests(SynchronousTestCase):
         node.replicator.members_changed([member("b"), member("me", http="-")], node.now)
         node.turn()
         assert not self.sent(node, "b")
-        node.answer("b", state(0, 42))
+        node.respond("b", state(0, 42))
         assert self.sent(node, "b")
-        node.answer("b", state(0, 42))
+        node.respond("b", state(0, 42))
         assert not node.under_way
 
     def test_a_member_in_sync_is_not_called_again_at_once(self) -> None:
@@ -364,13 +364,13 @@ class SendingTests(SynchronousTestCase):
             node = Node(initial=large(3))
             node.replicator.members_changed([member("b"), member("me", http="-")], node.now)
             node.turn()
-            node.answer("b", held)
+            node.respond("b", held)
             assert not node.under_way, held.tag
 
     def test_a_fetched_state_is_not_pushed(self) -> None:
         node = node_with(member("b"), initial=large(3))
         node.round()
-        node.answer("b", state(0, 42))
+        node.respond("b", state(0, 42))
         node.replicator.response_to(Node("b", initial=state(0, 42)).replicator.sync_message(), node.replicator.held)
         node.round()
         assert not self.sent(node, "b")

@@ -26,16 +26,16 @@ class EndTests(SynchronousTestCase):
         reports: list[bool] = []
         node.replicator.observe_ready(lambda: reports.append(node.replicator.learning))
         node.start()
-        node.meet(member("b"))
+        node.set_peers(member("b"))
         assert reports == []
-        node.meet(member("b"), member("c"), member("d"))
-        node.answer("b", state(7, 70))
+        node.set_peers(member("b"), member("c"), member("d"))
+        node.respond("b", state(7, 70))
         why = node.replicator.ready_because
-        node.answer("c", state(8, 80))
+        node.respond("c", state(8, 80))
         node.fail("d")
         node.replicator.addresses_tried(node.now, nobody_else=True)
         node.run(TIMEOUT_S)
-        node.meet(member("b"), member("e"))
+        node.set_peers(member("b"), member("e"))
         assert reports == [False]
         assert node.replicator.ready_because == why
         assert node.store.current == state(8, 80)
@@ -50,8 +50,8 @@ class EndTests(SynchronousTestCase):
     def test_failures_after_the_end_are_not_recorded(self) -> None:
         node = Node()
         node.start()
-        node.meet(*members(5))
-        node.answer("m00000", state(7, 70))
+        node.set_peers(*members(5))
+        node.respond("m00000", state(7, 70))
         for name in list(node.under_way):
             node.fail(name)
         assert (node.replicator._learning._silent, node.replicator._learning._not_before) == ({}, {})
@@ -60,10 +60,10 @@ class EndTests(SynchronousTestCase):
         for held in (state(0, 42), state(7, 70), state(2**40, 1), state(PULLED_GENERATION_MAX, 1)):
             node = Node()
             node.start()
-            node.meet(member("b"))
+            node.set_peers(member("b"))
             assert node.replicator.learning
             assert node.replicator.sync_message().learning
-            node.answer("b", held)
+            node.respond("b", held)
             assert not node.replicator.learning
             assert not node.replicator.sync_message().learning
             assert node.store.current == held
@@ -73,12 +73,12 @@ class EndTests(SynchronousTestCase):
     def test_a_state_that_is_not_admitted_does_not_end_it(self) -> None:
         node = Node()
         node.start()
-        node.meet(member("b"), member("c"))
-        node.answer("b", state(GENERATION_MAX, 1))
+        node.set_peers(member("b"), member("c"))
+        node.respond("b", state(GENERATION_MAX, 1))
         assert node.replicator.learning
         assert node.store.current == state(0, 42)
         assert node.replicator.counters["states_refused"] == 1
-        node.answer("c", state(3, 30))
+        node.respond("c", state(3, 30))
         assert not node.replicator.learning
         assert node.store.current == state(3, 30)
 
@@ -87,7 +87,7 @@ class EndTests(SynchronousTestCase):
             node = Node()
             node.start()
             begun = node.now
-            node.meet(*others)
+            node.set_peers(*others)
             node.replicator.addresses_tried(node.now, nobody_else=False)
             assert node.replicator.next_deadline() == begun + TIMEOUT_S
             assert node.replicator.retry_after_s(node.now) == TIMEOUT_S
@@ -109,9 +109,9 @@ class EndTests(SynchronousTestCase):
     def test_a_late_response_is_still_merged(self) -> None:
         node = Node()
         node.start()
-        node.meet(member("b"))
+        node.set_peers(member("b"))
         node.run(TIMEOUT_S + 1)
-        node.answer("b", state(9, 90))
+        node.respond("b", state(9, 90))
         assert node.store.current == state(9, 90)
 
     def test_a_push_does_not_end_it(self) -> None:
@@ -126,19 +126,19 @@ class ColdStartTests(SynchronousTestCase):
     def test_it_ends_after_every_member_was_queried_twice(self) -> None:
         node = Node()
         node.start()
-        node.meet(member("b"), member("c"))
+        node.set_peers(member("b"), member("c"))
         node.replicator.addresses_tried(node.now, nobody_else=False)
         for name in ("b", "c"):
-            node.answer(name, state(3, 30), learning=True)
+            node.respond(name, state(3, 30), learning=True)
         assert node.under_way == {}
         assert node.store.current == state(3, 30)
         node.run(PAUSE_S - 0.01)
         assert node.under_way == {}
         node.run(0.02)
         assert list(node.under_way) == ["b", "c"]
-        node.answer("b", state(3, 30), learning=True)
+        node.respond("b", state(3, 30), learning=True)
         assert node.replicator.learning
-        node.answer("c", state(4, 40), learning=True)
+        node.respond("c", state(4, 40), learning=True)
         assert not node.replicator.learning
         assert node.store.current == state(4, 40)
 
@@ -146,28 +146,28 @@ class ColdStartTests(SynchronousTestCase):
         """A member at an address that was not dialled may have the value."""
         node = Node()
         node.start()
-        node.meet(member("b"))
+        node.set_peers(member("b"))
         for _ in range(2):
-            node.answer("b", state(0, 42), learning=True)
+            node.respond("b", state(0, 42), learning=True)
             node.run(PAUSE_S + 0.01)
         assert node.replicator.learning
         node.replicator.addresses_tried(node.now, nobody_else=False)
         assert not node.replicator.learning
 
     def test_learning_does_not_end_while_a_member_may_be_an_original(self) -> None:
-        for end in ("time", "answer", "gone"):
+        for end in ("time", "response", "gone"):
             node = Node()
             node.start()
-            node.meet(member("b"), member("c"), member("original", None))
+            node.set_peers(member("b"), member("c"), member("original", None))
             node.replicator.addresses_tried(node.now, nobody_else=False)
             for name in ("b", "c"):
-                node.answer(name, state(0, 42), learning=True)
+                node.respond(name, state(0, 42), learning=True)
             node.run(PAUSE_S + 0.01)
-            node.answer("b", state(0, 42), learning=True)
-            if end == "answer":
-                node.answer("c", state(0, 42))
+            node.respond("b", state(0, 42), learning=True)
+            if end == "response":
+                node.respond("c", state(0, 42))
             else:
-                node.answer("c", state(0, 42), learning=True)
+                node.respond("c", state(0, 42), learning=True)
                 assert node.replicator.learning
                 if end == "time":
                     node.replicator.receive_original(state(100, 5), node.now)
@@ -175,25 +175,25 @@ class ColdStartTests(SynchronousTestCase):
                     node.run(TIMEOUT_S)
                     assert node.store.current == state(100, 5)
                 else:
-                    node.meet(member("b"), member("c"))
+                    node.set_peers(member("b"), member("c"))
             assert not node.replicator.learning
 
     def test_plain_members_are_not_awaited_in_an_encrypted_cluster(self) -> None:
         for encrypted in (False, True):
             node = Node(settings=ReplicationSettings(encrypted=encrypted))
             node.start()
-            node.meet(member("b"), *[member(f"agent{number}", None) for number in range(5)])
+            node.set_peers(member("b"), *[member(f"agent{number}", None) for number in range(5)])
             node.replicator.addresses_tried(node.now, nobody_else=False)
-            node.answer("b", state(0, 42), learning=True)
+            node.respond("b", state(0, 42), learning=True)
             node.run(PAUSE_S + 0.01)
-            node.answer("b", state(0, 42), learning=True)
+            node.respond("b", state(0, 42), learning=True)
             assert node.replicator.learning is not encrypted
 
     def test_with_plain_members_only_the_timeout_ends_it(self) -> None:
         """A Serf agent cannot report whether a node will return."""
         node = Node(settings=ReplicationSettings(encrypted=True))
         node.start()
-        node.meet(member("agent", None))
+        node.set_peers(member("agent", None))
         node.replicator.addresses_tried(node.now, nobody_else=False)
         node.run(TIMEOUT_S - 0.01)
         assert node.replicator.learning
@@ -204,13 +204,13 @@ class ColdStartTests(SynchronousTestCase):
     def test_members_that_time_out_twice_are_not_awaited(self) -> None:
         node = Node()
         node.start()
-        node.meet(member("b"), member("dead"))
+        node.set_peers(member("b"), member("dead"))
         node.replicator.addresses_tried(node.now, nobody_else=False)
-        node.answer("b", state(0, 42), learning=True)
+        node.respond("b", state(0, 42), learning=True)
         node.fail("dead")
         node.run(PAUSE_S + 0.01)
         assert list(node.under_way) == ["b", "dead"]
-        node.answer("b", state(0, 42), learning=True)
+        node.respond("b", state(0, 42), learning=True)
         node.fail("dead")
         assert not node.replicator.learning, "dead was silent, so nobody waits for it"
 
@@ -218,49 +218,49 @@ class ColdStartTests(SynchronousTestCase):
         """Otherwise a write would be acknowledged here and then lost."""
         node = Node()
         node.start()
-        node.meet(member("b"), member("holder"))
+        node.set_peers(member("b"), member("holder"))
         node.replicator.addresses_tried(node.now, nobody_else=False)
-        node.answer("b", state(0, 42), learning=True)
+        node.respond("b", state(0, 42), learning=True)
         node.fail("holder")
         node.run(PAUSE_S + 0.01)
-        node.answer("b", state(0, 42), learning=True)
+        node.respond("b", state(0, 42), learning=True)
         assert node.replicator.learning, "the holder has been asked once only"
-        node.answer("holder", state(100, 5))
+        node.respond("holder", state(100, 5))
         assert not node.replicator.learning
         assert node.store.current == state(100, 5)
 
     def test_only_consecutive_failures_count(self) -> None:
         node = Node()
         node.start()
-        node.meet(member("b"), member("holder"))
+        node.set_peers(member("b"), member("holder"))
         node.replicator.addresses_tried(node.now, nobody_else=False)
         node.fail("holder")
-        node.answer("b", state(0, 42), learning=True)
+        node.respond("b", state(0, 42), learning=True)
         node.run(PAUSE_S + 0.01)
-        node.answer("holder", state(0, 42), learning=True)
-        node.answer("b", state(0, 42), learning=True)
+        node.respond("holder", state(0, 42), learning=True)
+        node.respond("b", state(0, 42), learning=True)
         node.run(PAUSE_S + 0.01)
         assert list(node.under_way) == ["holder"]
         node.fail("holder")
         assert node.replicator.learning
         node.run(PAUSE_S + 0.01)
-        node.answer("holder", state(100, 5))
+        node.respond("holder", state(100, 5))
         assert node.store.current == state(100, 5)
 
     def test_an_unresponsive_member_counts_again_once_it_responds(self) -> None:
         node = Node()
         node.start()
-        node.meet(member("b"))
+        node.set_peers(member("b"))
         node.fail("b")
         node.run(PAUSE_S + 0.01)
-        node.answer("b", state(5, 50))
+        node.respond("b", state(5, 50))
         assert not node.replicator.learning
         assert node.store.current == state(5, 50)
 
     def test_if_no_member_responds_only_the_timeout_ends_it(self) -> None:
         node = Node()
         node.start()
-        node.meet(member("b"))
+        node.set_peers(member("b"))
         node.replicator.addresses_tried(node.now, nobody_else=False)
         node.fail("b")
         assert node.replicator.learning
@@ -268,28 +268,28 @@ class ColdStartTests(SynchronousTestCase):
     def test_a_new_member_is_queried_immediately(self) -> None:
         node = Node()
         node.start()
-        node.meet(member("b"))
+        node.set_peers(member("b"))
         node.replicator.addresses_tried(node.now, nobody_else=False)
-        node.answer("b", state(0, 42), learning=True)
+        node.respond("b", state(0, 42), learning=True)
         node.run(PAUSE_S + 0.01)
-        node.meet(member("b"), member("c"))
+        node.set_peers(member("b"), member("c"))
         assert list(node.under_way) == ["b", "c"]
-        node.answer("b", state(0, 42), learning=True)
+        node.respond("b", state(0, 42), learning=True)
         assert node.replicator.learning
-        node.answer("c", state(8, 80))
+        node.respond("c", state(8, 80))
         assert node.store.current == state(8, 80)
 
     def test_two_that_start_together_become_ready_with_one_value(self) -> None:
         pair = {"b": Node("b", initial=state(3, 30)), "c": Node("c", initial=state(5, 50))}
         for name, other in (("b", "c"), ("c", "b")):
             pair[name].start()
-            pair[name].meet(member(other))
+            pair[name].set_peers(member(other))
             pair[name].replicator.addresses_tried(pair[name].now, nobody_else=False)
         for _ in range(3):
             for name, other in (("b", "c"), ("c", "b")):
                 if other in pair[name].under_way:
                     message = pair[other].replicator.sync_message()
-                    pair[name].answer(other, message.state, learning=message.learning)
+                    pair[name].respond(other, message.state, learning=message.learning)
             for node in pair.values():
                 node.run(PAUSE_S + 0.01)
         for node in pair.values():
@@ -302,7 +302,7 @@ class QueryTests(SynchronousTestCase):
     def test_parallel_queries_are_bounded(self) -> None:
         node = Node()
         node.start()
-        node.meet(*members(10))
+        node.set_peers(*members(10))
         assert len(node.under_way) == PARALLEL_MAX
         node.fail("m00000")
         assert len(node.under_way) == PARALLEL_MAX
@@ -313,14 +313,14 @@ class QueryTests(SynchronousTestCase):
     def test_plain_and_unreachable_members_are_not_queried(self) -> None:
         node = Node()
         node.start()
-        node.meet(member("plain", None), member("closed", "-"))
+        node.set_peers(member("plain", None), member("closed", "-"))
         node.run(TIMEOUT_S)
         assert node.asked == []
 
     def test_a_failing_member_is_queried_once_per_retry_interval(self) -> None:
         node = Node()
         node.start()
-        node.meet(member("b"))
+        node.set_peers(member("b"))
         while node.replicator.learning:
             if "b" in node.under_way:
                 node.fail("b")
@@ -330,8 +330,8 @@ class QueryTests(SynchronousTestCase):
     def test_a_response_without_a_state_is_a_failure(self) -> None:
         node = Node()
         node.start()
-        node.meet(member("b"))
-        node.answer("b", None)
+        node.set_peers(member("b"))
+        node.respond("b", None)
         assert node.under_way == {}
         assert node.replicator.counters["failures"] == 1
         node.run(PAUSE_S + 0.01)
@@ -340,8 +340,8 @@ class QueryTests(SynchronousTestCase):
     def test_queries_end_with_learning(self) -> None:
         node = Node()
         node.start()
-        node.meet(*members(8))
-        node.answer("m00000", state(1, 1))
+        node.set_peers(*members(8))
+        node.respond("m00000", state(1, 1))
         asked = len(node.asked)
         for name in list(node.under_way):
             node.fail(name)

@@ -36,8 +36,8 @@ def pair(initial: State = FIRST) -> tuple[Node, Node]:
     writer, reader = Node(WRITER, initial=initial), Node("reader", initial=initial)
     writer.now = reader.now = 1.7e9 + 0.1234567
     for node, other in (writer, reader), (reader, writer):
-        node.meet(member(other.replicator.name))
-        node.answer(other.replicator.name, other.store.current)
+        node.set_peers(member(other.replicator.name))
+        node.respond(other.replicator.name, other.store.current)
         node.asked.clear()
     return writer, reader
 
@@ -236,7 +236,7 @@ class MissingBaseTests(SynchronousTestCase):
         for number in range(2, 7):
             deliver(reader, write(writer, limit(number)))
             reader.run(REORDER_S / 2)
-        reader.answer(WRITER, fetched)
+        reader.respond(WRITER, fetched)
         assert reader.store.current.value == limit(6)
 
     def test_pushed_base_releases_a_patch(self) -> None:
@@ -250,10 +250,10 @@ class MissingBaseTests(SynchronousTestCase):
     def test_slice_head_relays_every_patch(self) -> None:
         writer, _ = pair()
         _, second, third = [write(writer, limit(number)) for number in (1, 2, 3)]
-        everybody = members(200)
-        head, *rest = slices(everybody)[3]
+        all_members = members(200)
+        head, *rest = slices(all_members)[3]
         node = Node(head.name, initial=FIRST)
-        node.meet(*[each for each in everybody if each != head])
+        node.set_peers(*[each for each in all_members if each != head])
         deliver(node, third, second)
         sent = [(rumour.raw, list(rumour.direct), rumour.is_gossiped) for _, rumour in node.rumours]
         assert sent == [(third.raw, rest, False), (second.raw, rest, False), (third.raw, [], True)]
@@ -262,10 +262,10 @@ class MissingBaseTests(SynchronousTestCase):
         """Copies beyond the burst leave later, in order."""
         writer, _ = pair()
         events = [write(writer, limit(number + 1)) for number in range(PATCHES_KEPT_MAX)]
-        everybody = members(1600)
-        head, *rest = slices(everybody)[3]
+        all_members = members(1600)
+        head, *rest = slices(all_members)[3]
         node = Node(head.name, initial=FIRST)
-        node.meet(*[each for each in everybody if each != head])
+        node.set_peers(*[each for each in all_members if each != head])
         deliver(node, *events)
         assert sum(len(rumour.direct) for _, rumour in node.rumours) == DIRECT_COPIES_BURST
         node.run(1.0)

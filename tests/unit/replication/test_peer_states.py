@@ -26,10 +26,10 @@ class PeerStatesTests(SynchronousTestCase):
 
     def test_members_that_are_gone_are_forgotten(self) -> None:
         node = Node(initial=state(1, 1))
-        node.meet(member("b"), member("c"))
+        node.set_peers(member("b"), member("c"))
         for name in ("b", "c"):
             node.replicator.response_to(Node(name).replicator.sync_message(), node.replicator.held)
         assert (node.replicator.holds("b"), node.replicator.holds("c")) == (True, True)
-        node.meet(member("b"))
-        node.meet(member("b"), member("c"))
+        node.set_peers(member("b"))
+        node.set_peers(member("b"), member("c"))
         assert (node.replicator.holds("b"), node.replicator.holds("c")) == (True, None)

@@ -27,7 +27,7 @@ from onevalue.replication.rumours import (
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Source
 from tests.support.replication_node import Node, member, members, state
-from tests.support.strategies import LAW, states
+from tests.support.strategies import PROPERTY, states
 
 SETTINGS = ReplicationSettings()
 ALL_STRAIGHT = ReplicationSettings(direct_members_max=1000)
@@ -45,14 +45,14 @@ def decode_state(payload: bytes) -> State:
 
 
 class EventTests(SynchronousTestCase):
-    @LAW
+    @PROPERTY
     @given(states)
     def test_a_round_trip_keeps_all_fields(self, one: State) -> None:
         announced = decode_event(encode_event(one))
         assert isinstance(announced, FullState)
         assert announced.state.to_json() == one.to_json()
 
-    @LAW
+    @PROPERTY
     @given(st.binary(max_size=64))
     def test_arbitrary_bytes_parse_or_are_refused(self, payload: bytes) -> None:
         try:
@@ -80,7 +80,7 @@ class EventTests(SynchronousTestCase):
 
     def test_a_malformed_event_is_counted_and_changes_nothing(self) -> None:
         node = Node()
-        node.meet(member("b"))
+        node.set_peers(member("b"))
         bad = UserEvent(EVENT_NAME, b"{", b"raw", relay_wanted=True)
         node.replicator.receive_events([bad], node.now)
         assert (node.store.current, node.rumours) == (state(0, 42), [])
@@ -112,7 +112,7 @@ class EventTests(SynchronousTestCase):
 class OwnEventTests(SynchronousTestCase):
     def test_a_write_is_sent_to_all_members_immediately(self) -> None:
         node = Node()
-        node.meet(member("b"), member("c"))
+        node.set_peers(member("b"), member("c"))
         node.write(7)
         assert node.wakes
         node.turn()
@@ -133,7 +133,7 @@ class OwnEventTests(SynchronousTestCase):
 
     def test_1000_writes_per_second_are_limited_to_burst_plus_rate_events(self) -> None:
         node = Node()
-        node.meet(member("b"))
+        node.set_peers(member("b"))
         begun = node.now
         for value in range(1000):
             node.write(value)
@@ -149,7 +149,7 @@ class OwnEventTests(SynchronousTestCase):
 
     def test_a_superseded_local_state_makes_no_event(self) -> None:
         node = Node()
-        node.meet(member("b"))
+        node.set_peers(member("b"))
         node.write(7)
         node.replicator.receive_events([event(state(1, 8), relay_wanted=False)], node.now)
         node.turn()
@@ -157,7 +157,7 @@ class OwnEventTests(SynchronousTestCase):
 
     def test_superseded_while_rate_limited(self) -> None:
         node = Node()
-        node.meet(member("b"))
+        node.set_peers(member("b"))
         for value in range(SETTINGS.events_burst + 1):
             node.write(value)
             node.turn()
@@ -170,9 +170,9 @@ class OwnEventTests(SynchronousTestCase):
 
     def test_a_learnt_state_makes_no_own_event(self) -> None:
         node = Node()
-        node.meet(member("b"))
+        node.set_peers(member("b"))
         node.replicator.receive_original(state(1, 1), node.now)
-        node.answer("b", state(2, 2))
+        node.respond("b", state(2, 2))
         node.replicator.receive_events([event(state(3, 3), relay_wanted=False)], node.now)
         node.run(5.0)
         assert (node.store.current, node.rumours) == (state(3, 3), [])
@@ -181,7 +181,7 @@ class OwnEventTests(SynchronousTestCase):
 class RelayTests(SynchronousTestCase):
     def test_a_new_event_is_merged_and_relayed(self) -> None:
         node = Node()
-        node.meet(member("b"), member("c"))
+        node.set_peers(member("b"), member("c"))
         one = event(State(state(1).generation, 1, "b", 5.0))
         node.replicator.receive_events([one], node.now)
         node.turn()
@@ -230,7 +230,7 @@ class CopyTests(SynchronousTestCase):
     def test_copies_are_bounded_and_reach_each_member_once(self) -> None:
         node = Node(settings=ALL_STRAIGHT)
         others = members(1000)
-        node.meet(*others)
+        node.set_peers(*others)
         node.write(7)
         node.turn()
         assert len(node.rumours[0][1].direct) == DIRECT_COPIES_BURST
@@ -252,7 +252,7 @@ class CopyTests(SynchronousTestCase):
         first = []
         for seed in range(4):
             node = Node(seed=seed, settings=ALL_STRAIGHT)
-            node.meet(*members(500))
+            node.set_peers(*members(500))
             node.write(7)
             node.turn()
             first.append(node.rumours[0][1].direct[0].name)
@@ -266,7 +266,7 @@ class CopyTests(SynchronousTestCase):
 
     def test_copies_continue_while_the_next_event_is_rate_limited(self) -> None:
         node = Node(settings=ALL_STRAIGHT)
-        node.meet(*members(900))
+        node.set_peers(*members(900))
         for value in range(SETTINGS.events_burst + 1):
             node.write(value)
             node.turn()
@@ -277,7 +277,7 @@ class CopyTests(SynchronousTestCase):
 
     def test_departed_members_get_no_copy(self) -> None:
         node = Node()
-        node.meet(
+        node.set_peers(
             member("alive"),
             member("failed", status=Status.FAILED),
             member("leaving", status=Status.LEAVING),
@@ -290,7 +290,7 @@ class CopyTests(SynchronousTestCase):
 
 
 class BucketTests(SynchronousTestCase):
-    @LAW
+    @PROPERTY
     @given(
         st.floats(0.5, 5000.0),
         st.integers(1, 100),
@@ -308,7 +308,7 @@ class BucketTests(SynchronousTestCase):
             taken += got
             assert taken <= burst + rate * elapsed + 0.01
 
-    @LAW
+    @PROPERTY
     @given(st.floats(0.5, 5000.0), st.integers(1, 100), st.floats(0.0, 3.0))
     def test_an_empty_bucket_refills(self, rate: float, burst: int, later: float) -> None:
         bucket, now = TokenBucket(rate, burst), 1.7e9

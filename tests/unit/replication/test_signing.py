@@ -14,7 +14,7 @@ from onevalue.gossip.wire.encryption import LABEL_SIZE_MAX
 from onevalue.replication.signing import NONCE_HEADER, NONCE_SIZE, SIGNATURE_HEADER, Signer
 from tests.support.golden import check_wording
 from tests.support.signed_exchanges import NEW, OLD, envelope
-from tests.support.strategies import LAW
+from tests.support.strategies import PROPERTY
 
 BODY = b'{"learning":false,"name":"a","state":{"generation":2,"origin":"a","time":1.5,"value":43}}'
 NONCE = bytes(range(NONCE_SIZE)).hex()
@@ -24,13 +24,13 @@ def signer(*keys: bytes, label: bytes = b"", incoming: bool = True, outgoing: bo
     return Signer(envelope(*keys, label=label, incoming=incoming, outgoing=outgoing), os.urandom)
 
 
-def ask(asker: Signer, body: bytes = BODY) -> tuple[str | None, str | None]:
-    headers = asker.request(body)
+def ask(requester: Signer, body: bytes = BODY) -> tuple[str | None, str | None]:
+    headers = requester.request(body)
     return headers.get(NONCE_HEADER), headers.get(SIGNATURE_HEADER)
 
 
-def reply(answerer: Signer, nonce: str | None, body: bytes = BODY) -> str | None:
-    return answerer.sign_response(nonce, body).get(SIGNATURE_HEADER)
+def reply(responder: Signer, nonce: str | None, body: bytes = BODY) -> str | None:
+    return responder.sign_response(nonce, body).get(SIGNATURE_HEADER)
 
 
 def refused(check: Callable[[str | None, str | None, bytes], None], *given: object) -> str:
@@ -127,7 +127,7 @@ class SignedTests(SynchronousTestCase):
         with pytest.raises(LocalProtocolError):
             short.request(BODY)
 
-    @LAW
+    @PROPERTY
     @given(
         st.sampled_from([b"", b"a", b"ab"]) | st.binary(max_size=LABEL_SIZE_MAX),
         st.sampled_from([b"", b"a", b"ab"]) | st.binary(max_size=LABEL_SIZE_MAX),
@@ -149,7 +149,7 @@ class SignedTests(SynchronousTestCase):
         else:
             assert ours
 
-    @LAW
+    @PROPERTY
     @given(st.none() | st.text(max_size=70), st.none() | st.text(max_size=70), st.binary(max_size=70))
     def test_arbitrary_headers_are_refused(self, nonce: str | None, signature: str | None, body: bytes) -> None:
         one = signer(OLD)
@@ -173,9 +173,9 @@ class RingTests(SynchronousTestCase):
         assert theirs.keyring is not None
         theirs.keyring = theirs.keyring.used(NEW)
         b.check_request(nonce, signature, BODY)
-        answer = reply(b, nonce)
-        refused(signer(OLD).check_response, nonce, answer, BODY)
-        a.check_response(nonce, answer, BODY)
+        response = reply(b, nonce)
+        refused(signer(OLD).check_response, nonce, response, BODY)
+        a.check_response(nonce, response, BODY)
         assert ours.keyring is not None
         ours.keyring = ours.keyring.used(NEW)
         b.check_request(*ask(a), BODY)

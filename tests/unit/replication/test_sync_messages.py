@@ -17,7 +17,7 @@ from onevalue.replication.sync_messages import (
     encode_sync_message,
 )
 from onevalue.store.state import GENERATION_MAX, ORIGIN_LENGTH_MAX, State
-from tests.support.strategies import LAW, states, strings, values
+from tests.support.strategies import PROPERTY, states, strings, values
 
 GOOD = {
     "name": "b",
@@ -29,7 +29,7 @@ GOOD = {
 
 
 class SyncMessageTests(SynchronousTestCase):
-    @LAW
+    @PROPERTY
     @given(strings.filter(bool), st.booleans(), states)
     def test_a_round_trip_keeps_all_fields(self, name: str, learning: bool, state: State) -> None:
         message = SyncMessage(name, learning, state)
@@ -38,7 +38,7 @@ class SyncMessageTests(SynchronousTestCase):
             assert announced.state is not None
             assert (announced.name, announced.learning, announced.state.to_json()) == (name, learning, state.to_json())
 
-    @LAW
+    @PROPERTY
     @given(states, states)
     def test_the_before_field_round_trips(self, write: State, before: State) -> None:
         asked = SyncMessage("a", learning=False, state=None, named=write.tag, before=write.tag)
@@ -57,7 +57,7 @@ class SyncMessageTests(SynchronousTestCase):
             "refused": None,
         }
 
-    @LAW
+    @PROPERTY
     @given(values)
     def test_unknown_fields_are_ignored(self, other: object) -> None:
         body = json.dumps({**GOOD, "more": other, "state": {**GOOD["state"], "more": other}}).encode()
@@ -113,7 +113,7 @@ class SyncMessageTests(SynchronousTestCase):
             with pytest.raises(RemoteProtocolError):
                 decode_sync_message(odd)
 
-    @LAW
+    @PROPERTY
     @given(st.binary(max_size=200) | values.map(lambda value: json.dumps(value).encode()))
     def test_arbitrary_bytes_parse_or_are_refused(self, body: bytes) -> None:
         try:
@@ -121,7 +121,7 @@ class SyncMessageTests(SynchronousTestCase):
         except RemoteProtocolError:
             return
 
-    @LAW
+    @PROPERTY
     @given(st.text(max_size=12), st.text(max_size=12))
     def test_a_parsed_message_can_be_encoded(self, name: str, origin: str) -> None:
         state = {"generation": 1, "value": 1, "origin": origin}

@@ -76,7 +76,7 @@ class TieTests(SynchronousTestCase):
     def test_concurrent_tie_breaks_produce_the_same_state(self) -> None:
         nodes = [Node("b", initial=state(3, 30)), Node("c", initial=state(3, 30))]
         for node in nodes:
-            node.meet(member("old", None))
+            node.set_peers(member("old", None))
             node.replicator.receive_original(state(3, 29), node.now)
             node.run(PATIENCE_S)
             [(_, raised)] = node.raised

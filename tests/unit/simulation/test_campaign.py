@@ -11,16 +11,16 @@ SEED = 1002
 PROGRAM = f"""
 import gc
 from onevalue.simulation.cluster import Cluster
-from tests.simulation.campaign import play, prepare
+from tests.simulation.campaign import prepare, simulate
 
 prepare()
 gc.disable()
-assert play({SEED}).violation is None
+assert simulate({SEED}).violation is None
 print(sum(type(each) is Cluster for each in gc.get_objects()))
 """
 
 
 class RunTests(SynchronousTestCase):
     def test_a_run_leaks_nothing(self) -> None:
-        played = subprocess.run([sys.executable, "-c", PROGRAM], check=True, capture_output=True, text=True)
-        assert played.stdout == "0\n"
+        result = subprocess.run([sys.executable, "-c", PROGRAM], check=True, capture_output=True, text=True)
+        assert result.stdout == "0\n"

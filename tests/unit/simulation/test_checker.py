@@ -81,8 +81,8 @@ class CheckerTests(SynchronousTestCase):
         self.write(self.host, 1)
         self.check_violation("went from 1 at 1 back to 7 at 0", lambda: self.corrupt_current(state(0)))
 
-    def corrupt_current(self, spoilt: State) -> None:
-        self.node.parts.store._current = spoilt
+    def corrupt_current(self, corrupted: State) -> None:
+        self.node.parts.store._current = corrupted
 
     def test_the_durable_state_must_be_monotonic(self) -> None:
         self.write(self.host, 1)

@@ -145,8 +145,8 @@ class StreamTests(NetworkTestCase):
 
     def test_a_response_takes_two_round_trips(self) -> None:
         self.network.without_udp[B[0]] = None
-        [(at, answer)] = self.ask()
-        assert (at, answer) == (0.04, Ack(SequenceNumber(7)))
+        [(at, response)] = self.ask()
+        assert (at, response) == (0.04, Ack(SequenceNumber(7)))
         assert self.a.endpoint.stream_bytes > 0
         assert self.b.endpoint.stream_bytes > 0
 
@@ -168,8 +168,8 @@ class StreamTests(NetworkTestCase):
         took = []
         for _ in range(50):
             began = self.clock.now
-            [(at, answer)] = self.ask(within_s=20.0)
-            assert isinstance(answer, Ack)
+            [(at, response)] = self.ask(within_s=20.0)
+            assert isinstance(response, Ack)
             took.append(at - began)
             self.a.ended.clear()
         assert max(took) > 2 * RETRANSMISSION_S
@@ -177,16 +177,16 @@ class StreamTests(NetworkTestCase):
     def test_a_short_partition_is_a_delay(self) -> None:
         self.network.cuts[B[0], A[0]] = None
         self.clock.call(3.0, None, self.network.cuts.clear)
-        [(at, answer)] = self.ask()
-        assert isinstance(answer, Ack)
+        [(at, response)] = self.ask()
+        assert isinstance(response, Ack)
         assert 3.0 < at < 6.0
         self.a.ended.clear()
         self.network.cuts[A[0], B[0]] = None
         assert self.ask(within_s=5.0) == []
 
     def test_a_malformed_stream_is_reported_to_the_receiver(self) -> None:
-        nonsense = Outgoing(lambda: Ping(SequenceNumber(1), "b"), lambda _: b"\xc8", compress=False)
-        self.a.endpoint.ask(StreamRequest(1, B, nonsense, 10.0))
+        invalid = Outgoing(lambda: Ping(SequenceNumber(1), "b"), lambda _: b"\xc8", compress=False)
+        self.a.endpoint.ask(StreamRequest(1, B, invalid, 10.0))
         self.clock.run_until(1.0)
         [(_, failure)] = self.a.ended
         assert isinstance(failure, Failure)

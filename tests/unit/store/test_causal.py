@@ -18,7 +18,7 @@ from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.stamp_table import LOG_LENGTH_MAX, StampTable
 from onevalue.store.crdt.stamps import Conflict, Stamp
 from onevalue.store.state import State
-from tests.support.strategies import LAW, strings
+from tests.support.strategies import PROPERTY, strings
 from tests.support.writes import EMPTY, received, write
 
 times = st.floats(0, 2.0**52)
@@ -48,14 +48,14 @@ contexts = st.builds(
 
 
 class TableTests(SynchronousTestCase):
-    @LAW
+    @PROPERTY
     @given(updates)
     def test_the_incremental_checksum_equals_that_of_a_parsed_copy(self, changes):
         table = tables(changes)[-1]
         copy = table_from_json([json.loads(json.dumps(table.to_json()))])
         assert (copy, copy.removed, copy.checksum) == (table, table.removed, table.checksum)
 
-    @LAW
+    @PROPERTY
     @given(updates)
     def test_the_log_leads_from_every_earlier_table_to_the_last(self, changes):
         *earlier, last = tables(changes)
@@ -85,7 +85,7 @@ class TableTests(SynchronousTestCase):
 
 
 class JsonTests(SynchronousTestCase):
-    @LAW
+    @PROPERTY
     @given(contexts)
     def test_round_trip(self, context):
         assert received(State(Generation(1), {}, context=context)).context == context

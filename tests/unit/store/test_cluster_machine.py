@@ -23,11 +23,11 @@ from onevalue.replication.admission import GENERATION_LEAP_MAX
 from onevalue.simulation.cluster import Host, Settings
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.state import State
-from tests.support.cluster_game import Game
+from tests.support.checked_cluster import CheckedCluster
 from tests.support.skips import takes_long
-from tests.support.strategies import LONG_LAW
+from tests.support.strategies import LONG_PROPERTY
 
-LIVES = settings(LONG_LAW, stateful_step_count=20)
+LIVES = settings(LONG_PROPERTY, stateful_step_count=20)
 """The same examples in every run. The simulator's campaigns explore more."""
 
 HOSTS_MAX = 5
@@ -56,7 +56,7 @@ class ClusterMachine(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.game: Game | None = None
+        self.checked: CheckedCluster | None = None
 
     @initialize(
         seed=st.integers(0, 1 << 16),
@@ -79,17 +79,17 @@ class ClusterMachine(RuleBasedStateMachine):
         calm_s: float,
         newcomer: bool,
     ) -> None:
-        self.game = Game(seed, size, join, link, Settings(swim=replace(swim, compression=False)))
-        globalLogPublisher.addObserver(self.game.observe)
-        *others, last = self.game.cluster.hosts
-        for host in self.game.cluster.hosts:
+        self.checked = CheckedCluster(seed, size, join, link, Settings(swim=replace(swim, compression=False)))
+        globalLogPublisher.addObserver(self.checked.observe)
+        *others, last = self.checked.cluster.hosts
+        for host in self.checked.cluster.hosts:
             host.disk.write_s = disk_s
         for host in others if newcomer else [*others, last]:
-            self.game.start(host)
+            self.checked.start(host)
         if calm_s:
-            self.game.pass_time(1.5)
+            self.checked.pass_time(1.5)
             self._ask([self._host(0)] * 2, "nothing")
-            self.game.pass_time(calm_s - 1.5)
+            self.checked.pass_time(calm_s - 1.5)
         if newcomer:
             self._begin_anew(last, 0.01)
 
@@ -97,9 +97,9 @@ class ClusterMachine(RuleBasedStateMachine):
         return self._now.cluster.hosts[index % len(self._now.cluster.hosts)]
 
     @property
-    def _now(self) -> Game:
-        assert self.game is not None, "it has begun"
-        return self.game
+    def _now(self) -> CheckedCluster:
+        assert self.checked is not None, "it has begun"
+        return self.checked
 
     def _is_done(self, pause: float) -> None:
         self._now.checker.fault_free = False
@@ -120,7 +120,7 @@ class ClusterMachine(RuleBasedStateMachine):
     def _ask(self, where: Sequence[Host], precondition: str) -> None:
         for host in where:
             if host.node is not None:
-                self._now.clients.ask(host, precondition)
+                self._now.clients.write_at(host, precondition)
 
     @rule(index=hosts, ahead=st.sampled_from([0, 1, 2, GENERATION_LEAP_MAX, GENERATION_LEAP_MAX + 1]), pause=pauses)
     def leap(self, index: int, ahead: int, pause: float) -> None:
@@ -250,19 +250,19 @@ class ClusterMachine(RuleBasedStateMachine):
 
     @invariant()
     def no_violation(self) -> None:
-        if self.game is not None:
-            self.game.check()
+        if self.checked is not None:
+            self.checked.check()
 
     def teardown(self) -> None:
-        game = self.game
-        if game is None:
+        checked = self.checked
+        if checked is None:
             return
         try:
-            if game.violation is None:
-                game.stop_faults()
-                game.settle()
+            if checked.violation is None:
+                checked.stop_faults()
+                checked.settle()
         finally:
-            globalLogPublisher.removeObserver(game.observe)
+            globalLogPublisher.removeObserver(checked.observe)
 
 
 @takes_long
@@ -280,12 +280,12 @@ class ClusterMachineTests(SynchronousTestCase):
         self.flushLoggedErrors(TimeoutError)
 
     def test_runs_are_deterministic(self) -> None:
-        one, same, other = _played(7), _played(7), _played(8)
+        one, same, other = _outcome(7), _outcome(7), _outcome(8)
         assert one == same
         assert one != other
 
 
-def _played(seed: int) -> tuple[int, int, list[State]]:
+def _outcome(seed: int) -> tuple[int, int, list[State]]:
     life = ClusterMachine()
     link = Link(LATENCIES["lan"], loss=0.05, copies=0.3)
     life.begin(seed=seed, size=4, join=2, swim=LOCAL, link=link, disk_s=0.01, calm_s=3.0, newcomer=True)
@@ -297,6 +297,6 @@ def _played(seed: int) -> tuple[int, int, list[State]]:
     life.disk(index=0, how="hangs", precondition="current", pause=0.5)
     life.stop(index=3, pause=2.0)
     life.teardown()
-    assert life.game is not None
-    cluster = life.game.cluster
+    assert life.checked is not None
+    cluster = life.checked.cluster
     return cluster.network.digest, cluster.clock.steps, [node.current for node in cluster.nodes]

@@ -17,7 +17,7 @@ RELEASE = {"release": {"version": 1, "a": {"b": 1}}, "flags": {"web": {"x": 1}}}
 PRO = {"==": [{"var": "plan"}, "pro"]}
 
 
-def holding(value, *options):
+def node_with(value, *options):
     node = SecuredNode(options=options)
     assert node.call(ADMIN, "PUT /v1/value?force=true", value).status == 200
     return node
@@ -41,7 +41,7 @@ class InvalidFlagTests(SynchronousTestCase):
             {"targeting": {"iff": []}},
             {"targeting": {"if": [PRO, "on", "of"]}},
         ):
-            node = holding({"shop": {"sale": ON}})
+            node = node_with({"shop": {"sale": ON}})
             refused = patch(node, {"shop": {"sale": fields}})
             assert (refused.status, node.store.current.value) == (422, {"shop": {"sale": ON}})
             check_wording(refused.json["detail"])
@@ -49,25 +49,26 @@ class InvalidFlagTests(SynchronousTestCase):
 
     def test_other_writes_of_a_flag_are_accepted(self):
         for sale in (None, False, {"targetting": {}}, {"metadata": {"a": []}}, {"state": "DISABLED"}):
-            assert patch(holding({"sale": ON}), {"sale": sale}).status == 200
-        node = holding({"sale": {**ON, "defaultVariant": "of"}})
+            assert patch(node_with({"sale": ON}), {"sale": sale}).status == 200
+        node = node_with({"sale": {**ON, "defaultVariant": "of"}})
         assert patch(node, {"sale": {"state": "DISABLED"}, "new": {**ON, "state": "on"}}).status == 200
 
     def test_a_shared_rule_that_is_in_use_cannot_be_removed(self):
         sale = {**ON, "targeting": {"if": [{"$ref": "pro"}, "on", "off"]}}
-        node = holding({"flags": {"sale": sale}, "$evaluators": {"pro": PRO, "unused": PRO}})
+        node = node_with({"flags": {"sale": sale}, "$evaluators": {"pro": PRO, "unused": PRO}})
         assert [patch(node, {"$evaluators": {name: None}}).status for name in ("pro", "unused")] == [422, 200]
 
     def test_a_rule_of_another_team_cannot_block_a_shared_boolean(self):
         ads = {**ON, "variants": {"true": 1}, "defaultVariant": "true", "targeting": {"$ref": "open"}}
         assert (
-            patch(holding({"ads": ads, "$evaluators": {"open": True}}), {"$evaluators": {"open": False}}).status == 200
+            patch(node_with({"ads": ads, "$evaluators": {"open": True}}), {"$evaluators": {"open": False}}).status
+            == 200
         )
 
     def test_a_list_a_rollout_and_a_strict_cluster_are_guarded(self):
         broken = {**ON, "state": "on"}
-        assert patch(holding({"flags": [{"key": "a", **ON}]}), {"flags": [{"key": "a", **broken}]}).status == 422
-        node = holding({"sale": ON})
+        assert patch(node_with({"flags": [{"key": "a", **ON}]}), {"flags": [{"key": "a", **broken}]}).status == 422
+        node = node_with({"sale": ON})
         assert roll_out(node, {"sale": broken}).status == 422
         node.store.merge(node.store.current.in_next_strict_epoch(), Source.VOTE)
         node.context.writer.voters = LocalVoters(node.store)
@@ -83,22 +84,22 @@ class InvalidFlagTests(SynchronousTestCase):
 class AudienceTests(SynchronousTestCase):
     def test_a_write_cannot_leave_only_enabled(self):
         for query in ("", "?for=60"):
-            refused = patch(holding({"nav": NAV}), {"nav": {"enabled_for": None}}, query)
+            refused = patch(node_with({"nav": NAV}), {"nav": {"enabled_for": None}}, query)
             assert refused.status == 422
         check_wording(refused.json["detail"])
-        assert patch(holding({"nav": NAV}), {"nav": None}).status == 200
+        assert patch(node_with({"nav": NAV}), {"nav": None}).status == 200
 
     def test_an_expiry_cannot_leave_only_enabled(self):
-        refused = patch(holding({"nav": {"enabled": True}}), {"nav": {"enabled_for": {"percent": 5}}}, "?for=60")
+        refused = patch(node_with({"nav": {"enabled": True}}), {"nav": {"enabled_for": {"percent": 5}}}, "?for=60")
         assert refused.status == 422
         check_wording(refused.json["detail"])
-        node = holding({})
+        node = node_with({})
         assert patch(node, {"nav": {"enabled": True, "enabled_for": {"percent": 5}}}, "?for=60").status == 200
         for query, status in (("", 422), ("?for=120", 422), ("?for=30", 200)):
             assert patch(node, {"nav": {"enabled": False}}, query).status == status
 
     def test_trials_and_switches_of_a_permanent_flag_are_accepted(self):
-        node = holding({"shop": {"nav": NAV}})
+        node = node_with({"shop": {"nav": NAV}})
         sales = node.create("sales", write=[".shop.nav.enabled_for.users"])
         assert (
             patch(node, {"shop": {"nav": {"enabled_for": {"users": {"acme": True}}}}}, "?for=60", sales).status == 200
@@ -109,7 +110,7 @@ class AudienceTests(SynchronousTestCase):
         assert node.store.current.value == {"shop": {"nav": {"enabled": False, "enabled_for": {}}}}
 
     def test_a_forced_mistake_does_not_block_the_switch(self):
-        node = holding({"nav": {"enabled": True}})
+        node = node_with({"nav": {"enabled": True}})
         assert patch(node, {"nav": {"enabled_for": {"percent": 5}}}, "?for=60&force=true").status == 200
         assert patch(node, {"nav": {"enabled": False}}).status == 200
 
@@ -117,22 +118,22 @@ class AudienceTests(SynchronousTestCase):
 class HidingTests(SynchronousTestCase):
     def test_a_node_with_ofrep_refuses_flags_beside_served_keys(self):
         value, flags = {"shop": {"checkout": False}}, {"flags": {"sale": True}}
-        node = holding(value, "--ofrep")
+        node = node_with(value, "--ofrep")
         check_wording(patch(node, flags).json["detail"])
         assert roll_out(node, value | flags).status == 422
         assert patch(node, flags, "?force=true", node.create("web", write=[".flags"])).status in {403, 422}
         assert patch(node, flags, "?force=true").status == 200
         assert patch(node, {"flags": {"chat": True}, "pay": 1}).status == 200
-        assert patch(holding(value), flags).status == 200
+        assert patch(node_with(value), flags).status == 200
 
     def test_keys_may_move_into_flags(self):
-        node = holding({"shop": {"checkout": False}}, "--ofrep")
+        node = node_with({"shop": {"checkout": False}}, "--ofrep")
         assert patch(node, {"shop": None, "flags": {"shop": {"checkout": False}}, "db": "x"}).status == 200
 
 
 class ScopeTests(SynchronousTestCase):
     def status(self, scope, fields):
-        node = holding(RELEASE)
+        node = node_with(RELEASE)
         token = node.create("team", write=[scope])
         return patch(node, fields, token=token).status
 
@@ -150,13 +151,13 @@ class ScopeTests(SynchronousTestCase):
             assert self.status(scope, fields) == 403, scope
 
     def test_a_rollout_cannot_take_a_name_outside_the_scope(self):
-        node = holding(RELEASE)
+        node = node_with(RELEASE)
         refused = roll_out(node, {**RELEASE, "release.version": 2}, node.create("t", write=['."release.version"']))
         assert refused.status == 403
         check_wording(refused.json["detail"])
 
     def test_it_can_replace_an_abandoned_rollout_of_a_new_flag(self):
-        node = holding(RELEASE)
+        node = node_with(RELEASE)
         assert roll_out(node, {**RELEASE, "nav": NAV}).status == 200
         node.clock.advance(ABANDONED_AFTER_S)
         stage = {"on": ["n1"], "next": {**RELEASE, "web": 1}}
@@ -173,7 +174,7 @@ class ScopeTests(SynchronousTestCase):
             assert self.status(scope, fields) == 200, scope
 
     def test_a_colliding_key_of_another_team_does_not_block_a_switch(self):
-        node = holding({"flags": {"sale": True}})
+        node = node_with({"flags": {"sale": True}})
         shop, other = node.create("shop", write=[".flags.sale"]), node.create("other", write=[".sale"])
         assert patch(node, {"sale": True}, token=other).status == 200
         assert [patch(node, {"flags": {"sale": False}}, query, shop).status for query in ("?for=60", "")] == [200, 200]

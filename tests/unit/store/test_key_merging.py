@@ -22,7 +22,7 @@ from onevalue.store.crdt.registers import diff, overlay, patch_from_json, patch_
 from onevalue.store.state import State, context_of, with_context
 from onevalue.store.transition import Transition
 from tests.support import writes
-from tests.support.strategies import LAW, values
+from tests.support.strategies import PROPERTY, values
 from tests.support.writes import EMPTY, received
 
 HOUR = 3600.0
@@ -142,7 +142,7 @@ class RegisterTests(SynchronousTestCase):
                 "it would replace the document"
             )
 
-    @LAW
+    @PROPERTY
     @given(values, values)
     def test_a_patch_turns_one_document_into_another(self, old, new):
         patch = patch_from_json(json.loads(canonical(patch_to_json(diff(old, new)))))

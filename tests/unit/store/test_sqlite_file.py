@@ -116,8 +116,8 @@ class PersistenceTests(DirectoryTestCase):
 
     def test_the_history_has_the_accepted_states_newest_first(self) -> None:
         sqlite_file.open_file(self.path)
-        learnt = [state(1), state(3), state(2), state(3)]
-        write(self.path, learnt, source=Source.EVENT)
+        learned = [state(1), state(3), state(2), state(3)]
+        write(self.path, learned, source=Source.EVENT)
         write(self.path, [state(2), state(4)])
         assert [entry.state for entry in read_history(self.path)] == [state(4), state(3), state(2), state(1)]
         assert [entry.source.value for entry in read_history(self.path)] == ["set", "event", "set", "event"]

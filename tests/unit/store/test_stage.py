@@ -13,7 +13,7 @@ from onevalue.store.stage import ROLLOUT, Stage, UnfitRolloutError, plain, stage
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.transition import Transition
-from tests.support.strategies import LAW, strings, values
+from tests.support.strategies import PROPERTY, strings, values
 
 OLD: Value = {"release": "v1.2", "checkout": True}
 STAGE = Stage(("web-1", "web-9"), {"release": "v1.3", "checkout": True})
@@ -55,8 +55,8 @@ class VisibilityTests(SynchronousTestCase):
 
     def test_a_malformed_reserved_key_is_not_a_rollout(self) -> None:
         whole: list[Value] = [7, {}, {"on": "web-1", "next": {}, "from": ""}, {"on": ["web-1"], "next": 7, "from": "x"}]
-        for nonsense in whole:
-            found = state({"release": "v1.2", ROLLOUT: nonsense})
+        for invalid in whole:
+            found = state({"release": "v1.2", ROLLOUT: invalid})
             assert found.on("web-1").value == {"release": "v1.2"}
 
 
@@ -81,7 +81,7 @@ class StepTests(SynchronousTestCase):
 
 
 class StagedTests(SynchronousTestCase):
-    @LAW
+    @PROPERTY
     @given(st.dictionaries(strings | st.sampled_from(["$", "$rollouts", "$s", "!"]), values, max_size=4))
     def test_within_a_generation_the_state_without_the_rollout_wins(self, old: dict[str, Value]) -> None:
         """So a rollback never loses against a concurrent stage."""

@@ -15,7 +15,7 @@ from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_MAX, VALUE_MIN, VALUE_SIZE_MAX, Value, canonical
 from onevalue.store.state import GENERATION_MAX, ORIGIN_LENGTH_MAX, State, state_from_json
 from onevalue.store.store import Change, Condition, Source, Store
-from tests.support.strategies import LAW, any_states, states, values
+from tests.support.strategies import PROPERTY, any_states, states, values
 
 
 def state(generation: int, value: Value = 0) -> State:
@@ -83,7 +83,7 @@ class OrderTests(SynchronousTestCase):
         assert state(12, 42).tag == "12-" + hashlib.sha256(b"42").hexdigest()[:16]
         assert state(0, {"a": "é"}).tag == "0-" + hashlib.sha256(b'{"a":"\xc3\xa9"}').hexdigest()[:16]
 
-    @LAW
+    @PROPERTY
     @given(any_states, any_states, any_states)
     def test_the_order_is_total(self, one: State, other: State, third: State) -> None:
         assert [one < other, one == other, other < one].count(True) == 1
@@ -91,19 +91,19 @@ class OrderTests(SynchronousTestCase):
         assert lowest <= middle <= highest
         assert lowest <= highest
 
-    @LAW
+    @PROPERTY
     @given(any_states, any_states)
     def test_equal_states_have_equal_tags_and_others_have_others(self, one: State, other: State) -> None:
         assert (one == other) == (one.tag == other.tag)
 
-    @LAW
+    @PROPERTY
     @given(values)
     def test_canonical_json_parses_back_to_the_value(self, value: Value) -> None:
         assert canonical(json.loads(canonical(value))) == canonical(value)
 
 
 class MergeTests(SynchronousTestCase):
-    @LAW
+    @PROPERTY
     @given(st.lists(any_states, min_size=1, max_size=6), st.randoms(use_true_random=False))
     def test_merge_is_commutative_and_idempotent(self, seen: list[State], chance: random.Random) -> None:
         again = seen + chance.choices(seen, k=5)
@@ -114,7 +114,7 @@ class MergeTests(SynchronousTestCase):
                 store.merge(one, Source.NOTIFY)
             assert store.current == max([*seen, state(0, VALUE_MIN)])
 
-    @LAW
+    @PROPERTY
     @given(any_states, any_states, any_states)
     def test_merge_is_associative(self, one: State, other: State, third: State) -> None:
         def joined(left: State, right: State) -> State:
@@ -134,7 +134,7 @@ class MergeTests(SynchronousTestCase):
 
 
 class JsonTests(SynchronousTestCase):
-    @LAW
+    @PROPERTY
     @given(states)
     def test_a_round_trip_keeps_all_fields(self, one: State) -> None:
         back = state_from_json(json.loads(canonical(one.to_json())))

@@ -98,8 +98,8 @@ class WriterTests(WriterRig):
         assert self.successResultOf(done) == state(6, 80)
 
     def test_a_disk_failure_during_the_commit_leaves_its_writes_in_doubt(self) -> None:
-        upon = Condition.of(state(5, 50).tag)
-        first, behind = self.writer.write(60, WriteOptions(upon)), [self.writer.write(70), self.writer.write(80)]
+        condition = Condition.of(state(5, 50).tag)
+        first, behind = self.writer.write(60, WriteOptions(condition)), [self.writer.write(70), self.writer.write(80)]
         self.disk.end()
         later = self.writer.write(90)
         self.successResultOf(first)
@@ -195,11 +195,11 @@ class WriterTests(WriterRig):
         self.pending(self.writer.write(large, WriteOptions(force=True)))
 
     def test_of_two_conditional_writes_one_succeeds(self) -> None:
-        upon = Condition.of(state(6, 0).tag)
+        condition = Condition.of(state(6, 0).tag)
         self.writer.write(0)
         first, second, third = (
-            self.writer.write(60, WriteOptions(upon)),
-            self.writer.write(70, WriteOptions(upon)),
+            self.writer.write(60, WriteOptions(condition)),
+            self.writer.write(70, WriteOptions(condition)),
             self.writer.write(80),
         )
         seen = []

@@ -127,8 +127,10 @@ class HistoryTests(SynchronousTestCase):
                     above = host.store.current.generation + rng.randrange(4)
                     host.store.merge(state(above, value), Source.EVENT)
                 else:
-                    upon = host.store.current if rng.random() < 0.3 else None
-                    done = host.writer.write(value, WriteOptions(None if upon is None else Condition.of(upon.tag)))
+                    condition = host.store.current if rng.random() < 0.3 else None
+                    done = host.writer.write(
+                        value, WriteOptions(None if condition is None else Condition.of(condition.tag))
+                    )
                     done.addCallback(acknowledged.append).addErrback(note, refused, value)
                 host.run_for(rng.choice((0.0, 0.0, 0.003, 0.01)))
             host.run_for(1.0)

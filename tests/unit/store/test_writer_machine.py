@@ -24,14 +24,14 @@ from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Change, Condition, Source
 from onevalue.store.write_options import WriteOptions
 from tests.support.skips import takes_long
-from tests.support.strategies import LONG_LAW
+from tests.support.strategies import LONG_PROPERTY
 from tests.support.writer_rig import WriterRig
 
 FAULTS = {"failed": sqlite3.OperationalError("the disk is full"), "in doubt": InDoubtCommitError("the disk failed")}
 
 
 @dataclass(eq=False)
-class Ask:
+class ClientWrite:
     """A client's write: its own number as the value, or appended to the current list."""
 
     number: int
@@ -46,7 +46,7 @@ class WriterMachine(RuleBasedStateMachine):
         super().__init__()
         self.rig = WriterRig()
         self.rig.setUp()
-        self.asks: list[Ask] = []
+        self.asks: list[ClientWrite] = []
         self.changes: list[Change] = []
         self.merged: list[State] = [self.rig.store.current]
         self.on_disk: list[State] = []
@@ -71,7 +71,7 @@ class WriterMachine(RuleBasedStateMachine):
     def write(self, precondition: str, kind: str) -> None:
         current = self.rig.store.current
         upon = {"nothing": None, "current": current, "another": State(current.generation, "of nobody")}[precondition]
-        ask = Ask(len(self.asks) + 1, upon)
+        ask = ClientWrite(len(self.asks) + 1, upon)
         self.asks.append(ask)
         condition, writer = None if upon is None else Condition.of(upon.tag), self.rig.writer
         if kind == "PUT":
@@ -81,7 +81,7 @@ class WriterMachine(RuleBasedStateMachine):
             done = Deferred.fromCoroutine(writer.change(extend, WriteOptions(condition)))
         done.addBoth(self._record_outcome, ask)
 
-    def _record_outcome(self, outcome: State | Failure, ask: Ask) -> None:
+    def _record_outcome(self, outcome: State | Failure, ask: ClientWrite) -> None:
         assert ask.outcome is None, "a write was resolved twice"
         if isinstance(outcome, State):
             ask.outcome = outcome
@@ -124,7 +124,7 @@ class WriterMachine(RuleBasedStateMachine):
         assert self.rig.store.current == max([*self.merged, *self.on_disk])
 
     @invariant()
-    def what_was_refused_is_nowhere(self) -> None:
+    def rejected_writes_leave_no_trace(self) -> None:
         """Neither on disk nor ever visible (G9)."""
         there = [state.value for state in (*self.on_disk, *(change.new for change in self.changes))]
         written = {value[-1] for value in there if isinstance(value, list)}
@@ -141,4 +141,4 @@ class WriterMachine(RuleBasedStateMachine):
 @takes_long
 class WriterMachineTests(SynchronousTestCase):
     def test_random_write_sequences(self) -> None:
-        run_state_machine_as_test(WriterMachine, settings=LONG_LAW)
+        run_state_machine_as_test(WriterMachine, settings=LONG_PROPERTY)

@@ -37,7 +37,7 @@ def path_of(rule: str) -> str:
     return re.sub(r"<[^>]*>", "7", rule.replace("<action>", "use"))
 
 
-def ask(node: WebNode, method: str, path: str, *authorization: str) -> Response:
+def send_request(node: WebNode, method: str, path: str, *authorization: str) -> Response:
     wire = node.start_request(method, path, headers=dict(zip(["Authorization"], authorization, strict=False)))
     if path == "/v1/rollout/hosts" and node.membership.queries:
         node.membership.query_result.callback(QueryResult((), []))
@@ -57,7 +57,7 @@ class RouteTests(SynchronousTestCase):
     def test_an_undeclared_handler_never_runs(self) -> None:
         node, calls = with_tokens(None), []
         node.router.route("/v1/new")(lambda request: calls.append(request))  # noqa: PLW0108  # Klein needs a function
-        assert (ask(node, "GET", "/v1/new").status, calls) == (500, [])
+        assert (send_request(node, "GET", "/v1/new").status, calls) == (500, [])
         assert len(logged_errors(self, KeyError)) == 1
 
     def test_overlapping_routes_require_the_highest_level(self) -> None:
@@ -77,7 +77,7 @@ class RouteTests(SynchronousTestCase):
             for each in ANY_METHOD if method == "any" else ((method, "HEAD") if method == "GET" else (method,)):
                 statuses, node = [], with_tokens(BOTH)
                 for authorization in ((), (f"Bearer {WRONG}",), (f"Bearer {READ}",), (f"Bearer {WRITE}",)):
-                    status = ask(node, each, path_of(rule), *authorization).status
+                    status = send_request(node, each, path_of(rule), *authorization).status
                     statuses.append(status if status in {401, 403} else 200)
                     if status in {401, 403}:
                         assert node.store.current.value == 42
@@ -96,12 +96,12 @@ class RouteTests(SynchronousTestCase):
         for (method, rule), need in ROUTES.items():
             node = with_tokens(WRITE_ONLY)
             for authorization in ((), (f"Bearer {WRONG}",)):
-                response = ask(node, "GET" if method == "any" else method, path_of(rule), *authorization)
+                response = send_request(node, "GET" if method == "any" else method, path_of(rule), *authorization)
                 assert (response.status == 401) == (need > Level.READ), rule
 
     def test_without_tokens_every_route_is_open(self) -> None:
         for method, rule in ROUTES:
-            response = ask(with_tokens(None), "GET" if method == "any" else method, path_of(rule))
+            response = send_request(with_tokens(None), "GET" if method == "any" else method, path_of(rule))
             assert response.status not in {401, 421}, rule
             assert response.status != 403 or "/v1/keys" in rule, rule
 
@@ -132,31 +132,31 @@ class RouteTests(SynchronousTestCase):
     def test_no_path_spelling_bypasses_the_check(self) -> None:
         for path in ("/%73et/7", "/%2Fset/7", "/set%2F7", "/%2f%2fset/7", "/set/7?x=/healthz", "/healthz%2F..%2Fset/7"):
             node = with_tokens(WRITE_ONLY)
-            assert ask(node, "GET", path).status == 401, path
+            assert send_request(node, "GET", path).status == 401, path
             assert node.store.current.value == 42
         for path in ("/%73et/7", "/%2Fset/7", "/set%2F7"):
             node = with_tokens(WRITE_ONLY)
-            assert ask(node, "GET", path, f"Bearer {WRITE}").status == 200, path
+            assert send_request(node, "GET", path, f"Bearer {WRITE}").status == 200, path
         for path in ("/v1%2Fvalue", "/%2Fv1/value", "/%67et", "/%2f/get"):
-            assert ask(with_tokens(BOTH), "GET", path).status == 401, path
-            assert ask(with_tokens(BOTH), "GET", path, f"Bearer {READ}").status == 200, path
+            assert send_request(with_tokens(BOTH), "GET", path).status == 401, path
+            assert send_request(with_tokens(BOTH), "GET", path, f"Bearer {READ}").status == 200, path
 
 
 class ChallengeTests(SynchronousTestCase):
     def test_a_token_is_sent_as_bearer(self) -> None:
         for sent in ("Bearer {}", "bearer {}", "BEARER   {}  "):
-            assert ask(with_tokens(BOTH), "GET", "/get", sent.format(READ)).status == 200, sent
+            assert send_request(with_tokens(BOTH), "GET", "/get", sent.format(READ)).status == 200, sent
         for sent in ("{}", "Basic {}", "Bearer{}", "Bearer {} {}", 'Bearer "{}"', "Token {}", "Bearer {},", "Bearer"):
-            assert ask(with_tokens(BOTH), "GET", "/get", sent.format(READ, READ)).status == 401, sent
+            assert send_request(with_tokens(BOTH), "GET", "/get", sent.format(READ, READ)).status == 401, sent
 
     def test_the_challenge_names_an_error_only_if_a_token_was_sent(self) -> None:
         """Leave out the error code if no bearer token was sent (RFC 6750, 3.1)."""
         invalid = f'{REALM}, error="invalid_token"'
         for sent, challenge in [((), REALM), (("Basic eDp5",), REALM), ((f"Bearer {WRONG}",), invalid)]:
-            response = ask(with_tokens(BOTH), "PUT", "/v1/value", *sent)
+            response = send_request(with_tokens(BOTH), "PUT", "/v1/value", *sent)
             assert response.headers["www-authenticate"] == challenge
         assert REALM == 'Bearer realm="onevalue"'
-        response = ask(with_tokens(BOTH), "PUT", "/v1/value", f"Bearer {READ}")
+        response = send_request(with_tokens(BOTH), "PUT", "/v1/value", f"Bearer {READ}")
         assert response.headers["www-authenticate"] == f'{REALM}, error="insufficient_scope"'
 
     def test_two_authorization_headers_are_refused(self) -> None:
@@ -168,15 +168,15 @@ class ChallengeTests(SynchronousTestCase):
         assert (response.status, node.store.current.value) == (401, 42)
 
     def test_the_error_format_depends_on_the_path(self) -> None:
-        problem = ask(with_tokens(BOTH), "PUT", "/v1/value")
+        problem = send_request(with_tokens(BOTH), "PUT", "/v1/value")
         assert problem.headers["content-type"] == "application/problem+json"
         assert (problem.json["status"], problem.json["title"]) == (401, "Unauthorized")
         assert "a write token is required" in problem.json["detail"]
-        text = ask(with_tokens(BOTH), "GET", "/get")
+        text = send_request(with_tokens(BOTH), "GET", "/get")
         assert text.headers["content-type"].startswith("text/plain")
         assert b"a read token is required" in text.body
-        assert ask(with_tokens(BOTH), "HEAD", "/get").status == 401
-        assert "read-only" in ask(with_tokens(BOTH), "PUT", "/v1/value", f"Bearer {READ}").json["detail"]
+        assert send_request(with_tokens(BOTH), "HEAD", "/get").status == 401
+        assert "read-only" in send_request(with_tokens(BOTH), "PUT", "/v1/value", f"Bearer {READ}").json["detail"]
 
     def test_the_token_is_never_echoed(self) -> None:
         lines: list[str] = []
@@ -189,7 +189,7 @@ class ChallengeTests(SynchronousTestCase):
             ("GET", "/set/7?a=b", WRONG),
             ("GET", "/v1/status", READ),
         ):
-            response = ask(node, method, path, f"Bearer {token}")
+            response = send_request(node, method, path, f"Bearer {token}")
             assert token not in f"{response.headers}{response.body!r}{lines}"
         assert lines[1] == "GET /set/7 from 10.0.0.9 was refused: this token is read-only; use a write token"
         assert len(lines) == node.site.traffic.requests_denied == 3
@@ -202,7 +202,7 @@ class ChallengeTests(SynchronousTestCase):
             right_of = permits = count
 
         node = WebNode(access=Access(cast("Tokens", Broken())))
-        assert ask(node, "GET", "/set/7", f"Bearer {WRITE}").status == 500
+        assert send_request(node, "GET", "/set/7", f"Bearer {WRITE}").status == 500
         assert node.store.current.value == 42
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
 

@@ -27,7 +27,7 @@ FROM_A_PAGE = {"Host": "10.0.0.1:7946", "Origin": "http://shop.example"}
 IT = Contact("n1", "10.0.0.1", 7946, "http", original=False, sealed=True)
 
 
-async def shout(body: bytes) -> bytes:
+async def upper_case(body: bytes) -> bytes:
     return body.upper()
 
 
@@ -49,8 +49,8 @@ class CallTests(SynchronousTestCase):
                 both = envelope(*keys, label=label), envelope(*reversed(keys), label=label)
                 response = self.successResultOf(self.exchange(*both))
                 assert response == SyncMessage("n1", learning=False, state=THEIRS)
-                [(_, asked, _)], [answer] = self.between.requests, self.between.answers
-                readable = [b"secret" in asked, b"hidden" in answer.body]
+                [(_, asked, _)], [reply] = self.between.requests, self.between.responses
+                readable = [b"secret" in asked, b"hidden" in reply.body]
                 assert readable == [not keys, not keys]
 
     def test_another_cluster_is_refused(self) -> None:
@@ -68,10 +68,10 @@ class CallTests(SynchronousTestCase):
             assert self.node.store.current == THEIRS
 
     def test_voters_are_called_there_too(self) -> None:
-        client = self.build(envelope(OLD), features=[Feature(calls={"/strict": shout})])
+        client = self.build(envelope(OLD), features=[Feature(calls={"/strict": upper_case})])
         signer = Signer(envelope(OLD), Random(3).randbytes)
-        answer = self.successResultOf(call_member(client, client, signer, IT, b'{"vote"}', once=False))
-        assert answer == b'{"VOTE"}'
+        response = self.successResultOf(call_member(client, client, signer, IT, b'{"vote"}', once=False))
+        assert response == b'{"VOTE"}'
         assert b"vote" not in self.between.requests[0][1]
 
     def test_the_gossip_port_serves_no_client_routes(self) -> None:

@@ -67,11 +67,11 @@ class QueryTests(ClusterTestCase):
         }
 
     def test_a_client_disconnect_cancels_the_query(self) -> None:
-        given_up: list[Deferred[QueryResult]] = []
-        self.node.membership.query_result = Deferred(given_up.append)
+        cancelled: list[Deferred[QueryResult]] = []
+        self.node.membership.query_result = Deferred(cancelled.append)
         wire = self.node.start_request("POST", "/v1/query", b'{"name":"which"}')
         wire.lose()
-        assert len(given_up) == 1
+        assert len(cancelled) == 1
 
     def test_an_invalid_query_is_rejected_with_the_reason(self) -> None:
         self.node.membership.query_result.errback(LocalProtocolError("too long"))
@@ -146,9 +146,9 @@ class TargetTests(ClusterTestCase):
             Member("serf", "10.0.0.4", 7946, Status.ALIVE, False, {}),
         ]
         self.node.membership.set_members(*members)
-        answer = self.node.get("/v1/targets")
-        assert answer.headers["content-type"] == "application/json"
-        assert answer.json == [
+        response = self.node.get("/v1/targets")
+        assert response.headers["content-type"] == "application/json"
+        assert response.json == [
             {
                 "targets": ["10.0.0.1:8443"],
                 "labels": {

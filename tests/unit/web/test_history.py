@@ -114,8 +114,8 @@ class HistoryTests(ProblemTestCase):
         self.assert_problem(WebNode().get("/v1/history?limit=1&limit=1"), 400, "limit must not be repeated")
 
     def test_unusual_names_do_not_break_the_response(self) -> None:
-        strange = HistoryEntry(State(Generation(1), '"\0\u20ac', "x\udcff"), Source.EVENT)
-        [shown] = self.read(ReadJournal([strange]))["history"]
+        unusual = HistoryEntry(State(Generation(1), '"\0\u20ac', "x\udcff"), Source.EVENT)
+        [shown] = self.read(ReadJournal([unusual]))["history"]
         assert (shown["value"], shown["origin"]) == ('"\0\u20ac', "x\udcff")
 
     def test_head_is_get_without_the_body(self) -> None:
@@ -132,48 +132,48 @@ class LargeTests(ProblemTestCase):
         self.journal = ReadJournal([entry(number, "x" * 200_000) for number in range(40, 0, -1)])
         self.node = WebNode(journal=self.journal)
 
-    def ask(self) -> SlowWire:
+    def send_request(self) -> SlowWire:
         wire = self.node.connect(kind=SlowWire)
         assert isinstance(wire, SlowWire)
         self.node.send(wire, b"GET /v1/history HTTP/1.1\r\nHost: n1\r\n\r\n")
         return wire
 
     def test_the_oldest_entries_are_dropped_from_an_oversized_response(self) -> None:
-        wire, data = self.ask(), b""
+        wire, data = self.send_request(), b""
         while not data.endswith(b"\r\n0\r\n\r\n"):
             data += wire.read()
-        answer = body_of(data)
-        kept = len(answer["history"])
-        assert answer["truncated"] is True
-        assert [each["generation"] for each in answer["history"]] == list(range(40, 40 - kept, -1))
-        size = len(json.dumps(answer["history"][0]))
+        response = body_of(data)
+        kept = len(response["history"])
+        assert response["truncated"] is True
+        assert [each["generation"] for each in response["history"]] == list(range(40, 40 - kept, -1))
+        size = len(json.dumps(response["history"][0]))
         assert kept == HISTORY_RESPONSE_SIZE_MAX // size
 
     def test_a_response_respects_backpressure(self) -> None:
-        wire = self.ask()
+        wire = self.send_request()
         size = len(self.journal.entries[0].state.value)
         for _ in range(3):
             assert size <= len(wire.read()) < 2 * size
         assert verifyObject(IPushProducer, wire.channel._requestProducer)
 
     def test_concurrent_responses_are_limited(self) -> None:
-        wires = [self.ask() for _ in range(HISTORY_RESPONSES_MAX)]
+        wires = [self.send_request() for _ in range(HISTORY_RESPONSES_MAX)]
         refused = self.node.get("/v1/history")
         self.assert_problem(refused, 503, "concurrent history requests")
         assert refused.headers["retry-after"] == "1"
         wires[0].lose()
-        another = self.ask()
+        another = self.send_request()
         self.assert_problem(self.node.get("/v1/history"), 503)
         while another.read():
             pass
-        assert self.ask().read()
+        assert self.send_request().read()
 
     def test_a_client_that_disconnects_during_the_read_is_forgotten(self) -> None:
         self.journal.waits = True
-        for wire in [self.ask() for _ in range(HISTORY_RESPONSES_MAX)]:
+        for wire in [self.send_request() for _ in range(HISTORY_RESPONSES_MAX)]:
             wire.lose()
         assert [reading.called for reading in self.journal.waiting] == [True] * HISTORY_RESPONSES_MAX
         for reading in self.journal.waiting:
             reading.callback([])  # too late
         self.journal.waits = False
-        assert self.ask().read()
+        assert self.send_request().read()

@@ -47,7 +47,7 @@ class HostTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.node = WebNode(host_names=["db.example"])
 
-    def ask(self, host: str | None, at: IAddress, line: str = "GET /get HTTP/1.1", header: str = "") -> int:
+    def send_request(self, host: str | None, at: IAddress, line: str = "GET /get HTTP/1.1", header: str = "") -> int:
         wire = Wire(self.node.clock, "127.0.0.1")
         wire.hostAddr = at
         channel = self.node.site.buildProtocol(wire.peer)
@@ -64,19 +64,19 @@ class HostTests(SynchronousTestCase):
         for at in (IPv4Address("TCP", "127.0.0.1", 8080), IPv6Address("TCP", "::1", 8080)):
             for name in (*OURS, "db.example", "DB.example."):
                 for host in (name, f"{name}:8080"):
-                    assert self.ask(host, at) == 200, host
+                    assert self.send_request(host, at) == 200, host
 
     def test_the_name_in_an_absolute_target_counts(self) -> None:
         at = IPv4Address("TCP", "127.0.0.1", 8080)
-        assert self.ask("n1", at, "GET http://evil.example/get HTTP/1.1") == 421
-        assert self.ask("evil.example", at, "GET http://n1/get HTTP/1.1") == 200
+        assert self.send_request("n1", at, "GET http://evil.example/get HTTP/1.1") == 421
+        assert self.send_request("evil.example", at, "GET http://n1/get HTTP/1.1") == 200
 
     def test_other_names_are_misdirected(self) -> None:
         for address in ("127.0.0.1", "127.3.2.1", "::1", "::ffff:127.0.0.1"):
             at = (IPv6Address if ":" in address else IPv4Address)("TCP", address, 8080)
             for name in (*REBOUND, ""):
                 for host in (name, f"{name}:8080"):
-                    assert self.ask(host, at, "GET /set/7 HTTP/1.1") == 421, host
+                    assert self.send_request(host, at, "GET /set/7 HTTP/1.1") == 421, host
                     assert b"--host-names" in self.body
         assert self.node.store.current.value == 42
         assert self.node.site.traffic.requests_denied == 4 * 7 * 2
@@ -84,25 +84,25 @@ class HostTests(SynchronousTestCase):
     def test_all_routes_are_guarded(self) -> None:
         at = IPv4Address("TCP", "127.0.0.1", 8080)
         for line in ("GET /get", "GET /v1/status", "GET /healthz", "POST /notify", "GET /nothing", "GET /notify/1/2"):
-            assert self.ask("evil.example", at, f"{line} HTTP/1.1") == 421
+            assert self.send_request("evil.example", at, f"{line} HTTP/1.1") == 421
 
     def test_on_other_interfaces_a_browser_must_name_this_host(self) -> None:
         for header in BROWSERS:
             for host in REBOUND:
-                assert self.ask(f"{host}:8080", LAN, "GET /set/7 HTTP/1.1", header) == 421, (header, host)
+                assert self.send_request(f"{host}:8080", LAN, "GET /set/7 HTTP/1.1", header) == 421, (header, host)
                 assert f"--host-names {host}, ".encode() in self.body
             for host in (*OURS, "db.example"):
-                assert self.ask(f"{host}:8080", LAN, header=header) == 200, (header, host)
+                assert self.send_request(f"{host}:8080", LAN, header=header) == 200, (header, host)
         assert self.node.store.current.value == 42
 
     def test_on_other_interfaces_programs_may_use_any_name(self) -> None:
         for header in PROGRAMS:
-            assert self.ask("onevalue.default.svc:8080", LAN, header=header) == 200, header
+            assert self.send_request("onevalue.default.svc:8080", LAN, header=header) == 200, header
 
     def test_no_page_reaches_a_socket_file(self) -> None:
         """Accept any name on a socket file: only a local proxy can reach it."""
         for header in (*BROWSERS, *PROGRAMS):
-            assert self.ask("db.example.org", UNIXAddress(b"/run/x"), header=header) == 200
+            assert self.send_request("db.example.org", UNIXAddress(b"/run/x"), header=header) == 200
 
     def test_a_page_does_not_get_a_response_that_was_cached_for_a_program(self) -> None:
         twins = Twins()
@@ -115,8 +115,8 @@ class HostTests(SynchronousTestCase):
 
     def test_http_1_0_needs_no_host_header(self) -> None:
         at = IPv4Address("TCP", "127.0.0.1", 8080)
-        assert self.ask(None, at, "GET /get HTTP/1.0") == 200
-        assert self.ask("evil.example", at, "GET /get HTTP/1.0") == 421
+        assert self.send_request(None, at, "GET /get HTTP/1.0") == 200
+        assert self.send_request("evil.example", at, "GET /get HTTP/1.0") == 421
 
 
 class OwnNameTests(SynchronousTestCase):

@@ -59,7 +59,9 @@ def refs(part: object) -> Iterator[str]:
             yield from refs(each)
 
 
-def ask(node: WebNode, method: str, url: str, body: bytes = b"", headers: dict[str, str] | None = None) -> Response:
+def send_request(
+    node: WebNode, method: str, url: str, body: bytes = b"", headers: dict[str, str] | None = None
+) -> Response:
     lines = {**HERE, **({"Content-Length": str(len(body))} if body else {}), **(headers or {})}
     head = f"{method} {url} HTTP/1.1\r\n" + "".join(f"{name}: {value}\r\n" for name, value in lines.items())
     [response] = node.dial(head.encode() + b"\r\n" + body, "127.0.0.1").take_responses()
@@ -189,7 +191,7 @@ class ResponseTests(SynchronousTestCase):
             (200, "/healthz", "", {}),
             (200, "/readyz", "", {}),
         ]:
-            self.described(status, "GET", path, ask(node, "GET", path + url, b"", headers))
+            self.described(status, "GET", path, send_request(node, "GET", path + url, b"", headers))
 
     def test_write_responses_match_the_description(self) -> None:
         node, last, learner = (
@@ -209,7 +211,7 @@ class ResponseTests(SynchronousTestCase):
             (415, node, "", b"1", {"Content-Type": "text/html"}),
             (503, learner, "", b"1", {}),
         ]:
-            self.described(status, "PUT", "/v1/value", ask(asked, "PUT", "/v1/value" + url, body, headers))
+            self.described(status, "PUT", "/v1/value", send_request(asked, "PUT", "/v1/value" + url, body, headers))
         node.put(b"{}")
         for status, asked, url, body, headers in [
             (200, node, "?author=ann&message=INC-4", b'{"b": 1}', {"Content-Type": "application/merge-patch+json"}),
@@ -220,9 +222,9 @@ class ResponseTests(SynchronousTestCase):
             (415, node, "", b"{}", {"Content-Type": "text/html"}),
             (503, learner, "", b"{}", {}),
         ]:
-            self.described(status, "PATCH", "/v1/value", ask(asked, "PATCH", "/v1/value" + url, body, headers))
+            self.described(status, "PATCH", "/v1/value", send_request(asked, "PATCH", "/v1/value" + url, body, headers))
         for status, asked, url in [(200, node, ""), (404, node, "?tag=x"), (409, last, "")]:
-            self.described(status, "GET", "/v1/undo", ask(asked, "GET", "/v1/undo" + url))
+            self.described(status, "GET", "/v1/undo", send_request(asked, "GET", "/v1/undo" + url))
         for status, asked, value, headers in [
             (200, node, "-7", {}),
             (400, node, "x", {}),
@@ -231,8 +233,8 @@ class ResponseTests(SynchronousTestCase):
             (409, last, "7", {}),
             (503, learner, "7", {}),
         ]:
-            self.described(status, "GET", "/set/{newVal}", ask(asked, "GET", f"/set/{value}", b"", headers))
-        self.described(503, "GET", "/readyz", ask(learner, "GET", "/readyz"))
+            self.described(status, "GET", "/set/{newVal}", send_request(asked, "GET", f"/set/{value}", b"", headers))
+        self.described(503, "GET", "/readyz", send_request(learner, "GET", "/readyz"))
 
     def test_ack_responses_match_the_description(self) -> None:
         held, above, missing, lost = Cluster("n2"), Cluster("n2"), Cluster("n2"), Cluster("n2")
@@ -252,16 +254,16 @@ class ResponseTests(SynchronousTestCase):
         named = encode_sync_message(SyncMessage("n2", learning=False, state=None, named="3-0123456789abcdef"))
         large = encode_sync_message(SyncMessage("n2", learning=False, state=State(Generation(4), "x" * 2000, "n2")))
         for status, asked, body in [(200, node, small), (200, node, named), (200, node, large), (200, node, large)]:
-            self.described(status, "POST", "/notify", ask(asked, "POST", "/notify", body))
+            self.described(status, "POST", "/notify", send_request(asked, "POST", "/notify", body))
         for status, asked, body in [(400, node, b"{}"), (403, sealed, small)]:
-            self.described(status, "POST", "/notify", ask(asked, "POST", "/notify", body))
+            self.described(status, "POST", "/notify", send_request(asked, "POST", "/notify", body))
         path = "/notify/{curVal}/{curGeneration}"
         for status, asked, url in [
             (200, node, "/notify/9/9"),
             (400, node, "/notify/9/x"),
             (403, sealed, "/notify/9/9"),
         ]:
-            self.described(status, "GET", path, ask(asked, "GET", url))
+            self.described(status, "GET", path, send_request(asked, "GET", url))
 
     def test_cluster_responses_match_the_description(self) -> None:
         node, busy = WebNode(), WebNode()
@@ -279,7 +281,7 @@ class ResponseTests(SynchronousTestCase):
             (404, node, "/v1/force-leave", b'{"name": "n9"}', {}),
             (409, node, "/v1/force-leave", b'{"name": "n2"}', {}),
         ]:
-            self.described(status, "POST", path, ask(asked, "POST", path, body, headers))
+            self.described(status, "POST", path, send_request(asked, "POST", path, body, headers))
 
     def test_key_responses_match_the_description(self) -> None:
         for status, result in [
@@ -289,12 +291,12 @@ class ResponseTests(SynchronousTestCase):
         ]:
             node = WebNode()
             node.membership.key_result = succeed(result)
-            self.described(status, "GET", "/v1/keys", ask(node, "GET", "/v1/keys"))
-            self.described(status, "POST", "/v1/keys/{action}", ask(node, "POST", "/v1/keys/use", KEY))
+            self.described(status, "GET", "/v1/keys", send_request(node, "GET", "/v1/keys"))
+            self.described(status, "POST", "/v1/keys/{action}", send_request(node, "POST", "/v1/keys/use", KEY))
         node.membership.set_members(make_member("n1"), make_member("n2", status=Status.FAILED))
-        self.described(409, "POST", "/v1/keys/{action}", ask(node, "POST", "/v1/keys/remove", KEY))
-        self.described(404, "POST", "/v1/keys/{action}", ask(node, "POST", "/v1/keys/lose", KEY))
-        self.described(400, "POST", "/v1/keys/{action}", ask(node, "POST", "/v1/keys/use", b"{}"))
+        self.described(409, "POST", "/v1/keys/{action}", send_request(node, "POST", "/v1/keys/remove", KEY))
+        self.described(404, "POST", "/v1/keys/{action}", send_request(node, "POST", "/v1/keys/lose", KEY))
+        self.described(400, "POST", "/v1/keys/{action}", send_request(node, "POST", "/v1/keys/use", b"{}"))
         self.described(403, "GET", "/v1/keys", node.get("/v1/keys"))
 
     def test_error_responses_match_the_description(self) -> None:

@@ -129,23 +129,23 @@ class NotifyTests(SynchronousTestCase):
         self.addCleanup(globalLogPublisher.removeObserver, observer)
         node = WebNode()
         response = node.get("/notify/7/3?notifier=old%0Aone")
-        answer = response.json
+        reply = response.json
         assert (response.status, response.headers["content-type"]) == (200, "application/json")
-        assert (answer["value"], answer["generation"], answer["changed"]) == (7, 3, True)
+        assert (reply["value"], reply["generation"], reply["changed"]) == (7, 3, True)
         assert node.get("/get").body == b"7"
         assert r"NewVal: 7 Gen: 3 Notifier: old\none" in lines
 
     def test_a_smaller_state_gets_the_local_state_in_response(self) -> None:
         node = WebNode(state=State(Generation(9), 5))
         for method in ["GET", "POST", "PUT"]:
-            answer = node.request(method, "/notify/7/3").json
-            assert (answer["value"], answer["generation"], answer["changed"]) == (5, 9, False)
+            response = node.request(method, "/notify/7/3").json
+            assert (response["value"], response["generation"], response["changed"]) == (5, 9, False)
 
     def test_a_state_far_ahead_does_not_freeze_the_value(self) -> None:
         node = WebNode()
-        answer = node.get("/notify/666/9223372036854775806").json
-        assert (answer["value"], answer["changed"]) == (42, False)
-        assert "ahead of ours" in answer["refused"]
+        response = node.get("/notify/666/9223372036854775806").json
+        assert (response["value"], response["changed"]) == (42, False)
+        assert "ahead of ours" in response["refused"]
         assert node.get("/set/1").body == b"1"
 
     def test_our_nodes_exchange_sync_messages(self) -> None:

@@ -27,12 +27,12 @@ class ReadTestCase(SynchronousTestCase):
     def tag(self) -> str:
         return f'"{self.node.store.current.tag}"'
 
-    def ask(self, query: str, *, known: str | None = None) -> Wire:
+    def send_request(self, query: str, *, known: str | None = None) -> Wire:
         headers = {} if known is None else {"If-None-Match": known}
         return self.node.start_request("GET", f"/v1/value?{query}", headers=headers, peer="127.0.0.1")
 
     def read(self, query: str, *, known: str | None = None) -> Response:
-        [response] = self.ask(query, known=known).take_responses()
+        [response] = self.send_request(query, known=known).take_responses()
         return response
 
     def change(self, value: int) -> None:
@@ -46,7 +46,7 @@ class ReadTestCase(SynchronousTestCase):
 
 class LongPollTests(ReadTestCase):
     def test_it_returns_when_the_state_changes(self) -> None:
-        wire = self.ask("wait=30", known=self.tag)
+        wire = self.send_request("wait=30", known=self.tag)
         self.wait(10)
         assert wire.take_bytes() == b""
         self.change(43)
@@ -55,7 +55,7 @@ class LongPollTests(ReadTestCase):
         assert self.node.site.traffic.watchers == 0
 
     def test_it_is_304_on_timeout(self) -> None:
-        wire = self.ask("wait=2.5", known=self.tag)
+        wire = self.send_request("wait=2.5", known=self.tag)
         self.node.clock.advance(2.4)
         assert wire.take_bytes() == b""
         self.node.clock.advance(0.2)
@@ -66,7 +66,7 @@ class LongPollTests(ReadTestCase):
 
     def test_it_may_last_longer_than_other_requests(self) -> None:
         assert WAIT_MAX_S > RESPONSE_TIME_MAX_S
-        wire = self.ask(f"wait={WAIT_MAX_S:.0f}", known=self.tag)
+        wire = self.send_request(f"wait={WAIT_MAX_S:.0f}", known=self.tag)
         self.wait(WAIT_MAX_S + 1)
         assert [r.status for r in wire.take_responses()] == [304]
         assert not wire.lost
@@ -81,14 +81,14 @@ class LongPollTests(ReadTestCase):
         assert self.node.site.traffic.watchers == 0
 
     def test_a_no_op_does_not_end_the_long_poll(self) -> None:
-        wire = self.ask("wait=30", known=self.tag)
+        wire = self.send_request("wait=30", known=self.tag)
         for state in (self.node.store.current, State(Generation(0), 41)):
             self.node.store.merge(state, Source.NOTIFY)
         self.node.clock.pump([0.0] * 3)
         assert wire.take_bytes() == b""
 
     def test_a_disconnect_frees_the_slot_and_the_timer(self) -> None:
-        wire = self.ask("wait=30", known=self.tag)
+        wire = self.send_request("wait=30", known=self.tag)
         assert self.node.site.traffic.watchers == 1
         wire.lose()
         assert self.node.site.traffic.watchers == 0
@@ -98,7 +98,7 @@ class LongPollTests(ReadTestCase):
     def test_many_polls_complete_over_several_turns(self) -> None:
         clock = TurnClock()
         self.node = WebNode(clock=clock)
-        wires = [self.ask("wait=30", known=self.tag) for _ in range(DONE_PER_TURN + 10)]
+        wires = [self.send_request("wait=30", known=self.tag) for _ in range(DONE_PER_TURN + 10)]
         for value in (1, 2):
             self.node.store.merge(State(Generation(value), value), Source.EVENT)
             clock.turn()
@@ -109,7 +109,7 @@ class LongPollTests(ReadTestCase):
     def test_polls_above_the_limit_are_rejected(self) -> None:
         self.node = WebNode(connections_max=10)
         for _ in range(10 * WATCHERS_PERCENT_MAX // 100):
-            self.ask("wait=30", known=self.tag)
+            self.send_request("wait=30", known=self.tag)
         response = self.read("wait=30", known=self.tag)
         assert (response.status, response.json["status"]) == (503, 503)
         assert self.read("wait=30").status == 200
@@ -121,7 +121,7 @@ class GenerationTests(ReadTestCase):
         assert [self.read(f"min_generation={n}&wait=5").json["generation"] for n in (0, 1)] == [1, 1]
 
     def test_it_returns_when_the_generation_is_reached(self) -> None:
-        wire = self.ask("min_generation=2&wait=5")
+        wire = self.send_request("min_generation=2&wait=5")
         self.change(1)
         self.node.clock.advance(1.0)
         assert wire.take_bytes() == b""
@@ -129,7 +129,7 @@ class GenerationTests(ReadTestCase):
         assert [r.json["value"] for r in wire.take_responses()] == [2]
 
     def test_an_unreached_generation_is_504(self) -> None:
-        wire = self.ask("min_generation=2&wait=5")
+        wire = self.send_request("min_generation=2&wait=5")
         self.change(1)
         self.node.clock.advance(5)
         for response in [*wire.take_responses(), self.read("min_generation=2")]:
@@ -137,7 +137,7 @@ class GenerationTests(ReadTestCase):
             assert (response.json["current"]["generation"], response.json["current"]["value"]) == (1, 1)
 
     def test_both_conditions_are_waited_for(self) -> None:
-        wire = self.ask("min_generation=0&wait=5", known=self.tag)
+        wire = self.send_request("min_generation=0&wait=5", known=self.tag)
         assert wire.take_bytes() == b""
         self.change(7)
         assert [r.json["value"] for r in wire.take_responses()] == [7]
@@ -181,7 +181,7 @@ class StaleTests(ReadTestCase):
     def test_staleness_is_checked_again_after_the_wait(self) -> None:
         self.node = WebNode(expects_others=True)
         self.node.membership.contact_s = 1.0
-        wire = self.ask("max_stale=5&wait=10", known=self.tag)
+        wire = self.send_request("max_stale=5&wait=10", known=self.tag)
         self.node.membership.contact_s = 11.0
         self.node.clock.advance(10)
         assert [r.status for r in wire.take_responses()] == [503]
@@ -231,7 +231,7 @@ class StopTests(ReadTestCase):
         [(_, site, *_)] = reactor.tcpServers
         assert isinstance(site, LimitedSite)
         self.node.site = site
-        wires = [self.ask("wait=30", known=self.tag), self.ask("wait=30&min_generation=5")]
+        wires = [self.send_request("wait=30", known=self.tag), self.send_request("wait=30&min_generation=5")]
         stopped = service.stopService()
         reactor.advance(0)
         self.successResultOf(stopped)

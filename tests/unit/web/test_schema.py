@@ -20,15 +20,15 @@ class SchemaTests(RolloutTestCase):
 
     def test_a_refusal_has_status_422_and_the_present_state(self) -> None:
         for method, path, body in WAYS:
-            answer = self.send(method, path, body)
-            assert (answer.status, answer.json["current"]["value"]) == (422, OLD)
-            assert answer.json["detail"].startswith(".percent must be at most 100, not 250 (schema).")
+            response = self.send(method, path, body)
+            assert (response.status, response.json["current"]["value"]) == (422, OLD)
+            assert response.json["detail"].startswith(".percent must be at most 100, not 250 (schema).")
         assert self.node.store.current.generation == 5
 
     def test_force_overrides_the_schema(self) -> None:
         for method, path, body in WAYS:
-            answer = self.send(method, f"{path}?force=true&message=INC-412", body)
-            assert (answer.status, answer.json["message"]) == (200, "INC-412 (schema ignored)")
+            response = self.send(method, f"{path}?force=true&message=INC-412", body)
+            assert (response.status, response.json["message"]) == (200, "INC-412 (schema ignored)")
             assert self.send("PUT", "/v1/value", OLD).status == 200
 
     def test_force_is_true_or_false(self) -> None:
@@ -36,8 +36,8 @@ class SchemaTests(RolloutTestCase):
         assert self.send("PUT", "/v1/value?force=yes", OLD).status == 400
 
     def test_a_number_in_the_path_is_checked_too(self) -> None:
-        answer = self.node.get("/set/0?force=true")
-        assert (answer.status, answer.body[:35]) == (422, b"the value must be of type object, n")
+        response = self.node.get("/set/0?force=true")
+        assert (response.status, response.body[:35]) == (422, b"the value must be of type object, n")
 
     def test_the_status_names_the_schema(self) -> None:
         assert json.loads(self.node.get("/v1/status").body)["schema"] == SCHEMA.facts

@@ -18,8 +18,8 @@ from onevalue.store.state import State
 from tests.support.signed_exchanges import NEW, OLD, envelope
 from tests.support.web_node import Response, WebNode, Wire
 
-STATEMENT = SyncMessage("n2", False, State(Generation(4), 8, "n2", 12.0))
-BODY = encode_sync_message(STATEMENT)
+SYNC_MESSAGE = SyncMessage("n2", False, State(Generation(4), 8, "n2", 12.0))
+BODY = encode_sync_message(SYNC_MESSAGE)
 
 
 def push(node: WebNode, sender: Envelope | None = None, **changed: str | None) -> Response:
@@ -41,8 +41,8 @@ class SyncMessageTests(SynchronousTestCase):
         headers = sender.request(BODY)
         response = node.request("POST", "/notify", BODY, headers)
         assert (response.status, response.json["changed"]) == (200, True)
-        assert decode_sync_message(response.body) == SyncMessage("n1", False, STATEMENT.state)
-        assert node.store.current == STATEMENT.state
+        assert decode_sync_message(response.body) == SyncMessage("n1", False, SYNC_MESSAGE.state)
+        assert node.store.current == SYNC_MESSAGE.state
         signature = response.headers[SIGNATURE_HEADER.lower()]
         sender.check_response(headers[NONCE_HEADER], signature, response.body)
         with pytest.raises(UndecipherableError):
@@ -134,11 +134,11 @@ class SyncMessageTests(SynchronousTestCase):
         assert len(refusals) == LINES_MAX
 
     def test_unsigned_messages_are_accepted_during_the_migration(self) -> None:
-        for sender, answer_is_signed in ((None, False), (envelope(NEW), True), (envelope(OLD, outgoing=False), True)):
+        for sender, response_is_signed in ((None, False), (envelope(NEW), True), (envelope(OLD, outgoing=False), True)):
             node = WebNode(envelope=envelope(OLD, incoming=False))
             response = push(node, sender)
             assert (response.status, response.json["changed"]) == (200, True)
-            assert (SIGNATURE_HEADER.lower() in response.headers) == answer_is_signed
+            assert (SIGNATURE_HEADER.lower() in response.headers) == response_is_signed
             assert counted(node) == (0, 0)
 
     def test_without_a_key_signatures_are_ignored(self) -> None:

@@ -31,8 +31,8 @@ class StaleSwitchTests(SynchronousTestCase):
 
     def write(self, value: Any, query: str = "", **headers: str) -> None:
         self.later(1)
-        answer = self.node.request("PUT", f"/v1/value{query}", json.dumps(value).encode(), headers)
-        assert answer.status == 200, answer.body
+        response = self.node.request("PUT", f"/v1/value{query}", json.dumps(value).encode(), headers)
+        assert response.status == 200, response.body
 
     def listed(self) -> list[dict[str, Any]]:
         found: list[dict[str, Any]] = self.node.get("/v1/status").json["left_off"]
@@ -117,9 +117,9 @@ class StaleSwitchTests(SynchronousTestCase):
         self.write({"checkout": False})
         self.later(STALE_AGE_MIN_S)
         self.journal.hangs = True
-        asking = self.node.start_request("GET", "/v1/status")
+        pending = self.node.start_request("GET", "/v1/status")
         self.later(READ_TIME_MAX_S)
-        [answer] = asking.take_responses()
-        assert (answer.status, answer.json["left_off"]) == (200, [])
+        [response] = pending.take_responses()
+        assert (response.status, response.json["left_off"]) == (200, [])
         self.journal.hangs = False
         assert self.paths() == [".checkout"]

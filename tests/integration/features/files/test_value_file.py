@@ -238,13 +238,13 @@ class FollowTests(FollowedStoreTestCase):
 
     @inlineCallbacks
     def test_the_newest_state_wins(self) -> Steps:
-        go_on = self.hang()
+        resume = self.hang()
         written: list[str] = []
         with mock.patch("pathlib.Path.replace", lambda new, _: written.append(new.read_text())):
             self.service.startService()
             for generation in range(1, 6):
                 self.store.merge(state(generation, generation), Source.EVENT)
-            go_on()
+            resume()
             yield self.quiet()
             yield self.quiet()
         assert written == ["42\n", "5\n"]
@@ -252,12 +252,12 @@ class FollowTests(FollowedStoreTestCase):
     @inlineCallbacks
     def test_the_last_state_is_written_at_shutdown(self) -> Steps:
         threads = threading.active_count()
-        go_on = self.hang()
+        resume = self.hang()
         self.service.startService()
         self.store.merge(state(1, 1), Source.EVENT)
         stops = [self.service.stopService(), self.service.stopService()]
         self.store.merge(state(2, 2), Source.EVENT)
-        go_on()
+        resume()
         yield gatherResults(stops)
         self.store.merge(state(3, 3), Source.EVENT)
         assert self.path.read_text() == "2\n"
@@ -283,13 +283,13 @@ class WrittenTests(Logged):
 
     @inlineCallbacks
     def test_waiters_see_the_awaited_state_or_a_later_one(self) -> Steps:
-        go_on = self.hang()
+        resume = self.hang()
         self.service.startService()
         first = self.read()
         self.store.merge(state(1, 1), Source.EVENT)
         second = self.read()
         self.assertNoResult(first)
-        go_on()
+        resume()
         assert (yield first) in {"42\n", "1\n"}
         assert (yield second) == "1\n"
         assert self.successResultOf(self.read()) == "1\n"
@@ -314,7 +314,7 @@ class WrittenTests(Logged):
 
     @inlineCallbacks
     def test_waiting_for_a_hung_disk_is_bounded(self) -> Steps:
-        go_on = self.hang()
+        resume = self.hang()
         self.service.startService()
         waiting = [self.service.written() for _ in range(3)]
         self.clock.advance(NOTIFY_DELAY_MAX_S * 0.99)
@@ -326,7 +326,7 @@ class WrittenTests(Logged):
         self.successResultOf(self.service.written())
         [line] = self.lines
         check_wording(line)
-        go_on()
+        resume()
         yield self.quiet()
         yield self.quiet()
         assert self.path.read_text() == "1\n"
@@ -400,7 +400,7 @@ class FailureTests(Logged):
 
     @inlineCallbacks
     def test_a_hung_disk_is_unhealthy_until_it_responds(self) -> Steps:
-        go_on = self.hang()
+        resume = self.hang()
         self.service.startService()
         self.clock.advance(SLOW_S)
         check_wording(str(self.service.status()["trouble"]))
@@ -410,7 +410,7 @@ class FailureTests(Logged):
         self.clock.advance(1.0)
         self.successResultOf(stopped)
         quiet = self.quiet()
-        go_on()
+        resume()
         yield quiet
         assert (self.path.read_text(), self.healthy()) == ("42\n", True)
 

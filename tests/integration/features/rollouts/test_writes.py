@@ -20,7 +20,7 @@ from onevalue.health.node_status import encode_host_status
 from onevalue.store.reports import Report
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.command_in_memory import URL, CommandTestCase, answer
+from tests.support.command_in_memory import URL, CommandTestCase, json_response
 from tests.support.journals import SlowJournal
 from tests.support.web_node import WebNode
 
@@ -57,16 +57,20 @@ class WritesTests(CommandTestCase):
             return refused
         path, _, query = request.path.partition("?")
         if request.path == "/v1/members":
-            return answer(200, {"members": [{"name": "n1", "status": "alive", "tags": {"http": "1", KEYS_TAG: "1"}}]})
+            return json_response(
+                200, {"members": [{"name": "n1", "status": "alive", "tags": {"http": "1", KEYS_TAG: "1"}}]}
+            )
         if request.path == "/v1/rollout/hosts":
             applied = self.node.applied
             works = None if applied.verdict is None else applied.verdict.ok
             holding = encode_host_status(
                 self.node.store.current, learning=False, held_s=0.0, rollout=applied.rollout_id, works=works
             )
-            return answer(200, {"answers": [{"from": "n1", "payload": holding.decode()}]})
+            return json_response(200, {"answers": [{"from": "n1", "payload": holding.decode()}]})
         if request.path.startswith("/v1/history"):  # Wire cannot parse its chunked response
-            return answer(200, {"history": [{**each.to_json(), "tag": each.tag} for each in reversed(self.history)]})
+            return json_response(
+                200, {"history": [{**each.to_json(), "tag": each.tag} for each in reversed(self.history)]}
+            )
         if self.held == 0:
             self.end_commits()
         self.held = max(0, self.held - 1)
@@ -160,11 +164,11 @@ class WritesTests(CommandTestCase):
     def test_a_request_to_an_unready_node_is_retried(self) -> None:
         for route in (PROMOTE, STAGE):
             self.setUp()
-            self.before(route, lambda: answer(503, {"detail": "still learning"}))
+            self.before(route, lambda: json_response(503, {"detail": "still learning"}))
             assert (self.roll_out()[0], self.node.store.current.whole) == (0, NEW)
 
     def test_a_refused_start_leaves_nothing_to_roll_back(self) -> None:
-        self.before(STAGE, lambda: answer(403, {"detail": "this token may only read"}))
+        self.before(STAGE, lambda: json_response(403, {"detail": "this token may only read"}))
         assert self.roll_out() == (1, "onevalue: 403 this token may only read\n")
 
     def test_ctrl_c_during_the_start_rolls_back(self) -> None:
@@ -292,7 +296,7 @@ class WritesTests(CommandTestCase):
 
     def fleet_has(self, have: int) -> None:
         report = {"expected": 3, "asked": have, "have": have, "health": {"troubles": []}}
-        self.refuse = lambda _, request: answer(200, report) if request.path == "/v1/fleet?within=1" else None
+        self.refuse = lambda _, request: json_response(200, report) if request.path == "/v1/fleet?within=1" else None
 
     def test_no_outcome_is_claimed_for_hosts_that_have_not_confirmed_it(self) -> None:
         self.fleet_has(2)

@@ -85,9 +85,9 @@ class RpcNodeTests(WholeNodeTestCase):
     @inlineCallbacks
     def test_an_exposed_port_is_logged(self) -> Steps:
         messages: list[str] = []
-        hear: Any = lambda event: messages.append(formatEvent(event))  # noqa: E731  # an ILogObserver, if not by type
-        globalLogPublisher.addObserver(hear)
-        self.addCleanup(globalLogPublisher.removeObserver, hear)
+        observer: Any = lambda event: messages.append(formatEvent(event))  # noqa: E731  # an ILogObserver, if not by type
+        globalLogPublisher.addObserver(observer)
+        self.addCleanup(globalLogPublisher.removeObserver, observer)
         node: Any = build_node(configured("--name=n", "--no-journal", "--rpc=192.0.2.1", host="127.0.0.1"))
         assert [line for line in messages if line.startswith("the agent RPC on 192.0.2.1:7373 is open")]
         yield node.stopService()

@@ -15,7 +15,7 @@ from onevalue.store.schema import Schema
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
@@ -163,14 +163,14 @@ class SchemaTests(ApplyTestCase):
         assert self.apply({"a": 1, "checkout": False}, "--dry-run")[0] == 1
 
     def test_an_older_node_checks_single_keys_and_writes_nothing(self):
-        self.script["PUT /v1/value/dry-run"] = [answer(403, {"detail": "this token is read-only"})] * 2
-        self.script["GET /v1/value/dry-run"] = [answer(404, {})] * 2
+        self.script["PUT /v1/value/dry-run"] = [json_response(403, {"detail": "this token is read-only"})] * 2
+        self.script["GET /v1/value/dry-run"] = [json_response(404, {})] * 2
         status, _, err = self.apply({"checkout": False}, "--dry-run")
         assert (status, "could not check" in err) == (0, True)
         assert (self.apply(FASTER, "--dry-run")[0], self.value) == (1, BASE)
 
     def test_a_scope_rejection_is_not_mistaken_for_an_older_node(self):
-        self.script["PUT /v1/value/dry-run"] = [answer(403, {"detail": "the token ci may not change .checkout"})]
+        self.script["PUT /v1/value/dry-run"] = [json_response(403, {"detail": "the token ci may not change .checkout"})]
         status, _, err = self.apply({"checkout": False}, "--dry-run")
         assert (status, "may not change" in err) == (1, True)
 
@@ -347,13 +347,13 @@ class ContactTests(ApplyTestCase):
         self.node.membership.set_members(make_member("n1", http="http:8080"), *others)
 
     def test_a_node_in_contact_is_used(self):
-        self.others_answer(n1={}, n2={}, n3={})
+        self.add_responding_members(n1={}, n2={}, n3={})
         self.members(n2=Status.ALIVE, n3=Status.ALIVE)
         self.node.clock.callLater(10, self.node.replicator.give_up_confirming)  # no timer runs the replicator here
         assert self.apply(FASTER)[1].endswith("3 of 3 hosts\n")
 
     def test_an_isolated_node_is_refused_but_can_be_compared(self):
-        self.others_answer(n2={}, n3={})
+        self.add_responding_members(n2={}, n3={})
         self.node.membership.contact_s = 60.0
         self.node.clock.advance(2)
         status, _, err = self.apply(FASTER)
@@ -363,12 +363,12 @@ class ContactTests(ApplyTestCase):
         assert (status, "warning" in err) == (0, True)
 
     def test_the_minority_side_of_a_partition_is_refused(self):
-        self.others_answer(n2={})
+        self.add_responding_members(n2={})
         self.members(n2=Status.ALIVE, n3=Status.FAILED, n4=Status.FAILED, n5=Status.FAILED)
         assert [self.apply(FASTER, *words)[0] for words in ([], ["--dry-run"])] == [1, 1]
 
     def test_a_partition_is_noticed_before_the_members_fail(self):
-        self.others_answer(n1={})
+        self.add_responding_members(n1={})
         self.members(n2=Status.ALIVE, n3=Status.ALIVE)
         assert (self.apply(FASTER)[0], self.value) == (1, BASE)
 
@@ -382,18 +382,18 @@ class HostCountTests(ApplyTestCase):
 
     def setUp(self):
         super().setUp()
-        self.others_answer(n1={}, n2={}, n3={})
+        self.add_responding_members(n1={}, n2={}, n3={})
         fleet = {"expected": 3, "asked": 3, "have": 1, "health": {"troubles": []}, "state": {"tag": "9-later"}}
-        self.script["GET /v1/fleet"] = [answer(200, fleet)] * 2
+        self.script["GET /v1/fleet"] = [json_response(200, fleet)] * 2
         self.written = state_json(2, patched(BASE, FASTER))
 
     def test_hosts_that_acknowledge_are_counted(self):
-        self.script["PUT /v1/value"] = [answer(200, self.written | {"acks": {"needed": 3, "held": 3}})]
+        self.script["PUT /v1/value"] = [json_response(200, self.written | {"acks": {"needed": 3, "held": 3}})]
         assert self.apply(FASTER)[1].endswith("Wrote 1 key, on 3 of 3 hosts\n")
         assert ["ack=all" in request.path for _, request, _ in self.asked if request.method == "PUT"] == [False, True]
 
     def test_a_missing_acknowledgement_is_neither_counted_nor_an_error(self):
-        self.script["PUT /v1/value"] = [answer(504, {"written": self.written, "acks": {"needed": 3, "held": 2}})]
+        self.script["PUT /v1/value"] = [json_response(504, {"written": self.written, "acks": {"needed": 3, "held": 2}})]
         status, out, _ = self.apply(FASTER)
         assert (status, out.partition(", on ")[2]) == (
             0,
@@ -408,7 +408,7 @@ class HostCountTests(ApplyTestCase):
     def test_set_counts_acknowledgements_and_otherwise_gives_a_lower_bound(self):
         _, out, err = self.at_terminal("set", ".limits.rps=25")
         assert ("on at least 1 of 3 hosts" in out, "--ack" in err, "reachable" in err) == (True, True, False)
-        self.script["PATCH /v1/value"] = [answer(200, self.written | {"acks": {"needed": 3, "held": 3}})]
+        self.script["PATCH /v1/value"] = [json_response(200, self.written | {"acks": {"needed": 3, "held": 3}})]
         _, out, err = self.at_terminal("set", ".limits.rps=25", "--ack", "all")
         assert ("on 3 of 3 hosts" in out, err) == (True, "")
 
@@ -426,7 +426,7 @@ class DiffTests(ApplyTestCase):
         assert self.run_("diff", self.file(file), "--at", ".limits")[0] == 0
 
     def test_against_another_cluster(self):
-        exchange, other = self.exchange, answer(200, state_json(3, patched(BASE, FASTER)))
+        exchange, other = self.exchange, json_response(200, state_json(3, patched(BASE, FASTER)))
 
         def by_host(url, request, *rest):
             return other if "staging" in url and request.path == "/v1/value" else exchange(url, request, *rest)
@@ -446,6 +446,6 @@ class DiffTests(ApplyTestCase):
             state_json(1, {"a": 1, "b": 1}),
         ]
         self.by_hand(".a=2", ".b=2")
-        self.script["GET /v1/history"] = [answer(200, {"history": history})]
+        self.script["GET /v1/history"] = [json_response(200, {"history": history})]
         changes = json.loads(self.run_("diff", self.file(BASE), "--json")[1])["changes"]
         assert [each["set_by"]["author"] for each in changes] == ["cy", "bob"]

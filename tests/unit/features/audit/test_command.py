@@ -9,7 +9,7 @@ from onevalue.common.members import Status
 from onevalue.common.types import Generation
 from onevalue.features.audit import command
 from onevalue.store.state import State
-from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.fakes import make_member
 from tests.support.web_node import WebNode
 
@@ -98,7 +98,7 @@ class AuditCommandTests(CommandTestCase):
         assert [self.new_values("--cursor-file", str(self.cursor)) for _ in range(2)] == [[1], []]
 
     def test_an_older_or_foreign_node(self) -> None:
-        self.script["GET /v1/audit"] = [answer(404, {}), answer(200, {})]
+        self.script["GET /v1/audit"] = [json_response(404, {}), json_response(200, {})]
         for words in ("Upgrade it", "invalid response"):
             status, _, err = self.run_("audit")
             assert (status, words in err) == (1, True)
@@ -110,9 +110,9 @@ class AuditCommandTests(CommandTestCase):
         assert self.new_values(*export, "--limit", "1") == [1]
         first_page = self.node.get("/v1/audit").json
         self.script["GET /v1/audit"] = [
-            answer(200, first_page),
-            answer(200, {**first_page, "next": "1@n1"}),
-            answer(400, {}),
+            json_response(200, first_page),
+            json_response(200, {**first_page, "next": "1@n1"}),
+            json_response(400, {}),
         ]
         assert self.run_("audit", *export)[:2] == (1, "")
         assert self.new_values(*export) == [2, 3, 4, 5]

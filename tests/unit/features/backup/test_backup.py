@@ -16,7 +16,7 @@ from onevalue.store.crdt.stamp_table import StampTable
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Source
-from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.fakes import make_member
 from tests.support.followers import connect
 from tests.support.secured_node import ADMIN, READER, SecuredNode
@@ -86,9 +86,9 @@ class BackupTests(BackupTestCase):
     def test_a_failed_backup_keeps_the_old_file(self):
         self.ok("backup", self.file)
         good = self.file.read_bytes()
-        self.script = {"GET /v1/audit": [answer(503, {})]}
+        self.script = {"GET /v1/audit": [json_response(503, {})]}
         self.fails("backup", self.file)
-        self.script = {"GET /v1/backup": [answer(404, {})]}
+        self.script = {"GET /v1/backup": [json_response(404, {})]}
         assert "before 0.4" in self.fails("backup", self.file)
         self.rebuild()
         assert "initial value" in self.fails("backup", self.file)

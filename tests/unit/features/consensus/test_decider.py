@@ -175,7 +175,7 @@ class DeciderTests(StrictCluster):
         late = Accept(10**6, Proposal(State(Generation(EPOCH_SIZE + 1), "late")), VOTERS)
         answered = decider.voting.call_all(QuorumCall(late, 2, before))
         self.run_for(2)
-        assert [answer.yes for answer in self.successResultOf(answered).values()] == [False, False]
+        assert [response.yes for response in self.successResultOf(answered).values()] == [False, False]
 
     def test_a_replayed_call_writes_nothing(self) -> None:
         node = self.cluster.hosts[0].node

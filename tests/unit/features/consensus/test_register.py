@@ -10,25 +10,25 @@ from onevalue.common.types import Generation
 from onevalue.features.consensus.register import NEW_DISK, Call, Epoch, Prepare, Vote, Voter, VoterReply, handle_call
 from onevalue.features.consensus.rounds import Chosen, Operation, Proposer, QuorumCall, Round
 from onevalue.store.state import EPOCH_SIZE, State
-from tests.support.strict_bugs import BUGS, play
-from tests.support.strict_game import Game, Violation
+from tests.support.strict_bugs import BUGS, simulate
+from tests.support.voter_simulation import Violation, VoterSimulation
 
-GAMES = 40
+SEEDS = 40
 
 
 class RandomScheduleTests(SynchronousTestCase):
     def test_voters_violate_no_invariant(self) -> None:
         ended = 0
-        for seed in range(GAMES):
-            game = Game(seed, 3 if seed % 2 else 5)
-            game.play()
-            ended += game.settle()
-        assert ended > 10 * GAMES
+        for seed in range(SEEDS):
+            simulation = VoterSimulation(seed, 3 if seed % 2 else 5)
+            simulation.simulate()
+            ended += simulation.settle()
+        assert ended > 10 * SEEDS
 
     def test_random_schedules_find_injected_bugs(self) -> None:
         for bug, seed in BUGS.items():
             with pytest.raises(Violation):
-                play(bug, seed)
+                simulate(bug, seed)
 
 
 class Table:
@@ -45,20 +45,20 @@ class Table:
         ids = iter(f"{name}{number}" for number in range(100))
         return Proposer(Voter(name, "old"), self.names, self.epoch, lambda: next(ids))
 
-    def ask(self, heard: str, call: Call) -> Mapping[str, VoterReply]:
-        answers = {}
-        for name in heard:
+    def call_voters(self, reachable: str, call: Call) -> Mapping[str, VoterReply]:
+        responses = {}
+        for name in reachable:
             me, held = Voter(name, self.disks[name]), State(Generation(0), 42)
             number = self.votes[name].epoch.number
-            self.votes[name], answers[name] = handle_call(self.votes[name], me, self.names, held, number, call)
-        return answers
+            self.votes[name], responses[name] = handle_call(self.votes[name], me, self.names, held, number, call)
+        return responses
 
-    def play(self, running: Round, promise: str, accept: str) -> Chosen | None:
+    def simulate(self, running: Round, promise: str, accept: str) -> Chosen | None:
         """Run a round in which some voters receive the prepare, and some the accept."""
-        question = next(running)
+        quorum_call = next(running)
         try:
-            accepting = running.send(self.ask(promise, question.call))
-            running.send(self.ask(accept, accepting.call))
+            accepting = running.send(self.call_voters(promise, quorum_call.call))
+            running.send(self.call_voters(accept, accepting.call))
         except StopIteration as end:
             return end.value
         raise AssertionError("a round has two questions")
@@ -79,17 +79,17 @@ class ScheduleTests(SynchronousTestCase):
         table = Table()
         late = table.proposer("A").decide(write(1))
         prepared = next(late)
-        accept = late.send(table.ask("AB", prepared.call))
+        accept = late.send(table.call_voters("AB", prepared.call))
         other = table.proposer("B")
-        assert table.play(other.decide(write(2)), "C", "") is None
-        assert state_in(table.play(other.decide(write(2)), "AC", "BC")) == (6, 2)
-        assert not any(each.yes for each in table.ask("B", accept.call).values())
-        assert state_in(table.play(table.proposer("C").decide([]), "AB", "AB") or self.again(table)) == (6, 2)
+        assert table.simulate(other.decide(write(2)), "C", "") is None
+        assert state_in(table.simulate(other.decide(write(2)), "AC", "BC")) == (6, 2)
+        assert not any(each.yes for each in table.call_voters("B", accept.call).values())
+        assert state_in(table.simulate(table.proposer("C").decide([]), "AB", "AB") or self.again(table)) == (6, 2)
 
     def again(self, table: Table) -> Chosen | None:
         proposer = table.proposer("C")
         for _ in range(5):
-            chosen = table.play(proposer.decide([Operation(reads=True)]), "AB", "AB")
+            chosen = table.simulate(proposer.decide([Operation(reads=True)]), "AB", "AB")
             if chosen is not None:
                 return chosen
         return None
@@ -97,10 +97,10 @@ class ScheduleTests(SynchronousTestCase):
     def test_the_highest_ballot_counts_and_not_the_highest_generation(self) -> None:
         """A round of two writes that reached one voter must not displace one write that was acknowledged."""
         table = Table()
-        assert table.play(table.proposer("A").decide(write(1, 2)), "AB", "A") is None
+        assert table.simulate(table.proposer("A").decide(write(1, 2)), "AB", "A") is None
         other = table.proposer("B")
-        assert table.play(other.decide(write(3)), "C", "") is None
-        assert state_in(table.play(other.decide(write(3)), "BC", "BC")) == (6, 3)
+        assert table.simulate(other.decide(write(3)), "C", "") is None
+        assert state_in(table.simulate(other.decide(write(3)), "BC", "BC")) == (6, 3)
         assert state_in(self.again(table)) == (6, 3)
 
     def test_starting_a_strict_epoch_needs_all_voters(self) -> None:
@@ -110,10 +110,10 @@ class ScheduleTests(SynchronousTestCase):
         table.disks["C"] = "new"
         proposer = Proposer(Voter("B", "old"), table.names, Epoch(), lambda: "id")
         running = proposer.begin()
-        question = next(running)
-        assert isinstance(question, QuorumCall)
+        quorum_call = next(running)
+        assert isinstance(quorum_call, QuorumCall)
         with pytest.raises(StopIteration) as end:
-            running.send(table.ask("BC", question.call))
+            running.send(table.call_voters("BC", quorum_call.call))
         assert end.value.value is None
 
     def test_a_closing_epoch_accepts_no_writes(self) -> None:
@@ -121,9 +121,11 @@ class ScheduleTests(SynchronousTestCase):
         table = Table("ABCDE")
         table.disks["E"] = "new"
         voters = tuple(Voter(name, table.disks[name]) for name in table.names)
-        assert table.play(table.proposer("A").decide([], voters), "ABC", "A") is None
+        assert table.simulate(table.proposer("A").decide([], voters), "ABC", "A") is None
         other = table.proposer("B")
-        chosen = table.play(other.decide(write(1)), "ABC", "") or table.play(other.decide(write(1)), "ABC", "ABC")
+        chosen = table.simulate(other.decide(write(1)), "ABC", "") or table.simulate(
+            other.decide(write(1)), "ABC", "ABC"
+        )
         assert chosen is not None
         assert (chosen.state.value, chosen.outcomes) == (42, {})
         assert chosen.epoch is not None
@@ -133,8 +135,8 @@ class ScheduleTests(SynchronousTestCase):
         """It has forgotten its promises."""
         table = Table()
         table.disks["A"] = "new"
-        question = next(table.proposer("B").decide([]))
-        assert table.ask("A", question.call)["A"].why == NEW_DISK
+        quorum_call = next(table.proposer("B").decide([]))
+        assert table.call_voters("A", quorum_call.call)["A"].why == NEW_DISK
 
     def test_the_voter_list_rejection_matches_earlier_releases(self) -> None:
         """Their nodes recognize the reason by its prefix."""

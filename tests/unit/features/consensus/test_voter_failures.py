@@ -99,11 +99,11 @@ class UnavailableVoterTests(StrictCluster):
     def test_hundreds_of_calls_may_wait_for_a_disk(self) -> None:
         self.cluster.hosts[1].disk.hangs = True
         voting = self.decider(1).voting
-        answers = [voting.handle(1, Prepare(1000, VOTERS)), *(voting.handle(1, Read()) for _ in range(1000))]
+        responses = [voting.handle(1, Prepare(1000, VOTERS)), *(voting.handle(1, Read()) for _ in range(1000))]
         self.run_for(1)
         self.cluster.hosts[1].disk.repair()
         self.run_for(1)
-        for each in answers:
+        for each in responses:
             self.successResultOf(each)
 
     def test_a_hung_disk_during_an_epoch_change_does_not_block_other_nodes(self) -> None:

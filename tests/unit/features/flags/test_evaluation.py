@@ -72,10 +72,10 @@ def changed(document: Any, chance: random.Random) -> Any:
 class FlagTests(SynchronousTestCase):
     def test_unknown_fields_are_ignored(self) -> None:
         more = {"description": "summer", "owner": ["ann"], "metadata": {"team": "shop", "since": {}}}
-        answer = evaluated({**ON, **more})
-        assert (answer["value"], answer["metadata"]) == (True, {"team": "shop"})
-        strange: list[Value] = [[1], {"owner": {"team": "shop"}}]
-        for metadata in strange:
+        response = evaluated({**ON, **more})
+        assert (response["value"], response["metadata"]) == (True, {"team": "shop"})
+        unusual: list[Value] = [[1], {"owner": {"team": "shop"}}]
+        for metadata in unusual:
             assert flags_of({"flags": {"sale": True}, "metadata": metadata})["sale"].evaluate(USERS[0])[0] == 200
 
     def test_an_integer_weight_may_be_a_float(self) -> None:

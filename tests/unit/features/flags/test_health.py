@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.flags.health import HIDDEN_MAX, HIDDEN_REPORTED_S, FlagHealth
 from tests.support.golden import check_wording
-from tests.support.ofrep import ON, ask, holding
+from tests.support.ofrep import ON, evaluate_flag, node_with
 
 
 def problems(node):
@@ -17,35 +17,37 @@ class ProblemTests(SynchronousTestCase):
     def test_invalid_flags_are_reported_once_each(self):
         nav = {"enabled": True, "enabled_for": {"segments": {"staff": True}}}
         flags = {"a": {**ON, "state": "on"}, "b": {**ON, "defaultVariant": "no"}, "nav": nav, "good": ON}
-        found = problems(holding({"flags": flags}))
+        found = problems(node_with({"flags": flags}))
         assert len(found) == 3
         check_wording(found)
 
     def test_the_number_of_problems_is_bounded(self):
-        assert len(problems(holding({f"f{n}": {**ON, "state": "on"} for n in range(100)}))) == 4
+        assert len(problems(node_with({f"f{n}": {**ON, "state": "on"} for n in range(100)}))) == 4
 
     def test_a_collision_names_both_keys(self):
-        [found] = problems(holding({"release": {"version": 1}, "release.version": 2}))
+        [found] = problems(node_with({"release": {"version": 1}, "release.version": 2}))
         check_wording(found)
-        assert len(problems(holding({"flags": {"shop": {"sale": True}}, "shop": {"sale": False}}))) == 1
-        assert problems(holding({"flags": {"shop": {"sale": True}}, "shop": {"checkout": False}})) == []
+        assert len(problems(node_with({"flags": {"shop": {"sale": True}}, "shop": {"sale": False}}))) == 1
+        assert problems(node_with({"flags": {"shop": {"sale": True}}, "shop": {"checkout": False}})) == []
 
     def test_a_requested_name_that_flags_hides_is_reported_temporarily(self):
-        node = holding({"flags": {"sale": True}, "shop": {"checkout": False}})
-        ask(node, "unknown")
+        node = node_with({"flags": {"sale": True}, "shop": {"checkout": False}})
+        evaluate_flag(node, "unknown")
         assert problems(node) == []
-        assert ask(node, "shop.checkout").body == ask(holding({}), "shop.checkout").body
+        assert evaluate_flag(node, "shop.checkout").body == evaluate_flag(node_with({}), "shop.checkout").body
         [found] = problems(node)
         check_wording(found)
         node.clock.advance(HIDDEN_REPORTED_S)
         assert problems(node) == []
-        ask(node, "shop.checkout")
+        evaluate_flag(node, "shop.checkout")
         node.put(b'{"shop": {"checkout": false}}')
         assert problems(node) == []
 
     def test_requested_names_are_bounded(self):
         names = [f"k{n}" for n in range(2 * HIDDEN_MAX)]
-        health = FlagHealth(holding({"flags": {}, **dict.fromkeys(names, 1)}).context, has_ofrep=True, has_flagd=False)
+        health = FlagHealth(
+            node_with({"flags": {}, **dict.fromkeys(names, 1)}).context, has_ofrep=True, has_flagd=False
+        )
         for name in names:
             health.requested(name)
         assert [*health._hidden] == names[HIDDEN_MAX:]
@@ -53,7 +55,7 @@ class ProblemTests(SynchronousTestCase):
     def test_flags_that_are_too_large_for_providers_are_reported(self):
         nav = {"enabled": True, "enabled_for": {"segments": {"all": True}}}
         value = {"segments": {"all": {"users": {"x" * 30_000: True}}}, "ads": {f"f{n}": nav for n in range(200)}}
-        node = holding(json.loads(json.dumps(value)))
+        node = node_with(json.loads(json.dumps(value)))
         assert problems(node) == []
         FlagHealth(node.context, has_ofrep=False, has_flagd=True)
         check_wording(problems(node)[0])

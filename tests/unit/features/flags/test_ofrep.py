@@ -21,7 +21,7 @@ from tests.support.fakes import TurnClock
 from tests.support.flags import flags_of
 from tests.support.golden import check_wording
 from tests.support.node_setup import parse
-from tests.support.ofrep import FLAGS, ON, ask, holding
+from tests.support.ofrep import FLAGS, ON, evaluate_flag, node_with
 from tests.support.web_node import Response, WebNode, start_service, unchunked
 
 EVENTS = "/ofrep/v1/events"
@@ -34,10 +34,10 @@ def user(key: str | None = None, **facts: object) -> str:
 
 
 def value_of(node: WebNode, key: str, body: str = "") -> object:
-    answer = ask(node, key, body)
-    assert answer.status == 200, answer
-    assert {"key", "reason", "variant"} <= answer.json.keys()
-    return answer.json.get("value", "default")
+    response = evaluate_flag(node, key, body)
+    assert response.status == 200, response
+    assert {"key", "reason", "variant"} <= response.json.keys()
+    return response.json.get("value", "default")
 
 
 class PathTests(SynchronousTestCase):
@@ -46,25 +46,25 @@ class PathTests(SynchronousTestCase):
         expected = {"shop": shop, "shop.checkout": True, "shop.limits": {"rps": 5}, "shop.limits.rps": 5}
         expected["shop.sale"] = True
         for value in ({"shop": shop}, {"flags": {"shop": shop}}):
-            node = holding(value)
+            node = node_with(value)
             assert {key: value_of(node, key) for key in expected} == expected
-            assert {each["key"]: each["value"] for each in ask(node).json["flags"]} == expected
+            assert {each["key"]: each["value"] for each in evaluate_flag(node).json["flags"]} == expected
             assert flag_warnings(value) == []
 
     def test_a_flag_with_the_name_takes_precedence(self) -> None:
-        node = holding({"shop": {"checkout": True}, "shop.checkout": False})
+        node = node_with({"shop": {"checkout": True}, "shop.checkout": False})
         assert value_of(node, "shop.checkout") is False
         assert node.put(b'{"shop": {"checkout": true}}').status == 200
         assert value_of(node, "shop.checkout") is True
 
     def test_keys_outside_flags_and_fields_of_a_flag_are_not_served(self) -> None:
-        node = holding({"flags": {"sale": ON, "chat": {"enabled": True}}, "db": {"password": "x"}})
-        assert [ask(node, key).status for key in ("db.password", "sale.state", "flags.sale")] == [404] * 3
-        assert [each["key"] for each in ask(node).json["flags"]] == ["chat", "chat.enabled", "sale"]
+        node = node_with({"flags": {"sale": ON, "chat": {"enabled": True}}, "db": {"password": "x"}})
+        assert [evaluate_flag(node, key).status for key in ("db.password", "sale.state", "flags.sale")] == [404] * 3
+        assert [each["key"] for each in evaluate_flag(node).json["flags"]] == ["chat", "chat.enabled", "sale"]
 
     def test_a_key_that_resembles_a_field_does_not_hide_its_group(self) -> None:
         for key, item in {"enabled": True, "stage": "beta", "state": "ENABLED", "variants": {}, "metadata": {}}.items():
-            node = holding({"flags": {"shop": {"checkout": False, key: item}}})
+            node = node_with({"flags": {"shop": {"checkout": False, key: item}}})
             assert (value_of(node, "shop.checkout"), value_of(node, f"shop.{key}")) == (False, item)
 
     def test_audiences_and_their_segments_are_never_served(self) -> None:
@@ -75,18 +75,18 @@ class PathTests(SynchronousTestCase):
             deep = {"a": deep}
         keys = {"shop": {"nav": {"enabled": True, "enabled_for": audience}, "sale": True}, "segments": segments}
         for value in ({**keys, "deep": deep}, {"flags": keys}):
-            node = holding(value)
-            assert b"secret" not in ask(node).body
+            node = node_with(value)
+            assert b"secret" not in evaluate_flag(node).body
             assert (value_of(node, "shop"), value_of(node, "segments")) == ({"sale": True}, {"count": 3})
             assert [value_of(node, "shop.nav", user(f"secret{n}")) for n in (1, 2, 3)] == [True, True, False]
             for name in ("shop.nav.enabled_for", "segments.staff", "segments.staff.users.secret2"):
-                assert ask(node, name).status == 404
+                assert evaluate_flag(node, name).status == 404
 
     def test_prepared_flags_follow_the_metadata(self) -> None:
-        node = holding({"flags": {"sale": True}, "metadata": {"n": 1}})
-        assert ask(node, "sale").json["metadata"] == {"n": 1}
+        node = node_with({"flags": {"sale": True}, "metadata": {"n": 1}})
+        assert evaluate_flag(node, "sale").json["metadata"] == {"n": 1}
         node.put(b'{"flags": {"sale": true}, "metadata": {"n": true}}')
-        assert ask(node, "sale").json["metadata"]["n"] is True
+        assert evaluate_flag(node, "sale").json["metadata"]["n"] is True
 
     def test_a_broken_nested_flag_gets_a_warning(self) -> None:
         shop = {"shop": {"sale": {**ON, "state": "enabled"}}}
@@ -107,63 +107,63 @@ class ObjectTests(SynchronousTestCase):
     def test_each_key_is_a_flag(self) -> None:
         """A number keeps its type, which typed clients check."""
         members = {"sale": True, "limit": 1, "ratio": 1.0, "text": "x", "a/b": {"c": [1]}, "é": []}
-        node = holding(members)
+        node = node_with(members)
         for key, value in members.items():
             found = value_of(node, key.replace("é", "%C3%A9"))
             assert (found, type(found)) == (value, type(value))
         sale = {"key": "sale", "value": True, "reason": "STATIC", "variant": "value", "metadata": {}}
-        assert ask(node, "sale").json == sale
+        assert evaluate_flag(node, "sale").json == sale
 
     def test_null_yields_the_code_default(self) -> None:
-        assert value_of(holding({"sale": None}), "sale") == "default"
+        assert value_of(node_with({"sale": None}), "sale") == "default"
 
     def test_a_missing_flag_is_an_error(self) -> None:
-        answer = ask(holding({}), "sale")
-        assert (answer.status, answer.json["key"], answer.json["errorCode"]) == (404, "sale", "FLAG_NOT_FOUND")
+        response = evaluate_flag(node_with({}), "sale")
+        assert (response.status, response.json["key"], response.json["errorCode"]) == (404, "sale", "FLAG_NOT_FOUND")
 
 
 class DocumentTests(SynchronousTestCase):
     def test_flags_may_be_plain_here_too(self) -> None:
-        node = holding({"flags": {"sale": True, "limit": 10, "chat": ON, "none": None}, "release": "v1"})
+        node = node_with({"flags": {"sale": True, "limit": 10, "chat": ON, "none": None}, "release": "v1"})
         assert [value_of(node, key) for key in ("sale", "limit", "chat", "none")] == [True, 10, True, "default"]
-        assert ask(node, "release").status == 404
+        assert evaluate_flag(node, "release").status == 404
 
     def test_rules_choose_by_the_user(self) -> None:
         rule = {"if": [{"in": [{"var": "plan"}, ["pro", "team"]]}, "on", None]}
-        node = holding({"flags": {"chat": {**ON, "defaultVariant": "off", "targeting": rule}}})
+        node = node_with({"flags": {"chat": {**ON, "defaultVariant": "off", "targeting": rule}}})
         assert value_of(node, "chat", user(plan="pro")) is True
         assert value_of(node, "chat", user(plan="free")) is False
         assert value_of(node, "chat") is False
 
     def test_a_fractional_rule_selects_a_share_of_users(self) -> None:
         rule = {"fractional": [["on", 30], ["off", 70]]}
-        node = holding({"flags": {"new": {**ON, "targeting": rule}}})
+        node = node_with({"flags": {"new": {**ON, "targeting": rule}}})
         found = [value_of(node, "new", user(f"user-{number}")) for number in range(200)]
         assert found == [value_of(node, "new", user(f"user-{number}")) for number in range(200)]
         assert 40 < found.count(True) < 80
 
     def test_shared_rules_are_evaluated(self) -> None:
         chat = {**ON, "targeting": {"if": [{"$ref": "is ann"}, "on", "off"]}}
-        node = holding({"flags": {"chat": chat}, "$evaluators": {"is ann": {"==": [{"var": "name"}, 'Änn "\\1"']}}})
+        node = node_with({"flags": {"chat": chat}, "$evaluators": {"is ann": {"==": [{"var": "name"}, 'Änn "\\1"']}}})
         assert value_of(node, "chat", user(name='Änn "\\1"')) is True
         assert value_of(node, "chat", user(name="bob")) is False
 
     def test_a_disabled_flag_yields_the_code_default(self) -> None:
-        node = holding({"flags": {"a": {**ON, "state": "DISABLED"}, "b": {**ON, "defaultVariant": None}}})
+        node = node_with({"flags": {"a": {**ON, "state": "DISABLED"}, "b": {**ON, "defaultVariant": None}}})
         assert [value_of(node, "a"), value_of(node, "b")] == ["default", "default"]
 
     def test_all_variants_of_a_number_have_one_type(self) -> None:
         """Answer with 1.0 if another variant is 0.5: typed clients refuse an integer there."""
         ratio = {"state": "ENABLED", "variants": {"all": 1, "half": 0.5}, "defaultVariant": "all"}
-        assert b'"value": 1.0' in ask(holding({"flags": {"ratio": ratio}}), "ratio").body
+        assert b'"value": 1.0' in evaluate_flag(node_with({"flags": {"ratio": ratio}}), "ratio").body
 
 
 class InvalidFlagTests(SynchronousTestCase):
     """Invalid values and requests give protocol errors, so that programs use their defaults."""
 
-    def refused(self, answer: Response, code: str) -> str:
-        assert (answer.status, answer.json["errorCode"]) == (400, code), answer
-        return str(answer.json["errorDetails"])
+    def refused(self, response: Response, code: str) -> str:
+        assert (response.status, response.json["errorCode"]) == (400, code), response
+        return str(response.json["errorDetails"])
 
     def test_a_broken_flag_does_not_break_the_others(self) -> None:
         broken = {
@@ -172,26 +172,26 @@ class InvalidFlagTests(SynchronousTestCase):
             "c": {**ON, "defaultVariant": "no"},
             "d": {**ON, "variants": {}},
         }
-        node = holding({"flags": {**broken, "good": ON}})
+        node = node_with({"flags": {**broken, "good": ON}})
         for key in broken:
-            assert "flagd's format" in self.refused(ask(node, key), "PARSE_ERROR")
+            assert "flagd's format" in self.refused(evaluate_flag(node, key), "PARSE_ERROR")
         assert value_of(node, "good") is True
-        errors = [each.get("errorCode") for each in ask(node).json["flags"]]
+        errors = [each.get("errorCode") for each in evaluate_flag(node).json["flags"]]
         assert errors == ["PARSE_ERROR"] * len(broken) + [None]
 
     def test_a_value_without_flags(self) -> None:
         values: list[Value] = [42, [], {"flags": [1]}, {"flags": True}]
         for value in values:
-            node = holding(value)
-            self.refused(ask(node, "sale"), "PARSE_ERROR")
-            self.refused(ask(node), "PARSE_ERROR")
+            node = node_with(value)
+            self.refused(evaluate_flag(node, "sale"), "PARSE_ERROR")
+            self.refused(evaluate_flag(node), "PARSE_ERROR")
 
     def test_a_rule_that_fails(self) -> None:
         rules = {"a": {"nothing": 1}, "b": {"%": [1, {"var": "n"}]}, "c": {"var": "name"}}
-        node = holding({"flags": {key: {**ON, "targeting": rule} for key, rule in rules.items()}})
-        self.refused(ask(node, "a"), "PARSE_ERROR")
-        self.refused(ask(node, "b", user(n=0)), "GENERAL")
-        self.refused(ask(node, "c", user(name="nobody")), "GENERAL")
+        node = node_with({"flags": {key: {**ON, "targeting": rule} for key, rule in rules.items()}})
+        self.refused(evaluate_flag(node, "a"), "PARSE_ERROR")
+        self.refused(evaluate_flag(node, "b", user(n=0)), "GENERAL")
+        self.refused(evaluate_flag(node, "c", user(name="nobody")), "GENERAL")
         assert value_of(node, "c", user(name="on")) is True
 
     def test_slow_rules_time_out(self) -> None:
@@ -201,51 +201,51 @@ class InvalidFlagTests(SynchronousTestCase):
         twice = {"cat": [{"var": "accumulator"}, {"var": "accumulator"}]}
         rules = {"long": loops, "large": {"reduce": [list(range(60)), twice, "x"]}}
         flags = {key: {**ON, "targeting": rule} for key, rule in rules.items()}
-        node = holding({"flags": {**flags, "sale": ON}})
+        node = node_with({"flags": {**flags, "sale": ON}})
         for key in ("long", "large"):
-            check_wording(self.refused(ask(node, key), "GENERAL"))
-        assert [each.get("value", each.get("errorCode")) for each in ask(node).json["flags"]] == [
+            check_wording(self.refused(evaluate_flag(node, key), "GENERAL"))
+        assert [each.get("value", each.get("errorCode")) for each in evaluate_flag(node).json["flags"]] == [
             *["GENERAL"] * 2,
             True,
         ]
         assert value_of(node, "sale") is True
 
     def test_a_malformed_request(self) -> None:
-        node = holding({"sale": True})
+        node = node_with({"sale": True})
         for body in ("", "{}", '{"context": {}}', '{"context": null}'):
             assert value_of(node, "sale", body) is True
-        self.refused(ask(node, "sale", "{"), "PARSE_ERROR")
-        self.refused(ask(node, "", "{"), "PARSE_ERROR")
+        self.refused(evaluate_flag(node, "sale", "{"), "PARSE_ERROR")
+        self.refused(evaluate_flag(node, "", "{"), "PARSE_ERROR")
 
     def test_an_odd_context_never_defeats_a_switch(self) -> None:
         nav = {"enabled": True, "enabled_for": {"users": {"7": True}}}
-        node = holding({"sale": False, "nav": nav, "off": {**nav, "enabled": False}})
+        node = node_with({"sale": False, "nav": nav, "off": {**nav, "enabled": False}})
         unusable = ["1", '{"targetingKey": []}', f'{{"a": "{"x" * REQUEST_SIZE_MAX}"}}', "[" * 5000 + "]" * 5000]
         for context in unusable:
             body = f'{{"context": {context}}}'
             assert (value_of(node, "sale", body), value_of(node, "off", body)) == (False, False)
-            self.refused(ask(node, "nav", body), "INVALID_CONTEXT")
-            assert [each.get("value") for each in ask(node, "", body).json["flags"]] == [None, False, False]
+            self.refused(evaluate_flag(node, "nav", body), "INVALID_CONTEXT")
+            assert [each.get("value") for each in evaluate_flag(node, "", body).json["flags"]] == [None, False, False]
         for more in ('"a": NaN', f'"a": {2**70}', '"a": 1, "a": 2', r'"a": "\ud800"'):
             assert value_of(node, "nav", f'{{"context": {{"targetingKey": 7, {more}}}}}') is True
 
     def test_a_missing_attribute_is_neither_before_nor_after_a_string(self) -> None:
         rules = {"after": {">": [{"var": "day"}, "2026-01-01"]}, "before": {"<": [{"var": ["day"]}, "z"]}}
-        node = holding({name: {**ON, "targeting": {"if": [rule, "on", "off"]}} for name, rule in rules.items()})
+        node = node_with({name: {**ON, "targeting": {"if": [rule, "on", "off"]}} for name, rule in rules.items()})
         assert [value_of(node, name, user(day="2026-02-01")) for name in rules] == [True, True]
         assert [value_of(node, name) for name in rules] == [False, False]
 
     def test_a_rule_that_works_for_some_users_is_still_served(self) -> None:
         rule = {"if": [{"sem_ver": [{"var": "app"}, ">=", 1.2]}, "on", "of"]}
-        node = holding({"flags": {"sale": {**ON, "targeting": rule}}})
+        node = node_with({"flags": {"sale": {**ON, "targeting": rule}}})
         assert value_of(node, "sale", user(app="1.3.0")) is True
 
     def test_an_invalid_flag_is_logged_once(self) -> None:
-        node, invalid = holding({}), {**ON, "state": "on"}
+        node, invalid = node_with({}), {**ON, "state": "on"}
         with capturedLogs() as logged:
             for value in ({"chat": invalid}, {"chat": invalid, "x": 1}, {"chat": invalid, "sale": invalid}):
                 node.put(json.dumps(value).encode())
-                ask(node)
+                evaluate_flag(node)
         first, second = [event["problems"] for event in logged if "problems" in event]
         assert ("flag chat" in first, "flag chat" in second, "flag sale" in second) == (True, False, True)
 
@@ -254,65 +254,68 @@ class WriterTests(SynchronousTestCase):
     def test_the_response_to_a_write_has_warnings(self) -> None:
         node, other = WebNode(options=["--ofrep"]), WebNode()
         broken = json.dumps({"flags": {"sale": {**ON, "state": "enabled"}, "chat": {"enabled": True}}}).encode()
-        answer = node.put(broken)
-        assert (answer.status, answer.json["value"]) == (200, json.loads(broken))
-        first, *_ = answer.json["warnings"]
+        response = node.put(broken)
+        assert (response.status, response.json["value"]) == (200, json.loads(broken))
+        first, *_ = response.json["warnings"]
         assert first == "programs cannot use flag sale: state must be ENABLED or DISABLED"
-        assert len(answer.json["warnings"]) == 1
+        assert len(response.json["warnings"]) == 1
         assert "warnings" not in other.put(broken).json
         for right in ({"flags": {"sale": ON}}, {"sale": True}, 42):
             assert "warnings" not in node.put(json.dumps(right).encode()).json
 
     def test_in_a_rollout_the_new_value_counts(self) -> None:
-        node = holding({"flags": {}})
+        node = node_with({"flags": {}})
         stage = {"on": ["n1"], "next": {"flags": {"sale": {**ON, "state": "on"}}}}
         headers = {"If-Match": f'"{node.store.current.tag}"'}
-        answer = node.request("PUT", "/v1/rollout", json.dumps(stage).encode(), headers)
-        assert answer.status == 200, answer
-        assert len(answer.json["warnings"]) == 1
+        response = node.request("PUT", "/v1/rollout", json.dumps(stage).encode(), headers)
+        assert response.status == 200, response
+        assert len(response.json["warnings"]) == 1
 
 
 class PageTests(SynchronousTestCase):
     def test_a_page_may_be_opened_before_the_first_flags(self) -> None:
         """After an error, the page would not listen for changes."""
         node = WebNode(options=["--ofrep"])
-        answer = ask(node)
-        assert (answer.status, answer.json["flags"], len(answer.json["eventStreams"])) == (200, [], 1)
-        assert (ask(node, "sale").status, ask(node, "sale").json["errorCode"]) == (404, "FLAG_NOT_FOUND")
+        response = evaluate_flag(node)
+        assert (response.status, response.json["flags"], len(response.json["eventStreams"])) == (200, [], 1)
+        assert (evaluate_flag(node, "sale").status, evaluate_flag(node, "sale").json["errorCode"]) == (
+            404,
+            "FLAG_NOT_FOUND",
+        )
         node.put(b'{"sale": true}')
-        assert [each["value"] for each in ask(node).json["flags"]] == [True]
+        assert [each["value"] for each in evaluate_flag(node).json["flags"]] == [True]
 
     def test_all_nodes_have_the_same_tag(self) -> None:
-        one = holding({"b": 1, "a": {"d": 1, "c": 2}})
-        other = holding({"a": {"c": 2, "d": 1}, "b": 1})
-        tag = ask(one).headers["etag"]
-        assert ask(other, If_None_Match=tag).status == 304
+        one = node_with({"b": 1, "a": {"d": 1, "c": 2}})
+        other = node_with({"a": {"c": 2, "d": 1}, "b": 1})
+        tag = evaluate_flag(one).headers["etag"]
+        assert evaluate_flag(other, If_None_Match=tag).status == 304
 
     def test_a_tag_without_quotes_matches_nothing(self) -> None:
         """The example in the protocol's specification has such a tag."""
-        node = holding({"sale": True})
-        answer = ask(node, If_None_Match="abc123xyz")
-        assert (answer.status, len(answer.json["flags"])) == (200, 1)
+        node = node_with({"sale": True})
+        response = evaluate_flag(node, If_None_Match="abc123xyz")
+        assert (response.status, len(response.json["flags"])) == (200, 1)
 
     def test_a_page_with_the_current_etag_gets_304(self) -> None:
         rule = {"if": [{"==": [{"var": "targetingKey"}, "ann"]}, "on", "off"]}
         document = {"flags": {"chat": {**ON, "targeting": rule}, "sale": ON}}
-        node = holding(document)
-        first = ask(node, "", user("ann"))
+        node = node_with(document)
+        first = evaluate_flag(node, "", user("ann"))
         assert [each["value"] for each in first.json["flags"]] == [True, True]
         tag = first.headers["etag"]
         for path in (FLAGS, f"{FLAGS}/", f"{FLAGS}?flagConfigEtag=x"):
             again = node.request("POST", path, user("ann").encode(), {"If-None-Match": tag})
             assert (again.status, again.body) == (304, b"")
-        assert ask(node, "", user("bob"), If_None_Match=tag).status == 200
+        assert evaluate_flag(node, "", user("bob"), If_None_Match=tag).status == 200
         node.put(json.dumps({"flags": {**document["flags"], "sale": {**ON, "defaultVariant": "off"}}}).encode())
-        assert ask(node, "", user("ann"), If_None_Match=tag).status == 200
+        assert evaluate_flag(node, "", user("ann"), If_None_Match=tag).status == 200
 
     def test_a_page_is_notified_of_a_change(self) -> None:
         clock = TurnClock()
         node = WebNode(options=["--ofrep"], clock=clock)
         node.store.merge(State(Generation(1), {"sale": True}), Source.EVENT)
-        [stream] = ask(node).json["eventStreams"]
+        [stream] = evaluate_flag(node).json["eventStreams"]
         assert (stream["type"], stream["endpoint"]) == ("sse", {"requestUri": EVENTS})
         wire = node.start_request("GET", EVENTS)
         head, _, content = wire.take_bytes().partition(b"\r\n\r\n")
@@ -326,7 +329,7 @@ class PageTests(SynchronousTestCase):
 
     def test_a_reconnecting_page_is_notified_of_a_reverted_change(self) -> None:
         """It may have read the flags in between."""
-        node = holding({"sale": True})
+        node = node_with({"sale": True})
         first = node.start_request("GET", EVENTS).take_bytes()
         known = first.partition(b"id: ")[2].partition(b"\n")[0].decode()
         again = {"Last-Event-ID": known}
@@ -337,7 +340,7 @@ class PageTests(SynchronousTestCase):
         assert b"refetchEvaluation" in node.start_request("GET", EVENTS, headers=again).take_bytes()
 
     def test_the_value_stream_is_still_served(self) -> None:
-        node = holding({"sale": True})
+        node = node_with({"sale": True})
         assert b'"value": {"sale":true}' in node.start_request("GET", "/v1/watch").take_bytes()
         assert b"refetchEvaluation" in node.start_request("GET", EVENTS).take_bytes()
 
@@ -356,25 +359,25 @@ class PageTests(SynchronousTestCase):
 class AccessTests(SynchronousTestCase):
     def test_a_read_token_is_sufficient(self) -> None:
         """Refuse a client without a token. Name no stream then: a browser could not send its token there."""
-        node = holding({"sale": True})
+        node = node_with({"sale": True})
         node.context.access.tokens = parse_tokens(f"write {WRITE}\nread {READ}")
-        assert ask(node, "sale").status == 401
+        assert evaluate_flag(node, "sale").status == 401
         assert node.get(EVENTS).status == 401
-        answer = ask(node, "", "", Authorization=f"Bearer {READ}")
-        assert (answer.status, answer.json["eventStreams"]) == (200, [])
+        response = evaluate_flag(node, "", "", Authorization=f"Bearer {READ}")
+        assert (response.status, response.json["eventStreams"]) == (200, [])
         node.context.access.tokens = parse_tokens(f"write {WRITE}")
-        assert len(ask(node).json["eventStreams"]) == 1
+        assert len(evaluate_flag(node).json["eventStreams"]) == 1
 
     def test_a_token_may_come_as_an_api_key(self) -> None:
-        node = holding({"sale": True})
+        node = node_with({"sale": True})
         node.context.access.tokens = parse_tokens(f"write {WRITE}\nread {READ}")
-        assert ask(node, "sale", X_API_Key=READ).status == 200
-        assert ask(node, "sale", X_API_Key="another-token-of-tests").status == 401
+        assert evaluate_flag(node, "sale", X_API_Key=READ).status == 200
+        assert evaluate_flag(node, "sale", X_API_Key="another-token-of-tests").status == 401
         assert node.get("/v1/value", X_API_Key=READ).status == 401
         assert node.put(b"1", X_API_Key=WRITE).status == 401
 
     def test_a_stream_ends_when_its_api_key_is_revoked(self) -> None:
-        node = holding({"sale": True})
+        node = node_with({"sale": True})
         node.context.access.tokens = parse_tokens(f"write {WRITE}\nread {READ}")
         start_service(node)
         for token in (READ, WRITE):
@@ -384,28 +387,32 @@ class AccessTests(SynchronousTestCase):
         assert node.site.traffic.watchers == 1
 
     def test_ofrep_is_not_served_without_the_option(self) -> None:
-        assert ask(WebNode(), "sale").status == 404
+        assert evaluate_flag(WebNode(), "sale").status == 404
 
     def test_pages_of_allowed_origins_may_read(self) -> None:
-        node = holding({"sale": True}, cors_origins=[SHOP])
+        node = node_with({"sale": True}, cors_origins=[SHOP])
         there = {"Origin": SHOP, "Sec_Fetch_Site": "cross-site"}
-        for answer in (ask(node, "sale", **there), ask(node, "no", **there), node.get("/v1/value.json", **there)):
-            assert (answer.headers["access-control-allow-origin"], answer.headers["vary"]) == (SHOP, "Origin")
-        other = ask(node, "sale", Origin="https://evil.example", Sec_Fetch_Site="cross-site")
+        for response in (
+            evaluate_flag(node, "sale", **there),
+            evaluate_flag(node, "no", **there),
+            node.get("/v1/value.json", **there),
+        ):
+            assert (response.headers["access-control-allow-origin"], response.headers["vary"]) == (SHOP, "Origin")
+        other = evaluate_flag(node, "sale", Origin="https://evil.example", Sec_Fetch_Site="cross-site")
         assert "access-control-allow-origin" not in other.headers
         assert node.put(b"1", **there).status == 403
         node.context.access.tokens = parse_tokens(f"write {WRITE}\nread {READ}")
-        refused = ask(node, "sale", **there)
+        refused = evaluate_flag(node, "sale", **there)
         assert (refused.status, refused.headers["access-control-allow-origin"]) == (401, SHOP)
 
     def test_cors_preflight(self) -> None:
         """Browsers send no token with a preflight."""
-        node = holding({"sale": True}, cors_origins=[SHOP])
+        node = node_with({"sale": True}, cors_origins=[SHOP])
         node.context.access.tokens = parse_tokens(f"write {WRITE}\nread {READ}")
         asked = {"Access-Control-Request-Method": "POST", "Access-Control-Request-Headers": "authorization,x-a"}
-        answer = node.request("OPTIONS", FLAGS, headers={"Origin": SHOP, **asked})
-        assert (answer.status, answer.headers["access-control-allow-headers"]) == (200, "authorization,x-a")
-        assert "PUT" not in answer.headers["access-control-allow-methods"]
+        response = node.request("OPTIONS", FLAGS, headers={"Origin": SHOP, **asked})
+        assert (response.status, response.headers["access-control-allow-headers"]) == (200, "authorization,x-a")
+        assert "PUT" not in response.headers["access-control-allow-methods"]
         assert node.request("OPTIONS", FLAGS, headers={"Origin": "https://evil.example", **asked}).status == 401
 
 

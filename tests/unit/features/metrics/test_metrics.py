@@ -208,8 +208,8 @@ class MetricsTests(SynchronousTestCase):
     def test_an_invalid_accept_header_gets_plain_text(self) -> None:
         node = WebNode()
         for accept in ("application/openmetrics-text; version=new", "text/plain; version=1.x", "\xff", ";=,"):
-            answer = node.get("/metrics", Accept=accept)
-            assert (answer.status, answer.headers["content-type"].partition(";")[0]) == (200, "text/plain"), accept
+            response = node.get("/metrics", Accept=accept)
+            assert (response.status, response.headers["content-type"].partition(";")[0]) == (200, "text/plain"), accept
 
     def test_a_thread_renders_a_snapshot(self) -> None:
         reactor = GossipReactor()
@@ -219,8 +219,8 @@ class MetricsTests(SynchronousTestCase):
         assert node.put(b"43").json["generation"] == 1
         assert scraped.take_responses() == []
         assert reactor.pool.run() == 1
-        [answer] = scraped.take_responses()
-        assert b"\nonevalue_value_generation 0.0\n" in answer.body
+        [response] = scraped.take_responses()
+        assert b"\nonevalue_value_generation 0.0\n" in response.body
 
 
 class DistTests(SynchronousTestCase):

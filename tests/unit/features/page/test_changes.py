@@ -156,13 +156,13 @@ class HistoryTests(SynchronousTestCase):
 
     def test_long_strings_are_truncated_around_the_difference(self) -> None:
         recent = RecentStates(WebNode(serves=False).fleet)
-        for generation, letter in enumerate("ab", 1):
-            recent.add(state(generation, "x" * 500 + letter + "y" * 500), 5.0, measured=False)
+        for generation, character in enumerate("ab", 1):
+            recent.add(state(generation, "x" * 500 + character + "y" * 500), 5.0, measured=False)
         entries = listed(recent)[0]["differences"]
         assert isinstance(entries, list)
         [found] = entries
-        for side, letter in (("old", "a"), ("new", "b")):
-            assert f"xx{letter}yy" in found[side]
+        for side, character in (("old", "a"), ("new", "b")):
+            assert f"xx{character}yy" in found[side]
             assert len(found[side]) == DIFFERENCE_SIZE_MAX + 2
 
 

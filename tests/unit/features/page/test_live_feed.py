@@ -292,22 +292,22 @@ class BoundTests(LiveTestCase):
         members[700] = make_member("m0700", status=Status.FAILED)
         members[900] = make_member("m0900", suspect=True)
         self.node.membership.set_members(make_member("n1"), *members)
-        looked_at: list[int] = []
+        polled_at: list[int] = []
         rtt_s = self.node.membership.rtt_s
 
         def counted(one: str, other: str) -> float | None:
-            looked_at[-1] += 1
+            polled_at[-1] += 1
             return rtt_s(one, other)
 
         self.patch(self.node.membership, "rtt_s", counted)
         wire = self.node.dial(LIVE)
         for _ in range(60):
-            looked_at.append(0)
+            polled_at.append(0)
             self.clock.turn()
         [payload] = self.of_kind_after_head(wire, "hosts")
         assert [member["name"] for member in payload["members"][:3]] == ["m0700", "m0900", "n1"]
         assert (len(payload["members"]), payload["count"]) == (MEMBERS_LISTED_MAX, 1001)
-        assert 0 < max(looked_at) <= MEMBERS_PER_TURN
+        assert 0 < max(polled_at) <= MEMBERS_PER_TURN
         self.settle(60.0)
         assert self.node.membership.queries == []
 
@@ -316,9 +316,9 @@ class InSyncTests(LiveTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.asked: list[str] = []
-        self.answers()
+        self.report_tags()
 
-    def answers(self, **tags: tuple[str, float]) -> None:
+    def report_tags(self, **tags: tuple[str, float]) -> None:
         payloads = [(name, json.dumps({"tag": tag, "held_s": held}).encode()) for name, (tag, held) in tags.items()]
 
         def query(request: QueryRequest) -> Deferred[QueryResult]:
@@ -331,7 +331,7 @@ class InSyncTests(LiveTestCase):
         wire = self.open_page()
         self.settle(ASK_PAUSE_S + 1)
         state = self.change(7, "n1")
-        self.answers(n2=(state.tag, 0.0), n3=(state.tag, 0.0))
+        self.report_tags(n2=(state.tag, 0.0), n3=(state.tag, 0.0))
         self.settle(ASK_PAUSE_S)
         self.settle(PAUSE_S)
         return dict(self.take_events(wire))
@@ -351,8 +351,8 @@ class InSyncTests(LiveTestCase):
         found = dict(self.take_events(wire))
         assert conditions(found["hosts"]) == ["has it"] * 2
         assert found["history"]["states"][0]["spread_s"] is None
-        asked_again_after_s = PAUSE_S + ASK_PAUSE_S
-        self.answers(n2=(state.tag, 0.2 + asked_again_after_s))
+        repoll_after_s = PAUSE_S + ASK_PAUSE_S
+        self.report_tags(n2=(state.tag, 0.2 + repoll_after_s))
         self.node.membership.round_trips["n1", "n2"] = 0.1  # of which the answer takes half
         self.settle(ASK_PAUSE_S)
         self.settle(PAUSE_S)
@@ -361,7 +361,7 @@ class InSyncTests(LiveTestCase):
     def test_a_host_that_is_behind_is_shown_and_polled_again(self) -> None:
         wire = self.open_page()
         self.change(7, "n1")
-        self.answers(n2=("0-0000000000000000", 5.0))
+        self.report_tags(n2=("0-0000000000000000", 5.0))
         self.settle(ASK_PAUSE_S)
         asked = len(self.asked)
         self.settle(PAUSE_S)

@@ -54,24 +54,24 @@ class RolloutTests(LiveTestCase):
 
 
 class FailedRunTests(LiveTestCase):
-    def answer(self, state: State, **reports: Report) -> None:
-        answers = [
+    def respond(self, state: State, **reports: Report) -> None:
+        responses = [
             (name, json.dumps({"tag": state.tag, "held_s": 0.0, "applied": report.to_json()}).encode())
             for name, report in reports.items()
         ]
-        result = QueryResult((), answers, [self.clock.seconds()] * len(answers))
+        result = QueryResult((), responses, [self.clock.seconds()] * len(responses))
         self.patch(self.node.membership, "query", lambda _: succeed(result))
 
     def test_a_host_shows_why_a_program_failed_with_the_current_value(self) -> None:
         state = self.node.store.current
         good, old = Report(state.value_tag, ok=True), Report("0" * 16, ok=False, reason="old")
-        self.answer(state, n2=Report(state.value_tag, ok=False, reason="no database"), n3=good)
+        self.respond(state, n2=Report(state.value_tag, ok=False, reason="no database"), n3=good)
         wire = self.open_page()
         self.settle(ASK_PAUSE_S)
         hosts = self.of_kind(wire, "hosts")[-1]
         assert [member.get("failed") for member in hosts["members"]] == ["no database", None, None]
         assert hosts["headline"]["text"] == "A program on n2 failed to apply the value: no database."
-        self.answer(state, n2=old, n3=good)
+        self.respond(state, n2=old, n3=good)
         self.settle(3 * BEAT_INTERVAL_S)
         assert all("failed" not in member for member in self.of_kind(wire, "hosts")[-1]["members"])
 

@@ -12,7 +12,7 @@ class ChannelTests(RedisTestCase):
     def test_each_change_is_a_message(self) -> None:
         for resp3, mark in ((False, b"*"), (True, b">")):
             client = self.client(resp3=resp3)
-            assert client.ask("SUBSCRIBE", "value") == mark + b"3\r\n$9\r\nsubscribe\r\n$5\r\nvalue\r\n:1\r\n"
+            assert client.call("SUBSCRIBE", "value") == mark + b"3\r\n$9\r\nsubscribe\r\n$5\r\nvalue\r\n:1\r\n"
             self.learn("new")
             assert client.drain() == mark + b"3\r\n$7\r\nmessage\r\n$5\r\nvalue\r\n$3\r\nnew\r\n"
             self.learn("new")
@@ -21,8 +21,8 @@ class ChannelTests(RedisTestCase):
 
     def test_a_pattern_subscribes_to_the_channel(self) -> None:
         client = self.client()
-        assert client.ask("PSUBSCRIBE", "one*") == b"*3\r\n$10\r\npsubscribe\r\n$4\r\none*\r\n:1\r\n"
-        assert client.ask("PSUBSCRIBE", "val*") == b"*3\r\n$10\r\npsubscribe\r\n$4\r\nval*\r\n:2\r\n"
+        assert client.call("PSUBSCRIBE", "one*") == b"*3\r\n$10\r\npsubscribe\r\n$4\r\none*\r\n:1\r\n"
+        assert client.call("PSUBSCRIBE", "val*") == b"*3\r\n$10\r\npsubscribe\r\n$4\r\nval*\r\n:2\r\n"
         self.learn("new")
         assert client.drain() == (
             b"*4\r\n$8\r\npmessage\r\n$4\r\none*\r\n$8\r\nonevalue\r\n$3\r\nnew\r\n"
@@ -32,70 +32,70 @@ class ChannelTests(RedisTestCase):
     def test_other_channels_are_refused(self) -> None:
         client = self.client()
         for words in [("SUBSCRIBE", "news"), ("PSUBSCRIBE", "news*"), ("PSUBSCRIBE", *["*"] * (NAMES_MAX + 1))]:
-            reply = client.ask(*words)
+            reply = client.call(*words)
             assert reply.startswith(b"-ERR ")
             check_wording(reply.decode().strip())
         for number in range(NAMES_MAX):
-            assert client.ask("PSUBSCRIBE", "*" * (number + 1)).startswith(b"*3")
-        assert b"limit %d" % NAMES_MAX in client.ask("SUBSCRIBE", "value")
+            assert client.call("PSUBSCRIBE", "*" * (number + 1)).startswith(b"*3")
+        assert b"limit %d" % NAMES_MAX in client.call("SUBSCRIBE", "value")
 
     def test_unsubscribing_stops_messages(self) -> None:
         client = self.client()
-        client.ask("SUBSCRIBE", "value", "onevalue")
-        assert client.ask("UNSUBSCRIBE", "value") == b"*3\r\n$11\r\nunsubscribe\r\n$5\r\nvalue\r\n:1\r\n"
-        assert client.ask("UNSUBSCRIBE") == b"*3\r\n$11\r\nunsubscribe\r\n$8\r\nonevalue\r\n:0\r\n"
-        assert client.ask("PUNSUBSCRIBE") == b"*3\r\n$12\r\npunsubscribe\r\n$-1\r\n:0\r\n"
+        client.call("SUBSCRIBE", "value", "onevalue")
+        assert client.call("UNSUBSCRIBE", "value") == b"*3\r\n$11\r\nunsubscribe\r\n$5\r\nvalue\r\n:1\r\n"
+        assert client.call("UNSUBSCRIBE") == b"*3\r\n$11\r\nunsubscribe\r\n$8\r\nonevalue\r\n:0\r\n"
+        assert client.call("PUNSUBSCRIBE") == b"*3\r\n$12\r\npunsubscribe\r\n$-1\r\n:0\r\n"
         self.learn("new")
         assert client.drain() == b""
         assert self.service.database.listeners == {}
 
     def test_resp2_rejects_other_commands_while_subscribed(self) -> None:
         client = self.client()
-        client.ask("SUBSCRIBE", "value")
-        assert client.ask("GET", "value").startswith(b"-ERR Can't execute 'get'")
-        assert client.ask("PING") == b"*2\r\n$4\r\npong\r\n$0\r\n\r\n"
+        client.call("SUBSCRIBE", "value")
+        assert client.call("GET", "value").startswith(b"-ERR Can't execute 'get'")
+        assert client.call("PING") == b"*2\r\n$4\r\npong\r\n$0\r\n\r\n"
         client = self.client(resp3=True)
-        client.ask("SUBSCRIBE", "value")
-        assert client.ask("GET", "value") == b"$2\r\n42\r\n"
+        client.call("SUBSCRIBE", "value")
+        assert client.call("GET", "value") == b"$2\r\n42\r\n"
 
 
 class TrackingTests(RedisTestCase):
     def test_a_caching_client_gets_invalidations(self) -> None:
-        assert self.client().ask("CLIENT", "TRACKING", "ON").startswith(b"-ERR ")
+        assert self.client().call("CLIENT", "TRACKING", "ON").startswith(b"-ERR ")
         client = self.client(resp3=True)
-        assert client.ask("CLIENT", "TRACKING", "ON") == OK
+        assert client.call("CLIENT", "TRACKING", "ON") == OK
         self.learn("new")
         assert client.drain() == OLD
-        assert client.ask("CLIENT", "TRACKING", "OFF") == OK
+        assert client.call("CLIENT", "TRACKING", "OFF") == OK
         self.learn("newer")
         assert client.drain() == b""
 
     def test_a_caching_client_reads_its_own_write(self) -> None:
         """The invalidation must arrive before the acknowledgement."""
         client = self.client(resp3=True)
-        client.ask("CLIENT", "TRACKING", "ON")
-        assert client.ask("SET", "value", "7") == OLD + OK
+        client.call("CLIENT", "TRACKING", "ON")
+        assert client.call("SET", "value", "7") == OLD + OK
 
     def test_a_reverted_change_still_invalidates(self) -> None:
         """Rapid changes are coalesced, so the value may equal the last one sent."""
         reader, listener, writer = self.client(resp3=True), self.client(), self.client()
-        reader.ask("CLIENT", "TRACKING", "ON")
-        listener.ask("SUBSCRIBE", "value")
-        writer.ask("SET", "value", "new")
-        assert reader.ask("GET", "value") == b"$3\r\nnew\r\n"
-        writer.ask("SET", "value", "42")
+        reader.call("CLIENT", "TRACKING", "ON")
+        listener.call("SUBSCRIBE", "value")
+        writer.call("SET", "value", "new")
+        assert reader.call("GET", "value") == b"$3\r\nnew\r\n"
+        writer.call("SET", "value", "42")
         self.reactor.turn(2)
         assert reader.drain() == OLD
         assert listener.drain().endswith(b"$2\r\n42\r\n")
 
     def tracking(self, *options: str) -> Client:
         client = self.client(resp3=True)
-        assert client.ask("CLIENT", "TRACKING", "ON", *options) == OK
+        assert client.call("CLIENT", "TRACKING", "ON", *options) == OK
         return client
 
     def test_noloop_suppresses_own_writes(self) -> None:
         client = self.tracking("NOLOOP")
-        assert client.ask("SET", "value", "7") == OK
+        assert client.call("SET", "value", "7") == OK
         self.learn("new")
         assert client.drain() == OLD
         client.bufferSize = 1
@@ -108,8 +108,8 @@ class TrackingTests(RedisTestCase):
         client = self.tracking("OPTIN")
         self.learn("new")
         assert client.drain() == b""
-        assert client.ask("CLIENT", "CACHING", "YES") == OK
-        assert client.ask("GET", "value") == b"$3\r\nnew\r\n"
+        assert client.call("CLIENT", "CACHING", "YES") == OK
+        assert client.call("GET", "value") == b"$3\r\nnew\r\n"
         self.learn("newer")
         assert client.drain() == OLD
 
@@ -136,14 +136,14 @@ class TrackingTests(RedisTestCase):
             "CACHING NO",
             "CACHING MAYBE",
         ):
-            assert client.ask("CLIENT", *words.split()).startswith(b"-ERR "), words
+            assert client.call("CLIENT", *words.split()).startswith(b"-ERR "), words
         self.learn("new")
         assert client.drain() == OLD
 
     def test_resp2_gets_no_invalidations(self) -> None:
         """A RESP2 client would mistake the message for a reply."""
         client = self.tracking("OPTOUT")
-        assert client.ask("CLIENT", "CACHING", "NO") == OK
-        client.ask("HELLO", "2")
+        assert client.call("CLIENT", "CACHING", "NO") == OK
+        client.call("HELLO", "2")
         self.learn("new")
         assert client.drain() == b""

@@ -7,7 +7,7 @@ from onevalue.features.redis.patterns import PATTERN_SIZE_MAX, key_of, matches
 
 class PatternTests(SynchronousTestCase):
     def test_glob_syntax(self) -> None:
-        for pattern, answer in [
+        for pattern, response in [
             (b"*", True),
             (b"val*", True),
             (b"*l*e", True),
@@ -32,7 +32,7 @@ class PatternTests(SynchronousTestCase):
             (b"VALUE", False),
             (b"", False),
         ]:
-            assert matches(b"value", pattern) == answer, pattern
+            assert matches(b"value", pattern) == response, pattern
         assert matches(b"a*b", rb"a\*b")
         assert matches(b"a\\", b"a\\")
         assert matches(b"]", rb"[\]]")

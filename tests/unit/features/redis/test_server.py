@@ -13,7 +13,7 @@ from tests.support.redis_node import RedisTestCase, connect, request
 from tests.support.web_node import logged_errors
 
 GET = request("GET", "value")
-ANSWER = b"$2\r\n42\r\n"
+REPLY = b"$2\r\n42\r\n"
 
 
 class LimitTests(RedisTestCase):
@@ -48,7 +48,7 @@ class LimitTests(RedisTestCase):
         client = self.client()
         client.send(GET[:5])
         self.reactor.advance(REQUEST_TIME_MAX_S - 1)
-        assert client.send(GET[5:] + GET[:5]) == ANSWER
+        assert client.send(GET[5:] + GET[:5]) == REPLY
         self.reactor.advance(REQUEST_TIME_MAX_S - 1)
         assert not client.disconnecting
         client.send(GET[5:7])
@@ -69,17 +69,17 @@ class LimitTests(RedisTestCase):
     def test_idle_clients_stay_connected(self) -> None:
         client = self.client()
         self.reactor.advance(100_000)
-        assert client.send(GET) == ANSWER
+        assert client.send(GET) == REPLY
 
     def test_a_client_that_does_not_read_is_not_read_from(self) -> None:
         client = self.client()
-        client.bufferSize = 3 * len(ANSWER)
+        client.bufferSize = 3 * len(REPLY)
         client.connection.dataReceived(GET * 10)
-        assert client.unsent() == 4 * len(ANSWER)
+        assert client.unsent() == 4 * len(REPLY)
         client.connection.dataReceived(GET)
         assert client.producerState == "paused"
         while data := client.drain():
-            assert data in {ANSWER * 4, ANSWER * 3}
+            assert data in {REPLY * 4, REPLY * 3}
         assert client.producerState == "producing"
 
     def test_a_client_that_never_reads_is_disconnected(self) -> None:
@@ -92,7 +92,7 @@ class LimitTests(RedisTestCase):
 
     def test_a_slow_client_gets_only_the_last_change(self) -> None:
         client = self.client()
-        client.ask("SUBSCRIBE", "value")
+        client.call("SUBSCRIBE", "value")
         client.bufferSize = 1
         for value in ("one", "two", "three"):
             self.learn(value)
@@ -108,22 +108,22 @@ class LimitTests(RedisTestCase):
         assert flood.unsent() == other.unsent() == 0
         self.service.turn.mark_next()
         self.reactor.turn(2)
-        assert other.drain() == ANSWER
+        assert other.drain() == REPLY
         self.reactor.turn(1000)
-        assert flood.drain() == ANSWER * 1000
+        assert flood.drain() == REPLY * 1000
 
     def test_thousands_of_writes_may_be_refused_at_once(self) -> None:
         self.node.context.writer.close()
         client = self.client()
-        answers = client.send(b"SET value 7\r\n" * 5000)
+        responses = client.send(b"SET value 7\r\n" * 5000)
         while more := client.drain():
-            answers += more
-        assert answers.count(b"-LOADING ") == 5000
+            responses += more
+        assert responses.count(b"-LOADING ") == 5000
 
     def test_a_client_must_authenticate(self) -> None:
         self.tokens = parse_tokens("read " + "r" * 16)
         idle, greeted = self.client(), self.client()
-        greeted.ask("AUTH", "r" * 16)
+        greeted.call("AUTH", "r" * 16)
         self.reactor.advance(AUTH_TIME_MAX_S)
         assert (idle.disconnected, greeted.disconnected) == (True, False)
 
@@ -150,8 +150,8 @@ class ShutdownTests(RedisTestCase):
 
         def end_by(*lines: str) -> list[bool]:
             clients = [self.client() for _ in range(4)]
-            for client, letter in zip(clients, "abe", strict=False):
-                assert client.ask("AUTH", letter * 16) == b"+OK\r\n"
+            for client, character in zip(clients, "abe", strict=False):
+                assert client.call("AUTH", character * 16) == b"+OK\r\n"
             self.tokens = parse_tokens("\n".join(lines))
             self.service.tokens_changed()
             ended = [client.disconnected for client in clients]
@@ -170,8 +170,8 @@ class ShutdownTests(RedisTestCase):
         journal = SlowJournal()
         self.make(journal)
         idle, busy, stuck = self.client(), self.client(), self.client()
-        busy.ask("SET", "value", "7")
-        stuck.ask("SET", "value", "8")
+        busy.call("SET", "value", "7")
+        stuck.call("SET", "value", "8")
         stopped = self.service.stopService()
         assert connect(self.service) is None
         assert (idle.disconnecting, busy.disconnecting) == (True, False)
@@ -191,9 +191,9 @@ class ShutdownTests(RedisTestCase):
         journal = SlowJournal()
         self.make(journal)
         client = self.client()
-        client.ask("SET", "value", "7")
+        client.call("SET", "value", "7")
         self.patch(self.service.database, "tokens", lambda: 1 / 0)
         journal.commits[0].callback(None)
         assert client.drain() == b"+OK\r\n"
-        assert client.ask("GET", "value").startswith(b"-ERR internal error")
+        assert client.call("GET", "value").startswith(b"-ERR internal error")
         assert len(logged_errors(self, ZeroDivisionError)) == 1

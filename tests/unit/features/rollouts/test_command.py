@@ -13,7 +13,7 @@ from onevalue.features.rollouts.runner import RunningRollout
 from onevalue.store.stage import ROLLOUT, Stage, staged
 from onevalue.store.state import EPOCH_SIZE, State
 from onevalue.store.store import Source
-from tests.support.command_in_memory import URL, CommandTestCase, answer
+from tests.support.command_in_memory import URL, CommandTestCase, json_response
 from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
 from tests.support.secured_node import SecuredNode
@@ -52,9 +52,11 @@ class RolloutTests(CommandTestCase):
         state = State(Generation(6), stage, "n2", 12.5, "ann@n2", "rollout: 1 of 2 hosts")
         assert self.node.store.merge(state, Source.EVENT)
 
-    def members_respond(self, *answers: Mapping[str, str]) -> None:
-        responses = [[{"from": name, "payload": payload} for name, payload in each.items()] for each in answers]
-        self.script["POST /v1/rollout/hosts"] = [answer(200, {"acks": [], "answers": each}) for each in responses]
+    def members_respond(self, *replies: Mapping[str, str]) -> None:
+        responses = [[{"from": name, "payload": payload} for name, payload in each.items()] for each in replies]
+        self.script["POST /v1/rollout/hosts"] = [
+            json_response(200, {"acks": [], "answers": each}) for each in responses
+        ]
 
     def test_get_prints_the_value_for_the_host_of_the_node(self) -> None:
         self.begin("n1")
@@ -86,10 +88,14 @@ class RolloutTests(CommandTestCase):
         self.environ["ONEVALUE_URL"] = f"{URL},127.0.0.2"
         stage = state_json(EPOCH_SIZE + 6, staged(dict(OLD), Stage(("n1",), NEXT)))
         back, other = state_json(EPOCH_SIZE + 7, dict(OLD)), state_json(EPOCH_SIZE + 7, 43)
-        looks = ((back, answer(200, back), 0), (other, answer(200, other), 5), (back, answer(401, {}), 5))
+        looks = (
+            (back, json_response(200, back), 0),
+            (other, json_response(200, other), 5),
+            (back, json_response(401, {}), 5),
+        )
         for now, look, status in looks:
-            self.script["GET /v1/value"] = [answer(200, stage), look]
-            self.script["DELETE /v1/rollout"] = [Lost("no answer in time"), answer(412, {"current": now})]
+            self.script["GET /v1/value"] = [json_response(200, stage), look]
+            self.script["DELETE /v1/rollout"] = [Lost("no answer in time"), json_response(412, {"current": now})]
             assert self.run_("rollout", "--back")[0] == status
 
     def test_remnants_left_by_an_older_node_do_not_block_a_rollout(self) -> None:
@@ -180,13 +186,13 @@ class RolloutTests(CommandTestCase):
 
     def test_a_member_whose_response_was_lost_is_queried_again(self) -> None:
         members = {"members": [{"name": "n1", "status": "alive", "tags": {"http": "8080", "ov-keys": "1"}}]}
-        self.script["GET /v1/members"] = [answer(200, members)]
+        self.script["GET /v1/members"] = [json_response(200, members)]
         self.members_respond({}, {}, {"n1": '{"tag": "5-0", "applied": null}'})
         assert "--check" in self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[2]
 
     def test_a_member_that_is_too_old_for_ids_starts_no_rollout(self) -> None:
         members = {"members": [{"name": "n1", "status": "alive", "tags": {"http": "8080"}}]}
-        self.script["GET /v1/members"] = [answer(200, members)]
+        self.script["GET /v1/members"] = [json_response(200, members)]
         status, _, err = self.run_("rollout", '.release="v1.3"', "--check", "true")
         assert (status, "n1 runs a release before 0.3" in err, self.node.store.current.generation) == (1, True, 5)
 
@@ -196,9 +202,9 @@ class RolloutTests(CommandTestCase):
         def begins(expected: int, *statuses: str) -> str:
             tags = {"http": "1", "ov-keys": "1"}
             members = [{"name": f"n{n}", "status": each, "tags": tags} for n, each in enumerate(statuses, 1)]
-            self.script["GET /v1/members"] = [answer(200, {"members": members})]
+            self.script["GET /v1/members"] = [json_response(200, {"members": members})]
             fleet = {"expected": expected, "asked": 1, "have": 1, "health": {"troubles": []}}
-            self.script["GET /v1/fleet"] = [answer(200, fleet)]
+            self.script["GET /v1/fleet"] = [json_response(200, fleet)]
             self.members_respond(*[{"n1": '{"tag": "5-0", "applied": null}'}] * 3)
             return self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[2]
 
@@ -233,7 +239,7 @@ class RolloutTests(CommandTestCase):
 
     def test_a_cluster_of_only_voters_gets_an_explanation(self) -> None:
         self.members_respond({"n1": '{"tag": "5-0", "applied": null}'})
-        self.script["GET /v1/status"] = [answer(200, {"strict": {"voters": [{"name": "n1", "answers": True}]}})]
+        self.script["GET /v1/status"] = [json_response(200, {"strict": {"voters": [{"name": "n1", "answers": True}]}})]
         status, _, err = self.run_("rollout", '.release="v1.3"', "--stages", "50%,100%", "--check", "true")
         assert (status, self.node.store.current.value) == (2, OLD)
         check_wording(err)

@@ -70,13 +70,13 @@ class PlanTests(SynchronousTestCase):
         assert self.steps.send(None) == Observe()
         assert self.steps.send(problem) == QueryMembers()
 
-    def answer(self, answers: Mapping[str, HostStatus], left: tuple[str, ...] = ()) -> Step:
-        return self.steps.send(MemberResponses(self.now, answers, left))
+    def respond(self, responses: Mapping[str, HostStatus], left: tuple[str, ...] = ()) -> Step:
+        return self.steps.send(MemberResponses(self.now, responses, left))
 
     def test_a_rollout_that_works_ends_on_all_hosts(self) -> None:
         for expected in (Begin(("a", "b", "c")), Finish()):
             self.observe()
-            assert self.answer({"a": status(works=True), "b": status(), "c": status()}) == expected
+            assert self.respond({"a": status(works=True), "b": status(), "c": status()}) == expected
 
     def test_a_missing_response_is_not_success(self) -> None:
         held, old = status(), status("r0", works=True)
@@ -90,9 +90,9 @@ class PlanTests(SynchronousTestCase):
             self.setUp()
             self.observe()
             others = {"b": held, "c": held, **({} if first is None else {"a": first})}
-            assert self.answer(others) == QueryMembers()
+            assert self.respond(others) == QueryMembers()
             self.now += RESPONSE_TIME_MAX_S
-            assert self.answer(others) == RollBack(why)
+            assert self.respond(others) == RollBack(why)
 
     def test_nothing_is_written_while_other_hosts_are_unresponsive(self) -> None:
         """A kill switch may be used on the other side of a partition."""
@@ -100,26 +100,26 @@ class PlanTests(SynchronousTestCase):
         self.observe(problem="./healthy.sh failed with status 1")
         for _ in range(5):
             self.now += RESPONSE_TIME_MAX_S
-            assert self.answer({"b": held}) == QueryMembers(("c",))
-        assert self.answer({"a": held, "b": held, "c": held}) == RollBack("./healthy.sh failed with status 1")
+            assert self.respond({"b": held}) == QueryMembers(("c",))
+        assert self.respond({"a": held, "b": held, "c": held}) == RollBack("./healthy.sh failed with status 1")
 
     def test_hosts_may_respond_to_different_queries(self) -> None:
         """Any packet may get lost."""
         held = status(works=True)
         self.observe()
-        assert self.answer({"a": held, "c": held}) == QueryMembers(("b",))
+        assert self.respond({"a": held, "c": held}) == QueryMembers(("b",))
         self.now += RESPONSE_AGE_MAX_S
-        assert self.answer({"b": held}) == Begin(("a", "b", "c"))
+        assert self.respond({"b": held}) == Begin(("a", "b", "c"))
 
     def test_an_old_response_does_not_count(self) -> None:
         """The host may have been partitioned since, and have a kill switch."""
         held = status(works=True)
         self.observe()
-        assert self.answer({"a": held, "c": held}) == QueryMembers(("b",))
+        assert self.respond({"a": held, "c": held}) == QueryMembers(("b",))
         self.now += RESPONSE_AGE_MAX_S + 0.1
-        assert self.answer({"a": held, "b": held}) == QueryMembers(("c",))
+        assert self.respond({"a": held, "b": held}) == QueryMembers(("c",))
 
     def test_hosts_that_have_left_are_not_waited_for(self) -> None:
         held = status(works=True)
         self.observe()
-        assert self.answer({"a": held}, ("b", "c")) == Begin(("a", "b", "c"))
+        assert self.respond({"a": held}, ("b", "c")) == Begin(("a", "b", "c"))

@@ -20,21 +20,21 @@ from tests.support.rpc_node import TAGS, Client, RpcTestCase
 OLD, NEW = bytes(range(32)), bytes(range(100, 116))
 
 
-def names(answer: list[Any]) -> list[str]:
-    [body] = answer
+def names(response: list[Any]) -> list[str]:
+    [body] = response
     return [each["Name"] for each in body["Members"]]
 
 
 class MembersTests(RpcTestCase):
     def filtered(self, name: str = "", status: str = "", **tags: str) -> list[Any]:
-        return self.client().ask("members-filtered", 1, rpc.MembersFiltered(tags, status, name))
+        return self.client().call("members-filtered", 1, rpc.MembersFiltered(tags, status, name))
 
     def test_members_have_all_serf_fields(self) -> None:
         self.receive_alive_of("n2", role="db")
         protocols = {"ProtocolMin": 1, "ProtocolMax": 5, "ProtocolCur": 2}
         delegates = {"DelegateMin": 2, "DelegateMax": 5, "DelegateCur": 5}
         what = {"Name": "n1", "Addr": bytes([10, 0, 0, 1]), "Port": 7946, "Status": "alive", "Tags": TAGS}
-        [body] = self.client().ask("members", 1)
+        [body] = self.client().call("members", 1)
         assert body["Members"][0] == {**what, **protocols, **delegates}
         assert (body["Members"][1]["Name"], body["Members"][1]["Tags"]) == ("n2", {"role": "db"})
         assert self.gossip.serf_side.versions("nobody") == bytes(6)
@@ -42,7 +42,7 @@ class MembersTests(RpcTestCase):
     def test_many_members_are_serialized_incrementally(self) -> None:
         for index in range(3 * MEMBERS_PER_STEP):
             self.receive_alive_of(f"m{index:03}", 3)
-        found = names(self.client().ask("members", 1))
+        found = names(self.client().call("members", 1))
         assert found == [*[f"m{index:03}" for index in range(3 * MEMBERS_PER_STEP)], "n1"]
 
     def test_expressions_must_match_as_a_whole(self) -> None:
@@ -66,20 +66,20 @@ class MembersTests(RpcTestCase):
             rpc.MembersFiltered({}, "", "x" * 600),
         ]:
             client = self.client()
-            assert client.ask("members-filtered", 1, body) == []
+            assert client.call("members-filtered", 1, body) == []
             assert client.is_closed
 
     def test_a_known_coordinate_is_returned(self) -> None:
         client = self.client()
-        [body] = client.ask("get-coordinate", 1, rpc.GetCoordinate("n1"))
+        [body] = client.call("get-coordinate", 1, rpc.GetCoordinate("n1"))
         assert body["Ok"]
         assert body["Coord"] == {"Vec": [0.0] * 8, "Error": 1.5, "Adjustment": 0.0, "Height": 1e-5}
-        [body] = client.ask("get-coordinate", 2, rpc.GetCoordinate("n2"))
+        [body] = client.call("get-coordinate", 2, rpc.GetCoordinate("n2"))
         assert (body["Ok"], body["Coord"]["Height"]) == (False, 0.0)
 
     def test_stats_use_the_field_names_of_an_agent(self) -> None:
         self.receive_alive_of("n2")
-        [body] = self.client().ask("stats", 1)
+        [body] = self.client().call("stats", 1)
         assert list(body) == ["agent", "runtime", "serf", "tags", "event_handlers"]
         assert body["agent"] == {"name": "n1"}
         assert sorted(body["runtime"]) == ["arch", "cpu_count", "goroutines", "max_procs", "os", "version"]
@@ -94,9 +94,9 @@ class MembersTests(RpcTestCase):
 class TagTests(RpcTestCase):
     def test_deletes_come_before_sets(self) -> None:
         client = self.client()
-        assert client.ask("tags", 1, rpc.Tags({"role": "db", "a": "b"}, ("role", "none"))) == []
+        assert client.call("tags", 1, rpc.Tags({"role": "db", "a": "b"}, ("role", "none"))) == []
         assert self.own_tags() == {"http": "http:8080", "role": "db", "a": "b"}
-        assert client.ask("tags", 2, rpc.Tags({}, ("role", "a"))) == []
+        assert client.call("tags", 2, rpc.Tags({}, ("role", "a"))) == []
         assert self.own_tags() == {"http": "http:8080"}
 
     def test_a_rejected_update_changes_nothing(self) -> None:
@@ -107,7 +107,7 @@ class TagTests(RpcTestCase):
             ({"a": "b", "": "c"}, ()),
             ({"a": "x" * 600}, ("role",)),
         ]:
-            [header] = client.ask("tags", 1, rpc.Tags(tags, deletes))
+            [header] = client.call("tags", 1, rpc.Tags(tags, deletes))
             check_wording(header["Error"])
             assert self.own_tags() == TAGS
 
@@ -116,12 +116,12 @@ class ForceTests(RpcTestCase):
     def test_a_member_is_forced_out(self) -> None:
         self.receive_alive_of("n2")
         client = self.client()
-        assert client.ask("force-leave", 1, rpc.ForceLeave("n2", prune=False)) == []
-        assert client.ask("force-leave", 2, rpc.ForceLeave("nobody", prune=True)) == []
-        assert names(client.ask("members-filtered", 3, rpc.MembersFiltered({}, "leaving", ""))) == ["n2"]
+        assert client.call("force-leave", 1, rpc.ForceLeave("n2", prune=False)) == []
+        assert client.call("force-leave", 2, rpc.ForceLeave("nobody", prune=True)) == []
+        assert names(client.call("members-filtered", 3, rpc.MembersFiltered({}, "leaving", ""))) == ["n2"]
 
     def test_this_node_is_not_forced_out(self) -> None:
-        [header] = self.client().ask("force-leave", 1, rpc.ForceLeave("n1", prune=False))
+        [header] = self.client().call("force-leave", 1, rpc.ForceLeave("n1", prune=False))
         assert "use leave" in header["Error"]
 
     def test_leave_responds_after_the_node_has_left(self) -> None:
@@ -144,7 +144,7 @@ class ForceTests(RpcTestCase):
 
 class JoinTests(RpcTestCase):
     def join(self, client: Client, *existing: str, replay: bool = False) -> list[Any]:
-        return client.ask("join", 1, rpc.Join(existing, replay=replay))
+        return client.call("join", 1, rpc.Join(existing, replay=replay))
 
     def test_joining_no_addresses_succeeds(self) -> None:
         assert self.join(self.client()) == [{"Num": 0}]
@@ -171,7 +171,7 @@ class QueryTests(RpcTestCase):
     def test_acks_responses_and_done_are_separate_records(self) -> None:
         self.gossip.serve_query("uptime", lambda payload: payload + b" days")
         client = self.client()
-        found = client.ask("query", 1, rpc.Query("uptime", b"7", request_ack=True))
+        found = client.call("query", 1, rpc.Query("uptime", b"7", request_ack=True))
         assert len(found) == 4
         self.wait(DONE_PAUSE_S + 0.1)
         found += client.more()
@@ -195,7 +195,7 @@ class QueryTests(RpcTestCase):
 
     def test_a_query_honours_its_timeout(self) -> None:
         client = self.client()
-        assert client.ask("query", 1, rpc.Query("q", timeout_ns=2_000_000_000)) == []
+        assert client.call("query", 1, rpc.Query("q", timeout_ns=2_000_000_000)) == []
         self.wait(1.9)
         assert client.more() == []
         self.wait(0.2 + DONE_PAUSE_S)
@@ -204,29 +204,29 @@ class QueryTests(RpcTestCase):
     def test_a_query_with_a_negative_timeout_ends_immediately(self) -> None:
         """Send the query all the same, as a Serf agent does."""
         client = self.client()
-        assert client.ask("query", 1, rpc.Query("q", timeout_ns=-1_000_000_000)) == []
+        assert client.call("query", 1, rpc.Query("q", timeout_ns=-1_000_000_000)) == []
         self.wait(DONE_PAUSE_S + 0.1)
         assert client.more()[1:] == [{"From": "", "Payload": None, "Type": "done"}]
 
     def test_a_disconnected_client_gets_no_done_record(self) -> None:
         self.gossip.serve_query("uptime", lambda _: b"7 days")
         client, before = self.client(), len(self.reactor.getDelayedCalls())
-        client.ask("query", 1, rpc.Query("uptime"))
+        client.call("query", 1, rpc.Query("uptime"))
         client.lose()
         assert len(self.reactor.getDelayedCalls()) == before
 
     def test_members_are_chosen_by_name_and_tag(self) -> None:
         self.gossip.serve_query("q", lambda _: b"here")
-        for query, answers in [
+        for query, responses in [
             (rpc.Query("q", filter_nodes=("n1", "n2")), 1),
             (rpc.Query("q", filter_nodes=("n2",)), 0),
             (rpc.Query("q", filter_tags={"role": "w"}), 1),
             (rpc.Query("q", filter_tags={"role": "db"}), 0),
         ]:
             client = self.client()
-            found = client.ask("query", 1, query)
+            found = client.call("query", 1, query)
             self.wait(5)
-            assert [each["Type"] for each in [*found, *client.more()][1::2]] == ["response"] * answers + ["done"]
+            assert [each["Type"] for each in [*found, *client.more()][1::2]] == ["response"] * responses + ["done"]
 
     def test_a_rejected_query_is_not_sent(self) -> None:
         client = self.client()
@@ -237,7 +237,7 @@ class QueryTests(RpcTestCase):
             (rpc.Query("q", timeout_ns=int((QUERY_TIME_MAX_S + 1) * 1e9)), "at most"),
             (rpc.Query("q", b"x" * 2000), "bytes"),
         ]:
-            [header] = client.ask("query", 1, query)
+            [header] = client.call("query", 1, query)
             assert why in header["Error"]
         self.wait(10)
         assert client.more() == []
@@ -245,10 +245,10 @@ class QueryTests(RpcTestCase):
     def test_concurrent_queries_are_limited(self) -> None:
         client = self.client()
         for seq in range(QUERIES_MAX):
-            assert client.ask("query", seq, rpc.Query("q", timeout_ns=60_000_000_000)) == []
-        [header] = client.ask("query", 90, rpc.Query("q"))
+            assert client.call("query", seq, rpc.Query("q", timeout_ns=60_000_000_000)) == []
+        [header] = client.call("query", 90, rpc.Query("q"))
         check_wording(header["Error"])
-        assert self.client().ask("query", 1, rpc.Query("q", timeout_ns=1_000_000_000)) == []
+        assert self.client().call("query", 1, rpc.Query("q", timeout_ns=1_000_000_000)) == []
         self.wait(1.1)
         client.lose()
         assert len(self.serf._queries) == 0
@@ -258,7 +258,7 @@ class KeyTests(RpcTestCase):
     keys = (OLD,)
 
     def asked(self, command: str, key: bytes | None = None) -> list[Any]:
-        return self.client().ask(command, 1, None if key is None else rpc.Key(encode_key(key)))
+        return self.client().call(command, 1, None if key is None else rpc.Key(encode_key(key)))
 
     def test_keys_are_rotated(self) -> None:
         done = {"Messages": {}, "NumNodes": 1, "NumResp": 1, "NumErr": 0, "Keys": None}
@@ -271,7 +271,7 @@ class KeyTests(RpcTestCase):
 
     def test_an_invalid_key_is_rejected(self) -> None:
         for text in ("", "xx", "c2hvcnQ=", "0123456789"):
-            header, body = self.client().ask("use-key", 1, rpc.Key(text))
+            header, body = self.client().call("use-key", 1, rpc.Key(text))
             assert "a key must be" in header["Error"]
             assert not text or text not in header["Error"]
             assert (body["NumNodes"], body["Keys"]) == (0, None)
@@ -284,7 +284,7 @@ class KeyTests(RpcTestCase):
     def test_unresponsive_members_are_reported(self) -> None:
         self.receive_alive_of("n2")
         client = self.client()
-        assert client.ask("list-keys", 1) == []
+        assert client.call("list-keys", 1) == []
         self.wait(10)
         header, body = client.more()
         assert header["Error"] == "1/2 nodes reported success"
@@ -293,7 +293,7 @@ class KeyTests(RpcTestCase):
 
 class NoKeyTests(RpcTestCase):
     def test_a_node_without_keys_reports_an_error(self) -> None:
-        header, body = self.client().ask("list-keys", 1)
+        header, body = self.client().call("list-keys", 1)
         assert header["Error"] == "1/1 nodes reported failure"
         assert body["Keys"] == {}
         assert "no keyring" in body["Messages"]["n1"]

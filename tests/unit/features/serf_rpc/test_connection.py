@@ -71,14 +71,14 @@ class HandshakeTests(RpcTestCase):
 
     def test_without_a_key_only_the_empty_key_is_accepted(self) -> None:
         client = self.client()
-        assert headers(client.ask("auth", 1, rpc.Auth("x"))) == [(ErrorText.INVALID_TOKEN, 1)]
-        assert client.ask("auth", 2, rpc.Auth("")) == []
+        assert headers(client.call("auth", 1, rpc.Auth("x"))) == [(ErrorText.INVALID_TOKEN, 1)]
+        assert client.call("auth", 2, rpc.Auth("")) == []
         assert not client.is_closed
 
     def test_the_handshake_times_out(self) -> None:
         silent, greeted = Client(self), self.client()
         self.wait(HANDSHAKE_TIME_MAX_S + 0.2)
-        assert silent.is_cut_off
+        assert silent.is_aborted
         self.wait(600)
         assert not greeted.is_closed
 
@@ -95,16 +95,16 @@ class KeyTests(RpcTestCase):
                     {"Error": ErrorText.AUTHENTICATION_REQUIRED, "Seq": 7}
                 ]
         assert not client.is_closed
-        assert client.ask("auth", 8, rpc.Auth("sesame")) == []
+        assert client.call("auth", 8, rpc.Auth("sesame")) == []
         assert headers(client.send(NOBODY)) == [("", 9)]
 
     def test_a_wrong_key_is_refused_and_the_right_one_may_follow(self) -> None:
         client = self.client()
         for wrong in ("", "sesam", "sesame ", "Sesame", "\udcff"):
-            assert headers(client.ask("auth", 1, rpc.Auth(wrong))) == [(ErrorText.INVALID_TOKEN, 1)]
+            assert headers(client.call("auth", 1, rpc.Auth(wrong))) == [(ErrorText.INVALID_TOKEN, 1)]
             assert self.rpc._monitor._lines.pop()[1].endswith("an RPC client sent a wrong key")
-        assert client.ask("auth", 2, rpc.Auth("sesame")) == []
-        assert headers(client.ask("auth", 3, rpc.Auth("no"))) == [(ErrorText.INVALID_TOKEN, 3)]
+        assert client.call("auth", 2, rpc.Auth("sesame")) == []
+        assert headers(client.call("auth", 3, rpc.Auth("no"))) == [(ErrorText.INVALID_TOKEN, 3)]
         assert headers(client.send(NOBODY)) == [("", 9)]
 
     def test_authentication_is_checked_before_the_command_name(self) -> None:
@@ -124,21 +124,21 @@ class KeyTests(RpcTestCase):
 
     def test_authentication_times_out(self) -> None:
         silent, known = self.client(), self.client()
-        known.ask("auth", 1, rpc.Auth("sesame"))
+        known.call("auth", 1, rpc.Auth("sesame"))
         self.wait(HANDSHAKE_TIME_MAX_S + 0.2)
-        assert silent.is_cut_off
+        assert silent.is_aborted
         assert not known.is_closed
 
     def test_changing_the_key_disconnects_clients(self) -> None:
         client = self.client()
-        client.ask("auth", 1, rpc.Auth("sesame"))
+        client.call("auth", 1, rpc.Auth("sesame"))
         self.rpc.change_key("sesame")
         assert not client.is_closed
         self.rpc.change_key("other")
-        assert client.is_cut_off
+        assert client.is_aborted
         again = self.client()
-        assert headers(again.ask("auth", 1, rpc.Auth("sesame"))) == [(ErrorText.INVALID_TOKEN, 1)]
-        assert again.ask("auth", 1, rpc.Auth("other")) == []
+        assert headers(again.call("auth", 1, rpc.Auth("sesame"))) == [(ErrorText.INVALID_TOKEN, 1)]
+        assert again.call("auth", 1, rpc.Auth("other")) == []
 
 
 class RequestTests(RpcTestCase):
@@ -170,7 +170,7 @@ class RequestTests(RpcTestCase):
     def test_an_internal_error_is_reported_and_logged(self) -> None:
         client = self.client()
         self.rpc.commands._stats = None
-        assert client.ask("stats", 4) == [{"Error": INTERNAL_ERROR, "Seq": 4}, {}]
+        assert client.call("stats", 4) == [{"Error": INTERNAL_ERROR, "Seq": 4}, {}]
         assert len(self.flushLoggedErrors(TypeError)) == 1
         assert not client.is_closed
 
@@ -246,7 +246,7 @@ class OrderTests(RpcTestCase):
         client = self.client()
         assert client.send(encode_request("join", 1, rpc.Join(("somewhere",), replay=False)) + NOBODY) == []
         assert client.transport.producerState == "paused"
-        self.names.answer(0)
+        self.names.respond(0)
         assert [seq for _, seq in headers(client.more())] == [1, 9]
         assert client.transport.producerState == "producing"
 
@@ -254,7 +254,7 @@ class OrderTests(RpcTestCase):
         client = self.client()
         client.send(encode_request("join", 1, rpc.Join(("somewhere",), replay=False)) + NOBODY)
         client.lose()
-        self.names.answer(0)
+        self.names.respond(0)
         self.turn()
         assert not self.rpc.connections
 
@@ -309,27 +309,27 @@ class SlowTests(RpcTestCase):
         self.wait(BEHIND_TIME_MAX_S / 2)
         fast.protocol._outgoing.resumeProducing()
         self.wait(BEHIND_TIME_MAX_S / 2 + 0.2)
-        assert slow.is_cut_off
+        assert slow.is_aborted
         assert not fast.is_closed
         check_wording(self.rpc._monitor._lines[-1][1].partition(": ")[2])
 
     def test_a_client_with_a_large_backlog_is_disconnected(self) -> None:
         """Records are never dropped instead."""
         client = self.client()
-        client.ask("stream", 1, rpc.Stream("user"))
+        client.call("stream", 1, rpc.Stream("user"))
         client.protocol._outgoing.pauseProducing()
         record = bytes(1 << 20)
         for _ in range(UNSENT_SIZE_MAX >> 20):
-            assert not client.is_cut_off
+            assert not client.is_aborted
             client.protocol._send_record(1, record)
-        assert client.is_cut_off
+        assert client.is_aborted
         client.protocol._send_record(1, record)
         client.lose()
         assert self.rpc.commands._subscriptions._streams == {}
 
     def test_only_records_written_while_the_client_is_behind_count_as_backlog(self) -> None:
         client = self.client()
-        client.ask("stream", 1, rpc.Stream("user"))
+        client.call("stream", 1, rpc.Stream("user"))
         for _ in range(2 * UNSENT_SIZE_MAX >> 20):
             client.protocol._send_record(1, bytes(1 << 20))
             client.transport.clear()

@@ -103,23 +103,23 @@ class MonitorCommandTests(RpcTestCase):
     def test_a_client_receives_the_log(self) -> None:
         self.log.info("before")
         client = self.client()
-        old = [each["Log"] for each in client.ask("monitor", 1, rpc.Monitor("info"))[1::2]]
+        old = [each["Log"] for each in client.call("monitor", 1, rpc.Monitor("info"))[1::2]]
         assert old[-1].endswith("before")
         self.log.info("after")
         header, record = client.more()
         assert (header, record["Log"].endswith("after")) == ({"Error": "", "Seq": 1}, True)
-        assert client.ask("stop", 2, rpc.Stop(1)) == []
+        assert client.call("stop", 2, rpc.Stop(1)) == []
         self.log.info("later")
         assert client.more() == []
 
     def test_a_connection_has_one_monitor(self) -> None:
         client = self.client()
-        [header] = client.ask("monitor", 1, rpc.Monitor("nix"))
+        [header] = client.call("monitor", 1, rpc.Monitor("nix"))
         assert header["Error"] == "Unknown log level: NIX"
-        assert client.ask("monitor", 2, rpc.Monitor("err")) == []
-        [header] = client.ask("monitor", 3, rpc.Monitor("err"))
+        assert client.call("monitor", 2, rpc.Monitor("err")) == []
+        [header] = client.call("monitor", 3, rpc.Monitor("err"))
         assert header["Error"] == ErrorText.MONITOR_EXISTS
-        client.ask("stop", 4, rpc.Stop(2))
-        assert client.ask("monitor", 5, rpc.Monitor("err")) == []
+        client.call("stop", 4, rpc.Stop(2))
+        assert client.call("monitor", 5, rpc.Monitor("err")) == []
         client.lose()
         assert self.rpc._monitor._watchers == {}

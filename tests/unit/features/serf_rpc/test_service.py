@@ -36,12 +36,12 @@ class ServiceTests(RpcTestCase):
 
     def test_shutdown_disconnects_remaining_clients_after_the_grace_period(self) -> None:
         client = self.client()
-        client.ask("monitor", 1, rpc.Monitor("info"))
+        client.call("monitor", 1, rpc.Monitor("info"))
         stopped = self.rpc.stopService()
         assert self.rpc.buildProtocol(None) is None
-        assert (client.is_closed, client.is_cut_off) == (True, False)
+        assert (client.is_closed, client.is_aborted) == (True, False)
         self.wait(STOP_GRACE_S + 0.2)
-        assert client.is_cut_off
+        assert client.is_aborted
         client.lose()
         self.successResultOf(stopped)
         assert self.rpc_calls() == 0
@@ -49,9 +49,9 @@ class ServiceTests(RpcTestCase):
     def test_a_refused_client_that_does_not_read_is_disconnected(self) -> None:
         client = Client(self)
         client.send(LEAVE)
-        assert (client.is_closed, client.is_cut_off) == (True, False)
+        assert (client.is_closed, client.is_aborted) == (True, False)
         self.wait(BEHIND_TIME_MAX_S + 0.2)
-        assert client.is_cut_off
+        assert client.is_aborted
         client.lose()
         assert self.rpc_calls() == 0
 
@@ -79,5 +79,5 @@ class ServiceTests(RpcTestCase):
     def test_it_can_be_restarted(self) -> None:
         self.successResultOf(self.rpc.stopService())
         self.rpc.startService()
-        assert self.client().ask("get-coordinate", 1, rpc.GetCoordinate("n1"))
+        assert self.client().call("get-coordinate", 1, rpc.GetCoordinate("n1"))
         assert self.rpc._port is not None

@@ -20,9 +20,9 @@ class StatisticsTests(RpcTestCase):
 
     def test_requests_count_by_command(self) -> None:
         client = self.client()
-        client.ask("auth", 1, rpc.Auth("sesame"))
-        client.ask("stats", 2)
-        client.ask("stats", 3)
+        client.call("auth", 1, rpc.Auth("sesame"))
+        client.call("stats", 2)
+        client.call("stats", 3)
         client.send(msgpack.packb({"Command": "nix", "Seq": 4}))
         requests = self.rpc.figures().requests
         assert {name: count for name, count in requests.items() if count} == {"handshake": 1, "auth": 1, "stats": 2}
@@ -30,9 +30,9 @@ class StatisticsTests(RpcTestCase):
 
     def test_refused_requests_are_counted(self) -> None:
         client = self.client()
-        client.ask("stats", 1)
-        client.ask("auth", 2, rpc.Auth("guess"))
-        client.ask("auth", 3, rpc.Auth("sesame"))
+        client.call("stats", 1)
+        client.call("auth", 2, rpc.Auth("guess"))
+        client.call("auth", 3, rpc.Auth("sesame"))
         events = self.rpc.figures().events
         assert (events["refused"], events["wrong_keys"]) == (2, 1)
 
@@ -40,7 +40,7 @@ class StatisticsTests(RpcTestCase):
         clients = [self.client() for _ in range(CONNECTIONS_MAX)]
         assert self.rpc.buildProtocol(None) is None
         for client in clients:
-            client.ask("auth", 1, rpc.Auth("sesame"))
+            client.call("auth", 1, rpc.Auth("sesame"))
         clients[0].protocol._outgoing.pauseProducing()
         self.wait(BEHIND_TIME_MAX_S + 0.2)
         events = self.rpc.figures().events

@@ -41,7 +41,7 @@ class FilterTests(RpcTestCase):
 class StreamTestCase(RpcTestCase):
     def stream(self, kinds: str, client: Client | None = None, seq: int = 1) -> Client:
         client = client or self.client()
-        assert client.ask("stream", seq, rpc.Stream(kinds)) == []
+        assert client.call("stream", seq, rpc.Stream(kinds)) == []
         return client
 
     def receive_message(self, message: SerfMessage) -> None:
@@ -59,7 +59,7 @@ class RecordTests(StreamTestCase):
         client = self.stream("*")
         self.receive_alive_of("n2", role="db")
         self.receive_event("deploy")
-        self.client().ask("query", 1, rpc.Query("uptime", b"?"))
+        self.client().call("query", 1, rpc.Query("uptime", b"?"))
         found = client.more()
         assert found[::2] == [{"Error": "", "Seq": 1}] * 3
         joined, event, query = found[1::2]
@@ -70,30 +70,30 @@ class RecordTests(StreamTestCase):
 
     def test_member_events_have_their_type(self) -> None:
         client = self.stream("*")
-        self.client().ask("tags", 1, rpc.Tags({"a": "b"}))
+        self.client().call("tags", 1, rpc.Tags({"a": "b"}))
         self.receive_alive_of("n2")
         self.wait(60)  # it does not answer
-        self.client().ask("force-leave", 1, rpc.ForceLeave("n2", prune=True))
+        self.client().call("force-leave", 1, rpc.ForceLeave("n2", prune=True))
         assert self.event_names(client) == [
             *("member-update:", "member-join:", "member-failed:", "member-leave:", "member-reap:"),
         ]
 
     def test_local_events_are_streamed(self) -> None:
         client = self.stream("user")
-        self.client().ask("event", 1, rpc.Event("deploy", b"7", coalesce=False))
+        self.client().call("event", 1, rpc.Event("deploy", b"7", coalesce=False))
         self.gossip.send_event("shown", b"", coalesce=False)
         self.gossip.send_value_event(b"v", [])
         assert self.event_names(client) == ["user:deploy", "user:shown", "user:onevalue"]
 
     def test_an_oversized_event_is_rejected_and_not_streamed(self) -> None:
         client = self.stream("user")
-        [header] = self.client().ask("event", 1, rpc.Event("deploy", b"x" * 600, coalesce=False))
+        [header] = self.client().call("event", 1, rpc.Event("deploy", b"x" * 600, coalesce=False))
         assert "at most 512" in header["Error"]
         assert self.event_names(client) == []
 
     def test_the_name_of_value_events_is_reserved(self) -> None:
         client = self.stream("user")
-        [header] = self.client().ask("event", 1, rpc.Event("onevalue", b"{}", coalesce=False))
+        [header] = self.client().call("event", 1, rpc.Event("onevalue", b"{}", coalesce=False))
         assert "carry the value" in header["Error"]
         assert self.event_names(client) == []
 
@@ -108,8 +108,8 @@ class RecordTests(StreamTestCase):
 
     def test_a_stream_ends(self) -> None:
         client, gone = self.stream("*"), self.stream("*")
-        assert client.ask("stop", 2, rpc.Stop(1)) == []
-        assert client.ask("stop", 3, rpc.Stop(1)) == []
+        assert client.call("stop", 2, rpc.Stop(1)) == []
+        assert client.call("stop", 3, rpc.Stop(1)) == []
         gone.lose()
         self.receive_event("deploy")
         assert self.event_names(client) == []
@@ -120,13 +120,13 @@ class RecordTests(StreamTestCase):
 
     def test_streams_are_unique_per_seq_and_limited(self) -> None:
         client = self.client()
-        [header] = client.ask("stream", 1, rpc.Stream("nix"))
+        [header] = client.call("stream", 1, rpc.Stream("nix"))
         assert header["Error"] == ErrorText.INVALID_FILTER
         for seq in range(STREAMS_MAX):
             self.stream("user", client, seq)
-        [header] = client.ask("stream", 1, rpc.Stream("user"))
+        [header] = client.call("stream", 1, rpc.Stream("user"))
         assert header["Error"] == ErrorText.STREAM_EXISTS
-        [header] = client.ask("stream", 999, rpc.Stream("user"))
+        [header] = client.call("stream", 999, rpc.Stream("user"))
         assert str(STREAMS_MAX) in header["Error"]
 
     def test_events_from_before_a_join_need_replay(self) -> None:
@@ -138,7 +138,7 @@ class RecordTests(StreamTestCase):
             for event in self._from_push_pull("old", 20 + replay):
                 side.handle_event(event)
             assert self.event_names(client) == ["user:gossip"] + ["user:old"] * replay
-            self.names.answer(-1)
+            self.names.respond(-1)
             self.turn()
         assert side._joins_without_replay == 0
 
@@ -149,47 +149,47 @@ class RecordTests(StreamTestCase):
 
 
 class RespondTests(StreamTestCase):
-    def ask(self, timeout_s: float = 5.0) -> Client:
-        asker = self.client()
-        assert asker.ask("query", 1, rpc.Query("uptime", timeout_ns=int(timeout_s * 1e9))) == []
-        return asker
+    def call(self, timeout_s: float = 5.0) -> Client:
+        requester = self.client()
+        assert requester.call("query", 1, rpc.Query("uptime", timeout_ns=int(timeout_s * 1e9))) == []
+        return requester
 
     def test_a_query_accepts_only_one_response(self) -> None:
         client, other = self.stream("query"), self.stream("query")
         for _ in range(2):
-            asker = self.ask()
+            requester = self.call()
         assert [each["ID"] for each in client.more()[1::2]] == [1, 2]
         assert [each["ID"] for each in other.more()[1::2]] == [1, 2]
-        assert client.ask("respond", 2, rpc.Respond(2, b"7 days")) == []
-        [header] = client.ask("respond", 3, rpc.Respond(2, b"8 days"))
+        assert client.call("respond", 2, rpc.Respond(2, b"7 days")) == []
+        [header] = client.call("respond", 3, rpc.Respond(2, b"8 days"))
         check_wording(header["Error"])
-        assert asker.more()[1] == {"From": "n1", "Payload": b"7 days", "Type": "response"}
+        assert requester.more()[1] == {"From": "n1", "Payload": b"7 days", "Type": "response"}
 
     def test_responding_to_an_unknown_query_fails(self) -> None:
         client = self.stream("query:uptime")
-        [header] = client.ask("respond", 2, rpc.Respond(1, b""))
+        [header] = client.call("respond", 2, rpc.Respond(1, b""))
         assert header["Error"] == ErrorText.NO_SUCH_QUERY
-        self.ask(1.0)
-        [header] = self.client().ask("respond", 2, rpc.Respond(1, b""))
+        self.call(1.0)
+        [header] = self.client().call("respond", 2, rpc.Respond(1, b""))
         assert header["Error"] == ErrorText.NO_SUCH_QUERY
         self.wait(1.2)
         client.more()
-        [header] = client.ask("respond", 2, rpc.Respond(1, b""))
+        [header] = client.call("respond", 2, rpc.Respond(1, b""))
         assert header["Error"] == ErrorText.NO_SUCH_QUERY
 
     def test_an_oversized_response_is_rejected_and_can_be_retried(self) -> None:
         client = self.stream("query")
-        asker = self.ask()
+        requester = self.call()
         client.more()
-        [header] = client.ask("respond", 2, rpc.Respond(1, b"x" * 2000))
+        [header] = client.call("respond", 2, rpc.Respond(1, b"x" * 2000))
         assert "at most 1024" in header["Error"]
-        assert client.ask("respond", 3, rpc.Respond(1, b"short")) == []
-        assert asker.more()[1]["Payload"] == b"short"
+        assert client.call("respond", 3, rpc.Respond(1, b"short")) == []
+        assert requester.more()[1]["Payload"] == b"short"
 
     def test_unanswered_queries_are_limited(self) -> None:
         client = self.stream("query")
         session = client.protocol._session
-        self.ask()
+        self.call()
         [received] = session._received.values()
         assert received is not None
         for _ in range(RECEIVED_MAX):

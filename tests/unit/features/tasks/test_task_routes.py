@@ -34,25 +34,25 @@ class TaskRouteTests(SynchronousTestCase):
         handlers = TaskRoutes(cast("Tasks", self.voter))
         self.node = WebNode(features=[Feature(routes=lambda *_: routes(handlers))])
 
-    def ask(self, **fields: object) -> Response:
+    def post_task(self, **fields: object) -> Response:
         return self.node.request("POST", "/v1/tasks", json.dumps(fields).encode(), {"Content-Type": "application/json"})
 
     def refusal(self, **fields: object) -> str:
-        response = self.ask(**fields)
+        response = self.post_task(**fields)
         assert response.status == 400
         return str(response.json["detail"])
 
     def test_the_response_has_the_last_run(self) -> None:
         task: Any = {"name": "a", "host": "web-1", "run": RUN, "began": 100, "heard": 100, "status": None}
         task["keep"] = 60
-        assert self.ask(do="begin", name="a", run=RUN, keep=60).json == {"task": task}
-        assert self.ask(do="begin", name="a", run=OTHER).json == {"task": task}
-        assert self.ask(do="end", name="a", run=RUN, status=3).json["task"]["status"] == 3
-        assert self.ask(do="look", name="b").json == {"task": None}
+        assert self.post_task(do="begin", name="a", run=RUN, keep=60).json == {"task": task}
+        assert self.post_task(do="begin", name="a", run=OTHER).json == {"task": task}
+        assert self.post_task(do="end", name="a", run=RUN, status=3).json["task"]["status"] == 3
+        assert self.post_task(do="look", name="b").json == {"task": None}
 
     def test_the_list_begins_with_the_latest(self) -> None:
         for name in ("b", "a"):
-            self.ask(do="begin", name=name, run=RUN)
+            self.post_task(do="begin", name=name, run=RUN)
         assert [each["name"] for each in self.node.get("/v1/tasks").json["tasks"]] == ["a", "b"]
 
     def test_malformed_requests_are_refused(self) -> None:
@@ -66,5 +66,5 @@ class TaskRouteTests(SynchronousTestCase):
 
     def test_a_task_is_rejected_if_the_register_is_full(self) -> None:
         self.voter.document = {str(number): ["web-1", RUN, 0, 0, 0] for number in range(TASKS_MAX)}
-        response = self.ask(do="begin", name="a", run=RUN)
+        response = self.post_task(do="begin", name="a", run=RUN)
         assert (response.status, "--forget" in response.json["detail"]) == (409, True)

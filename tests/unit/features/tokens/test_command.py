@@ -18,7 +18,7 @@ from onevalue.store.journal.records import Row
 from onevalue.store.journal.sqlite_rows import read_feature_rows
 from onevalue.web.access import Access
 from tests.support import web_node
-from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
 from tests.support.secured_node import ADMIN, READER, SecuredNode
@@ -230,7 +230,7 @@ class CommandTests(TokenTestCase):
         assert self.rows() == ()
 
     def test_an_older_node(self):
-        self.script["GET /v1/tokens"] = [answer(404, {"detail": "no such path"})]
+        self.script["GET /v1/tokens"] = [json_response(404, {"detail": "no such path"})]
         check_wording(self.run_("token", "list")[2])
 
 
@@ -239,7 +239,7 @@ class HealthTests(TokenTestCase):
         self.create("ann")
         [own] = (each() for each in self.node.health.digests)
         files = {"n2": own, "n3": {"token-file": "0badf00d"}, "n4": {"token-file": "none"}, "old": {}}
-        self.others_answer(**{name: {"digests": digests} for name, digests in files.items()})
+        self.add_responding_members(**{name: {"digests": digests} for name, digests in files.items()})
         members = self.node.membership.members()
         self.node.set_members(*(replace(m, tags={"http": m.tags["http"]}) if m.name == "old" else m for m in members))
         problems = self.node.call(ADMIN, "GET /v1/fleet").json["health"]["troubles"]

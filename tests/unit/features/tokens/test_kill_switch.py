@@ -152,7 +152,7 @@ class Fleet:
         return [problem.text for check in self.node.health.checks for problem in check()]
 
 
-def play(seed, *, is_strict):
+def simulate(seed, *, is_strict):
     rng = random.Random(seed)
     fleet = Fleet(1 if is_strict else 3, rng.choice([VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX]), is_strict=is_strict)
     permanent, overrides = dict.fromkeys(SWITCHES, True), {}
@@ -195,17 +195,17 @@ class PropertyTests(SynchronousTestCase):
     @takes_long
     def test_a_switch_can_be_set_and_keeps_its_value(self):
         for seed in range(3):
-            play(seed, is_strict=False)
+            simulate(seed, is_strict=False)
 
     def test_the_same_holds_in_a_strict_cluster(self):
         for seed in range(3):
-            play(seed, is_strict=True)
+            simulate(seed, is_strict=True)
 
     @takes_long
     @pytest.mark.extended
     def test_more_seeds(self):
         for seed in range(3, 20):
-            play(seed, is_strict=seed % 4 == 0)
+            simulate(seed, is_strict=seed % 4 == 0)
 
 
 OBJECT_VIOLATIONS = [

@@ -161,12 +161,12 @@ class TableTests(ScopeTestCase):
                 for is_conditional in (False, True):
                     self.prepare([])
                     client = connect(service)
-                    assert client.ask("AUTH", self.tokens[name]) == b"+OK\r\n"
+                    assert client.call("AUTH", self.tokens[name]) == b"+OK\r\n"
                     condition = ("IFEQ", self.node.store.current.text) if is_conditional else ()
-                    reply = client.ask("SET", "value", text, *condition)
+                    reply = client.call("SET", "value", text, *condition)
                     assert reply.startswith(b"+OK" if name in allowed.split() else b"-NOPERM"), (name, text, reply)
                     assert (self.node.store.current.value == VALUE) == (name not in allowed.split())
-        assert connect(service).ask("AUTH", self.tokens["revoked"]).startswith(b"-WRONGPASS")
+        assert connect(service).call("AUTH", self.tokens["revoked"]).startswith(b"-WRONGPASS")
 
     def test_other_privileged_routes_are_denied(self):
         for route in ADMIN_ONLY:

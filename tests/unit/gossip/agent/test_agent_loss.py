@@ -80,9 +80,9 @@ class DisconnectTests(EngineTestCase):
 
     def test_malformed_data_closes_the_connection(self) -> None:
         self.start()
-        for nonsense in (b"HTTP/1.0 400 Bad Request\r\n\r\n", b"\xc1", b"\x82\xa5Error\xa0\xa3Seq\xcd\x03\xe8"):
+        for invalid in (b"HTTP/1.0 400 Bad Request\r\n\r\n", b"\xc1", b"\x82\xa5Error\xa0\xa3Seq\xcd\x03\xe8"):
             self.agent.up = False
-            self.agent.wire.send(nonsense)
+            self.agent.wire.send(invalid)
             self.turn()
             assert "RPC protocol" in str(self.engine.problem())
             self.agent.up = True

@@ -53,20 +53,20 @@ class PatchTests(KeysTestCase):
         assert "warnings" not in self.node.put(b'[{"op": "add"}]').json
 
     def test_a_patch_changes_only_what_it_names(self) -> None:
-        answer = self.change({"percent": 25, "flags": {"pay": None}})
-        assert answer.status == 200, answer.body
-        assert answer.json["value"] == self.value() == {"flags": {"a/b": True}, "percent": 25}
-        assert answer.headers["etag"] == f'"{self.node.store.current.tag}"'
+        response = self.change({"percent": 25, "flags": {"pay": None}})
+        assert response.status == 200, response.body
+        assert response.json["value"] == self.value() == {"flags": {"a/b": True}, "percent": 25}
+        assert response.headers["etag"] == f'"{self.node.store.current.tag}"'
 
     def test_only_objects_can_be_patched(self) -> None:
         for patch in (7, [1], None, "a"):
-            answer = self.change(patch)
-            assert (answer.status, answer.json["current"]["generation"]) == (409, 0)
-            assert "the patch is not a JSON object" in answer.json["detail"]
+            response = self.change(patch)
+            assert (response.status, response.json["current"]["generation"]) == (409, 0)
+            assert "the patch is not a JSON object" in response.json["detail"]
         self.node.put(b"7")
-        answer = self.change({"a": 1})
-        assert (answer.status, answer.json["current"]["value"]) == (409, 7)
-        assert "the value is not a JSON object; use PUT" in answer.json["detail"]
+        response = self.change({"a": 1})
+        assert (response.status, response.json["current"]["value"]) == (409, 7)
+        assert "the value is not a JSON object; use PUT" in response.json["detail"]
 
     def test_the_result_is_subject_to_the_size_limit(self) -> None:
         self.node = WebNode(state=State(Generation(0), {"a": "x" * 50}), value_size_max=100)
@@ -77,15 +77,15 @@ class PatchTests(KeysTestCase):
     def test_conditions_and_acks_work_as_for_put(self) -> None:
         tag = self.node.store.current.tag
         assert self.change({"percent": 6}, If_Match=f'"{tag}"').status == 200
-        answer = self.change({"percent": 7}, If_Match=f'"{tag}"')
-        assert (answer.status, answer.json["current"]["value"]["percent"]) == (412, 6)
+        response = self.change({"percent": 7}, If_Match=f'"{tag}"')
+        assert (response.status, response.json["current"]["value"]["percent"]) == (412, 6)
         assert self.change({}, "/v1/value?ack=majority").status == 400
         cluster = Cluster("n2")
         cluster.node.store.merge(State(Generation(1), {}), Source.EVENT)
         wire = cluster.node.start_request("PATCH", "/v1/value?ack=2&timeout=2", b'{"a":1}')
         cluster.wait(2.1)
-        [answer] = wire.take_responses()
-        assert (answer.status, answer.json["written"]["value"]) == (504, {"a": 1})
+        [response] = wire.take_responses()
+        assert (response.status, response.json["written"]["value"]) == (504, {"a": 1})
 
     def test_concurrent_patches_are_both_kept(self) -> None:
         journal = SlowJournal()
@@ -113,17 +113,17 @@ class PointerTests(KeysTestCase):
         assert self.node.get(path, If_None_Match=tag).status == 200
 
     def test_a_missing_key_is_named(self) -> None:
-        answer = self.node.get("/v1/value.json?pointer=/flags/new/deep")
-        assert (answer.status, answer.json["detail"]) == (404, "the value has no .flags.new")
+        response = self.node.get("/v1/value.json?pointer=/flags/new/deep")
+        assert (response.status, response.json["detail"]) == (404, "the value has no .flags.new")
         for pointer in ("flags", "/a~2", "/a&pointer=/b"):
             assert self.node.get(f"/v1/value.json?pointer={pointer}").status == 400
 
 
 class UndoTests(KeysTestCase):
     def undo(self, tag: str = "", status: int = 200) -> Any:
-        answer = self.node.get(f"/v1/undo?tag={tag}" if tag else "/v1/undo")
-        assert answer.status == status, answer.body
-        return answer.json
+        response = self.node.get(f"/v1/undo?tag={tag}" if tag else "/v1/undo")
+        assert response.status == status, response.body
+        return response.json
 
     def test_an_undo_names_the_write_that_it_reverts(self) -> None:
         self.change({"percent": 6})
@@ -139,8 +139,8 @@ class UndoTests(KeysTestCase):
             self.node.put(value)
         for expected in (1, 2, 1):
             found = self.undo()
-            answer = self.node.put(json.dumps(found["value"]).encode(), If_Match=f'"{found["current"]["tag"]}"')
-            assert (answer.status, self.value()) == (200, expected)
+            response = self.node.put(json.dumps(found["value"]).encode(), If_Match=f'"{found["current"]["tag"]}"')
+            assert (response.status, self.value()) == (200, expected)
 
     def test_the_origin_of_the_write_is_queried(self) -> None:
         self.learn(1)
@@ -154,14 +154,14 @@ class UndoTests(KeysTestCase):
     def test_an_undo_that_is_not_possible_offers_earlier_states(self) -> None:
         first = self.change({"percent": 6}).json["tag"]
         self.change({"percent": 7})
-        answer = self.undo(first, 409)
-        assert answer["detail"] == f".percent was changed again after {first}"
-        assert [each["tag"] for each in answer["candidates"]] == [first]
+        response = self.undo(first, 409)
+        assert response["detail"] == f".percent was changed again after {first}"
+        assert [each["tag"] for each in response["candidates"]] == [first]
         assert "no state 9-x" in self.undo("9-x", 404)["detail"]
 
     def test_nothing_to_undo(self) -> None:
-        answer = self.undo(status=409)
-        assert ("nothing to undo" in answer["detail"], answer["candidates"]) == (True, [])
+        response = self.undo(status=409)
+        assert ("nothing to undo" in response["detail"], response["candidates"]) == (True, [])
 
     def test_a_journal_that_cannot_be_read_is_503(self) -> None:
         self.node = WebNode(FullJournal())
@@ -176,9 +176,9 @@ class AttributionTests(KeysTestCase):
         credit = {"author": "ann", "message": "INC-412 \u2713"}
         for method, path in (("PUT", "/v1/value"), ("PATCH", "/v1/value"), ("GET", "/set/7")):
             url = f"{path}?author=ann&message=INC-412%20%E2%9C%93"
-            answer = self.node.request(method, url, b"{}" if method != "GET" else b"")
-            assert answer.status == 200, answer.body
-            states = [answer.json] if method != "GET" else []
+            response = self.node.request(method, url, b"{}" if method != "GET" else b"")
+            assert response.status == 200, response.body
+            states = [response.json] if method != "GET" else []
             states += [self.node.get("/v1/value").json, self.node.get("/v1/status").json["state"]]
             states += [json.loads(self.content("/v1/history?limit=1"))["history"][0]]
             states += [json.loads(self.content("/v1/watch").partition(b"data: ")[2])]
@@ -190,8 +190,8 @@ class AttributionTests(KeysTestCase):
     def test_overlong_or_multi_line_text_is_rejected(self) -> None:
         for name, size_max in (("author", AUTHOR_SIZE_MAX), ("message", MESSAGE_SIZE_MAX)):
             assert self.node.request("PUT", f"/v1/value?{name}={'%C3%A4' * (size_max // 2)}", b"1").status == 200
-            answer = self.node.request("PUT", f"/v1/value?{name}={'%C3%A4' * (size_max // 2)}x", b"2")
-            assert (answer.status, str(size_max) in answer.json["detail"]) == (400, True)
+            response = self.node.request("PUT", f"/v1/value?{name}={'%C3%A4' * (size_max // 2)}x", b"2")
+            assert (response.status, str(size_max) in response.json["detail"]) == (400, True)
             for text in ("%0a", "a%00", "%1b[2J", "%E2%80%A8", f"a&{name}=b"):
                 assert self.node.request("PUT", f"/v1/value?{name}={text}", b"2").status == 400
         assert self.value() == 1

@@ -63,7 +63,7 @@ from onevalue.gossip.wire.serf_messages import (
     encode_tags,
 )
 from onevalue.gossip.wire.streams import StreamDecoder, encode_stream
-from tests.support.strategies import LAW
+from tests.support.strategies import PROPERTY
 
 blobs = st.binary(max_size=40)
 names = blobs.map(lambda name: name.decode("utf-8", "surrogateescape"))
@@ -125,7 +125,7 @@ conflict_members = st.builds(ConflictMember, names, sources, ports, tags, i64, u
 
 
 class RoundTripTests(SynchronousTestCase):
-    @LAW
+    @PROPERTY
     @given(st.lists(packet_messages, min_size=1, max_size=COMPOUND_PARTS_MAX), st.booleans(), st.booleans())
     def test_the_messages_of_a_packet_round_trip_in_order(
         self, messages: list[PacketMessage], compress: bool, crc: bool
@@ -134,28 +134,28 @@ class RoundTripTests(SynchronousTestCase):
         assert packet.errors == []
         assert packet.messages == messages
 
-    @LAW
+    @PROPERTY
     @given(stream_messages, st.booleans(), st.integers(1, 50))
     def test_a_stream_round_trips_in_chunks_of_any_size(
         self, message: StreamMessage, compress: bool, piece: int
     ) -> None:
         data = encode_stream(message, compress=compress)
         decoder = StreamDecoder()
-        answers = [decoder.feed(data[start : start + piece]) for start in range(0, len(data), piece)]
-        assert answers[:-1] == [None] * (len(answers) - 1)
-        assert answers[-1] == message
+        responses = [decoder.feed(data[start : start + piece]) for start in range(0, len(data), piece)]
+        assert responses[:-1] == [None] * (len(responses) - 1)
+        assert responses[-1] == message
 
-    @LAW
+    @PROPERTY
     @given(serf_messages)
     def test_serf_messages_round_trip(self, message: SerfMessage) -> None:
         assert decode_serf(encode_serf(message)) == message
 
-    @LAW
+    @PROPERTY
     @given(tags)
     def test_tags_round_trip(self, wanted: dict[str, str]) -> None:
         assert decode_tags(encode_tags(wanted)) == wanted
 
-    @LAW
+    @PROPERTY
     @given(
         st.builds(KeyRequest, st.binary(max_size=32)),
         st.builds(KeyResponse, st.booleans(), names, st.lists(names, max_size=3).map(tuple), names),
@@ -168,7 +168,7 @@ class RoundTripTests(SynchronousTestCase):
         assert decode_key_response(encode_key_response(response)) == response
         assert decode_conflict_answer(encode_conflict_answer(member)) == member
 
-    @LAW
+    @PROPERTY
     @given(st.builds(Coordinate, st.tuples(*[floats] * 8), floats, floats, floats))
     def test_coordinates_round_trip(self, coordinate: Coordinate) -> None:
         assert decode_coordinate(encode_coordinate(coordinate)) == coordinate
@@ -176,13 +176,13 @@ class RoundTripTests(SynchronousTestCase):
 
 msgpack_leads = st.sampled_from([*range(0x80, 0xA8), *range(0xC0, 0xE0)])
 words = st.sampled_from([b"SeqNo", b"Node", b"Addr", b"Vsn", b"Nodes", b"Buf", b"Events", b"Filters", b"LTime"])
-crooked = st.lists(
+malformed = st.lists(
     msgpack_leads.map(lambda lead: bytes([lead])) | words.map(lambda word: bytes([0xA0 | len(word)]) + word) | blobs,
     max_size=30,
 ).map(b"".join)
 """Bytes that partly resemble msgpack, so that decoders get beyond the first byte."""
 
-junk = st.binary(max_size=200) | crooked
+junk = st.binary(max_size=200) | malformed
 junk_messages = st.builds(lambda lead, rest: bytes([lead]) + rest, st.integers(0, 14) | u8, junk)
 
 
@@ -193,14 +193,14 @@ def mutated(data: bytes, cut: int, position: int, byte: int) -> bytes:
 
 
 class AnyBytesTests(SynchronousTestCase):
-    @LAW
+    @PROPERTY
     @given(junk_messages)
     def test_any_packet_gives_a_message_or_an_error(self, data: bytes) -> None:
         for each in (data, encode_compressed(data), encode_packet([data, data], compress=True, crc=True)):
             packet = decode_packet(each)
             assert packet.messages or packet.errors
 
-    @LAW
+    @PROPERTY
     @given(packet_messages, st.integers(0, 9), st.integers(0, 999), u8)
     def test_a_damaged_packet_gives_a_message_or_an_error(
         self, message: PacketMessage, cut: int, at: int, byte: int
@@ -210,7 +210,7 @@ class AnyBytesTests(SynchronousTestCase):
         )
         assert packet.messages or packet.errors
 
-    @LAW
+    @PROPERTY
     @given(junk_messages, stream_messages, st.integers(0, 9), st.integers(0, 999), u8)
     def test_any_stream_gives_a_message_or_the_error(
         self, data: bytes, message: StreamMessage, cut: int, at: int, byte: int
@@ -219,7 +219,7 @@ class AnyBytesTests(SynchronousTestCase):
             with contextlib.suppress(RemoteProtocolError):
                 StreamDecoder().feed(each)
 
-    @LAW
+    @PROPERTY
     @given(junk_messages, serf_messages, st.integers(0, 9), st.integers(0, 999), u8)
     def test_any_serf_message_is_decoded_or_refused(
         self, data: bytes, message: SerfMessage, cut: int, at: int, byte: int
@@ -228,7 +228,7 @@ class AnyBytesTests(SynchronousTestCase):
             with contextlib.suppress(RemoteProtocolError):
                 assert encode_serf(decode_serf(each))
 
-    @LAW
+    @PROPERTY
     @given(junk)
     def test_any_payload_is_decoded_or_refused(self, data: bytes) -> None:
         assert isinstance(decode_tags(b"\xff" + data), dict)
@@ -239,7 +239,7 @@ class AnyBytesTests(SynchronousTestCase):
                 with contextlib.suppress(RemoteProtocolError):
                     decode(bytes([lead]) + data)
 
-    @LAW
+    @PROPERTY
     @given(junk)
     def test_random_bytes_do_not_decrypt(self, data: bytes) -> None:
         ring = Keyring([bytes(16)], bytes)

@@ -15,13 +15,13 @@ from onevalue.features.consensus.rounds import Chosen, Operation, OperationResul
 from onevalue.store.state import EPOCH_SIZE, State
 from onevalue.store.store import Condition
 
-AnswerRule = Callable[..., tuple[Vote, VoterReply]]
+CallHandler = Callable[..., tuple[Vote, VoterReply]]
 
-SHARES = {"deliver": 69, "ask": 12, "give up": 8, "lose": 5, "withdraw": 1, "repeat": 2, "crash": 2, "wipe": 1}
+WEIGHTS = {"deliver": 69, "submit": 12, "time out": 8, "drop": 5, "withdraw": 1, "duplicate": 2, "crash": 2, "wipe": 1}
 """The percentage of steps of each kind."""
 
 
-EAGER = 0.05
+ROUND_START_CHANCE = 0.05
 """This share of the steps lets a voter without a round begin one."""
 
 
@@ -30,35 +30,35 @@ class Violation(AssertionError):  # noqa: N818  # what a checker makes
 
 
 @dataclass(eq=False)
-class Asked:
+class PendingCall:
     """A request in flight.
 
     Attributes:
         voter: the sender.
-        question: the request.
-        answers: the responses so far.
+        quorum_call: the request.
+        replies: the responses so far.
     """
 
     voter: "Node"
-    question: QuorumCall
-    answers: dict[str, VoterReply] = field(default_factory=dict)
+    quorum_call: QuorumCall
+    replies: dict[str, VoterReply] = field(default_factory=dict)
 
 
 @dataclass(eq=False)
 class Message:
     """A request on its way to a voter, or the response."""
 
-    asked: Asked
+    pending: PendingCall
     to: "Node"
     epoch: int
-    answer: VoterReply | None = None
+    reply: VoterReply | None = None
 
 
 class Node:
     """A voter. `vote` is on disk; everything else is lost in a crash."""
 
-    def __init__(self, game: "Game", name: str) -> None:
-        self.game = game
+    def __init__(self, simulation: "VoterSimulation", name: str) -> None:
+        self.simulation = simulation
         self.name = name
         self.disks = 0
         self.vote = Vote()
@@ -72,20 +72,24 @@ class Node:
     def start(self) -> None:
         self.operations: list[Operation] = []
         self.round: Round | None = None
-        self.asked: Asked | None = None
+        self.pending: PendingCall | None = None
         self._new_proposer()
 
     def _new_proposer(self) -> None:
-        make = self.game.proposer
-        self.proposer = make(self.me, self.game.names, self.vote.epoch, self.game.new_id, self.vote.promised)
+        make = self.simulation.proposer
+        self.proposer = make(
+            self.me, self.simulation.names, self.vote.epoch, self.simulation.new_id, self.vote.promised
+        )
 
     def receive(self, epoch: int, call: Call) -> VoterReply:
         """Handle a call. The vote is on disk before the response."""
         before = self.vote.epoch.number
-        self.vote, answer = self.game.answer(self.vote, self.me, self.game.names, self.store, epoch, call)
+        self.vote, reply = self.simulation.handle_call(
+            self.vote, self.me, self.simulation.names, self.store, epoch, call
+        )
         if self.vote.epoch.number > before:
             self.entered()
-        return answer
+        return reply
 
     def withdraw(self, operation: Operation) -> None:
         operation.withdrawn = True
@@ -100,37 +104,39 @@ class Node:
         """Drop the state of the previous epoch."""
         assert self.vote.epoch.base is not None
         self.store = max(self.store, self.vote.epoch.base)
-        self.round = self.asked = None
+        self.round = self.pending = None
         for operation in [each for each in self.operations if each.sent]:
             self.operations.remove(operation)  # indeterminate: it may or may not have been applied
         self._new_proposer()
 
 
-class Game:
+class VoterSimulation:
     """A cluster of voters and its clients.
 
     Args:
         seed: determines all randomness.
         count: the number of voters.
-        answer, proposer, node: the real rules, or variants with an injected bug.
+        handle_call, proposer, node: the real rules, or variants with an injected bug.
     """
 
     def __init__(
         self,
         seed: int,
         count: int = 3,
-        answer: AnswerRule = register.handle_call,
+        handle_call: CallHandler = register.handle_call,
         proposer: type[Proposer] = Proposer,
         node: type[Node] = Node,
     ) -> None:
         self.rng = Random(seed)
-        self.answer = answer
+        self.handle_call = handle_call
         self.proposer = proposer
         self.names = tuple(f"n{number}" for number in range(count))
         self.nodes = [node(self, name) for name in self.names]
         self.messages: list[Message] = []
         self.written: dict[int, object] = {}  # by generation, the value of the write
-        self.places: dict[object, int] = {}  # by value, how many writes were before it; a new era does not change that
+        self.places: dict[
+            object, int
+        ] = {}  # by value, how many writes were before it; a new epoch does not change that
         self.floors: dict[Operation, int] = {}  # the largest generation returned before it began
         self.acknowledged_generation = 0
         self.refused: list[object] = []
@@ -143,16 +149,16 @@ class Game:
 
     # The schedule -----------------------------------------------------------------------------------------------------
 
-    def play(self, steps: int = 400) -> int:
-        """Play a random schedule, and return the number of completed operations. Raise Violation on an anomaly."""
-        if self.rng.random() < 0.8:  # else the strict era begins among faults
-            self._ask()
+    def simulate(self, steps: int = 400) -> int:
+        """Run a random schedule, and return the number of completed operations. Raise Violation on an anomaly."""
+        if self.rng.random() < 0.8:  # else the strict epoch begins among faults
+            self._submit()
             self.settle()
         for _ in range(steps):
-            kind = self.rng.choices(list(SHARES), list(SHARES.values()))[0]
+            kind = self.rng.choices(list(WEIGHTS), list(WEIGHTS.values()))[0]
             getattr(self, f"_{kind.replace(' ', '_')}")()
             for node in self.nodes:
-                self._go_on(node, begins=self.rng.random() < EAGER)
+                self._advance(node, begins=self.rng.random() < ROUND_START_CHANCE)
         return self.ended
 
     def settle(self) -> int:
@@ -161,15 +167,15 @@ class Game:
             if self.messages:
                 self._deliver()
             else:
-                self._give_up()
+                self._time_out()
             busy = [node for node in self.nodes if node.operations]
             if not busy:
                 return self.ended
             for node in self.nodes:
-                self._go_on(node, begins=node is busy[0])
+                self._advance(node, begins=node is busy[0])
         raise Violation("operations do not end")
 
-    def _ask(self) -> None:
+    def _submit(self) -> None:
         node = self.rng.choice(self.nodes)
         reads = self.rng.random() < 0.3
         condition = Condition.of(node.store.tag) if self.rng.random() < 0.4 else None
@@ -183,33 +189,33 @@ class Game:
             self._arrive(message)
 
     def _arrive(self, message: Message) -> None:
-        if message.answer is None:
-            answer = message.to.receive(message.epoch, message.asked.question.call)
-            self.messages.append(Message(message.asked, message.to, message.epoch, answer))
-        elif message.asked.voter.asked is message.asked:
-            message.asked.answers[message.to.name] = message.answer
-            self._on_reply(message.asked.voter, message.to, message.answer)
+        if message.reply is None:
+            reply = message.to.receive(message.epoch, message.pending.quorum_call.call)
+            self.messages.append(Message(message.pending, message.to, message.epoch, reply))
+        elif message.pending.voter.pending is message.pending:
+            message.pending.replies[message.to.name] = message.reply
+            self._on_reply(message.pending.voter, message.to, message.reply)
 
-    def _on_reply(self, node: Node, other: Node, answer: VoterReply) -> None:
+    def _on_reply(self, node: Node, other: Node, reply: VoterReply) -> None:
         """Bring the side with the older epoch up to date."""
-        received, known = answer.vote.epoch, node.vote.epoch
+        received, known = reply.vote.epoch, node.vote.epoch
         if received.number > known.number:
             node.enter(received)
         elif received.number < known.number:
             other.receive(known.number, EnterEpoch(known))
 
-    def _lose(self) -> None:
+    def _drop(self) -> None:
         if self.messages:
             self.messages.pop(self.rng.randrange(len(self.messages)))
 
-    def _repeat(self) -> None:
+    def _duplicate(self) -> None:
         if self.messages:
             self.messages.append(self.rng.choice(self.messages))
 
-    def _give_up(self) -> None:
-        waiting = [node for node in self.nodes if node.asked is not None]
+    def _time_out(self) -> None:
+        waiting = [node for node in self.nodes if node.pending is not None]
         if waiting:
-            self._answered(self.rng.choice(waiting))
+            self._finish_call(self.rng.choice(waiting))
 
     def _withdraw(self) -> None:
         """Time out an operation as not written, since no proposal with its write was sent."""
@@ -227,25 +233,25 @@ class Game:
         """Wipe a voter's disk, provided that a majority of every epoch that may still count keeps theirs."""
         node = self.rng.choice(self.nodes)
         current = [each.me for each in self.nodes if each is not node]
-        eras = [each.vote.epoch for each in self.nodes]
-        calls = [message.asked.question.call for message in self.messages]
+        epochs = [each.vote.epoch for each in self.nodes]
+        calls = [message.pending.quorum_call.call for message in self.messages]
         proposals = [call.proposal for call in calls if isinstance(call, Accept)]
         proposals += [each.vote.proposal for each in self.nodes if each.vote.proposal is not None]
-        eras += [proposal.next_epoch for proposal in proposals if proposal.closes]
-        if all(sum(voter in epoch.voters for voter in current) >= epoch.majority for epoch in eras if epoch.voters):
+        epochs += [proposal.next_epoch for proposal in proposals if proposal.closes]
+        if all(sum(voter in epoch.voters for voter in current) >= epoch.majority for epoch in epochs if epoch.voters):
             node.disks += 1
             node.vote, node.store = Vote(), State(Generation(0), 42)
             node.start()
 
     # Voters -----------------------------------------------------------------------------------------------------------
 
-    def _go_on(self, node: Node, *, begins: bool) -> None:
+    def _advance(self, node: Node, *, begins: bool) -> None:
         """Start a round, or complete one that has enough responses."""
-        if node.asked is not None:
-            needed, yes = node.asked.question.needed, sum(answer.yes for answer in node.asked.answers.values())
-            left = len(self.names) - len(node.asked.answers)
+        if node.pending is not None:
+            needed, yes = node.pending.quorum_call.needed, sum(reply.yes for reply in node.pending.replies.values())
+            left = len(self.names) - len(node.pending.replies)
             if yes >= needed or yes + left < needed:
-                self._answered(node)
+                self._finish_call(node)
         elif node.round is None and begins:
             if self.rng.random() < 0.3:
                 node.proposer.require_prepare()
@@ -260,16 +266,16 @@ class Game:
                 return
             self._send(node, next(node.round))
 
-    def _send(self, node: Node, question: QuorumCall) -> None:
-        node.asked = Asked(node, question)
-        self.messages += [Message(node.asked, other, question.epoch.number) for other in self.nodes]
+    def _send(self, node: Node, quorum_call: QuorumCall) -> None:
+        node.pending = PendingCall(node, quorum_call)
+        self.messages += [Message(node.pending, other, quorum_call.epoch.number) for other in self.nodes]
 
-    def _answered(self, node: Node) -> None:
-        assert node.asked is not None
+    def _finish_call(self, node: Node) -> None:
+        assert node.pending is not None
         assert node.round is not None
-        answers, node.asked = node.asked.answers, None
+        replies, node.pending = node.pending.replies, None
         try:
-            self._send(node, node.round.send(answers))
+            self._send(node, node.round.send(replies))
         except StopIteration as end:
             node.round = None
             if end.value is not None:
@@ -283,7 +289,7 @@ class Game:
                 node.operations.remove(operation)
                 self._check_outcome(operation, outcome)
         node.store = max(node.store, chosen.state)
-        self._keep(chosen.state)
+        self._check_state(chosen.state)
         if chosen.epoch is not None:
             node.enter(chosen.epoch)
 
@@ -296,12 +302,12 @@ class Game:
         if outcome.refusal:
             self.refused.append(operation.value)
         elif writes:
-            self._keep(outcome.state)
+            self._check_state(outcome.state)
             if outcome.state.value != operation.value:
                 raise Violation("another value was written")
         self.acknowledged_generation = max(self.acknowledged_generation, generation)
 
-    def _keep(self, state: State) -> None:
+    def _check_state(self, state: State) -> None:
         """Check that generations and values map one to one, and that no refused write was applied."""
         if not state.is_strict:
             return

@@ -42,7 +42,7 @@ INITIAL = 42
 
 
 @dataclass(eq=False, slots=True)
-class Ask:
+class ClientWrite:
     """A client's write.
 
     Attributes:
@@ -80,12 +80,12 @@ class Clients:
         self.violation: str | None = None
         self._cluster = cluster
         self._checker = checker
-        self.last: Ask
+        self.last: ClientWrite
         self._count = 0
-        self._asks: dict[Value, Ask] = {}
+        self._writes: dict[Value, ClientWrite] = {}
         self._pushed: dict[Value, None] = {}
         self._seen: dict[Value, Generation] = {INITIAL: Generation(0)}
-        self._back: dict[Value, None] = {}  # refused by a disk that had it yet, and with which its node began again
+        self._returned: dict[Value, None] = {}  # refused by a disk that had it yet, and with which its node began again
         self.acknowledged: dict[str, State] = {}  # by host: the newest that its disk must hold
 
     def new_value(self) -> int:
@@ -95,45 +95,53 @@ class Clients:
 
     # What they do
 
-    def ask(self, host: Host, precondition: str) -> None:
+    def write_at(self, host: Host, precondition: str) -> None:
         """Write at the host's node, in a separate reactor turn."""
         node = host.node
         assert node is not None, "a node that takes calls"
-        ask = Ask(node, self.new_value(), self._checker.known(node))
-        self._asks[ask.value] = self.last = ask
-        node.clock.callLater(0, self._call, ask, host, precondition)
+        write = ClientWrite(node, self.new_value(), self._checker.known(node))
+        self._writes[write.value] = self.last = write
+        node.clock.callLater(0, self._call, write, host, precondition)
 
-    def _call(self, ask: Ask, host: Host, precondition: str) -> None:
-        store = ask.node.parts.store
+    def _call(self, write: ClientWrite, host: Host, precondition: str) -> None:
+        store = write.node.parts.store
         wanted = {"nothing": None, "current": store.current, "another": replace(store.current, whole=["of nobody"])}
-        ask.named = wanted.get(precondition, store.current)
-        writing = ask.node.parts.writer.write(
-            ask.value, WriteOptions(None if ask.named is None else Condition.of(ask.named.tag))
+        write.named = wanted.get(precondition, store.current)
+        writing = write.node.parts.writer.write(
+            write.value, WriteOptions(None if write.named is None else Condition.of(write.named.tag))
         )
-        writing.addCallbacks(self._made, self._refused, callbackArgs=(ask, host), errbackArgs=(ask,))
-        ask.at_once = ask.error is not None
+        writing.addCallbacks(self._made, self._refused, callbackArgs=(write, host), errbackArgs=(write,))
+        write.at_once = write.error is not None
 
-    def _made(self, state: State, ask: Ask, host: Host) -> None:
+    def _made(self, state: State, write: ClientWrite, host: Host) -> None:
         name, before = host.name, self.acknowledged.get(host.name)
-        self._must(not ask.is_resolved, f"{name} resolved {ask.value} twice")
-        self._checker.acknowledged(ask.node, host, state, ask.known)
-        self._must(state.value == ask.value, f"{name} acknowledged {state} for {ask.value}")
-        self._must(state <= ask.node.current, f"{name} acknowledged {state} before it was visible")
-        self._must(before is None or before.generation < state.generation, f"{name}: {state} stands not above {before}")
-        if ask.named is not None:
-            upon = state.generation == ask.named.generation + 1
-            self._must(upon, f"{name} made {state}, which was to stand upon {ask.named}")
-        ask.state = self.acknowledged[name] = state
+        self._require(not write.is_resolved, f"{name} resolved {write.value} twice")
+        self._checker.acknowledged(write.node, host, state, write.known)
+        self._require(state.value == write.value, f"{name} acknowledged {state} for {write.value}")
+        self._require(state <= write.node.current, f"{name} acknowledged {state} before it was visible")
+        self._require(
+            before is None or before.generation < state.generation, f"{name}: {state} stands not above {before}"
+        )
+        if write.named is not None:
+            condition = state.generation == write.named.generation + 1
+            self._require(condition, f"{name} made {state}, which was conditional on {write.named}")
+        write.state = self.acknowledged[name] = state
 
-    def _refused(self, failure: Failure, ask: Ask) -> None:
+    def _refused(self, failure: Failure, write: ClientWrite) -> None:
         error = failure.value
         expected = ConflictError | ExhaustedError | InDoubtError | NotDurableError | NotReadyError
         assert isinstance(error, expected), error
-        self._must(not ask.is_resolved, f"{ask.node.name} resolved {ask.value} twice")
-        ask.error = error
-        conflict_is_right = not isinstance(ask.error, ConflictError) or ask.named is not None
-        self._must(conflict_is_right, f"{ask.node.name} refused {ask.value}, which demanded nothing: {ask.error}")
-        self._must(ask.value not in self._seen, f"{ask.node.name} refused {ask.value}, which was seen: {ask.error}")
+        self._require(not write.is_resolved, f"{write.node.name} resolved {write.value} twice")
+        write.error = error
+        conflict_is_right = not isinstance(write.error, ConflictError) or write.named is not None
+        self._require(
+            conflict_is_right,
+            f"{write.node.name} refused {write.value}, which had no condition: {write.error}",
+        )
+        self._require(
+            write.value not in self._seen,
+            f"{write.node.name} refused {write.value}, which was seen: {write.error}",
+        )
 
     def push(self, node: SimNode, ahead: int) -> None:
         """Push a state as the original program does, some generations ahead of the node's state."""
@@ -160,11 +168,11 @@ class Clients:
 
     def starting(self, node: SimNode) -> None:
         """Check a node's initial state. Writes that were in flight in its last run may or may not be there."""
-        ask = self._asks.get(node.current.value)
-        if ask is not None and ask.error is not None:
-            is_open = isinstance(ask.error, InDoubtError)
-            self._must(is_open, f"the disk of {node.name} has {node.current}, which was refused: {ask.error}")
-            self._back[ask.value] = None
+        write = self._writes.get(node.current.value)
+        if write is not None and write.error is not None:
+            is_open = isinstance(write.error, InDoubtError)
+            self._require(is_open, f"the disk of {node.name} has {node.current}, which was refused: {write.error}")
+            self._returned[write.value] = None
         self._sees(node, node.current)
         node.parts.store.observe(lambda change: self._changed(node, change))
 
@@ -174,26 +182,26 @@ class Clients:
         for node in self._cluster.nodes:
             if node.parts.replicator.learning and node.service.running:
                 waited_s = now - max(node.started_at, node.clock.stalled_until)
-                self._must(waited_s <= most_s, f"{node.name} has taken no writes for {waited_s:g} s")
+                self._require(waited_s <= most_s, f"{node.name} has taken no writes for {waited_s:g} s")
 
     def _changed(self, node: SimNode, change: Change) -> None:
         self._sees(node, change.new)
 
     def _sees(self, node: SimNode, state: State) -> None:
-        ask = self._asks.get(state.value)
-        if ask is None:
+        write = self._writes.get(state.value)
+        if write is None:
             known = state.value in self._pushed or state == State(Generation(0), INITIAL)
-            self._must(known, f"{node.name} shows {state}, which nobody wrote, or may")
-        elif ask.error is not None:
-            allowed = state.value in self._back
-            self._must(allowed, f"{node.name} shows {state}, which {ask.node.name} refused: {ask.error}")
-        elif ask.node is not node and ask.node in self._cluster.nodes:
-            self._must(ask.is_resolved, f"{node.name} shows {state}, which {ask.node.name} has not acknowledged")
+            self._require(known, f"{node.name} shows {state}, which nobody wrote, or may")
+        elif write.error is not None:
+            allowed = state.value in self._returned
+            self._require(allowed, f"{node.name} shows {state}, which {write.node.name} refused: {write.error}")
+        elif write.node is not node and write.node in self._cluster.nodes:
+            self._require(write.is_resolved, f"{node.name} shows {state}, which {write.node.name} has not acknowledged")
         seen = self._seen.setdefault(state.value, state.generation)
         # Two writes at one moment may raise the generation of a value, and so does an original program.
-        self._must(seen <= state.generation, f"{node.name} shows {state}, which was seen at {seen}")
+        self._require(seen <= state.generation, f"{node.name} shows {state}, which was seen at {seen}")
 
-    def _must(self, holds: bool, what: str) -> None:
+    def _require(self, holds: bool, what: str) -> None:
         """Keep the first violation. It is raised later, or the nodes' own guards would catch it."""
         if not holds and self.violation is None:
             self.violation = f"at {self._cluster.clock.now:.3f} s: {what}"
@@ -201,9 +209,9 @@ class Clients:
     def unsettled(self) -> str | None:
         """Describe a write that is still pending or was lost, or return None."""
         nodes = self._cluster.nodes
-        for ask in self._asks.values():
-            if ask.node in nodes and not ask.is_resolved:
-                return f"{ask.node.name} has not reported the outcome of {ask.value}"
+        for write in self._writes.values():
+            if write.node in nodes and not write.is_resolved:
+                return f"{write.node.name} has not reported the outcome of {write.value}"
         for name, state in self.acknowledged.items():
             for node in nodes:
                 if node.current < state:
@@ -211,7 +219,7 @@ class Clients:
         return None
 
 
-class Game:
+class CheckedCluster:
     """A cluster with its checker, clients and log observer. `pass_time` raises any violation that they found."""
 
     def __init__(self, seed: int, size: int, join: int, link: Link, configured: Settings) -> None:
@@ -271,8 +279,8 @@ class Game:
         network.link = replace(network.link, loss=0.0, copies=0.0)
         for host in cluster.hosts:
             host.disk.repair()
-        go_on = max((node.clock.stalled_until for node in cluster.nodes), default=0.0)
-        self.pass_time(max(0.0, go_on - cluster.clock.now))
+        resume = max((node.clock.stalled_until for node in cluster.nodes), default=0.0)
+        self.pass_time(max(0.0, resume - cluster.clock.now))
         self.wait_until(lambda: self._still_stopping, STOP_S)
         for host in cluster.hosts:
             self.start(host)
@@ -288,7 +296,7 @@ class Game:
             self.pass_time(self.cluster.settings.replication.tie_patience_s)
             self.wait_until(self.checker.unsettled, SPREAD_S)
         writer = self.cluster.hosts[-1]
-        self.clients.ask(writer, "current")
+        self.clients.write_at(writer, "current")
         self.wait_until(lambda: self._not_written(writer), SPREAD_S)
 
     def _not_written(self, writer: Host) -> str | None:

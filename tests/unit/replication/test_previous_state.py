@@ -70,7 +70,7 @@ class PreviousStateQueryTests(SynchronousTestCase):
             fields.pop("before", None)
         node, body = self.writing, json.dumps(fields).encode()
         answered = handle_sync_request(node.replicator, SIGNER, node.journal, None, None, body, self.clock.seconds())
-        return answered.addCallback(lambda answer: decode_sync_message(answer[0]))
+        return answered.addCallback(lambda response: decode_sync_message(response[0]))
 
     def write(self, value: Value, message: str = "") -> State:
         return self.successResultOf(self.writing.writer.write(value, WriteOptions(author="ann", message=message)))
@@ -87,7 +87,7 @@ class PreviousStateQueryTests(SynchronousTestCase):
         assert self.before(State(Generation(2), 3, "n2")) is None
 
     def test_large_values_fit_the_response(self) -> None:
-        first, second = (self.write(letter * (VALUE_SIZE_MAX - 2)) for letter in "ab")
+        first, second = (self.write(character * (VALUE_SIZE_MAX - 2)) for character in "ab")
         assert self.before(second) == first
 
     def test_an_older_release_ignores_the_query(self) -> None:
