@@ -22,6 +22,7 @@ from onevalue.common.members import CALLS_TAG, CLUSTER_TAG, KEYS_TAG, VERSION_TA
 from onevalue.common.text_files import text_of
 
 PAYLOAD_SIZE_MAX = 65536  # Bytes of payload read from standard input. Nodes enforce a lower limit, and report it.
+PAYLOAD_HELP = "text to send with it; - reads it from standard input"
 KEYS_TIME_MAX_S = 25.0  # deadline for all members to respond to a key request
 
 KEY_INPUT_SIZE_MAX = 16384
@@ -61,6 +62,7 @@ def _members_table(document: Document, out: TextIO) -> str:
     """Format the members table. On a terminal, it has a version column, and failed members are red."""
     members = _objects(document.get("members"))
     is_terminal = out.isatty()  # in a pipe, columns are fixed and the version is among the tags
+    hidden = (CALLS_TAG, KEYS_TAG, CLUSTER_TAG, *([VERSION_TAG] if is_terminal else []))
     versions = [[_version(member.get("tags"))] if is_terminal else [] for member in members]
     rows = [
         (
@@ -70,9 +72,7 @@ def _members_table(document: Document, out: TextIO) -> str:
             _milliseconds(member.get("rtt_s")),
             cell(member.get("http")),
             *version,
-            _tags(
-                member.get("tags"), without=(CALLS_TAG, KEYS_TAG, CLUSTER_TAG, *([VERSION_TAG] if is_terminal else []))
-            ),
+            _tags(member.get("tags"), without=hidden),
         )
         for member, version in zip(members, versions, strict=True)
     ]
@@ -108,9 +108,7 @@ Send a query to all members, as `serf query` does, and print their responses.
   onevalue query onevalue            show each member's value (a built-in query)
   onevalue query load --node n2      query only n2"""
     parser.add_argument("name", metavar="NAME", help="name of the query")
-    parser.add_argument(
-        "payload", nargs="?", default="", metavar="PAYLOAD", help="text to send with it; - reads it from standard input"
-    )
+    parser.add_argument("payload", nargs="?", default="", metavar="PAYLOAD", help=PAYLOAD_HELP)
     parser.add_argument("--ack", action="store_true", help="also list the members that have received the query")
     parser.add_argument("--node", action="append", metavar="NAME", help="query only this member (may be repeated)")
     parser.add_argument(
@@ -165,9 +163,7 @@ Send a user event to all members, as `serf event` does.
 
   onevalue event deploy 7"""
     parser.add_argument("name", metavar="NAME", help="name of the event")
-    parser.add_argument(
-        "payload", nargs="?", default="", metavar="PAYLOAD", help="text to send with it; - reads it from standard input"
-    )
+    parser.add_argument("payload", nargs="?", default="", metavar="PAYLOAD", help=PAYLOAD_HELP)
     parser.add_argument(
         "--coalesce", action="store_true", help="let receivers skip all but the last event of the same name"
     )
@@ -280,10 +276,8 @@ def _keys_text(action: str, document: Document) -> str:
         raise RemoteProtocolError("invalid response: the keys are missing")
     if action != "list":
         return f"done by all {cell(document.get('nodes'))} members\n"
-    primary = {
-        key: cell(primary_counts.get(key, 0)) if primary_counts else "unknown" for key in counts
-    }  # a Serf agent may not report it
-    rows = [(cell(key), cell(count), primary[key]) for key, count in counts.items()]
+    missing = 0 if primary_counts else "unknown"  # a Serf agent may not report them
+    rows = [(cell(key), cell(count), cell(primary_counts.get(key, missing))) for key, count in counts.items()]
     return table(("KEY", f"MEMBERS (OF {cell(document.get('nodes'))})", "PRIMARY OF"), rows)
 
 

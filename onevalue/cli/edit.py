@@ -23,8 +23,8 @@ from onevalue.cli.write_warnings import warn_of_types
 from onevalue.cli.writing import Write, add_message_option, replacement, send_confirmed, warn_of_rollout
 from onevalue.client.responses import Reading, reading_of
 from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
-from onevalue.document.diffs import differences
-from onevalue.document.paths import MergeConflictError, Path, find, merged, path_text, value_at_path, with_key
+from onevalue.document.diffs import MergeConflictError, differences, merged
+from onevalue.document.paths import Path, find, path_text, value_at_path, with_key
 from onevalue.document.values import Value, is_same
 from onevalue.store.crdt.registers import diff as diff_of
 from onevalue.store.crdt.registers import overlay

@@ -22,10 +22,9 @@ from onevalue.client.event_stream import StateFollower
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of
 from onevalue.client.subscription import Disconnected, Received, subscribe
+from onevalue.common.caching import cached_property
 from onevalue.common.errors import ClientError
-from onevalue.document.diffs import differences
-from onevalue.document.paths import ABSENT, path_text, with_key_from
-from onevalue.document.values import Value, is_same
+from onevalue.document.paths import path_text, with_key_from
 from onevalue.store.state import State
 from onevalue.store.transition import Transition
 
@@ -59,32 +58,25 @@ class LocalWrite:
 
     @property
     def document(self) -> dict[str, object]:
-        old, new = self._old_and_new()
-        changed = differences(ABSENT if self.before is None else old, new)
-        keys = [{"path": path_text(each.path), **each.sides} for each in changed]
-        facts = {"generation": self.reading.generation, "tag": self.reading.tag}
         state = self.reading.state
-        facts |= {"origin": state.origin, "time": state.time, "author": state.author, "message": state.message}
-        return {**facts, "changes": keys, "value": new}
+        keys = [{"path": path_text(each.path), **each.sides} for each in self._own.newest_differences]
+        fields = {"generation": self.reading.generation, "tag": self.reading.tag, "origin": state.origin}
+        fields |= {"time": state.time, "author": state.author, "message": state.message}
+        return {**fields, "changes": keys, "value": state.newest}
 
     @property
     def lines(self) -> str:
-        """The changed keys as text, one per line: `.checkout: true -> false`."""
-        state, before, others = self.reading.state, self.before, others_in(self.reading)
-        if before is not None and others:
-            old, new = self._old_and_new()
-            # If excluding other hosts' changes leaves nothing, show the full difference instead.
-            before = State(before.generation, old) if not is_same(old, new) else before
-        found = changes_by(Transition(before, state), others)
-        return "\n".join(shortened(line, LINE_SHOWN_MAX) for line in found)
+        """The changed keys as text, one per line. If only other hosts have changed any, it shows theirs."""
+        transition = self._own if self._own.newest_differences else Transition(self.before, self.reading.state)
+        return "\n".join(shortened(line, LINE_SHOWN_MAX) for line in changes_by(transition, others_in(self.reading)))
 
-    def _old_and_new(self) -> tuple[Value, Value]:
-        """Return the old and new values without other hosts' changes, because those hosts report their own."""
-        new = self.reading.state.newest
-        old = None if self.before is None else self.before.newest
+    @cached_property
+    def _own(self) -> Transition:
+        """The change without those of other hosts, which report their own."""
+        before, state = self.before, self.reading.state
         for path in others_in(self.reading):
-            old = with_key_from(old, path, new)
-        return old, new
+            before = before and State(before.generation, with_key_from(before.newest, path, state.newest))
+        return Transition(before, state)
 
 
 class Cursor:
@@ -287,11 +279,8 @@ def run_for_own_writes(
     """Run the program for each write that this node accepts, until a signal arrives."""
     if len(nodes.urls) > 1:
         raise UsageError("--own-writes needs exactly one node. Specify this host's node with --url")
-    notifier, follower = (
-        WriteNotifier(program, OwnWrites(nodes, Cursor(path), log), log, all_writes=all_writes),
-        StateFollower(),
-    )
-    lost = False
+    notifier = WriteNotifier(program, OwnWrites(nodes, Cursor(path), log), log, all_writes=all_writes)
+    follower, lost = StateFollower(), False
     with suppress(EndedError), handling({**dict.fromkeys(stop_signals(), notifier.end), signal.SIGALRM: notifier.kill}):
         for event in subscribe(nodes, follower, secrets.SystemRandom(), time.sleep):
             match event:

@@ -44,9 +44,9 @@ def value_from(
         bound = f"a value is limited to {size_max} bytes of canonical JSON"
         raise TooLargeError(f"{name} exceeds {SOURCE_SIZE_MAX} bytes, and {bound}")
 
-    def warn(doubt: NoJsonError) -> None:
+    def warn(warning: NoJsonError) -> None:
         if err is not None:
-            err.write(f"onevalue: {name}, line {doubt.line}: {doubt.what}\n")
+            err.write(f"onevalue: {name}, line {warning.line}: {warning.what}\n")
 
     try:
         text = json_of(text, source, Typing(cache(stored), warn, assumes_numbers))

@@ -111,12 +111,9 @@ def _health(fleet: FleetReport, out: TextIO) -> str:
 
 
 def _value(state: Document, length_max: int = CELL_SHOWN_MAX) -> str:
-    """Return the truncated value, or its size if the node omitted it."""
-    return (
-        shortened(json_text(plain(state["value"])), length_max)
-        if "value" in state
-        else f"{cell(state.get('value_size'))} bytes"
-    )
+    if "value" not in state:
+        return f"{cell(state.get('value_size'))} bytes"
+    return shortened(json_text(plain(state["value"])), length_max)
 
 
 def _changed(state: Document) -> str:

@@ -143,13 +143,13 @@ def _key_proposal(nodes: Nodes, change: Reading, path: Path) -> Document:
     try:
         proposal = _proposal(nodes, change.tag)
     except RefusedError as error:  # another of the write's keys may have changed since
-        parts = {path_of(key): old for key, old in (error.document.get("parts") or {}).items()}
-        if not overlaps(parts, [path]):
+        untouched = {path_of(key): old for key, old in (error.document.get("parts") or {}).items()}
+        if not overlaps(untouched, [path]):
             raise
         current = nodes.whole()
         if text_at(path, current.value) != text_at(path, change.value):
             raise
-        reverted = patched(current.value, patch_of(parts, current.value))
+        reverted = patched(current.value, patch_of(untouched, current.value))
         proposal = {"current": current.document, "undoes": change.document, "value": reverted}
     now, timers = reading_of(proposal.get("current")).value, proposal.get("timers", ())
     value = with_key_from(now, path, proposal["value"])
@@ -165,12 +165,8 @@ def _key_proposal(nodes: Nodes, change: Reading, path: Path) -> Document:
 def _alternatives(problem: Document) -> str:
     """Suggest alternatives to a failed undo: revert only the keys still unchanged, or restore an older value."""
     keys = problem.get("parts") or {}
-    assignments = (shlex.quote(f"{path}={json_text(value)}") for path, value in keys.items())
-    rest = (
-        f"\nTo revert only the keys that have not changed since:\n  onevalue set {' '.join(assignments)}"
-        if keys
-        else ""
-    )
+    assignments = " ".join(shlex.quote(f"{path}={json_text(value)}") for path, value in keys.items())
+    rest = f"\nTo revert only the keys that have not changed since:\n  onevalue set {assignments}" if keys else ""
     if not problem.get("candidates"):
         return rest
     lines = [

@@ -31,7 +31,7 @@ from onevalue.document.paths import Path
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.registers import leaves
-from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX
+from onevalue.store.state import MESSAGE_SIZE_MAX, author_named
 
 SILENCE_MAX_S = 2.0
 """If the node has had no peer contact for this long, even non-interactive writes wait to check replication."""
@@ -65,8 +65,7 @@ def author() -> str:
         user = os.environ.get("SUDO_USER") or getpass.getuser()
     except (ImportError, KeyError, OSError):  # a container may run as a user without a name
         user = str(os.getuid()) if hasattr(os, "getuid") else "unknown"
-    name = printable(f"{user}@{socket.gethostname().partition('.')[0]}")
-    return name.encode(errors="replace")[:AUTHOR_SIZE_MAX].decode(errors="ignore")
+    return author_named(printable(f"{user}@{socket.gethostname().partition('.')[0]}"))
 
 
 @dataclass(frozen=True)
@@ -260,8 +259,7 @@ def _summary(written: Reading, before: Reading | None, fleet: FleetReport | None
     if before is None or before.generation + 1 != written.generation:  # another write came in between
         return f"written{where}\n" if isinstance(written.value, dict) else f"{brief(written.value)}{where}\n"
     if isinstance(written.value, dict) and isinstance(before.value, dict):
-        lines = change_lines(differences(before.value, written.value)) or (
-            [] if written.document.get("timers") else ["no change"]
-        )
+        lines = change_lines(differences(before.value, written.value))
+        lines = lines or ([] if written.document.get("timers") else ["no change"])
         return f"written{where}\n" + "".join(f"    {each}\n" for each in lines)
     return f"{brief(written.value)}{where} (was {brief(before.value)})\n"

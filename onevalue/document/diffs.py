@@ -1,7 +1,6 @@
-"""Compare two values, and show the result in a few short lines however large they are.
+"""Compare and merge values, and show their differences in a few short lines however large they are.
 
-`differences` is the only comparison. `within_lists` and `within_objects` refine its result, as do the registers and
-patches of store/crdt/registers.py.
+`differences` walks the two trees. `within_lists`, `within_objects` and store/crdt/registers.py refine its result.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -9,6 +8,7 @@ from itertools import compress, filterfalse, islice, repeat, zip_longest
 from operator import is_not
 from typing import Any, NamedTuple, TypeVar
 
+from onevalue.common.errors import OneValueError
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import Value, canonical, is_same
 
@@ -18,6 +18,14 @@ VALUE_SHOWN_MAX = 80  # maximum number of characters of a value, or of a path, i
 DIFFERENCES_SHOWN_MAX = 5
 
 _CONTEXT_LENGTH = 20
+
+
+class MergeConflictError(OneValueError):
+    """The two sides of a three-way merge made different changes to the key at `path`."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__(f"both sides changed {path_text(path)}")
+        self.path = path
 
 
 class Difference(NamedTuple):
@@ -95,6 +103,25 @@ def within_lists(found: Iterable[Difference]) -> Iterator[Difference]:
         for each in (Difference((*path, str(at)), *pair) for at, pair in enumerate(pairs, start)):
             are_lists = isinstance(each.old, list) and isinstance(each.new, list)  # compared by their reprs alone
             yield from within_lists([each] if are_lists else differences(each.old, each.new, each.path))
+
+
+def merged(base: Value, ours: Value, theirs: Value, path: Path = ()) -> Value:
+    """Three-way merge: return `ours` plus the changes from `base` to `theirs`.
+
+    Objects merge field by field, and all other values atomically. To undo a write, use its result as `base`, the
+    current value as `ours` and the value before the write as `theirs`.
+
+    Raises:
+        MergeConflictError: both sides changed the same key differently.
+    """
+    if is_same(theirs, base) or is_same(ours, theirs):
+        return ours
+    if is_same(ours, base):
+        return theirs
+    if not (isinstance(base, dict) and isinstance(ours, dict) and isinstance(theirs, dict)):
+        raise MergeConflictError(path)
+    sides = {name: (base.get(name, ABSENT), ours.get(name, ABSENT), theirs.get(name, ABSENT)) for name in ours | theirs}
+    return {name: item for name, each in sides.items() if (item := merged(*each, (*path, name))) is not ABSENT}
 
 
 def first_difference(old: Sequence[T], new: Sequence[T]) -> int:

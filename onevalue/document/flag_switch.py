@@ -158,8 +158,8 @@ def audience_patch(flag: Value, percent: Value, entries: Mapping[Entry, bool]) -
     """Return the merge patch of a flag that sets its percentage, unless None, and adds (True) or removes entries."""
     patch: dict[str, Any] = {} if percent is None else {"percent": percent}
     for (kind, name), is_added in entries.items():
-        if kind == "percent" or not isinstance(members := find(flag, ("enabled_for", kind), {}), dict):
+        if kind == "percent" or not isinstance(listed := find(flag, ("enabled_for", kind), {}), dict):
             raise RemoteProtocolError(f'{path_text(("enabled_for", kind))} is not a list of the form {{"acme": true}}')
-        if is_added or members:  # a removal creates no list
+        if is_added or listed:  # a removal creates no list
             patch.setdefault(kind, {})[name] = is_added or None
     return {"enabled_for": patch} if patch else {}

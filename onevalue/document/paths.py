@@ -1,4 +1,4 @@
-"""Paths into a JSON value: lookup, update, merge patch (RFC 7396) and three-way merge.
+"""Paths into a JSON value: their syntax, lookup, update and merge patch (RFC 7396).
 
 The dotted path `.flags.checkout` and the JSON pointer `/flags/checkout` both denote `("flags", "checkout")`.
 """
@@ -18,7 +18,6 @@ Path: TypeAlias = tuple[str, ...]  # field names and list indices (as strings), 
 ABSENT: Final[Any] = object()  # sentinel for a missing key, since null is a valid value
 SIMILARITY_MIN = 0.8
 
-_Object: TypeAlias = dict[str, Value]
 
 _STEP = re.compile(r'\.(?:([^\s."=\[\]]+)|("(?:[^"\\]|\\.)*"))')
 _BRACKETS = re.compile(r'\.?\[(?:([0-9]+)|("(?:[^"\\]|\\.)*"))\]')
@@ -27,14 +26,6 @@ _INDEX = re.compile(r"0|[1-9][0-9]{0,8}")
 
 class PathError(OneValueError):
     """A key does not exist, or a path or pointer is malformed."""
-
-
-class MergeConflictError(OneValueError):
-    """The two sides of a three-way merge made different changes to the key at `path`."""
-
-    def __init__(self, path: Path) -> None:
-        super().__init__(f"both sides changed {path_text(path)}")
-        self.path = path
 
 
 def take_path(text: str) -> tuple[Path, str]:
@@ -205,39 +196,9 @@ def replacing_patch(old: Value, new: Value) -> Value:
     return {**removed, **{name: replacing_patch(old.get(name), each) for name, each in new.items()}}
 
 
-def merged(base: Value, ours: Value, theirs: Value) -> Value:
-    """Three-way merge: return `ours` plus the changes from `base` to `theirs`.
-
-    Objects merge field by field, and all other values atomically. To undo a write, use its result as `base`, the
-    current value as `ours` and the value before the write as `theirs`.
-
-    Raises:
-        MergeConflictError: both sides changed the same key differently.
-    """
-    return _merged({"": base}, {"": ours}, {"": theirs}, ())[""]
-
-
 def text_at(path: Path, value: Value) -> bytes | None:
     found = find(value, path)
     return None if found is ABSENT else canonical(found)
-
-
-def _merged(base: _Object, ours: _Object, theirs: _Object, path: Path) -> _Object:
-    result: _Object = {}
-    for name in dict.fromkeys([*ours, *theirs]):
-        was, here, there = (canonical(side[name]) if name in side else None for side in (base, ours, theirs))
-        inner = base.get(name), ours.get(name), theirs.get(name)
-        if there == was or here == there:  # noqa: PLR1714  # clearer this way
-            result |= {name: ours[name]} if name in ours else {}
-        elif here == was:
-            result |= {name: theirs[name]} if name in theirs else {}
-        else:
-            match inner:
-                case dict() as old, dict() as mine, dict() as other:
-                    result[name] = _merged(old, mine, other, (*path, name))
-                case _:
-                    raise MergeConflictError((*path, name)[1:])  # drop the wrapper's "" key
-    return result
 
 
 def _quoted(name: str) -> str:

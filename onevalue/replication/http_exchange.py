@@ -41,7 +41,7 @@ from onevalue.replication.sync_messages import (
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HistoryEntry
 from onevalue.store.state import State
-from onevalue.store.undo import layered_line, state_before
+from onevalue.store.undo import state_before, states_with_overrides
 
 
 def quiet_client(
@@ -221,7 +221,7 @@ def handle_sync_request(
 
 
 def _state_before(history: list[HistoryEntry] | Failure, write: str) -> State | None:
-    return None if isinstance(history, Failure) else state_before(layered_line(history), write)
+    return None if isinstance(history, Failure) else state_before(states_with_overrides(history), write)
 
 
 def parse_sync_response(

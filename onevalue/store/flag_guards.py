@@ -19,7 +19,7 @@ from onevalue.store.state import State
 KEYS_SHOWN_MAX = 10
 
 
-def transitions(base: State, state: State) -> list[tuple[Value, Value]]:
+def served_values(base: State, state: State) -> list[tuple[Value, Value]]:
     """Return the value before and after a write, and the same for the hosts in a rollout's stage."""
     if state.stage is None:
         return [(base.value, state.value)]
@@ -47,7 +47,7 @@ def keys_in(item: Any, path: Path) -> dict[str, Any]:
 
 def broken_flag(base: State, state: State) -> str | None:
     """Return a refusal if a write breaks a valid flag, at once or when an override expires."""
-    for old, new in transitions(base, state):
+    for old, new in served_values(base, state):
         rules = rules_of(old), rules_of(new)
         changes = [*changed_keys(old, new)]
         if not is_same(rules[0].shared, rules[1].shared):  # any flag may use them
@@ -105,7 +105,7 @@ def _was_broken(base: State, path: Path) -> bool:
 
 def hidden_by_flags(base: State, state: State) -> str | None:
     """Return a refusal if a write adds `flags` beside keys that OFREP serves, and would then stop serving."""
-    for old, new in transitions(base, state):
+    for old, new in served_values(base, state):
         if isinstance(old, dict) and isinstance(new, dict) and "flags" in new and "flags" not in old:
             kept = {"$evaluators", "metadata", *keys_in(new["flags"], ("flags",))}
             if hidden := sorted(old.keys() & new.keys() - kept):

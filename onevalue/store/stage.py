@@ -86,7 +86,7 @@ def is_same_stage(one: Stage | None, other: Stage | None) -> bool:
     return one is not None and other is not None and bool(one.id) and (one.id, one.on) == (other.id, other.on)
 
 
-def stage_member_of(value: Value) -> Value:
+def stage_field_of(value: Value) -> Value:
     """Return the raw value at STAGE_PATH, even if an older release has ended that stage; None if there is none."""
     return value.get(ROLLOUT) if isinstance(value, dict) else None
 
@@ -95,7 +95,7 @@ def plain(value: Value) -> Value:
     """Return the document without its rollout: the value that hosts which are not yet in the rollout read."""
     if not isinstance(value, dict) or ROLLOUT not in value:
         return value
-    return {name: member for name, member in value.items() if name != ROLLOUT}
+    return {name: item for name, item in value.items() if name != ROLLOUT}
 
 
 def refuse_reserved(value: Value) -> None:

@@ -8,14 +8,14 @@ For a merged state, undo reverts the newest change, whichever side made it. Pass
 instead reverts what the history shows for that tag: everything that the other side brought to this node.
 """
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
 from onevalue.common.errors import OneValueError
 from onevalue.common.types import Generation
-from onevalue.document.diffs import changed_paths
-from onevalue.document.paths import MergeConflictError, Path, find, merged, path_text, text_at
+from onevalue.document.diffs import Difference, MergeConflictError, differences, merged
+from onevalue.document.paths import ABSENT, Path, find, path_text
 from onevalue.document.values import Value, is_same
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.attribution import credited_to
@@ -62,14 +62,14 @@ class CannotUndoError(OneValueError):
         history: this node's states, newest first, beginning with the current state.
 
     Attributes:
-        parts: the previous value of each key that the write changed and no later write touched, by path. The value is
-            None if the key did not exist.
+        untouched: the previous value of each key that the write changed and no later write touched, by path. The
+            value is None if the key did not exist.
         candidates: earlier states with distinct values that can be written instead, newest first.
     """
 
-    def __init__(self, message: str, history: Sequence[State], parts: Mapping[str, Value] | None = None) -> None:
+    def __init__(self, message: str, history: Sequence[State], untouched: Mapping[str, Value] | None = None) -> None:
         super().__init__(message)
-        self.parts = parts or {}
+        self.untouched = untouched or {}
         newest = {_text(state): state for state in reversed(history) if _text(state) != _text(history[0])}
         self.candidates = sorted(newest.values(), reverse=True)[:CANDIDATES_MAX]
 
@@ -110,7 +110,7 @@ class Undo:
         entries = await self._journal.history(HISTORY_MAX_LIMIT)
         current = self._store.current
         # A state that has just arrived may not be in the journal yet.
-        history = [current, *(state for state in layered_line(entries) if state != current)]
+        history = [current, *(state for state in states_with_overrides(entries) if state != current)]
         if _means_rollout(tag, history):
             return Reversal(current, current, current.without_stage, current.value)
         if (incoming := _incoming_merge(tag, history, entries)) is not None:
@@ -129,24 +129,22 @@ class Undo:
     def _reversal(self, current: State, write: State, before: State, history: Sequence[State]) -> Reversal:
         is_layered = changes_overrides(before, write, current)
         old, new, now = (Layers.of(each) if is_layered else Layers(each.value) for each in (before, write, current))
+        untouched = {} if is_layered else _untouched(differences(before.value, write.value), current.value)
         try:
             target = _with_shared_objects(old.permanent, new.permanent, now.permanent)
             layers = undone(old, new, now, merged(new.permanent, now.permanent, target), self._remaining_s)
         except MergeConflictError as error:
             what = "the value" if not error.path else path_text(error.path)
-            parts = {} if is_layered else _untouched(before.value, write.value, current.value)
-            raise CannotUndoError(f"{what} was changed again after {write.tag}", history, parts) from None
+            raise CannotUndoError(f"{what} was changed again after {write.tag}", history, untouched) from None
         if layers.overrides == now.overrides and is_same(layers.permanent, now.permanent):
             raise CannotUndoError(f"change {write.tag} has already been reverted or overwritten", history)
         for path in changed_registers(now.permanent, layers.permanent):
             if _is_reasserted(path, write, history):
                 who = current.view.stamp(path).author or "someone"
-                parts = {} if is_layered else _untouched(before.value, write.value, current.value)
-                raise CannotUndoError(f"{who} wrote {path_text(path)} again after {write.tag}", history, parts)
+                raise CannotUndoError(f"{who} wrote {path_text(path)} again after {write.tag}", history, untouched)
         return Reversal(current, write, before, layers.visible, layers if is_layered else None)
 
     async def _newest_change(self, current: State, history: Sequence[State]) -> Reversal:
-        """Return the write that would undo the newest change in a merged state."""
         context = context_of(current)
         if (newest := context.latest) is None:
             raise CannotUndoError("the newest change is not known", history)
@@ -202,7 +200,7 @@ class Undo:
         return before if before.context is not None else before.changed(context=own.context)
 
 
-def layered_line(history: Sequence[HistoryEntry]) -> list[State]:
+def states_with_overrides(history: Sequence[HistoryEntry]) -> list[State]:
     """Return the history's states, except those from a copied data directory, each with its temporary overrides."""
     entries = (entry for entry in history if entry.source is not Source.COPY)
     return [entry.state if entry.layers is None else entry.state.changed(context=entry.layers) for entry in entries]
@@ -214,10 +212,7 @@ def state_before(history: Sequence[State], write: str) -> State | None:
     With ANY_VALUE in the tag, any state of its generation counts as that write.
     """
     generation = generation_of(write)
-    if all(
-        state.tag != write and (state.generation, ANY_VALUE) != (generation, write[-len(ANY_VALUE) :])
-        for state in history
-    ):
+    if not any(each.tag == write or (each.generation == generation and write.endswith(ANY_VALUE)) for each in history):
         return None
     return _largest(history).get(generation % EPOCH_SIZE - 1)
 
@@ -284,10 +279,10 @@ def _with_shared_objects(before: Value, written: Value, current: Value) -> Value
     return {**{name: {} for name in objects if not is_same(written[name], current[name])}, **before}
 
 
-def _untouched(before: Value, written: Value, current: Value) -> dict[str, Value]:
+def _untouched(written: Iterable[Difference], current: Value) -> dict[str, Value]:
     """Return the previous value of each key that a write changed and no later write touched, by path."""
-    unchanged = [path for path in changed_paths(before, written) if text_at(path, current) == text_at(path, written)]
-    return {path_text(path): find(before, path, None) for path in unchanged}
+    kept = (each for each in written if is_same(find(current, each.path), each.new))
+    return {path_text(path): None if old is ABSENT else old for path, old, _ in kept}
 
 
 def _text(state: State) -> bytes:
@@ -297,9 +292,4 @@ def _text(state: State) -> bytes:
 
 def _largest(history: Sequence[State]) -> dict[int, State]:
     """Return the highest-ranking state in the history for each write count."""
-    found: dict[int, State] = {}
-    for state in history:
-        known = found.get(state.count)
-        if known is None or known < state:
-            found[state.count] = state
-    return found
+    return {state.count: state for state in sorted(history, reverse=True)[::-1]}  # the first of equal states wins

@@ -88,7 +88,6 @@ class Report:
 
 
 def _in_file(step: Step) -> str:
-    """Say what the file wants for a key that is not written."""
     if step.file is ABSENT and step.action is not Action.KEEP:
         return "the file removes it"
     if step.file is ABSENT:

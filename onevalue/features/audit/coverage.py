@@ -85,7 +85,6 @@ class KnownWrite(NamedTuple):
 
 
 def unlogged(known: Iterable[KnownWrite], pages: Mapping[str, Page]) -> list[KnownWrite]:
-    """Return the writes that are in none of these logs."""
     runs: dict[str, list[Run]] = {}
     for run in (run for page in pages.values() for run in page.runs):
         runs.setdefault(run.host, []).append(run)

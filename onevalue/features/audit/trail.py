@@ -117,9 +117,8 @@ class Trail:
         try:
             # Not on a persistent connection: an audit must not leave one open to each host of a large fleet.
             calling = self._world.call_member(contact, body, once=True, path=PATH)
-            return decode_page(name, await calling.addTimeout(time_max_s, self._world.reactor)) or Gap(
-                name, Reason.NO_KEY
-            )
+            page = decode_page(name, await calling.addTimeout(time_max_s, self._world.reactor))
+            return page or Gap(name, Reason.NO_KEY)
         except TimeoutError:
             return Gap(name, Reason.UNREACHABLE, error="timed out")
         except Exception as error:  # noqa: BLE001  # whatever one host does, the others' entries are still wanted

@@ -23,7 +23,7 @@ from onevalue.health.poller import RESPONSE_TIME_MAX_S
 from onevalue.store.journal.records import HistoryEntry
 from onevalue.store.state import State
 from onevalue.store.store import Change
-from onevalue.store.undo import layered_line
+from onevalue.store.undo import states_with_overrides
 from onevalue.web.context import Context
 from onevalue.web.event_stream import HEARTBEAT, named_event
 from onevalue.web.server.request import LimitedRequest
@@ -130,7 +130,7 @@ class LiveFeed:
     def _remember(self, entries: Sequence[HistoryEntry]) -> None:
         if self._pages:
             others = {entry.state.tag: entry.changes for entry in entries}
-            self._recent.remember([*layered_line(entries), self._context.store.current], others)
+            self._recent.remember([*states_with_overrides(entries), self._context.store.current], others)
             self._touch(self._history)
 
     def _left(self, result: T) -> T:

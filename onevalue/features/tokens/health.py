@@ -28,7 +28,6 @@ class TokenHealth:
         self._fleet = fleet
 
     def digests(self) -> Mapping[str, str]:
-        """Return the digest of this node's token file, for its status response."""
         return {TOKEN_FILE: _digest_of(self._access.tokens)} if self._registry.ledger.entries else {}
 
     def problems(self) -> Iterator[Problem]:

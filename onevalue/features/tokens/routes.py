@@ -89,8 +89,8 @@ class TokenRoutes:
         notes += (f"the token {grant.name} is revoked" for grant in revoked)
         actions = [Action(now, *credit, subject_of(grant.name), None, grant.permissions()) for grant in valid]
         actions += (Action(now, *credit, subject_of(grant.name), grant.permissions(), None) for grant in revoked)
-        news = {key: text for key, text in entries.items() if known.get(key) not in {text, REVOKED}}
-        if news and not dry_run and (unreached := await self._commit(news, actions, "Repeat the restore")):
+        missing = {key: text for key, text in entries.items() if known.get(key) not in {text, REVOKED}}
+        if missing and not dry_run and (unreached := await self._commit(missing, actions, "Repeat the restore")):
             notes.append(f"the tokens have not reached {listed_hosts(unreached)} yet")
         return notes
 

@@ -85,7 +85,7 @@ class StampTable(dict[Path, Stamp]):
         return sum(int.from_bytes(blake2b(text.encode(), digest_size=_CHECKSUM_SIZE).digest()) for text in texts)
 
     def changed_since(self, checksum: int) -> set[Path] | None:
-        """Return the paths that were updated since the table had this checksum; None if the log does not tell."""
+        """Return the paths that were updated since the table had this checksum; None if the log is too short."""
         for start, (before, _) in enumerate(self._log):
             if before == checksum:
                 return {path for _, paths in self._log[start:] for path in paths}

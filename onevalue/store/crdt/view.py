@@ -18,7 +18,6 @@ class View(NamedTuple):
 
     @classmethod
     def of(cls, context: CausalContext, visible: Value) -> Self:
-        """Derive the permanent document from the visible one."""
         return cls(context, overlay(visible, context.hidden), visible)
 
     def stamp(self, path: Path) -> Stamp:

@@ -20,7 +20,7 @@ class Backlog:
         rows: all changes of the features' rows, and `actions` their causes.
     """
 
-    learnt: HistoryEntry | None = None
+    received: HistoryEntry | None = None
     peers: tuple[Peer, ...] | None = None
     clocks: LamportClocks | None = None
     decided: tuple[OwnWrite, ...] = ()

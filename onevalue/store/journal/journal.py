@@ -162,9 +162,9 @@ class Journal:
 
     def learn(self, state: State, source: Source) -> None:
         """Schedule saving a state received from another node. If several are pending, only the greatest is saved."""
-        known = [self._written, self._decided, None if self._backlog.learnt is None else self._backlog.learnt.state]
+        known = [self._written, self._decided, None if self._backlog.received is None else self._backlog.received.state]
         if all(each is None or each < state for each in known):
-            self._add(Backlog(learnt=HistoryEntry(state, source)))
+            self._add(Backlog(received=HistoryEntry(state, source)))
 
     def learn_decided(self, writes: Sequence[OwnWrite]) -> None:
         """Schedule saving local writes that consensus has decided. All enter the history, not just the greatest."""
@@ -175,12 +175,11 @@ class Journal:
 
     def explain(self, state: State) -> None:
         """Save the author, message and causal context of a state that was passed to the journal earlier."""
-        waiting = self._backlog.learnt or HistoryEntry(state, Source.ANTI_ENTROPY)
+        waiting = self._backlog.received or HistoryEntry(state, Source.ANTI_ENTROPY)
         if waiting.state == state:  # otherwise a greater state is pending, and takes priority
-            self._add(Backlog(learnt=HistoryEntry(state, waiting.source)))
+            self._add(Backlog(received=HistoryEntry(state, waiting.source)))
 
     def save_peers(self, peers: Sequence[Peer]) -> None:
-        """Schedule saving the first PEERS_MAX of `peers`, in place of the stored ones."""
         self._add(Backlog(peers=tuple(peers[:PEERS_MAX])))
 
     def save_clocks(self, clocks: LamportClocks) -> None:
@@ -295,9 +294,9 @@ class Journal:
     @property
     def _is_urgent(self) -> bool:
         """Whether to begin a transaction now. After a failure, only local writes skip the backoff."""
-        learnt = bool(self._backlog.learnt or self._backlog.decided) and not self._backoff.delay_s
+        received = bool(self._backlog.received or self._backlog.decided) and not self._backoff.delay_s
         waited_for = self._next_commit is not None or self._vote_waiter is not None or bool(self._row_waiters)
-        return waited_for or learnt or self._is_due or (self._closing and bool(self._backlog))
+        return waited_for or received or self._is_due or (self._closing and bool(self._backlog))
 
     def _timer_fired(self) -> None:
         self._is_due = True
@@ -314,16 +313,16 @@ class Journal:
         writes, self._writes = self._writes if entries else (), ()
         self._in_progress, self._states, self._next_commit = self._next_commit, (), None
         backlog, self._backlog = self._backlog, Backlog()
-        if entries and backlog.learnt is not None and entries[-1].state < backlog.learnt.state:
+        if entries and backlog.received is not None and entries[-1].state < backlog.received.state:
             # It arrived after the writes were validated, so it may lack them, and would replace them after a crash.
             # The writer merges both when this transaction has ended.
-            backlog, self._backlog = replace(backlog, learnt=None), Backlog(learnt=backlog.learnt)
+            backlog, self._backlog = replace(backlog, received=None), Backlog(received=backlog.received)
         voted, self._vote_waiter = self._vote_waiter, None
         row_waiters, self._row_waiters = self._row_waiters, Waiters()
-        learnt = () if backlog.learnt is None else (backlog.learnt,)
+        received = () if backlog.received is None else (backlog.received,)
         decided = [HistoryEntry(write.state, Source.VOTE) for write in backlog.decided]
         # Sort, because a learned state may fall between two local writes, and all three belong in the history.
-        entries = sorted([*entries, *decided, *learnt], key=lambda entry: entry.state)
+        entries = sorted([*entries, *decided, *received], key=lambda entry: entry.state)
         began_s = self._reactor.seconds()
         stall = self._reactor.callLater(STALL_S, self._stall)
         error: JournalError | None = None
@@ -432,6 +431,5 @@ class Journal:
 
 
 def _end(waits: Deferred[None] | None, error: JournalError | None) -> None:
-    """Report a transaction's result to its waiter, if there is one."""
     if waits is not None:
         waits.callback(None) if error is None else waits.errback(error)

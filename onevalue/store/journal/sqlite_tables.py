@@ -49,11 +49,8 @@ def read_contents(connection: sqlite3.Connection) -> Contents:
         ),
         clocks=LamportClocks(*(int(time) for time in clocks)) if clocks else None,
         changed=_read_changed(connection),
-        vote=_read_text(connection, "vote", "SELECT vote FROM vote"),
-        home=_read_text(connection, "home", "SELECT home FROM home"),
-        countdown=_read_text(connection, "countdown", "SELECT countdown FROM countdown"),
-        enforced=_read_text(connection, "enforced", "SELECT enforced FROM enforced"),
         rows=read_feature_rows(connection),
+        **{name: _read_text(connection, name) for name in TEXT_TABLES},
     )
 
 
@@ -62,11 +59,8 @@ def read_current(connection: sqlite3.Connection) -> State | None:
     return state_in(row) if row else None
 
 
-def _read_text(connection: sqlite3.Connection, table: str, query: str) -> str:
-    """Return the string that the query selects; "" if there is no row or no such table."""
-    if not has_table(connection, table):
-        return ""
-    row = connection.execute(query).fetchone()
+def _read_text(connection: sqlite3.Connection, name: str) -> str:
+    row = has_table(connection, name) and connection.execute(f"SELECT {name} FROM {name}").fetchone()  # noqa: S608  # a constant
     return str(row[0]) if row else ""
 
 

@@ -62,7 +62,8 @@ class UndoRoutes:
         except UnknownStateError as error:
             raise ProblemError(404, str(error)) from None
         except CannotUndoError as error:
-            raise ProblemError(409, str(error), extras={"candidates": error.candidates, "parts": error.parts}) from None
+            extras = {"candidates": error.candidates, "parts": error.untouched}
+            raise ProblemError(409, str(error), extras=extras) from None
         except JournalError as error:
             raise ProblemError(503, str(error)) from None
 

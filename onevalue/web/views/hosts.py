@@ -114,5 +114,5 @@ def _absent(name: str, why: str) -> dict[str, object]:
     return {"name": name, "condition": "absent", "trouble": why, **nothing}
 
 
-def _known(**facts: object) -> dict[str, object]:
-    return {name: fact for name, fact in facts.items() if fact is not None}
+def _known(**fields: object) -> dict[str, object]:
+    return {name: value for name, value in fields.items() if value is not None}

@@ -36,10 +36,8 @@ class StaleSwitches:
     async def serialize(self) -> list[dict[str, object]]:
         wanted = long_false(self._store.current, self._wall_clock())
         self._known = {stamp: off for stamp, off in self._known.items() if stamp in wanted}
-        unknown, end_s = (
-            [stamp for stamp in wanted if stamp not in self._known],
-            self._clock.seconds() + READ_TIME_MAX_S,
-        )
+        unknown = [stamp for stamp in wanted if stamp not in self._known]
+        end_s = self._clock.seconds() + READ_TIME_MAX_S
         while unknown and (rest_s := end_s - self._clock.seconds()) > 0:
             some, unknown = unknown[:WRITES_READ_MAX], unknown[WRITES_READ_MAX:]
             reading = self._journal.read(partial(turned_off, wanted={stamp: wanted[stamp] for stamp in some}))

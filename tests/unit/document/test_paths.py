@@ -4,12 +4,10 @@ import pytest
 from hypothesis import given
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.document.diffs import changed_paths, differences, within_lists
+from onevalue.document.diffs import MergeConflictError, changed_paths, differences, merged, within_lists, within_objects
 from onevalue.document.paths import (
     ABSENT,
-    MergeConflictError,
     PathError,
-    merged,
     patch_at,
     patched,
     path_of,
@@ -17,6 +15,7 @@ from onevalue.document.paths import (
     path_text,
     take_path,
     value_at_path,
+    with_key,
 )
 from onevalue.document.values import Value, canonical
 from tests.support.strategies import PROPERTY, values
@@ -96,6 +95,14 @@ class PatchTests(SynchronousTestCase):
         assert patched(FLAGS, patch_at(("flags",), None)) == {"percent": 25}
         assert canonical(FLAGS) == before
 
+    def test_the_setter_creates_parents_and_enters_lists_only_on_request(self) -> None:
+        value: Value = {"a": [1, {"b": 2}]}
+        assert with_key(value, ("c", "d"), None) == {"a": [1, {"b": 2}], "c": {"d": None}}
+        assert with_key(value, ("a",), ABSENT) == {}
+        assert with_key(value, ("a", "1", "b"), 3) == {"a": {"1": {"b": 3}}}
+        assert with_key(value, ("a", "1", "b"), 3, in_lists=True) == {"a": [1, {"b": 3}]}
+        assert with_key(value, (), ABSENT) == {"a": [1, {"b": 2}]}
+
 
 class ChangedPathsTests(SynchronousTestCase):
     def test_objects_are_compared_field_by_field(self) -> None:
@@ -147,6 +154,15 @@ class DifferenceTests(SynchronousTestCase):
             (".hosts.1", {"old": "y", "new": "x"}),
         ]
         assert differences(7, 8) == [((), 7, 8)]
+
+    def test_a_replaced_object_is_followed_by_its_keys(self) -> None:
+        assert within_objects(differences({"a": {"b": {"c": 1}}}, {"x": 0, "a": 2, "y": {}})) == [
+            (("a",), {"b": {"c": 1}}, 2),
+            (("a", "b"), {"c": 1}, ABSENT),
+            (("a", "b", "c"), 1, ABSENT),
+            (("x",), ABSENT, 0),
+            (("y",), ABSENT, {}),
+        ]
 
     def test_a_list_insertion_does_not_shift_the_rest(self) -> None:
         for index in range(4):

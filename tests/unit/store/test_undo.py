@@ -100,12 +100,12 @@ class UndoTests(SynchronousTestCase):
     def test_untouched_keys_can_be_reverted_individually(self) -> None:
         before, written = {"a": 1, "b": {"c": True}}, {"a": 2, "b": {"c": False}, "d": 4}
         self.make(state(1, before), state(2, written), state(3, {**written, "a": 3}))
-        assert self.refusal(state(2, written).tag).parts == {".b.c": True, ".d": None}
+        assert self.refusal(state(2, written).tag).untouched == {".b.c": True, ".d": None}
 
     def test_a_similar_value_still_counts_as_changed(self) -> None:
         written = state(2, {"a": 0, "b": None, "c": 2})
         self.make(state(1, {"a": 1, "b": 1, "c": 1}), written, state(3, {"a": False, "c": 2}))
-        assert self.refusal(written.tag).parts == {".c": 1}
+        assert self.refusal(written.tag).untouched == {".c": 1}
 
     def test_an_overwritten_write_cannot_be_reverted(self) -> None:
         self.make(state(1, 43), state(2, 42))
