@@ -96,7 +96,7 @@ def once(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         date=utc,
     )
     if options.forget:
-        return TaskRunner(nodes, [], err).play(attempt.forget())
+        return TaskRunner(nodes, [], err).drive(attempt.forget())
     return TaskRunner(nodes, _command(options.task, options.command, err), err).run(attempt)
 
 

@@ -53,12 +53,12 @@ class TaskRunner:
         }
         with handling(handlers):
             try:
-                status = self.play(attempt.play())
+                status = self.drive(attempt.steps())
             except EndedError:
                 status = SIGNAL_BASE + self._received[0]
                 self._withdrawing = True
                 with suppress(EndedError):  # a second Ctrl-C
-                    self.play(attempt.withdraw())
+                    self.drive(attempt.withdraw())
             finally:
                 if self._tree is not None:
                     self._tree.close()
@@ -66,7 +66,7 @@ class TaskRunner:
             die_of_sigint()
         return status
 
-    def play(self, steps: Generator[Step, Any, int]) -> int:
+    def drive(self, steps: Generator[Step, Any, int]) -> int:
         result: Any = None
         while True:
             try:

@@ -23,7 +23,7 @@ from onevalue.cli.ttl import timer_lines
 from onevalue.client.failover import Request, proposed_state
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of, reading, reading_of
-from onevalue.client.write_request import wants_others, write_request
+from onevalue.client.write_request import needs_remote_acks, write_request
 from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError, UnconfirmedError
 from onevalue.common.limits import ACK_TIMEOUT_S
 from onevalue.document.diffs import differences
@@ -111,7 +111,7 @@ class Write:
         """Have the node validate the write, and raise as `send` does. Return None if the node is older than 0.4.0."""
         method, _, path = self.method.partition(" ")
         route = f"{path or '/v1/value'}/dry-run"
-        response = nodes.write(replace(self, method=f"{method} {route}").request(), deed="the write is valid")
+        response = nodes.write(replace(self, method=f"{method} {route}").request(), fact="the write is valid")
         # An older node checks the token before the route, so only a GET shows that it lacks the route.
         if response.status in {401, 403, 404} and nodes.read(route).status == 404:
             return None
@@ -121,7 +121,7 @@ class Write:
         """Send the write, and return the new state. Raises the errors of `Nodes.write` and `responses.reading`."""
         proposed = proposed_state(self.if_match, self.makes) if self.if_none_match is None else None
         more_s = 0.0 if self.ack is None else self.ack_s
-        return reading(nodes.write(self.request(), proposed, more_s, confirmed=wants_others(self.ack)))
+        return reading(nodes.write(self.request(), proposed, more_s, confirmed=needs_remote_acks(self.ack)))
 
 
 def warn_of_rollout(write: Write, before: Reading, err: TextIO) -> bool:

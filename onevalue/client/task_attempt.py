@@ -1,6 +1,6 @@
 """The logic of one `onevalue once` call: claim a task and run it, or wait for the host that did.
 
-`TaskAttempt.play` is a sans-I/O generator, shared by the CLI and the simulator. It yields steps, and receives their
+`TaskAttempt.steps` is a sans-I/O generator, shared by the CLI and the simulator. It yields steps, and receives their
 results through `send`:
 
     SendRequest(request)  the task's last run as JSON, None if there is no such task, or a Fault
@@ -23,12 +23,12 @@ LIVE_INTERVAL_S = 5.0
 
 LIVE_RETRY_S = 1.0  # the interval before the next heartbeat, after one has failed
 SILENCE_MAX_S = 30.0  # time without a heartbeat after which the running host is presumed dead
-PATIENCE_S = 60.0  # time without a response after which a call gives up
+TIMEOUT_S = 60.0  # time without a response after which a call gives up
 
-WITHDRAW_PATIENCE_S = 5.0
+WITHDRAW_TIMEOUT_S = 5.0
 """How long an interrupted `onevalue once` waits for a response when it tries to release its claim on the task."""
 
-QUIET_S = 3.0  # time without a response after which a notice is printed
+NOTICE_AFTER_S = 3.0  # time without a response after which a notice is printed
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.2, 5.0
 """Bounds of the interval for polling another host's run. The interval is a tenth of the time waited so far."""
@@ -71,7 +71,7 @@ class Fault:
     unsent: bool = False
 
 
-class GaveUpError(Exception):
+class AbortError(Exception):
     """The task's outcome cannot be determined. The message says why."""
 
 
@@ -113,9 +113,9 @@ class TaskAttempt:
         self._waits_since_s = seconds()
         self._reachable_since_s = seconds()  # no request has failed since then
 
-    def play(self) -> Generator[Step, Any, int]:
+    def steps(self) -> Generator[Step, Any, int]:
         """Run the command, or wait for it to finish elsewhere. Return the exit status."""
-        return self._reporting_errors(self._play())
+        return self._reporting_errors(self._steps())
 
     def forget(self) -> Generator[Step, Any, int]:
         """Remove the task from the list, unless it is still running. Return the exit status."""
@@ -123,14 +123,14 @@ class TaskAttempt:
 
     def withdraw(self) -> Generator[Step, Any, int]:
         """Release a claimed but unstarted task, so that another host can run it. Return 0 if no claim remains."""
-        return self._reporting_errors(self._release(WITHDRAW_PATIENCE_S))
+        return self._reporting_errors(self._release(WITHDRAW_TIMEOUT_S))
 
     def _release(self, patience_s: float) -> Generator[Step, Any, int]:
         if self._may_own:
             try:
                 yield from self._send("forget", patience_s, over=self._run)
-            except GaveUpError as error:
-                raise GaveUpError(
+            except AbortError as error:
+                raise AbortError(
                     f"nothing was run here, but {self._name} may be recorded as started ({error}). If `onevalue once"
                     f" --list` shows it on this host, run: onevalue once --forget {self._name}"
                 ) from None
@@ -139,22 +139,22 @@ class TaskAttempt:
     def _reporting_errors(self, steps: Generator[Step, Any, int]) -> Generator[Step, Any, int]:
         try:
             return (yield from steps)
-        except GaveUpError as error:
+        except AbortError as error:
             yield Print(str(error))
             return FAILED
 
     def _forget(self) -> Generator[Step, Any, int]:
         task = yield from self._send("look")
         if task is None:
-            raise GaveUpError(f"unknown task {self._name}. See `onevalue once --list`")
+            raise AbortError(f"unknown task {self._name}. See `onevalue once --list`")
         if task["status"] is None:
             yield Print(f"{_running(task)}, or has died. Waiting up to {SILENCE_MAX_S:g} s for a heartbeat")
             if (yield from self._poll(task)) != task:
-                raise GaveUpError(f"{task['host']} is still running {self._name} or has just finished, so it was kept")
+                raise AbortError(f"{task['host']} is still running {self._name} or has just finished, so it was kept")
         yield from self._send("forget", over=task["run"])
         return 0
 
-    def _play(self) -> Generator[Step, Any, int]:
+    def _steps(self) -> Generator[Step, Any, int]:
         task, again = (yield from self._begin()), self._again
         while task["run"] != self._run:
             if task["status"] is None:
@@ -176,18 +176,18 @@ class TaskAttempt:
         """Try to claim the task. Return the new run on success, or else the existing run that blocks the claim."""
         try:
             task = yield from self._send("begin", **fields, **self._keep)
-        except GaveUpError as error:
-            raise GaveUpError(f"{error}. Nothing was run here") from None
+        except AbortError as error:
+            raise AbortError(f"{error}. Nothing was run here") from None
         if task is None:
-            raise GaveUpError("the node did not record this host's claim on the task. Nothing was run here")
+            raise AbortError("the node did not record this host's claim on the task. Nothing was run here")
         return task
 
     def _report_outcome(self, task: Task) -> Generator[Step, Any, int]:
-        """Report another host's run, and return its status. Raise GaveUpError if that host is presumed dead."""
+        """Report another host's run, and return its status. Raise AbortError if that host is presumed dead."""
         host, status = task["host"], task["status"]
         once_more = f"To run it again: onevalue once --again {self._name} COMMAND"
         if status is None:
-            raise GaveUpError(
+            raise AbortError(
                 f"{host} started {self._name}, but has sent no heartbeat for {SILENCE_MAX_S:g} s. Check on that host"
                 f" how far it got. {once_more}"
             )
@@ -200,7 +200,7 @@ class TaskAttempt:
     def _run_here(self) -> Generator[Step, Any, int]:
         status: int | None = yield Start()
         if status is not None:
-            if (yield from self._reporting_errors(self._release(PATIENCE_S))) == 0:
+            if (yield from self._reporting_errors(self._release(TIMEOUT_S))) == 0:
                 yield Print(f"{self._name} did not start here, so another host or a later call may run it")
             return status
         pause_s = LIVE_INTERVAL_S
@@ -211,7 +211,7 @@ class TaskAttempt:
                 pause_s = LIVE_RETRY_S if isinstance(reply, Fault) else LIVE_INTERVAL_S
         try:
             task = yield from self._send("end", status=status)
-        except GaveUpError as error:
+        except AbortError as error:
             yield Print(f"{self._name} ended with status {status}, but this could not be recorded: {error}")
             return status
         if task is None or task["run"] != self._run:
@@ -249,8 +249,8 @@ class TaskAttempt:
                 return newer
         return task
 
-    def _send(self, do: str, patience_s: float = PATIENCE_S, /, **fields: Any) -> Generator[Step, Any, Task | None]:
-        """Retry a request until a node responds. Raise GaveUpError on a rejection or a timeout."""
+    def _send(self, do: str, patience_s: float = TIMEOUT_S, /, **fields: Any) -> Generator[Step, Any, Task | None]:
+        """Retry a request until a node responds. Raise AbortError on a rejection or a timeout."""
         began_s, warned = self._seconds(), False
         while True:
             before, self._may_own = self._may_own, self._may_own or do == "begin"
@@ -262,11 +262,11 @@ class TaskAttempt:
             if response.unsent:
                 self._may_own = before
             if response.final:
-                raise GaveUpError(response.why)
+                raise AbortError(response.why)
             if self._seconds() - began_s >= patience_s:
-                raise GaveUpError(f"no response for {patience_s:g} s: {response.why}")
+                raise AbortError(f"no response for {patience_s:g} s: {response.why}")
             self._reachable_since_s = math.inf
-            if not warned and self._seconds() - began_s >= QUIET_S:
+            if not warned and self._seconds() - began_s >= NOTICE_AFTER_S:
                 yield Print(f"{response.why}. Retrying for up to {patience_s:g} s")
                 warned = True
             yield Pause(self._rng.uniform(PAUSE_MIN_S, 1.0))

@@ -58,10 +58,10 @@ def plan_write(
     body = text_of(value)
     request = write_request(method, body, if_match=if_match, ack=ack, ack_s=ack_s, author=author, message=message)
     proposed = failover.proposed_state(if_match, value) if method == "PUT" else None
-    return failover.write(urls, proposed, confirmed=wants_others(ack)), request, 0.0 if ack is None else ack_s
+    return failover.write(urls, proposed, confirmed=needs_remote_acks(ack)), request, 0.0 if ack is None else ack_s
 
 
-def wants_others(ack: int | str | None) -> bool:
+def needs_remote_acks(ack: int | str | None) -> bool:
     return ack not in {None, 1, "1"}
 
 

@@ -61,7 +61,7 @@ def lock_directory(directory: Path) -> int:
     return lock
 
 
-def left_beside(directory: Path, file: str) -> Path | None:
+def newest_sibling_with(directory: Path, file: str) -> Path | None:
     """Return the sibling directory with the newest copy of `file`; None if none exists or a node has locked it."""
     with suppress(OSError, JournalError):
         found = [each for each in directory.parent.glob(f"*/{file}") if each.parent != directory]
@@ -72,7 +72,7 @@ def left_beside(directory: Path, file: str) -> Path | None:
     return None
 
 
-def close_to_writers(directory: Path) -> str | None:
+def restrict_writes(directory: Path) -> str | None:
     """Remove group and world write permission from a directory. Return a warning if that is not possible.
 
     Another user's directory is left alone, and so is a shared (sticky) one such as /tmp.

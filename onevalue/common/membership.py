@@ -61,8 +61,8 @@ class IMembership(Interface):
     def exchanged(name: str) -> None:
         """Count an HTTP response as contact with a member. Engines that receive no gossip themselves need this."""
 
-    def compare_held(held: Callable[[], bytes], heard: Callable[[str, bytes], None]) -> None:
-        """Exchange state digests in probe acks. `held` returns our digest; `heard` receives a member's name and digest.
+    def compare_digests(held: Callable[[], bytes], on_digest: Callable[[str, bytes], None]) -> None:
+        """Exchange state digests in probe acks. `held` returns ours; `on_digest` gets a member's name and digest.
 
         An engine that does not probe members itself ignores this.
         """
@@ -109,10 +109,10 @@ class IMembership(Interface):
         An invalid request raises or fails with LocalProtocolError, and nothing is sent.
         """
 
-    def serve_query(name: str, answer: Callable[[bytes], bytes]) -> None:
+    def serve_query(name: str, handler: Callable[[bytes], bytes]) -> None:
         """Handle queries with this name.
 
-        `answer` maps a payload to a response, or to b"" for none, and must not raise.
+        `handler` maps a payload to a response, or to b"" for none, and must not raise.
         """
 
     def change_keys(action: str, key: bytes, relay_factor: int) -> Deferred[KeyResult]:

@@ -25,7 +25,7 @@ class Observers:
     """The signals through which a membership engine notifies its observers.
 
     Attributes:
-        nobody_else: whether all join addresses lead to this node; None until all were tried.
+        no_peers: whether all join addresses lead to this node; None until all were tried.
     """
 
     def __init__(self, on_error: OnError) -> None:
@@ -33,13 +33,13 @@ class Observers:
         self.events: Signal[[Sequence[UserEvent]]] = Signal(on_error)
         self.member_events: Signal[[MemberEvent]] = Signal(on_error)
         self.addresses: Signal[[bool]] = Signal(on_error)
-        self.nobody_else: bool | None = None
+        self.no_peers: bool | None = None
         self._events_left = MEMBER_EVENTS_PER_TURN
 
-    def addresses_tried(self, *, nobody_else: bool) -> None:
+    def addresses_tried(self, *, no_peers: bool) -> None:
         """Report that all join addresses were tried. Call this once."""
-        self.nobody_else = nobody_else
-        self.addresses.send(nobody_else)
+        self.no_peers = no_peers
+        self.addresses.send(no_peers)
 
     def begin_turn(self) -> None:
         """Reset the limit of MEMBER_EVENTS_PER_TURN reports at the start of a reactor turn."""
@@ -66,10 +66,10 @@ class Observable:
         self._observers.member_events.connect(observer)
 
     def observe_addresses_tried(self, observer: Callable[[bool], None]) -> None:
-        if self._observers.nobody_else is None:
+        if self._observers.no_peers is None:
             self._observers.addresses.connect(observer)
         else:
-            observer(self._observers.nobody_else)
+            observer(self._observers.no_peers)
 
 
 class MemberNotifier(FanOut[Callable[[], object]]):

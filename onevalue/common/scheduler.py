@@ -121,8 +121,8 @@ class Scheduler:
         """Call `step` in a later turn, and again until it returns False or raises. Errors are logged."""
         self._waiting.append(step)
         if self._next is None:
-            rested_s = max(0.0, self._reactor.seconds() - self._ended_s)  # the reactor's clock may have been set back
-            self._next = self._reactor.callLater(max(0.0, self._taken_s - rested_s), self._turn)
+            idle_s = max(0.0, self._reactor.seconds() - self._ended_s)  # the reactor's clock may have been set back
+            self._next = self._reactor.callLater(max(0.0, self._taken_s - idle_s), self._turn)
 
     def stop(self) -> None:
         self._waiting.clear()

@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 OTHERS_MODE = 0o077  # permission bits that a secret file must not have
 
-HANDED_OVER_MODE = 0o037
+ROOT_OWNED_MODE = 0o037
 """Permission bits that are forbidden on a root-owned secret file, whose mode this process cannot change.
 
 Kubernetes makes a secret readable by the pod's group. systemd grants access to a credential by an ACL, which looks like
@@ -97,8 +97,8 @@ def _check(path: Path, status: os.stat_result, what: str) -> None:
         who = f"user {status.st_uid}, not to root or to the user running onevalue ({user})"
         raise ValueError(f"belongs to {who}. If its {what} are yours, run chown {user} {path}")
     credentials = os.environ.get("CREDENTIALS_DIRECTORY")  # set by systemd
-    is_handed_over = status.st_uid != user or (credentials and path.parent == Path(credentials))
-    if status.st_mode & (HANDED_OVER_MODE if is_handed_over else OTHERS_MODE):
+    is_root_owned = status.st_uid != user or (credentials and path.parent == Path(credentials))
+    if status.st_mode & (ROOT_OWNED_MODE if is_root_owned else OTHERS_MODE):
         raise ValueError(f"is accessible by other users. Run chmod 600 {path}")
 
 

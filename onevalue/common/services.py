@@ -115,7 +115,7 @@ class ClientsService(ListeningService, ServerFactory):
     clients. Each connection adds itself to `connections`, and calls `forget` when it is lost.
 
     Attributes:
-        connections: the open connections. Each has the methods `finish_up` (close gracefully) and `abort`.
+        connections: the open connections. Each has the methods `close_when_flushed` (close gracefully) and `abort`.
     """
 
     noisy = False
@@ -154,7 +154,7 @@ class ClientsService(ListeningService, ServerFactory):
 
     async def _stop(self) -> None:
         await self._close_port()
-        await self._finish_up()
+        await self._close_gracefully()
 
     def figures(self) -> ClientFigures:
         counts = len(self.connections), self.connections_max, self.requests, self.events
@@ -176,10 +176,10 @@ class ClientsService(ListeningService, ServerFactory):
         for connection in list(self.connections.values()):
             connection.abort()
 
-    async def _finish_up(self) -> None:
+    async def _close_gracefully(self) -> None:
         """Close each connection once it is flushed, and abort the rest after STOP_GRACE_S."""
         for connection in list(self.connections.values()):
-            connection.finish_up()
+            connection.close_when_flushed()
         if self.connections:
             abort = self.reactor.callLater(STOP_GRACE_S, self.abort_all)
             self._emptied = Deferred()

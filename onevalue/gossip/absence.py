@@ -54,7 +54,7 @@ def absent(targets: Sequence[Tried], members: Sequence[Member], unreadable: Mapp
             found.update({member.name: why([member.gossip_address]) or HAS_LEFT for member in there})
         elif not target.addresses:
             found[short(host, port)] = NOT_FOUND
-        elif not target.answered:  # a node that responds but is not a member at this address advertises another
+        elif not target.responded:  # a node that responds but is not a member at this address advertises another
             found[short(host, port)] = why(target.addresses) or NOT_JOINED
     return found
 

@@ -169,5 +169,5 @@ class Driver:
                 reason = error if isinstance(error, RemoteProtocolError) else result.getErrorMessage()
                 self._serf.stream_failed(request_id, reason, now, refused=refused)
             else:
-                self._serf.stream_answered(request_id, result, now)
+                self._serf.stream_completed(request_id, result, now)
         self.drain()

@@ -29,7 +29,7 @@ Each lookup occupies one of the reactor's ten threads, for 30 s if the name serv
 needed to decode large gossip messages.
 """
 
-LOOKUP_FORGOTTEN_S = 60.0  # after this time, an unfinished lookup no longer counts towards LOOKUPS_MAX
+LOOKUP_EXPIRY_S = 60.0  # after this time, an unfinished lookup no longer counts towards LOOKUPS_MAX
 SETTLING_TIME_MAX_S = 1.0  # how long a stopping node waits for joins that it has just started
 _UNRESOLVED = "its name does not resolve"
 
@@ -69,7 +69,7 @@ class Joiner:
         self._changed = changed
         self._lookups = InFlight()
         self._waiting: dict[int, Deferred[Errors]] = {}
-        self._answers: dict[str, bool] = {}  # whether each join address responded last time
+        self._responded: dict[str, bool] = {}  # whether each join address responded last time
         self._stopped = False
 
     def dial(self) -> None:
@@ -122,39 +122,39 @@ class Joiner:
 
         def found(hosts: list[str]) -> Deferred[Errors]:
             addresses = choose([(host, port) for host in hosts])
-            answers = _gathered([self._push_pull(address, name) for address in ([] if self._stopped else addresses)])
+            responses = _gathered([self._push_pull(address, name) for address in ([] if self._stopped else addresses)])
             self._changed()
-            return answers if hosts else succeed([_UNRESOLVED])
+            return responses if hosts else succeed([_UNRESOLVED])
 
         return lookup.addCallback(found)
 
     def _push_pull(self, address: Address, name: str) -> Deferred[Errors]:
         self.about_to_join(address)
-        answered: Deferred[Errors] = Deferred()
-        self._waiting[self._begin(address, name)] = answered
+        responded: Deferred[Errors] = Deferred()
+        self._waiting[self._begin(address, name)] = responded
 
         def ended(errors: Errors) -> Errors:
             if None in errors:
                 self.has_joined(address)
             return errors
 
-        return answered.addCallback(ended)
+        return responded.addCallback(ended)
 
     def _dialled(self, result: Errors | Failure, target: str) -> None:
         if isinstance(result, Failure):
             self._lines.failure("dialling {target} failed; this node will try again", result, target=target)
         elif result and not self._stopped:  # no result: all addresses were this node's own, and were not dialled
             self._log_change(target, result)
-        answered = not isinstance(result, Failure) and None in result
-        self._dialler.over(target, self._reactor.seconds(), answered=answered)
+        responded = not isinstance(result, Failure) and None in result
+        self._dialler.over(target, self._reactor.seconds(), responded=responded)
         self._changed()
 
     def _log_change(self, target: str, errors: Errors) -> None:
-        answers = None in errors
-        if answers == self._answers.get(target) or (not answers and self._dialler.is_satisfied(target)):
+        responses = None in errors
+        if responses == self._responded.get(target) or (not responses and self._dialler.is_satisfied(target)):
             return
-        self._answers[target] = answers
-        if answers:
+        self._responded[target] = responses
+        if responses:
             self._lines.info("joined at {target}", target=target)
         else:
             line = "nobody to join at {target} yet, will keep trying: {reason}"
@@ -170,7 +170,7 @@ def _gathered(push_pulls: list[Deferred[Errors]]) -> Deferred[Errors]:
 class Resolver:
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
-        self._asked: dict[str, float] = {}  # names whose lookup has not ended, and when it began
+        self._started_at: dict[str, float] = {}  # names whose lookup has not ended, and when it began
 
     def resolve(self, host: str) -> Deferred[list[str]]:
         """Fire with the numeric addresses of a host, in the resolver's order. Never fails.
@@ -183,11 +183,11 @@ class Resolver:
         except ValueError:
             pass
         now = self._reactor.seconds()
-        self._asked = {name: at for name, at in self._asked.items() if now - at < LOOKUP_FORGOTTEN_S}
-        if host in self._asked or len(self._asked) >= LOOKUPS_MAX or not _is_resolvable(host):
+        self._started_at = {name: at for name, at in self._started_at.items() if now - at < LOOKUP_EXPIRY_S}
+        if host in self._started_at or len(self._started_at) >= LOOKUPS_MAX or not _is_resolvable(host):
             return succeed([])
-        self._asked[host] = now
-        receiver = _Receiver(lambda: self._asked.pop(host, None))
+        self._started_at[host] = now
+        receiver = _Receiver(lambda: self._started_at.pop(host, None))
         self._reactor.nameResolver.resolveHostName(receiver, host)
         return receiver.done.addTimeout(RESOLVE_TIME_MAX_S, self._reactor).addErrback(lambda _: [])
 

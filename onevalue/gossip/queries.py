@@ -21,18 +21,18 @@ from onevalue.common.types import Reactor
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.events import ReceivedQuery
-from onevalue.gossip.serf.keys import KeyAction, add_answer
+from onevalue.gossip.serf.keys import KeyAction, add_response
 from onevalue.gossip.serf.own_queries import OutgoingQuery
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter
 
-KEEPING_TIME_MAX_S = 10.0  # The timeout for saving a keyring. When it expires, the key change is rejected.
+SAVE_TIME_MAX_S = 10.0  # The timeout for saving a keyring. When it expires, the key change is rejected.
 
-Keep = Callable[[Sequence[bytes]], None]
+Save = Callable[[Sequence[bytes]], None]
 """A function that writes a keyring to disk. It runs in a thread, and may raise OSError."""
 
 T = TypeVar("T")
 
-QueryNews = events.QueryAcked | events.QueryAnswered | events.QueryDone  # an event of one of this node's queries
+QueryEvent = events.QueryAcked | events.QueryResponded | events.QueryDone  # an event of one of this node's queries
 
 
 class QueryManager:
@@ -52,7 +52,7 @@ class QueryManager:
         serf: Serf,
         lines: LimitedLog,
         drain: Callable[[], None],
-        keep: Keep | None,
+        keep: Save | None,
         keys: Callable[[], Sequence[bytes]],
     ) -> None:
         self._reactor = reactor
@@ -60,14 +60,14 @@ class QueryManager:
         self._lines = lines
         self._drain = drain
         self._keyring_file = None if keep is None else KeyringWriter(reactor, lines, keep, keys)
-        self._queries: dict[int, Callable[[QueryNews], None]] = {}
+        self._queries: dict[int, Callable[[QueryEvent], None]] = {}
         self._results: dict[Deferred[Any], None] = {}  # those that have not fired
-        self._answers: dict[str, Callable[[bytes], bytes]] = {}
+        self._handlers: dict[str, Callable[[bytes], bytes]] = {}
 
     def query(self, request: QueryRequest) -> Deferred[QueryResult]:
         filters: list[NodeFilter | TagFilter] = [NodeFilter(tuple(request.nodes))] if request.nodes else []
         filters += [TagFilter(tag, expression) for tag, expression in request.tags.items()]
-        question = OutgoingQuery(
+        query = OutgoingQuery(
             name=request.name,
             payload=request.payload,
             filters=filters,
@@ -77,35 +77,35 @@ class QueryManager:
             expected=request.expected,
         )
         acks: list[str] = []
-        answers: list[tuple[str, bytes]] = []
+        responses: list[tuple[str, bytes]] = []
         times: list[float] = []
 
-        def heard(news: QueryNews) -> None:
-            if isinstance(news, events.QueryAcked):
-                acks.append(news.sender)
-            elif isinstance(news, events.QueryAnswered):
-                answers.append((news.sender, news.payload))
+        def collect(event: QueryEvent) -> None:
+            if isinstance(event, events.QueryAcked):
+                acks.append(event.sender)
+            elif isinstance(event, events.QueryResponded):
+                responses.append((event.sender, event.payload))
                 times.append(self._reactor.seconds())
 
         return self._result(
-            lambda: self._serf.ask(question, self._reactor.seconds()),
-            heard,
-            lambda: QueryResult(tuple(acks), tuple(answers), tuple(times)),
+            lambda: self._serf.send_query(query, self._reactor.seconds()),
+            collect,
+            lambda: QueryResult(tuple(acks), tuple(responses), tuple(times)),
         )
 
-    def ask(self, question: OutgoingQuery, on_event: Callable[[QueryNews], None]) -> Callable[[], None]:
+    def send_query(self, query: OutgoingQuery, on_event: Callable[[QueryEvent], None]) -> Callable[[], None]:
         """Send a query, and call `on_event` with each ack and response, and finally with QueryDone.
 
         The first calls may come before this method returns. The returned function cancels the query and all further
         calls.
 
         Raises:
-            LocalProtocolError, BusyError: see `Serf.ask`. Nothing was sent.
+            LocalProtocolError, BusyError: see `Serf.send_query`. Nothing was sent.
         """
-        return self._begin(lambda: self._serf.ask(question, self._reactor.seconds()), on_event)
+        return self._begin(lambda: self._serf.send_query(query, self._reactor.seconds()), on_event)
 
-    def _begin(self, ask: Callable[[], int], on_event: Callable[[QueryNews], None]) -> Callable[[], None]:
-        request_id = ask()
+    def _begin(self, send_query: Callable[[], int], on_event: Callable[[QueryEvent], None]) -> Callable[[], None]:
+        request_id = send_query()
         self._queries[request_id] = on_event
         self._drain()
         return partial(self._end, request_id)
@@ -115,42 +115,42 @@ class QueryManager:
             self._serf.end_query(request_id)
             self._drain()
 
-    def serve_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
-        self._answers[name] = answer
+    def serve_query(self, name: str, handler: Callable[[bytes], bytes]) -> None:
+        self._handlers[name] = handler
 
     def change_keys(self, action: str, key: bytes, relay_factor: int) -> Deferred[KeyResult]:
-        return self.ask_about_keys(KeyAction[action.upper()], key, relay_factor).addCallback(_key_result)
+        return self.query_keys(KeyAction[action.upper()], key, relay_factor).addCallback(_key_result)
 
-    def ask_about_keys(self, action: KeyAction, key: bytes, relay_factor: int) -> Deferred[events.KeyOutcome]:
+    def query_keys(self, action: KeyAction, key: bytes, relay_factor: int) -> Deferred[events.KeyOutcome]:
         """Send a key request to all members, and fire with a result that has the actual keys, not fingerprints."""
         outcome = events.KeyOutcome(self._serf.present)
 
-        def heard(news: QueryNews) -> None:
-            if isinstance(news, events.QueryAnswered):
-                add_answer(outcome, news.sender, news.payload)
+        def collect(event: QueryEvent) -> None:
+            if isinstance(event, events.QueryResponded):
+                add_response(outcome, event.sender, event.payload)
 
         return self._result(
-            lambda: self._serf.ask_about_keys(action, key, relay_factor, self._reactor.seconds()),
-            heard,
+            lambda: self._serf.query_keys(action, key, relay_factor, self._reactor.seconds()),
+            collect,
             lambda: outcome,
         )
 
     def _result(
-        self, ask: Callable[[], int], heard: Callable[[QueryNews], None], result: Callable[[], T]
+        self, send_query: Callable[[], int], collect: Callable[[QueryEvent], None], result: Callable[[], T]
     ) -> Deferred[T]:
         """Start a query, forward its events, and fire with `result()` when it ends."""
         done: Deferred[T] = Deferred(lambda _: end())
 
-        def on_event(news: QueryNews) -> None:
-            heard(news)
-            if isinstance(news, events.QueryDone):
+        def on_event(event: QueryEvent) -> None:
+            collect(event)
+            if isinstance(event, events.QueryDone):
                 done.callback(result())
 
         def over(outcome: T | Failure) -> T | Failure:
             self._results.pop(done, None)
             return outcome
 
-        end = self._begin(ask, on_event)
+        end = self._begin(send_query, on_event)
         self._results[done] = None
         return done.addBoth(over)
 
@@ -163,28 +163,28 @@ class QueryManager:
         """Handle an event about queries or keys, and return True; return False for any other event."""
         match event:
             case events.QueryReceived(received):
-                self._answer(received)
-            case events.QueryAcked() | events.QueryAnswered() | events.QueryDone():
+                self._respond(received)
+            case events.QueryAcked() | events.QueryResponded() | events.QueryDone():
                 self._notify(event)
             case events.KeyringChange():
-                self._keep_keyring(event)
+                self._save_keyring(event)
             case _:
                 return False
         return True
 
-    def _answer(self, received: ReceivedQuery) -> None:
-        response = self._answers.get(received.name)
+    def _respond(self, received: ReceivedQuery) -> None:
+        response = self._handlers.get(received.name)
         if response is not None and (payload := response(received.payload)):
             self._serf.respond(received, payload, self._reactor.seconds())
 
-    def _notify(self, news: QueryNews) -> None:
-        on_event = self._queries.get(news.request_id)
-        if isinstance(news, events.QueryDone):
-            self._queries.pop(news.request_id, None)
+    def _notify(self, event: QueryEvent) -> None:
+        on_event = self._queries.get(event.request_id)
+        if isinstance(event, events.QueryDone):
+            self._queries.pop(event.request_id, None)
         if on_event is not None:
-            on_event(news)
+            on_event(event)
 
-    def _keep_keyring(self, change: events.KeyringChange) -> None:
+    def _save_keyring(self, change: events.KeyringChange) -> None:
         """Write the changed keyring to disk, then report to the core whether that worked."""
         kept: Deferred[None] = succeed(None) if self._keyring_file is None else self._keyring_file.write(change.keys)
 
@@ -196,7 +196,7 @@ class QueryManager:
                 self._lines.info(line, primary=prints[0], others=", ".join(prints[1:]) or "none")
             else:
                 self._lines.error("cannot save the changed keyring, so the old one stays in use: {why}", why=error)
-            self._serf.keyring_kept(change.change_id, error, self._reactor.seconds())
+            self._serf.keyring_saved(change.change_id, error, self._reactor.seconds())
             self._drain()
 
         kept.addBoth(over)
@@ -211,7 +211,7 @@ class KeyringWriter:
         keys: returns the keys in use.
     """
 
-    def __init__(self, reactor: Reactor, lines: LimitedLog, keep: Keep, keys: Callable[[], Sequence[bytes]]) -> None:
+    def __init__(self, reactor: Reactor, lines: LimitedLog, keep: Save, keys: Callable[[], Sequence[bytes]]) -> None:
         self._reactor = reactor
         self._lines = lines
         self._keep = keep
@@ -219,7 +219,7 @@ class KeyringWriter:
         self._writing = DeferredLock()  # a write that timed out may still be running
 
     def write(self, keys: Sequence[bytes]) -> Deferred[None]:
-        """Fire when the keys are on disk; fail if the disk refuses them or takes longer than KEEPING_TIME_MAX_S."""
+        """Fire when the keys are on disk; fail if the disk refuses them or takes longer than SAVE_TIME_MAX_S."""
         done: Deferred[None] = Deferred()
 
         def written(result: Failure | None) -> None:
@@ -229,7 +229,7 @@ class KeyringWriter:
                 self._writing.run(self._write_keys_in_use).addErrback(self._not_corrected)
 
         self._writing.run(self._write_in_thread, keys).addBoth(written)
-        return done.addTimeout(KEEPING_TIME_MAX_S, self._reactor, onTimeoutCancel=_too_slow)
+        return done.addTimeout(SAVE_TIME_MAX_S, self._reactor, onTimeoutCancel=_too_slow)
 
     def _write_keys_in_use(self) -> Deferred[None]:
         # Wait for the next turn: keys that were saved just before this come into use later in the current one.

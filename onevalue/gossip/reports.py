@@ -134,8 +134,8 @@ def unreached(serf: Serf, own: Sequence[Address], lacks: str | None = None) -> s
     if serf.swim.counters["refutations"] - serf.swim.refuted_before < UNREACHED_AFTER:
         return None
     others = [member.address for member in members if member.name != serf.name and member.is_present]
-    alike = [address for address in others if (":" in address) == (":" in host)]
-    found = source_towards(alike[0]) if alike else None
+    similar = [address for address in others if (":" in address) == (":" in host)]
+    found = source_towards(similar[0]) if similar else None
     source = f"; its packets come from {found}" if found not in {None, host} else ""
     return f"other nodes cannot reach {serf.name} at {host_port(host, port)}{source}"
 

@@ -14,7 +14,7 @@ from onevalue.common.members import HTTP_TAG, Status
 from onevalue.common.signals import OnError, Signal
 from onevalue.common.types import Address, Reactor
 from onevalue.gossip.joining import Errors, Joiner
-from onevalue.gossip.queries import QueryManager, QueryNews
+from onevalue.gossip.queries import QueryEvent, QueryManager
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.events import ReceivedQuery
@@ -23,7 +23,7 @@ from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.serf.own_queries import OutgoingQuery
 from onevalue.gossip.wire.serf_messages import Coordinate, UserEventMessage, decode_serf
 
-__all__ = ["JoinResult", "ObservedEvent", "QueryNews", "SerfSide"]
+__all__ = ["JoinResult", "ObservedEvent", "QueryEvent", "SerfSide"]
 
 ObservedEvent = UserEventMessage | events.SerfEvent
 """What observers receive: the message of each user event, including this node's own, and all other core events."""
@@ -189,21 +189,21 @@ class SerfSide:
 
     # Queries and keys -----------------------------------------------------------------------------------------------
 
-    def ask(self, question: OutgoingQuery, notify: Callable[[QueryNews], None]) -> Callable[[], None]:
-        return self._queries.ask(question, notify)
+    def send_query(self, query: OutgoingQuery, notify: Callable[[QueryEvent], None]) -> Callable[[], None]:
+        return self._queries.send_query(query, notify)
 
     def respond(self, received: ReceivedQuery, payload: bytes) -> None:
         """Respond to a query, unless it has expired. Raise LocalProtocolError if the response is too long."""
         self._serf.respond(received, payload, self._reactor.seconds())
         self._drain()
 
-    def ask_about_keys(self, action: KeyAction, key: bytes = b"") -> Deferred[events.KeyOutcome]:
+    def query_keys(self, action: KeyAction, key: bytes = b"") -> Deferred[events.KeyOutcome]:
         """Ask all members to install, use, remove or list keys. Fire when all have responded, or after a timeout.
 
         Raises:
             BusyError: too many key requests are in progress. Nothing was sent.
         """
-        return self._queries.ask_about_keys(action, key, 0)
+        return self._queries.query_keys(action, key, 0)
 
     # Statistics ---------------------------------------------------------------------------------------------------
 

@@ -35,7 +35,7 @@ from onevalue.common.types import Address, Reactor
 from onevalue.gossip.absence import absent, short
 from onevalue.gossip.driver import Driver
 from onevalue.gossip.joining import Joiner
-from onevalue.gossip.queries import Keep, QueryManager
+from onevalue.gossip.queries import QueryManager, Save
 from onevalue.gossip.reports import figures_of, lines_of, member_events, status_of, unreached, write_lines
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
@@ -77,7 +77,7 @@ class GossipService(Observable, Service):
         dialler: Dialler,
         transport: Transport,
         envelope: Envelope,
-        keep_keys: Keep | None = None,
+        keep_keys: Save | None = None,
     ) -> None:
         self.local_name = name
         self._reactor = reactor
@@ -195,14 +195,14 @@ class GossipService(Observable, Service):
         return {name: [short(*address) for address in addresses] for name, addresses in found.items()}
 
     def last_contact_s(self) -> float | None:
-        heard = self._serf.swim.last_heard
-        return None if heard is None else max(0.0, self._reactor.seconds() - heard)
+        received = self._serf.swim.last_contact_at
+        return None if received is None else max(0.0, self._reactor.seconds() - received)
 
     def exchanged(self, name: str) -> None:
         """Do nothing: gossip already records contact with members."""
 
-    def compare_held(self, held: Callable[[], bytes], heard: Callable[[str, bytes], None]) -> None:
-        self._serf.held, self._serf.heard_held = held, heard
+    def compare_digests(self, held: Callable[[], bytes], on_digest: Callable[[str, bytes], None]) -> None:
+        self._serf.held, self._serf.on_digest = held, on_digest
 
     def problem(self) -> str | None:
         return None
@@ -239,8 +239,8 @@ class GossipService(Observable, Service):
     def query(self, request: QueryRequest) -> Deferred[QueryResult]:
         return self._queries.query(request) if self._driver.is_open else fail(_not_running())
 
-    def serve_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
-        self._queries.serve_query(name, answer)
+    def serve_query(self, name: str, handler: Callable[[bytes], bytes]) -> None:
+        self._queries.serve_query(name, handler)
 
     def change_keys(self, action: str, key: bytes, relay_factor: int) -> Deferred[KeyResult]:
         return self._queries.change_keys(action, key, relay_factor) if self._driver.is_open else fail(_not_running())
@@ -274,7 +274,7 @@ class GossipService(Observable, Service):
     def _on_pass(self) -> bool:
         self._observers.begin_turn()
         is_retagged = self._advertise_cluster()
-        is_first_round = self._observers.nobody_else is None
+        is_first_round = self._observers.no_peers is None
         if self.running and (is_first_round or self._dialler.is_due(self._reactor.seconds())):
             with self._driver.guarded("dialling"):
                 self._dial()
@@ -332,9 +332,9 @@ class GossipService(Observable, Service):
 
     def _dial(self) -> None:
         self._joiner.dial()
-        if self._observers.nobody_else is None and self._dialler.first_round_done:
+        if self._observers.no_peers is None and self._dialler.first_round_done:
             self._notifier.notify_now()  # observers must see the members before the end of dialling
-            self._observers.addresses_tried(nobody_else=self._dialler.leads_nowhere_else)
+            self._observers.addresses_tried(no_peers=self._dialler.leads_only_to_self)
 
 
 def _not_running() -> LocalProtocolError:

@@ -195,7 +195,7 @@ class InboundStream(MessageReader):
     """A connection that another node opened. See MessageReader for the other arguments.
 
     Args:
-        answer: returns the response to the message, or None to close without one.
+        respond: returns the response to the message, or None to close without one.
         malformed: called with the error and the peer's host if the input is invalid.
         take_call: takes over a connection with HTTP calls. If None, an HTTP call counts as malformed input.
     """
@@ -207,12 +207,12 @@ class InboundStream(MessageReader):
         context: StreamContext,
         time_max_s: float,
         open_streams: list[MessageReader],
-        answer: Callable[[StreamMessage], Outgoing | None],
+        respond: Callable[[StreamMessage], Outgoing | None],
         malformed: Callable[[RemoteProtocolError, str], None],
         take_call: TakeCall | None = None,
     ) -> None:
         super().__init__(context, time_max_s, open_streams)
-        self._answer = answer
+        self._respond = respond
         self._malformed = malformed
         self._take_call = take_call
 
@@ -240,7 +240,7 @@ class InboundStream(MessageReader):
         protocol.dataReceived(data)
 
     def message_received(self, message: StreamMessage) -> None:
-        reply = self._answer(message)
+        reply = self._respond(message)
         if reply is None:
             self.close()
         else:

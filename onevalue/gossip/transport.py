@@ -240,9 +240,9 @@ class Connections:
         host, port = request.address
         endpoint = (TCP6ClientEndpoint if ":" in host else TCP4ClientEndpoint)(self._reactor, host, port, time_s)
         stream = OutboundStream(self._context, time_s, self._outbound, request.data)
-        under_way: Deferred[Any] = endpoint.connect(StreamFactory(lambda: stream)).addCallback(lambda _: stream.done)
-        under_way.addTimeout(time_s, self._reactor)
-        self._in_flight.add(under_way).addBoth(lambda result: self._receiver.stream_ended(request.request_id, result))
+        pending: Deferred[Any] = endpoint.connect(StreamFactory(lambda: stream)).addCallback(lambda _: stream.done)
+        pending.addTimeout(time_s, self._reactor)
+        self._in_flight.add(pending).addBoth(lambda result: self._receiver.stream_ended(request.request_id, result))
 
     def close(self) -> Deferred[Any]:
         """Abort all connections and accept no more. The Deferred fires once all are closed."""

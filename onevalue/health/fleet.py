@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from onevalue.common.membership import IMembership
     from onevalue.replication.core import Replicator
 
-ALL_ASKED_MAX = 100  # Up to this many hosts, all are queried for their state. A larger fleet is sampled.
+ALL_POLLED_MAX = 100  # Up to this many hosts, all are queried for their state. A larger fleet is sampled.
 RESPONSES_KEPT_MAX = 1000
 
 RESPONSE_AGE_MAX_S = 60.0
@@ -159,12 +159,12 @@ class Fleet:
         down = self._absences.missing(self._seconds())
         return [*self._membership.members(), *(member for member in self._membership.lost() if member.name in down)]
 
-    def away_s(self, name: str) -> float | None:
-        return self._absences.away_s(name, self._seconds())
+    def downtime_s(self, name: str) -> float | None:
+        return self._absences.downtime_s(name, self._seconds())
 
     def hosts(self) -> Hosts:
         now, up = self._seconds(), self.up()
-        asked = up if len(up) <= ALL_ASKED_MAX else [member for member in up if self._is_sampled(member.name)]
+        asked = up if len(up) <= ALL_POLLED_MAX else [member for member in up if self._is_sampled(member.name)]
         held: dict[bool | None, list[str]] = {True: [], False: [], None: []}
         for member in asked:
             held[self.holds(member)].append(member.name)
@@ -198,7 +198,7 @@ class Fleet:
         now, up, total = self._seconds(), self.up(), self.local_programs()
         for name in {member.name for member in up} & self._responses.keys() - {self._membership.local_name}:
             response = self._responses[name]
-            is_asked = len(up) <= ALL_ASKED_MAX or name in self.sample or response.status.programs.overdue
+            is_asked = len(up) <= ALL_POLLED_MAX or name in self.sample or response.status.programs.overdue
             if is_asked and now - response.at < RESPONSE_AGE_MAX_S:
                 tally = response.status.programs
                 total += tally if response.holds(self._store.current) else replace(tally, have=0)

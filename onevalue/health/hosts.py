@@ -62,7 +62,7 @@ class Absences:
             if absence.status is status and now - absence.noticed_s < MISSED_MAX_S
         }
 
-    def away_s(self, name: str, now: float) -> float | None:
+    def downtime_s(self, name: str, now: float) -> float | None:
         absence = self._absent.get(name)
         return now - absence.noticed_s if absence is not None and absence.was_alive else None
 
@@ -114,14 +114,14 @@ class Hosts:
 
     @property
     def count(self) -> int:
-        known = self.up + len(self._away)
+        known = self.up + len(self._missing)
         return known if self.cluster_size is None else max(self.up, self.cluster_size)
 
     @property
     def never_seen(self) -> int:
         """The number of expected hosts that are neither up, nor down, nor named by `--join`."""
-        return max(0, self.count - self.up - len(self._away))
+        return max(0, self.count - self.up - len(self._missing))
 
     @property
-    def _away(self) -> set[str]:
+    def _missing(self) -> set[str]:
         return {*self.down, *self.absent}

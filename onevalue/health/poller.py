@@ -15,7 +15,7 @@ from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import EVENT_NAME, QueryRequest, QueryResult
 from onevalue.common.membership import IMembership
 from onevalue.common.types import Rng
-from onevalue.health.fleet import ALL_ASKED_MAX, Fleet
+from onevalue.health.fleet import ALL_POLLED_MAX, Fleet
 from onevalue.health.node_status import PROBLEM_QUERY_NAME, decode_host_status
 from onevalue.store.store import Store
 
@@ -75,7 +75,7 @@ class FleetPoller:
         others = [member.name for member in self._fleet.up() if member.name != self._membership.local_name]
         if not others:
             return []
-        if len(others) < ALL_ASKED_MAX:
+        if len(others) < ALL_POLLED_MAX:
             return [QueryRequest(EVENT_NAME, timeout_s=time_max_s, expected=len(others) + 1)]
         self._fleet.sample = sample = self._sample(others)
         tag = self._store.current.tag.encode()
@@ -87,7 +87,7 @@ class FleetPoller:
     def _sample(self, names: Sequence[str]) -> list[str]:
         sample: list[str] = []
         size = 0
-        for name in self._rng.sample(names, ALL_ASKED_MAX):
+        for name in self._rng.sample(names, ALL_POLLED_MAX):
             size += len(name.encode()) + 3  # MessagePack's string header
             if size > NAMES_SIZE_MAX:
                 break

@@ -23,7 +23,7 @@ STALE_AGE_MIN_S = 3 * 86400.0  # a switch that has been off this long may have b
 STALE_AGE_MAX_S = 30 * 86400.0  # a switch that has been off this long is assumed to be off on purpose
 
 
-class TurnedOff(NamedTuple):
+class SwitchOff(NamedTuple):
     """The keys that one write changed from true to false, and why.
 
     Attributes:
@@ -34,7 +34,7 @@ class TurnedOff(NamedTuple):
     message: str = ""
 
 
-def long_false(state: State, now: float) -> dict[Stamp, list[Path]]:
+def stale_switches_in(state: State, now: float) -> dict[Stamp, list[Path]]:
     """Return the keys that have been false for STALE_AGE_MIN_S to STALE_AGE_MAX_S, by the write that last set them.
 
     Two kinds of key are excluded: keys with an override, which expires anyway, and keys that a rollout is turning on.
@@ -49,19 +49,19 @@ def long_false(state: State, now: float) -> dict[Stamp, list[Path]]:
     return found
 
 
-def turned_off(connection: sqlite3.Connection, wanted: Mapping[Stamp, Collection[Path]]) -> dict[Stamp, TurnedOff]:
+def switch_offs(connection: sqlite3.Connection, wanted: Mapping[Stamp, Collection[Path]]) -> dict[Stamp, SwitchOff]:
     """Return the keys that each write changed from true to false, if the history has the states before and after."""
     generations = ", ".join(str(stamp.generation) for stamp in wanted)
     query = f"SELECT origin, generation, time, id, tag FROM history WHERE generation IN ({generations})"  # noqa: S608  # integers
     found = {(from_blob(origin), generation): row for origin, generation, *row in connection.execute(query)}
     message_of = _messages(connection)
-    result = dict.fromkeys(wanted, TurnedOff())
+    result = dict.fromkeys(wanted, SwitchOff())
     for stamp, paths in wanted.items():
         time, number, tag = found.get((stamp.host, stamp.generation), (inf, 0, ""))
         if time <= stamp.wall_time:  # release 0.2 stamped an expiry, with an earlier time
             before = _value_before(connection, number)
             off = frozenset(path for path in paths if find(before, path) is True)
-            result[stamp] = TurnedOff(off, message_of(stamp.generation, tag) if off else "")
+            result[stamp] = SwitchOff(off, message_of(stamp.generation, tag) if off else "")
     return result
 
 

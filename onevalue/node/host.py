@@ -9,11 +9,11 @@ from functools import partial
 from twisted.application.service import Service
 from twisted.logger import Logger
 
-from onevalue.common.data_directory import close_to_writers
+from onevalue.common.data_directory import restrict_writes
 from onevalue.common.early_ports import EarlyPorts
 from onevalue.common.secret_files import KeyringFile, choose_keys
 from onevalue.common.types import Reactor
-from onevalue.gossip.queries import Keep
+from onevalue.gossip.queries import Save
 from onevalue.gossip.transport import Sockets
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.node.assembly import Parts, join_targets
@@ -125,12 +125,12 @@ def _open_journal(config: NodeConfig, reactor: Reactor) -> Journal:
     journal = open_journal(config.data_dir, reactor, config.history_max)
     if config.join and identity_of(config).differences(journal.contents.home):
         journal.contents = replace(journal.contents, peers=())  # they may belong to another cluster
-    warning = close_to_writers(config.data_dir)
+    warning = restrict_writes(config.data_dir)
     warn([] if warning is None else [warning])
     return journal
 
 
-def _read_keys(config: NodeConfig) -> tuple[Envelope, Keep | None]:
+def _read_keys(config: NodeConfig) -> tuple[Envelope, Save | None]:
     """Return the gossip envelope (label and keys), and a function that saves a rotated keyring.
 
     With a Serf agent nothing is saved, since only the agent sees key rotations.

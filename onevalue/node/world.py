@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from onevalue.common.types import Reactor, Rng
-from onevalue.gossip.queries import Keep
+from onevalue.gossip.queries import Save
 from onevalue.gossip.transport import Transport
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.node.lag import LagProbe
@@ -39,7 +39,7 @@ class World:
     exchange_states: ExchangeStates
     call_member: CallMember
     envelope: Envelope
-    save_keys: Keep | None = None
+    save_keys: Save | None = None
     signer: Signer
     access: Access = field(default_factory=Access)
     lag: LagProbe

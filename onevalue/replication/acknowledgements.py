@@ -44,7 +44,7 @@ class PendingAcks:
         self._writer = writer
         self._rng = rng
         self._waiting: list[_Waiting] = []
-        self._asked: dict[str, Generation] = {}  # requests in flight, with the generation that we announced
+        self._queried: dict[str, Generation] = {}  # requests in flight, with the generation that we announced
         self._not_before: dict[str, float] = {}  # when each member may be retried
 
     @property
@@ -92,14 +92,14 @@ class PendingAcks:
     def choose_targets(self, idle: Sequence[Contact], announced: Generation, now: float) -> list[Contact]:
         self._not_before = {name: at for name, at in self._not_before.items() if at > now and self._waiting}
         wanted = max((waiting.missing() for waiting in self._waiting), default=0)
-        room = min(PARALLEL_MAX, wanted + SPARE) - len(self._asked)
+        room = min(PARALLEL_MAX, wanted + SPARE) - len(self._queried)
         if wanted <= 0 or room <= 0:
             return []
         start = self._rng.randrange(len(idle)) if idle else 0  # spread the load over the members
         useful = (c for span in (idle[start:], idle[:start]) for c in span if self._helps(c.name))
         chosen = list(islice(useful, room))
         for contact in chosen:
-            self._asked[contact.name] = announced
+            self._queried[contact.name] = announced
         return chosen
 
     def holds(self, name: str, message: SyncMessage, current: State) -> None:
@@ -114,7 +114,7 @@ class PendingAcks:
 
     def ended(self, name: str, now: float) -> None:
         """Record the end of an exchange. If the member failed to confirm a pending write, delay its next retry."""
-        announced = self._asked.pop(name, None)
+        announced = self._queried.pop(name, None)
         if announced is None:
             return
         if any(each.counts(name) and each.state.generation <= announced for each in self._waiting):

@@ -56,10 +56,10 @@ class Learning:
         """Start the initial sync, during which the node rejects writes."""
         self._until = now + self._timeout_s
 
-    def addresses_tried(self, *, nobody_else: bool) -> None:
-        """Record that every join address has been dialled. `nobody_else` means that they all lead to this node."""
+    def addresses_tried(self, *, no_peers: bool) -> None:
+        """Record that every join address has been dialled. `no_peers` means that they all lead to this node."""
         self._addresses_tried = True
-        if nobody_else and self.active:
+        if no_peers and self.active:
             self._end("all join addresses are this node's own")
 
     def choose_targets(self, contacts: Sequence[Contact], in_flight: int, now: float) -> list[Contact]:
@@ -75,7 +75,7 @@ class Learning:
             (self._not_before[c.name] for c in contacts if self._wants(c) and c.name in self._not_before), default=None
         )
 
-    def answered(self, contact: Contact, *, learning: bool, now: float) -> None:
+    def responded(self, contact: Contact, *, learning: bool, now: float) -> None:
         """Record that a member responded with its state. `learning` means that it is still starting up too."""
         self._silent.pop(contact.name, None)
         if not self.active:

@@ -82,7 +82,7 @@ class Broadcaster(Service):
         self._membership.observe_members(self._members_changed)
         self._membership.observe_events(lambda events: self._replicator.receive_events(events, self._reactor.seconds()))
         self._membership.observe_addresses_tried(self._addresses_tried)
-        self._membership.compare_held(lambda: self._replicator.ack_digest, self._replicator.compare)
+        self._membership.compare_digests(lambda: self._replicator.ack_digest, self._replicator.compare)
         if self._has_peers:
             self._replicator.observe_ready(self._log_ready)
             self.log.info("not accepting writes yet: fetching the value from the other members")
@@ -92,14 +92,14 @@ class Broadcaster(Service):
     def stopService(self) -> Deferred[object]:
         super().stopService()
         self._stop_waking()
-        self._replicator.give_up_confirming()
+        self._replicator.cancel_confirmations()
         if self._rounds.running:
             self._rounds.stop()
         for call in (self._pumping, self._timer):
             cancel(call)
         return DeferredList(self._in_flight.cancel(), consumeErrors=True).addCallback(lambda _: None)
 
-    def ask_before(self, origin: str, tag: str) -> "Deferred[State | None]":
+    def fetch_previous(self, origin: str, tag: str) -> "Deferred[State | None]":
         """Fetch the state that preceded a write from the write's origin.
 
         Yield None if that node is gone or lacks it.
@@ -118,8 +118,8 @@ class Broadcaster(Service):
             self._failing = {name: unauthenticated for name, unauthenticated in self._failing.items() if name in names}
         self._replicator.members_changed(members, self._reactor.seconds())
 
-    def _addresses_tried(self, nobody_else: bool) -> None:
-        self._replicator.addresses_tried(self._reactor.seconds(), nobody_else=nobody_else)
+    def _addresses_tried(self, no_peers: bool) -> None:
+        self._replicator.addresses_tried(self._reactor.seconds(), no_peers=no_peers)
 
     def _wake(self) -> None:
         """Schedule `_pump` for the next reactor turn. Several calls in one turn schedule it only once."""
@@ -182,7 +182,7 @@ class Broadcaster(Service):
             else:
                 self._log_recovery(exchange.contact.name)
                 self._membership.exchanged(exchange.contact.name)
-                self._replicator.answered(exchange, result, now)
+                self._replicator.responded(exchange, result, now)
 
         asked = self._exchange(exchange, self._replicator.request_for(exchange))
         asked.addBoth(ended).addErrback(self._failed, "an exchange")

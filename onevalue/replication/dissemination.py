@@ -64,17 +64,17 @@ class Dissemination:
 
     def receive_events(self, events: Sequence[UserEvent], now: float) -> None:
         """Process the newest value event in a batch, which is a single gossiped event or all events of a push/pull."""
-        admitted = [(news, event) for event in events if (news := self._admitted(event, now)) is not None]
-        states = [(news, event) for news, event in admitted if isinstance(news, FullState)]
-        tags = [(news, event) for news, event in admitted if isinstance(news, Announced)]
+        admitted = [(item, event) for event in events if (item := self._admitted(event, now)) is not None]
+        states = [(item, event) for item, event in admitted if isinstance(item, FullState)]
+        tags = [(item, event) for item, event in admitted if isinstance(item, Announced)]
         # DEPARTURE (newest-only): Serf relays all events, whereas a superseded one is dropped here.
         if states:
             newest, event = max(states, key=lambda pair: pair[0].state.order)
             if self._take_state(newest, now, is_fresh=event.relay_wanted):
                 self._relay(event)
-        for news, event in admitted:
-            if isinstance(news, Patched):
-                self._take_patch(news, event, now)
+        for item, event in admitted:
+            if isinstance(item, Patched):
+                self._take_patch(item, event, now)
         self.patches.retry()
         if tags:
             tags.sort(key=lambda pair: pair[0].generation)
@@ -95,24 +95,24 @@ class Dissemination:
         elif not self.outgoing.waits:
             self._bases.share(change.new)
 
-    def _take_state(self, news: FullState, now: float, *, is_fresh: bool) -> bool:
+    def _take_state(self, item: FullState, now: float, *, is_fresh: bool) -> bool:
         """Merge an event's state. Return True if the event should be relayed: it is the newest, or changed our state.
 
         A state without a causal context counts as containing all earlier writes, so it reverts changes on every host.
         Accept such a state only if its context might never arrive, and never from an event replayed after a partition.
         """
-        state, current = news.state, self._store.current
-        if news.basis is not None and not state.is_strict:
-            derived = self._bases.derived(state, news.basis)
+        state, current = item.state, self._store.current
+        if item.basis is not None and not state.is_strict:
+            derived = self._bases.derived(state, item.basis)
             if derived is None and state <= current:
                 return state == current  # the node with the lower state does the fetching
             if derived is None:
-                value = state if is_fresh and self._contacts.needs_http_port(news.holder) else None
-                if value is not None and self.is_present(news.holder) and not self._contacts.tagged_named(news.holder):
+                value = state if is_fresh and self._contacts.needs_http_port(item.holder) else None
+                if value is not None and self.is_present(item.holder) and not self._contacts.tagged_named(item.holder):
                     self.take_whole(value)  # the holder is unreachable over HTTP
                     return True
-                few = bool(news.basis.on)  # otherwise no base yields the context, and all nodes fetch it
-                return self.fetch(state.tag, [news.holder], Source.EVENT, now, value, at_once=few)
+                few = bool(item.basis.on)  # otherwise no base yields the context, and all nodes fetch it
+                return self.fetch(state.tag, [item.holder], Source.EVENT, now, value, at_once=few)
             state = derived
         return self._store.merge(state, Source.EVENT) or state == self._store.current
 
@@ -138,11 +138,11 @@ class Dissemination:
         if event.name != EVENT_NAME:
             return None
         try:
-            news = decode_event(event.payload, self._cluster)
+            item = decode_event(event.payload, self._cluster)
         except RemoteProtocolError:
             self._counters["events_malformed"] += 1
             return None
-        return news if self.refuse(news.generation, news.holder, now) is None else None
+        return item if self.refuse(item.generation, item.holder, now) is None else None
 
     def receive_push(self, state: State, now: float) -> PushOutcome:
         """Merge a state that another node pushed over HTTP, unless its generation is implausible."""
@@ -183,10 +183,10 @@ class Dissemination:
     ) -> bool:
         """Fetch the state with this tag from members that have it. Return whether it is the newest known state."""
         current, count = self._store.current, len(self.members)
-        news = self.fetching.announced(tag, holders, source, current, count, now, value, at_once=at_once)
-        if news:
+        item = self.fetching.announced(tag, holders, source, current, count, now, value, at_once=at_once)
+        if item:
             self._wake()
-        return news
+        return item
 
     def _relay(self, event: UserEvent) -> None:
         if event.relay_wanted:

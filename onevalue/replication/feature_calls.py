@@ -62,7 +62,7 @@ def call_member(
 
     def check(response: CallResponse) -> bytes:
         if response.status != 200:
-            if did_nothing(response.status):
+            if had_no_effect(response.status):
                 raise NotReadyError(response.why, 1.0)
             raise RemoteProtocolError(f"the response has status {response.status}: {response.why}")
         signer.check_response(signed.get(NONCE_HEADER), response.signature, response.body)
@@ -73,6 +73,6 @@ def call_member(
     return asked.addCallback(check)
 
 
-def did_nothing(status: int) -> bool:
+def had_no_effect(status: int) -> bool:
     """Return whether this HTTP status guarantees that the member did not act on the request."""
     return 400 <= status < 500 or status == 503

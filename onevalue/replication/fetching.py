@@ -26,7 +26,7 @@ WAIT_MAX_S = 1.0  # the longest jitter before the first query
 REORDER_S = 0.1
 """The extra delay before fetching when a patch arrives before its base state. The base is usually still in transit."""
 
-PATIENCE_S = 5.0
+CONTEXT_TIMEOUT_S = 5.0
 """How long to wait for a value's causal context, from the first query, before merging the value without it.
 
 Without this timeout, a single lost event would freeze a node if a firewall blocks its calls.
@@ -35,7 +35,7 @@ Without this timeout, a single lost event would freeze a node if a firewall bloc
 LATE_S = 1.0
 """A timer that fires this late shows that the process or host was paused, and responses may be waiting unread.
 
-PATIENCE_S then restarts, because merging without the context may lose local changes.
+CONTEXT_TIMEOUT_S then restarts, because merging without the context may lose local changes.
 """
 
 PAUSE_S = 0.25  # the pause before the next member is queried
@@ -100,7 +100,7 @@ class Fetcher:
         self._rng = rng
         self._wanted: _Wanted | None = None
         self._rival: _Wanted | None = None  # another state of that generation: only the values decide which wins
-        self._asked: str | None = None  # the member being queried
+        self._queried: str | None = None  # the member being queried
         self._compared = ""  # the last tag fetched; it may have lost to ours
         self._given_up = ""  # the last tag that no member supplied
         self._given_up_until = 0.0
@@ -110,7 +110,7 @@ class Fetcher:
         """When to query the next member or call `overdue`; None if nothing is due."""
         if self._wanted is None:
             return None
-        deadline = min(self._wanted.until, inf if self._asked is not None else self._wanted.next_at)
+        deadline = min(self._wanted.until, inf if self._queried is not None else self._wanted.next_at)
         return None if deadline == inf else deadline
 
     def announced(
@@ -151,12 +151,12 @@ class Fetcher:
             if self._wanted is not None:  # a stream of patches must not postpone the fetch of their base indefinitely
                 wait_s = min(wait_s, self._wanted.next_at - now)
         first = list(dict.fromkeys(name for name in holders if name))
-        until = inf if value is None else now + wait_s + PATIENCE_S
-        news = _Wanted(tag, generation, source, first, now + wait_s, value=value, until=until)
+        until = inf if value is None else now + wait_s + CONTEXT_TIMEOUT_S
+        update = _Wanted(tag, generation, source, first, now + wait_s, value=value, until=until)
         if self._wanted is not None and generation == self._wanted.generation:
-            self._rival = news
+            self._rival = update
         else:
-            self._wanted, self._rival = news, None
+            self._wanted, self._rival = update, None
         if generation > current.generation and first:
             self.missed = Missed(generation, first[0], now if self.missed is None else self.missed.since_s)
         return True
@@ -174,7 +174,7 @@ class Fetcher:
         if self._wanted is None or now < self._wanted.until:
             return None
         if now > self._wanted.until + LATE_S:
-            self._wanted.until = now + PATIENCE_S
+            self._wanted.until = now + CONTEXT_TIMEOUT_S
             return None
         value, self._wanted, self._rival = self._wanted.value, self._rival, None
         return value
@@ -182,7 +182,7 @@ class Fetcher:
     def choose_targets(self, idle: Sequence[Contact], now: float) -> tuple[Contact, Source] | None:
         """Choose which `idle` member to query now, and return it along with how the state was announced."""
         wanted = self._wanted
-        if wanted is None or self._asked is not None or now < wanted.next_at:
+        if wanted is None or self._queried is not None or now < wanted.next_at:
             return None
         if wanted.attempts >= ATTEMPTS_MAX:
             self._given_up, self._given_up_until = wanted.tag, now + GIVE_UP_S
@@ -193,14 +193,14 @@ class Fetcher:
         contact = self._choose(wanted, idle)
         if contact is None:
             return None
-        self._asked = contact.name
+        self._queried = contact.name
         return contact, wanted.source
 
     def ended(self, name: str, tag: str | None, now: float) -> None:
         """Record the end of an exchange. `tag` identifies the member's state; None if it did not respond."""
-        if name != self._asked:
+        if name != self._queried:
             return
-        self._asked = None
+        self._queried = None
         wanted = self._wanted
         if wanted is not None and tag == wanted.tag:  # fetched, and compared with our state
             self._compared = wanted.tag

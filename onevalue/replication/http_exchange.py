@@ -113,7 +113,7 @@ def call(
         content["data"] = envelope.seal_request(body) if contact.sealed else body
     requested = client.post(Url.from_text(contact.url + path), **content, allow_redirects=False, unbuffered=True)
 
-    def answered(response: IResponse) -> Deferred[CallResponse]:
+    def responded(response: IResponse) -> Deferred[CallResponse]:
         room = size_max + ENVELOPE_SIZE_MAX if contact.sealed else size_max
         return read_body(response, room).addCallback(parse, response)
 
@@ -123,7 +123,7 @@ def call(
         signatures = response.headers.getRawHeaders(SIGNATURE_HEADER)
         return CallResponse(response.code, content, None if signatures is None else ",".join(signatures))
 
-    done: Deferred[CallResponse] = requested.addCallback(answered).addErrback(raise_reason)
+    done: Deferred[CallResponse] = requested.addCallback(responded).addErrback(raise_reason)
     return done
 
 

@@ -11,8 +11,8 @@ from onevalue.store.state import State
 class TieWatch:
     """Tracks a tie: the original Go program has a different value at the same generation as this node."""
 
-    def __init__(self, patience_s: float) -> None:
-        self._patience_s = patience_s
+    def __init__(self, timeout_s: float) -> None:
+        self._timeout_s = timeout_s
         self._tag: str | None = None
         self._until = 0.0
 
@@ -27,7 +27,7 @@ class TieWatch:
         A tie exists if our state beats it at the same generation.
         """
         if state.generation == current.generation and state < current and self._tag != current.tag:
-            self._tag, self._until = current.tag, now + self._patience_s
+            self._tag, self._until = current.tag, now + self._timeout_s
 
     def take_due(self, current: State, now: float) -> list[State]:
         """Return the state to rewrite if the tie is due to be broken, and forget the tie."""

@@ -161,7 +161,7 @@ class Contacts:
         if self._contacts.get(contact.name) == contact:
             self._confirmed[contact.name] = contact
 
-    def doubt_original(self, contact: Contact) -> None:
+    def unconfirm_original(self, contact: Contact) -> None:
         """Stop assuming that this member runs the original Go program, because it did not respond like that program."""
         self._confirmed.pop(contact.name, None)
 
@@ -193,11 +193,11 @@ class PeerStates:
         self._tags: dict[str, tuple[str, str]] = {}
         self._older_digests: dict[str, tuple[str, str]] = {}  # the last one whose context arrived, and the newest
 
-    def answered(self, name: str, tag: str, our_tag: str) -> None:
+    def responded(self, name: str, tag: str, our_tag: str) -> None:
         """Record that a member has the state tagged `tag`, and knows that this node had the state tagged `our_tag`."""
         self._tags[name] = (tag, our_tag)
 
-    def older_answered(self, name: str, digest: str | None) -> None:
+    def record_older_digest(self, name: str, digest: str | None) -> None:
         """Record the digest in the response of a member with earlier merge rules; None if it sent its whole state."""
         merged, newest = self._older_digests.get(name, ("", ""))
         self._older_digests[name] = (newest, newest) if digest is None else (merged, digest)

@@ -257,11 +257,11 @@ def decode_event(payload: bytes, cluster: ClusterName | None = None) -> FullStat
             f"a value event may have at most {EVENT_SIZE_MAX} bytes of payload, not {len(payload)}"
         )
     obj = load_json(payload, "a value event")
-    news = _decode_fields(obj)
+    update = _decode_fields(obj)
     token = obj.get("cluster", "") if isinstance(obj, dict) else ""
-    if cluster is not None and not (is_text(token, EVENT_SIZE_MAX) and cluster.accepts_event(news.holder, token)):
+    if cluster is not None and not (is_text(token, EVENT_SIZE_MAX) and cluster.accepts_event(update.holder, token)):
         raise RemoteProtocolError(f"the value event {OTHER_CLUSTER}")
-    return news
+    return update
 
 
 def _decode_fields(obj: Value) -> FullState | Patched | Announced:

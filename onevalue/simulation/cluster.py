@@ -30,7 +30,7 @@ from onevalue.node.service import Node
 from onevalue.node.store_service import StoreService
 from onevalue.node.world import World
 from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S
-from onevalue.replication.feature_calls import CALL_TIME_MAX_S, did_nothing
+from onevalue.replication.feature_calls import CALL_TIME_MAX_S, had_no_effect
 from onevalue.replication.http_exchange import handle_sync_request, parse_sync_response
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
@@ -252,7 +252,7 @@ def _call_member(
     """Implement `feature_calls.call_member` on the simulated network."""
 
     def answered(response: HttpResponse) -> bytes:
-        if did_nothing(response[0]):
+        if had_no_effect(response[0]):
             raise NotReadyError(f"the response has status {response[0]}", 1.0)
         return response[2]
 

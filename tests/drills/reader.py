@@ -76,7 +76,7 @@ class Reader(Thread):
         if not (excused or self._away):
             self.reads.slowest_s = max(self.reads.slowest_s, self._clock() - begun)
         self.reads.succeeded += 1
-        if life != self._lives:  # an answer from before the node ended
+        if life != self._lives:  # a response from before the node exited
             return
         if self._newest is not None and shown < self._newest:
             step = f"from value {self._newest[1]} at generation {self._newest[0]} to {shown[1]} at {shown[0]}"

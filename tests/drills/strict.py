@@ -36,7 +36,7 @@ class Checker:
 
     def __init__(self) -> None:
         self.violations: list[str] = []
-        self.responses: dict[int, int] = {}  # by HTTP status; 0: none came
+        self.responses: dict[int, int] = {}  # by HTTP status; 0: no response
         self.reported = 0  # the largest generation returned to a client
         self._written: dict[int, object] = {}
         self._refused: dict[object, None] = {}
@@ -176,14 +176,14 @@ class Drill:
         """Wipe a voter's disk while all voters are up, and wait until it votes again."""
         node = self._rng.choice(self.nodes[:3])
         other = next(each for each in self.nodes[:3] if each is not node)
-        self._wait(self._is_healthy, SETTLE_S, "all voters answer")
+        self._wait(self._is_healthy, SETTLE_S, "all voters respond")
         epoch = self._epoch(other)
         node.kill()
         shutil.rmtree(node.data_dir)
         began = time.monotonic()
         node.start()
         self._wait(lambda: self._epoch(other) > epoch, SETTLE_S, f"the new disk of {node.name} votes")
-        self._wait(self._is_healthy, SETTLE_S, "all voters answer")
+        self._wait(self._is_healthy, SETTLE_S, "all voters respond")
         print(f"the new disk of {node.name} votes after {time.monotonic() - began:.0f} s", flush=True)
 
     def _epoch(self, node: Node) -> int:

@@ -14,10 +14,10 @@ class DrillError(Exception):
 def until(holds: Callable[[], object], within_s: float, what: str) -> float:
     """Wait until `holds()` is true; return the seconds.
 
-    A node that does not answer, or not with what was expected, does not hold yet.
+    A missing or unexpected response counts as false.
 
     Raises:
-        DrillError: it did not hold within `within_s`; it names `what`, and what came last.
+        DrillError: on timeout. The message has `what` and the last result.
     """
     begun = time.monotonic()
     while True:

@@ -27,7 +27,7 @@ async function backoff() {
 }
 
 async function json() {
-  const { compared, faultOf, indented, member, next, parsed, plain } = await import("/page/json.js");
+  const { compared, syntaxErrorOf, indented, member, next, parsed, plain } = await import("/page/json.js");
   const whole = (text) => indented(parsed(text));
   same(whole('{"a":9007199254740993,"b":[],"c":{"d":"x, {\\"y\\": 1}"}}'),
     '{\n  "a": 9007199254740993,\n  "b": [],\n  "c": {\n    "d": "x, {\\"y\\": 1}"\n  }\n}', "indented");
@@ -39,8 +39,8 @@ async function json() {
   same([indented(plain(staged)), indented(next(staged))], ['{\n  "a": 1\n}', '{\n  "a": 2\n}'], "both values of a rollout");
   same([whole("7"), indented(plain(parsed("7")))], ["7", "7"], "a number that is no rollout");
   same([next(parsed("7")), next(parsed("{}"))], [undefined, undefined], "no rollout");
-  same(["7", ' {"a": 1} ', '\u00a0{\u00a0"a": "b\u00a0c"}'].map(faultOf), ["", "", ""], "no fault");
-  for (const text of ["", " ", "on", "{'a': 1}", "07", "[1,]"]) same(faultOf(text).length > 9, true, `the fault of ${text}`);
+  same(["7", ' {"a": 1} ', '\u00a0{\u00a0"a": "b\u00a0c"}'].map(syntaxErrorOf), ["", "", ""], "no fault");
+  for (const text of ["", " ", "on", "{'a': 1}", "07", "[1,]"]) same(syntaxErrorOf(text).length > 9, true, `the fault of ${text}`);
   const signs = (a, b) => compared(a.join("\n"), b.join("\n")).map(([sign, line]) => sign + line).join("");
   same(signs(["a", "b", "c", "d"], ["a", "x", "c", "d", "e"]), " a-b+x c d+e", "lines that changed");
   same(signs(["a", "a"], ["a"]), " a-a", "lines that repeat");
@@ -49,13 +49,13 @@ async function json() {
 async function merging() {
   const { indented, merged, parsed } = await import("/page/json.js");
   const whole = (value) => indented(parsed(typeof value === "string" ? value : JSON.stringify(value)));
-  const merges = (sides, expected, clash, what) =>
-    same(merged(...sides.map(whole)), { text: whole(expected), clash }, what);
+  const merges = (sides, expected, hasConflict, what) =>
+    same(merged(...sides.map(whole)), { text: whole(expected), hasConflict }, what);
   const [base, mine] = [{ a: 1, b: 1, c: [1] }, { a: 2, b: 1, c: [1] }];
   merges([base, mine, { a: 1, b: 1, c: [1, 2], d: 0 }], { a: 2, b: 1, c: [1, 2], d: 0 }, false, "both changes");
   merges([base, mine, { a: 1, b: 5, c: [1] }], { a: 2, b: 5, c: [1] }, false, "changes side by side");
   merges([base, mine, { b: 1 }], { a: 2, b: 1 }, true, "a member that both changed");
-  merges([base, mine, { a: 3, b: 7 }], { a: 2, b: 7 }, true, "a clash does not touch other members");
+  merges([base, mine, { a: 3, b: 7 }], { a: 2, b: 7 }, true, "a conflict does not touch other members");
   merges([base, mine, mine], mine, false, "the same change");
   merges([1, 1, 2], 2, false, "a text that was not touched");
   merges([{ on: 1, max: 1 }, { on: 1, new: 0, max: 1 }, { on: 2, max: 1 }], { on: 2, new: 0, max: 1 }, false,
@@ -65,7 +65,7 @@ async function merging() {
   merges(['{"a":9007199254740993,"b":1}', '{"a":9007199254740993}', '{"a":9007199254740995,"b":1}'],
     '{"a":9007199254740995}', false, "large integers");
 
-  // Random changes of single members, at the top or in another member: each is there, or they clash.
+  // Random changes of single members, at the top or in another member: each is there, or they conflict.
   let seed = 1;
   const random = (below) => (seed = (seed * 48271) % 2147483647) % below;
   const start = { a: 0, b: 1, c: 2, in: { a: 0, b: 1, c: 2, d: 3 }, d: 3, e: 4 };
@@ -85,24 +85,24 @@ async function merging() {
   };
   for (let round = 0; round < 2000 && wrong.length === 0; round += 1) {
     const [one, other] = [change("mine"), change("theirs")];
-    const clash = String(one.path) === String(other.path) && (one.value ?? other.value) !== undefined;
+    const hasConflict = String(one.path) === String(other.path) && (one.value ?? other.value) !== undefined;
     const sides = [start, changed(start, one), changed(start, other)];
     const found = merged(...sides.map(whole));
     const sorted = (value) => JSON.stringify(value, (_, each) => each?.constructor === Object ? Object.entries(each).sort() : each);
-    const expected = clash ? sides[1] : changed(sides[2], one);
-    same([sorted(JSON.parse(found.text)), found.clash], [sorted(expected), clash], `merged ${JSON.stringify(sides)}`);
+    const expected = hasConflict ? sides[1] : changed(sides[2], one);
+    same([sorted(JSON.parse(found.text)), found.hasConflict], [sorted(expected), hasConflict], `merged ${JSON.stringify(sides)}`);
   }
 }
 
 async function words() {
-  const { ago, clock, counted, duration, haveIt, size } = await import("/page/words.js");
+  const { ago, clock, counted, duration, describeHosts, size } = await import("/page/words.js");
   same([0.0002, 0.0412, 0.9999, 1.24, 12.4, 130, 7200, 400000].map(duration),
     ["1 ms", "41 ms", "1.0 s", "1.2 s", "12 s", "2 min", "2 h", "5 days"], "durations");
   same([0, 9.9, 12, 61, 3599, 3600, 90000, 200000].map(ago),
     ["just now", "just now", "10 seconds ago", "1 minute ago", "59 minutes ago", "1 hour ago", "1 day ago", "2 days ago"],
     "how long ago");
   same([counted(1, "byte"), counted(2, "byte"), size(2048)], ["1 byte", "2 bytes", "2.0 KiB"], "counts");
-  same([["b"], ["b", "a"], ["a", "b", "c", "d"]].map((names) => haveIt(names, 12)),
+  same([["b"], ["b", "a"], ["a", "b", "c", "d"]].map((names) => describeHosts(names, 12)),
     ["b has the new value, 1 of 12 hosts.", "a and b have the new value, 2 of 12 hosts.", "4 of 12 hosts have the new value."],
     "who has the new value");
   same(/^\d\d:\d\d$/.test(clock(1e9, 1e9)), true, "the time of today");
@@ -133,10 +133,10 @@ async function refusals() {
 
 async function streams() {
   const { Stream } = await import("/page/stream.js");
-  const answers = [["<html>", 502], ["<html>", 403], ["<html>", 200], ['{"detail": "it stops"}', 503], ['{"detail": "who?"}', 401]];
+  const responses = [["<html>", 502], ["<html>", 403], ["<html>", 200], ['{"detail": "it stops"}', 503], ['{"detail": "who?"}', 401]];
   const states = [];
   const real = window.fetch;
-  for (const [body, status] of answers) {
+  for (const [body, status] of responses) {
     window.fetch = async () => new Response(body, { status, headers: { "Content-Type": "text/html" } });
     const statuses = [];
     const one = new Stream("/v1/live", { headers: () => ({}) }, { event: () => {}, state: (...each) => statuses.push(each) });
@@ -147,7 +147,7 @@ async function streams() {
   window.fetch = real;
   const other = "the response is not from a node: HTTP status";
   same(states, [["lost", `${other} 502, bad gateway`], ["lost", `${other} 403, forbidden`], ["lost", `${other} 200`],
-    ["lost", "it stops"], ["denied", "who?"]], "what a stream says of answers");
+    ["lost", "it stops"], ["denied", "who?"]], "how a stream reports error responses");
 }
 
 async function suspension() {
@@ -156,7 +156,7 @@ async function suspension() {
   let heard = () => {};
   const comes = (word) => new Promise((resolve) => { heard = (each) => each === word && resolve(); });
   const on = { event: () => {}, state: (word) => { statuses.push(word); heard(word); } };
-  const turn = (hidden) => {
+  const setHidden = (hidden) => {
     Object.defineProperty(document, "hidden", { value: hidden, configurable: true });
     document.dispatchEvent(new Event("visibilitychange"));
   };
@@ -165,15 +165,15 @@ async function suspension() {
   one.start();
   await live;
   const rests = comes("connecting");
-  turn(true);
+  setHidden(true);
   await rests;
   one.retryNow(); // as after a sign-in in another tab
   same([one.abort, one.timer, one.suspended], [null, null, true], "a hidden page has no connection");
   live = comes("live");
-  turn(false);
+  setHidden(false);
   await live;
   same([statuses, one.failures], [["connecting", "live", "connecting", "connecting", "live"], 0], "a tab that was hidden");
-  turn(true); // it tries nothing any more
+  setHidden(true); // it tries nothing any more
 }
 
 Promise.all([sse(), backoff(), json(), merging(), words(), floats(), colours(), refusals(), streams()])

@@ -99,7 +99,7 @@ async def test_states_far_ahead_are_accepted_when_pulled(sandbox: Sandbox) -> No
     for step in (4, 5):
         assert (await ahead.call("GET", f"/notify/{step}0/{step * LEAP}")).json()["changed"]
     assert await fresh.get() == "4"  # no peer has sent it the value
-    await pause(PULL_PAUSE_S + 0.1)  # refused pushes, as that of the first exchange, make a node ask once in a while
+    await pause(PULL_PAUSE_S + 0.1)  # rejected pushes, like that of the first exchange, trigger a rate-limited pull
     response = (await fresh.call("GET", f"/notify/666/{2**62}")).json()
     assert (response["changed"], response["value"]) == (False, 4)
     await fresh.holds(50)

@@ -118,14 +118,14 @@ async def test_a_stalled_agent_counts_as_unavailable_until_it_resumes(sandbox: S
     async def is_away() -> bool:
         return "did not respond to stats" in str((await node.engine())["trouble"])
 
-    await eventually(is_away, 20, "the node says that its agent does not answer")
+    await eventually(is_away, 20, "the node says that its agent is unresponsive")
     assert (await node.set(500)).status == 200
     node.agent.process.signal("CONT")
 
     async def is_back() -> bool:
         return (await node.engine())["trouble"] is None
 
-    await eventually(is_back, 20, "the agent answers again")
+    await eventually(is_back, 20, "the agent responds again")
 
 
 @ensure_deferred

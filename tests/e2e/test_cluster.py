@@ -101,9 +101,9 @@ async def test_a_node_without_its_disk_loses_no_acknowledged_write(sandbox: Sand
         await node.holds(19)
     for attempt in range(3):
         await three.kill()
-        three.name = f"n3-{attempt}"  # a new data folder, as after the loss of a disk
+        three.name = f"n3-{attempt}"  # a new data directory, as after the loss of a disk
         three.spawn()
-        await eventually(three.is_up, 15, "n3 answers")
+        await eventually(three.is_up, 15, "n3 responds")
         response = await three.set(600 + attempt)
         if response.status == 200:
             await wait_for_convergence([one, two, three], within_s=10)

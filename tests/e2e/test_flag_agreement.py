@@ -1,4 +1,4 @@
-"""Every way to read flags from a node gives the same answers, with the unmodified providers of Python and Node.js."""
+"""All ways to read flags from a node agree, with the unmodified providers of Python and Node.js."""
 
 import json
 import os

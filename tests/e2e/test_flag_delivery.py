@@ -17,7 +17,7 @@ from tests.support.waiting import at_once, ensure_deferred, eventually
 
 pytestmark = pytest.mark.clients
 
-# Both check every 20 ms and after each document, and print each new answer. The defaults are never correct.
+# Both check every 20 ms and after each document, and print each new result. The defaults are never correct.
 PYTHON = """
 import threading
 from openfeature import api
@@ -68,7 +68,7 @@ INVALID = {"state": "ENABLED", "variants": {"on": True}, "defaultVariant": "miss
 
 
 class Fleet:
-    """A node that takes the writes, and programs whose complete output must be the expected answers."""
+    """A node that takes the writes, and programs whose complete output must be the expected results."""
 
     def __init__(self, peer):
         self.peer = peer

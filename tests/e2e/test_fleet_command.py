@@ -63,9 +63,9 @@ async def test_each_problem_is_reported_to_people_cron_and_monitoring(sandbox: S
 async def test_a_read_token_is_sufficient(sandbox: Sandbox) -> None:
     tokens = token_file(sandbox, f"write {WRITE}", f"read {READ}")
     node = await sandbox.node("n", options=["--token-file", str(tokens)]).start()
-    mine = sandbox.directory / "mine"
-    mine.touch(0o600)
-    mine.write_text(f"read {READ}\n")
+    ours = sandbox.directory / "mine"
+    ours.touch(0o600)
+    ours.write_text(f"read {READ}\n")
     for words in (["members"], ["status"], ["status", "--check"], ["status", "--json"]):
-        assert (await run(node, sandbox, *words, "--token-file", str(mine)))[::2] == (0, "")
+        assert (await run(node, sandbox, *words, "--token-file", str(ours)))[::2] == (0, "")
     assert "refused" not in node.output

@@ -44,7 +44,7 @@ async def test_the_options_that_init_prints_secure_a_cluster(sandbox: Sandbox) -
     assert not any(secret in out + sandbox.report() for secret in secrets)
 
 
-@pytest.mark.without("key-file", "value-dir")  # the test gives a key; a number has no members for a folder
+@pytest.mark.without("key-file", "value-dir")  # the test supplies a key; a number has no keys for a value directory
 @ensure_deferred
 async def test_status_names_what_is_wrong(sandbox: Sandbox) -> None:
     one, other = await sandbox.cluster(2)

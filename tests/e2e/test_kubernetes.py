@@ -134,7 +134,7 @@ class Member(Pod, HostNode):
 
 
 class StatefulSet:
-    """Plays the controller, the kubelet, DNS and the Service. Each run of a pod has a new namespace and address."""
+    """Emulates the controller, the kubelet, DNS and the Service. Each run of a pod has a new namespace and address."""
 
     def __init__(self, sandbox, network, token_file):
         self.sandbox, self.network, self.token_file = sandbox, network, token_file

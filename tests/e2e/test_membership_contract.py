@@ -61,19 +61,19 @@ async def until(check: Callable[[], object], what: str, within_s: float = 15.0) 
 
 @ensure_deferred
 async def test_members_are_listed_by_name_with_address_and_tags(make: Make) -> None:
-    mine, partner = await make()
-    verifyObject(IMembership, mine.engine)
-    assert mine.engine.local_name == "mine"
-    await until(lambda: "http" in mine.engine.members()[0].tags, "the tag is known here")
-    first, second = mine.engine.members()
-    assert (first.name, first.address, first.port, first.status) == ("mine", mine.host, 7946, Status.ALIVE)
+    ours, partner = await make()
+    verifyObject(IMembership, ours.engine)
+    assert ours.engine.local_name == "mine"
+    await until(lambda: "http" in ours.engine.members()[0].tags, "the tag is known here")
+    first, second = ours.engine.members()
+    assert (first.name, first.address, first.port, first.status) == ("mine", ours.host, 7946, Status.ALIVE)
     assert (second.name, second.address, second.tags) == ("partner", partner.host, {"role": "db"})
     assert first.tags == {"http": "http:8080", "role": "web", VERSION_TAG: __version__, KEYS_TAG: "1"}
     assert not first.suspect
     await eventually(lambda: _has_tag(partner), 10, "the partner sees the tag")
-    assert list(mine.engine.lost()) == []
-    assert mine.engine.problem() is None
-    assert mine.changes > 0
+    assert list(ours.engine.lost()) == []
+    assert ours.engine.problem() is None
+    assert ours.changes > 0
 
 
 async def _has_tag(partner: SerfAgent) -> bool:
@@ -83,23 +83,23 @@ async def _has_tag(partner: SerfAgent) -> bool:
 
 @ensure_deferred
 async def test_joins_failures_forced_leaves_and_departures_are_reported(make: Make, sandbox: Sandbox) -> None:
-    mine, partner = await make()
+    ours, partner = await make()
     visitor = await sandbox.agent("visitor", f"-join={partner.host}").start()
-    await sees(mine, mine="alive", partner="alive", visitor="alive")
+    await sees(ours, mine="alive", partner="alive", visitor="alive")
     leaver = await sandbox.agent("leaver", f"-join={partner.host}").start()
-    await sees(mine, mine="alive", partner="alive", visitor="alive", leaver="alive")
+    await sees(ours, mine="alive", partner="alive", visitor="alive", leaver="alive")
     assert (await leaver.run("leave"))[1] == 0
-    await sees(mine, mine="alive", partner="alive", visitor="alive", leaver="left")
+    await sees(ours, mine="alive", partner="alive", visitor="alive", leaver="left")
     await visitor.kill()
-    await sees(mine, 30, mine="alive", partner="alive", visitor="failed", leaver="left")
-    await until(lambda: ("failed", "visitor") in _member_events(mine), "the failure is reported")
-    await mine.engine.force_leave("visitor", prune=False)
-    await sees(mine, mine="alive", partner="alive", visitor="left", leaver="left")
-    assert {("joined", "visitor"), ("left", "leaver")} <= _member_events(mine)
-    await mine.engine.force_leave("visitor", prune=True)
-    await sees(mine, mine="alive", partner="alive", leaver="left")
+    await sees(ours, 30, mine="alive", partner="alive", visitor="failed", leaver="left")
+    await until(lambda: ("failed", "visitor") in _member_events(ours), "the failure is reported")
+    await ours.engine.force_leave("visitor", prune=False)
+    await sees(ours, mine="alive", partner="alive", visitor="left", leaver="left")
+    assert {("joined", "visitor"), ("left", "leaver")} <= _member_events(ours)
+    await ours.engine.force_leave("visitor", prune=True)
+    await sees(ours, mine="alive", partner="alive", leaver="left")
     with pytest.raises(LocalProtocolError):
-        await mine.engine.force_leave("mine", prune=False)
+        await ours.engine.force_leave("mine", prune=False)
 
 
 def _member_events(mine: Watched) -> set[tuple[str, str]]:
@@ -108,47 +108,47 @@ def _member_events(mine: Watched) -> set[tuple[str, str]]:
 
 @ensure_deferred
 async def test_events_travel_in_both_directions(make: Make, sandbox: Sandbox) -> None:
-    mine, partner = await make()
+    ours, partner = await make()
     assert SERF is not None
     command = [SERF, "monitor", f"-rpc-addr={partner.host}:{RPC_PORT}", "-log-level=debug"]
     monitor = Process("monitor", command, {}, sandbox.directory)
     await until(lambda: monitor.output, "the monitor shows the log")
-    await mine.engine.send_event("deploy", b"v1", coalesce=False)
-    mine.engine.send_value_event(b'{"value": 1}', mine.engine.members()[1:])
+    await ours.engine.send_event("deploy", b"v1", coalesce=False)
+    ours.engine.send_value_event(b'{"value": 1}', ours.engine.members()[1:])
     await until(lambda: "user-event: deploy" in monitor.output, "deploy arrives")
     await until(lambda: "onevalue" in monitor.output, "the value event arrives")
     await monitor.kill()
     assert (await partner.run("event", "-coalesce=false", "restart", "now"))[1] == 0
-    await until(lambda: any(each.name == "restart" for each in mine.events), "restart arrives")
-    [received] = [each for each in mine.events if each.name == "restart"]
+    await until(lambda: any(each.name == "restart" for each in ours.events), "restart arrives")
+    [received] = [each for each in ours.events if each.name == "restart"]
     assert (received.payload, received.relay_wanted) == (b"now", False)
     with pytest.raises(LocalProtocolError):
-        await mine.engine.send_event("large", b"x" * 20_000, coalesce=False)
+        await ours.engine.send_event("large", b"x" * 20_000, coalesce=False)
 
 
 @ensure_deferred
 async def test_value_events_of_others_are_delivered(make: Make) -> None:
-    mine, partner = await make()
+    ours, partner = await make()
     assert (await partner.run("event", "-coalesce=false", "onevalue", '{"generation": 5}'))[1] == 0
-    await until(lambda: mine.events, "the event arrives")
-    assert [(each.name, each.payload) for each in mine.events] == [("onevalue", b'{"generation": 5}')]
+    await until(lambda: ours.events, "the event arrives")
+    assert [(each.name, each.payload) for each in ours.events] == [("onevalue", b'{"generation": 5}')]
 
 
 @ensure_deferred
 async def test_queries_get_responses(make: Make) -> None:
-    mine, partner = await make()
-    mine.engine.serve_query("onevalue", lambda payload: b"mine says " + payload)
+    ours, partner = await make()
+    ours.engine.serve_query("onevalue", lambda payload: b"mine says " + payload)
     text, code = await partner.run("query", "-format=json", "-timeout=2s", "onevalue", "what")
     assert code == 0, text
     assert "mine says what" in json.dumps(json.loads(text)["Responses"])
-    result = await mine.engine.query(QueryRequest("onevalue", b"it", ack=True, timeout_s=2.0))
+    result = await ours.engine.query(QueryRequest("onevalue", b"it", ack=True, timeout_s=2.0))
     assert sorted(result.acks) == ["mine", "partner"]
     assert result.answers == (("mine", b"mine says it"),)
     for narrowed in (QueryRequest("x", nodes=["partner"], ack=True, timeout_s=1.0), _tagged("db")):
-        assert (await mine.engine.query(narrowed)).acks == ("partner",)
-    assert (await mine.engine.query(_tagged("nobody"))).acks == ()
+        assert (await ours.engine.query(narrowed)).acks == ("partner",)
+    assert (await ours.engine.query(_tagged("nobody"))).acks == ()
     with pytest.raises(LocalProtocolError):
-        await mine.engine.query(QueryRequest("large", b"x" * 20_000))
+        await ours.engine.query(QueryRequest("large", b"x" * 20_000))
 
 
 def _tagged(role: str) -> QueryRequest:
@@ -157,23 +157,23 @@ def _tagged(role: str) -> QueryRequest:
 
 @ensure_deferred
 async def test_keys_of_all_members_are_listed_and_changed(make: Make) -> None:
-    mine, _ = await make(KEY)
+    ours, _ = await make(KEY)
     new = bytes(range(100, 132))
-    listed = await mine.engine.change_keys("list", b"", 0)
+    listed = await ours.engine.change_keys("list", b"", 0)
     assert (listed.nodes, listed.complete, listed.keys) == (2, True, {fingerprint(KEY): 2})
-    assert (await mine.engine.change_keys("install", new, 0)).complete
-    assert (await mine.engine.change_keys("use", new, 0)).complete
-    refused = await mine.engine.change_keys("remove", new, 0)
+    assert (await ours.engine.change_keys("install", new, 0)).complete
+    assert (await ours.engine.change_keys("use", new, 0)).complete
+    refused = await ours.engine.change_keys("remove", new, 0)
     assert (refused.errors, sorted(refused.messages)) == (2, ["mine", "partner"])
-    assert (await mine.engine.change_keys("remove", KEY, 0)).complete
-    assert (await mine.engine.change_keys("list", b"", 0)).keys == {fingerprint(new): 2}
+    assert (await ours.engine.change_keys("remove", KEY, 0)).complete
+    assert (await ours.engine.change_keys("list", b"", 0)).keys == {fingerprint(new): 2}
 
 
 @ensure_deferred
 async def test_without_keys_there_is_nothing_to_list(make: Make) -> None:
-    mine, _ = await make()
+    ours, _ = await make()
     try:
-        result = await mine.engine.change_keys("list", b"", 0)
+        result = await ours.engine.change_keys("list", b"", 0)
     except LocalProtocolError:
         return
     assert not result.complete
@@ -181,41 +181,41 @@ async def test_without_keys_there_is_nothing_to_list(make: Make) -> None:
 
 @ensure_deferred
 async def test_others_are_joined_on_request(make: Make, sandbox: Sandbox) -> None:
-    mine, _ = await make()
+    ours, _ = await make()
     newcomer = await sandbox.agent("newcomer").start()
-    assert await mine.engine.join([newcomer.host]) == 1
-    await sees(mine, mine="alive", partner="alive", newcomer="alive")
-    assert await mine.engine.join([f"{newcomer.host}:1"]) == 0
+    assert await ours.engine.join([newcomer.host]) == 1
+    await sees(ours, mine="alive", partner="alive", newcomer="alive")
+    assert await ours.engine.join([f"{newcomer.host}:1"]) == 0
 
 
 @ensure_deferred
 async def test_contact_times_and_statistics_reflect_the_cluster(make: Make) -> None:
-    mine, partner = await make()
+    ours, partner = await make()
     reports: list[bool] = []
-    mine.engine.observe_addresses_tried(reports.append)
+    ours.engine.observe_addresses_tried(reports.append)
     await until(lambda: reports, "others were found")
     assert reports == [False]
-    before, began_s = mine.engine.clocks(), time.monotonic()
+    before, began_s = ours.engine.clocks(), time.monotonic()
     assert (await partner.run("event", "tick"))[1] == 0
-    await until(lambda: mine.engine.clocks()[1] > before[1], "the time of events grows")
-    contact_s = mine.engine.last_contact_s()
+    await until(lambda: ours.engine.clocks()[1] > before[1], "the time of events grows")
+    contact_s = ours.engine.last_contact_s()
     assert contact_s is not None
     assert contact_s <= time.monotonic() - began_s + 1, "the event counts as a contact"
-    assert mine.engine.figures().health_score == 0
-    assert mine.engine.figures().queues
-    assert mine.engine.status()["engine"] in ENGINES
+    assert ours.engine.figures().health_score == 0
+    assert ours.engine.figures().queues
+    assert ours.engine.status()["engine"] in ENGINES
 
 
 @ensure_deferred
 async def test_stopping_withdraws_the_http_tag_and_is_idempotent(make: Make) -> None:
-    mine, partner = await make()
-    await mine.stop()
+    ours, partner = await make()
+    await ours.stop()
 
     async def gone() -> bool:
         member = (await partner.members())["mine"]
         return member["status"] == "left" or "http" not in member["tags"]
 
     await eventually(gone, 10, "others see it gone")
-    await mine.stop()
+    await ours.stop()
     with pytest.raises(LocalProtocolError):
-        await mine.engine.query(QueryRequest("uptime", timeout_s=0.2))
+        await ours.engine.query(QueryRequest("uptime", timeout_s=0.2))

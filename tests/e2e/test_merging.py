@@ -64,7 +64,6 @@ class Fleet:
                 await self.network.drop(host, self.hosts[at - 1])
 
     async def heal(self, at: int) -> None:
-        """Heal the partition."""
         for host in self.hosts:
             if host is not self.hosts[at - 1]:
                 await self.network.heal(host, self.hosts[at - 1])

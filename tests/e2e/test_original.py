@@ -75,7 +75,7 @@ async def test_writes_cross_both_ways(sandbox: Sandbox, original: Callable[[str]
     nodes = await mixed(sandbox, o1, o2)
     assert (await request("GET", f"http://{o1.agent.host}:{HTTP_PORT}/set/7")).text == "7"
     await all_hold(7, 1, nodes, (o1, o2))
-    await logged("NewVal: 7 Gen: 1 Notifier: o", *nodes)  # the first of ours heard it from an original
+    await logged("NewVal: 7 Gen: 1 Notifier: o", *nodes)  # the first of our nodes received it from an original
     await nodes[0].set(8)
     await all_hold(8, 2, nodes, (o1, o2))
     assert (await nodes[1].call("POST", "/notify/9/3?notifier=o2")).status == 200  # as an original does it

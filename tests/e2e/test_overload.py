@@ -172,7 +172,7 @@ class Writers:
         while True:
             try:
                 response = await self._node.call("PUT", "/v1/value", data=b"%d" % value)
-            except Exception:  # noqa: BLE001  # it was killed: no answer, in one of many ways
+            except Exception:  # noqa: BLE001  # it was killed, which surfaces as many kinds of error
                 return
             if response.status == 200:
                 state = response.json()

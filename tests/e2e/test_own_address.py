@@ -167,7 +167,7 @@ async def test_all_other_ports_wait_for_their_address_too(sandbox: Sandbox, netw
 
     await eventually(waits, STARTED_WITHIN_S, "the ports wait")
     await plug(host)
-    await eventually(node.is_ready, FOLLOWED_WITHIN_S, "the node answers")
+    await eventually(node.is_ready, FOLLOWED_WITHIN_S, "the node responds")
 
 
 @ensure_deferred

@@ -254,7 +254,7 @@ async def test_an_unhealthy_host_is_listed_first_with_its_reason(sandbox: Sandbo
         "remedies", f"check whether {missing} is running and reachable, or remove it from --join"
     )
     shutil.rmtree(directory)
-    await one.call("PUT", "/v1/value", json={"a": 1})  # a number would not fit the value folders
+    await one.call("PUT", "/v1/value", json={"a": 1})  # a number cannot be written as a value directory
     await browser.wait_for_text("headline", "The value file of n2 is stale:", 20)
     await browser.wait_for_text("remedies", "run on n2: onevalue status")
     await browser.wait_for_text("hosts", "unhealthy")

@@ -44,7 +44,6 @@ async def cut(network: Network, left: Sequence[Host], right: Sequence[Host]) -> 
 
 
 async def heal(network: Network, left: Sequence[Host], right: Sequence[Host]) -> None:
-    """Heal the partition."""
     for one in left:
         for other in right:
             await network.heal(one, other)

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.clients
 TOKEN = "t" * 16
 
 EXPECTED = ["v1", "not written", "v2"]
-"""What each program prints: the value that it wrote, the answer to a write on an old value, and the next change."""
+"""What each program prints: the value that it wrote, the reply to a stale write, and the next change."""
 
 REDIS_PY = """
 import sys

@@ -167,7 +167,7 @@ async def test_forged_and_replayed_responses_change_nothing(sandbox: Sandbox) ->
     incarnations = itertools.count(1)
 
     async def still_alive() -> None:
-        # Nobody answers probes for it: it is suspected soon, and refutes, however slowly this goes.
+        # It acks no probes, so it is soon suspected, and refutes, however slow the machine is.
         news = packet(alive("peer", host, {"http": f"http:{HTTP_PORT}"}, next(incarnations)))
         await send_datagrams(node.host, [envelope(key).seal_packet(news)])
 
@@ -181,7 +181,7 @@ async def test_forged_and_replayed_responses_change_nothing(sandbox: Sandbox) ->
                 spread = (await node.call("GET", "/v1/status")).json()["spread"]
                 return impostor.seen > before + 3 and spread["answers_unauthenticated"] > before
 
-            await eventually(refused, 10, f"{way} answers are refused")
+            await eventually(refused, 10, f"{way} responses are rejected")
             assert await node.get() == "7", way
         impostor.way = "signed"
 
@@ -189,7 +189,7 @@ async def test_forged_and_replayed_responses_change_nothing(sandbox: Sandbox) ->
             await still_alive()
             return await node.get() == "666"
 
-        await eventually(taken, 10, "a signed answer is taken")
+        await eventually(taken, 10, "a signed response is accepted")
     finally:
         await port.stopListening()
     body = json.dumps({"name": "x", "learning": False, "state": {"generation": 9999, "value": 1}})

@@ -197,7 +197,7 @@ async def test_a_value_crosses_through_agents_alone(sandbox: Sandbox, network: N
     held = [{**state, "last_contact_s": None, "node": ""} for state in await at_once(n1.value(), n2.value())]
     assert held[0] == held[1]
     assert (held[0]["generation"], held[0]["origin"]) == (4, "n2")
-    # They go on taking each other for alive: agents ping for them.
+    # They still consider each other alive, because agents relay their pings.
     await all_see(all_members, {each.name: "alive" for each in all_members})
 
     async def exchanged() -> bool:

@@ -44,7 +44,7 @@ async def test_nodes_of_both_versions_share_a_cluster(sandbox: Sandbox, before: 
         return await exchanged(new) > exchanges + 1
 
     await eventually(has_exchanged_twice, 10, "the nodes have exchanged states")
-    assert (await new.value())["author"] == "ann", "the answers of the old node take nothing away"
+    assert (await new.value())["author"] == "ann", "responses of the old node keep the author"
 
 
 @pytest.mark.parametrize("before", [WITHOUT_ROLLOUTS], indirect=True)

@@ -18,7 +18,7 @@ from onevalue.gossip.serf.events import KeyringChange, LeaveDone, QueryReceived
 from onevalue.gossip.serf.keys import KeyAction
 from onevalue.gossip.serf.members import LOST_MAX
 from onevalue.gossip.serf.own_queries import OutgoingQuery
-from onevalue.gossip.serf.query_answers import RELAYS_PER_ANSWER_MAX
+from onevalue.gossip.serf.query_responses import RELAYS_PER_RESPONSE_MAX
 from onevalue.gossip.swim.probe import RELAYS_MAX
 from onevalue.gossip.swim.states import QUEUE_MAX
 from onevalue.gossip.swim.stream_requests import STREAM_REQUESTS_MAX, StreamRequest
@@ -126,7 +126,7 @@ class _Node:
         if message is None:
             self.serf.stream_failed(request.request_id, "no answer", self.now)
         else:
-            self.serf.stream_answered(request.request_id, message, self.now)
+            self.serf.stream_completed(request.request_id, message, self.now)
 
     def _check_reply(self, reply: Outgoing | None) -> None:
         if reply is not None:
@@ -142,9 +142,9 @@ class _Node:
                 case b"e":
                     self.serf.user_event(name, payload, coalesce=False, now=self.now)
                 case b"q":
-                    self.serf.ask(OutgoingQuery(name, payload, ack=True, relay_factor=2), self.now)
+                    self.serf.send_query(OutgoingQuery(name, payload, ack=True, relay_factor=2), self.now)
                 case b"k":
-                    self.serf.ask_about_keys(KeyAction.LIST, b"", 1, self.now)
+                    self.serf.query_keys(KeyAction.LIST, b"", 1, self.now)
                 case b"f":
                     self.serf.force_leave(name, prune=bool(payload), now=self.now)
                 case b"l":
@@ -162,14 +162,14 @@ class _Node:
                 case QueryReceived(received):
                     self.serf.respond(received, b"here", self.now)
                 case KeyringChange(change_id):
-                    self.serf.keyring_kept(change_id, None, self.now)
+                    self.serf.keyring_saved(change_id, None, self.now)
                 case LeaveDone():
                     assert self.left, "it left, and nobody wanted it"
                 case _:
                     pass
         self.streams += self.serf.streams_to_open()
         datagrams = self.serf.datagrams_to_send()
-        assert len(datagrams) <= PACKET_PARTS_MAX * 2 * (1 + RELAYS_PER_ANSWER_MAX)
+        assert len(datagrams) <= PACKET_PARTS_MAX * 2 * (1 + RELAYS_PER_RESPONSE_MAX)
         for datagram, _ in datagrams:
             assert len(datagram) <= DATAGRAM_SIZE_MAX
             packet = decode_packet(self.envelope.open_packet(datagram))

@@ -35,7 +35,7 @@ from onevalue.client.task_attempt import (
 from onevalue.common.errors import NotReadyError
 from onevalue.features.tasks.register import RefusedTaskError, TaskRequest
 from onevalue.features.tasks.service import Tasks
-from onevalue.replication.feature_calls import CALL_TIME_MAX_S, did_nothing
+from onevalue.replication.feature_calls import CALL_TIME_MAX_S, had_no_effect
 from onevalue.simulation.clock import NodeClock
 from onevalue.simulation.cluster import Cluster, Host, Settings, SimNode
 from onevalue.simulation.disk import Disk
@@ -76,7 +76,7 @@ class Calls:
             return lost
 
         def on_response(response: HttpResponse) -> bytes:
-            if did_nothing(response[0]):
+            if had_no_effect(response[0]):
                 raise NotReadyError("refused", 1.0)
             return response[2]
 
@@ -203,7 +203,7 @@ class Run:
     def _client(self, name: str, host: Host, takes_s: float, *, again: bool = False) -> Client:
         clock, run = NodeClock(self.cluster.clock), self.rng.randbytes(6).hex()
         turn = TaskAttempt(name, run, clock.seconds, Random(run), again=again)
-        return Client(name, host, turn.play(), clock, takes_s)
+        return Client(name, host, turn.steps(), clock, takes_s)
 
     def _require(self, holds: object, what: str, clients: list[Client]) -> None:
         """Record a violation unless the condition holds."""

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Mapping
 
 from onevalue.document.diffs import changed_paths
 from onevalue.document.values import Value
-from onevalue.features.rollouts.plan import TAKEN_BACK
+from onevalue.features.rollouts.plan import ROLLBACK_PREFIX
 from onevalue.simulation.cluster import Cluster, SimNode
 from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State
@@ -119,5 +119,5 @@ class RolloutChecker:
             dropped = [name for name in before.on if name not in stage.on]
             if dropped:
                 self._report_violation(f"the next stage takes the new value away from {' '.join(dropped)}")
-        if old.generation == new.generation and old.message.startswith(TAKEN_BACK):
+        if old.generation == new.generation and old.message.startswith(ROLLBACK_PREFIX):
             self._report_violation(f"{node.name} gives up a return for a stage of the same generation")

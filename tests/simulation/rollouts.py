@@ -15,8 +15,8 @@ from onevalue.common.scheduler import cancel
 from onevalue.document.values import Value, canonical, tag_of
 from onevalue.features.rollouts.hosts import QUERY_TIME_S
 from onevalue.features.rollouts.plan import (
-    ASK_PAUSE_S,
-    TAKEN_BACK,
+    QUERY_PAUSE_S,
+    ROLLBACK_PREFIX,
     Begin,
     EmptyStageError,
     Finish,
@@ -230,7 +230,7 @@ class Operator:
         return FINISHED
 
     async def _query_hosts(self) -> MemberResponses:
-        await self._pause(ASK_PAUSE_S)
+        await self._pause(QUERY_PAUSE_S)
         engine = self._node.parts.membership
         result = await engine.query(QueryRequest(EVENT_NAME, timeout_s=QUERY_TIME_S))
         found = {name: decode_host_status(payload) for name, payload in result.answers}
@@ -244,7 +244,7 @@ class Operator:
     async def _roll_back(self, why: str) -> str:
         """Roll back this rollout, and no other."""
         present = self._node.parts.store.current.stage
-        back = end_rollout(self._node.parts.writer, self._key, WriteOptions(message=f"{TAKEN_BACK}{why}"))
+        back = end_rollout(self._node.parts.writer, self._key, WriteOptions(message=f"{ROLLBACK_PREFIX}{why}"))
         try:
             await self._write(self._node, back)
         except NoRolloutError:
@@ -421,7 +421,7 @@ class Rollouts:
         """Run `onevalue rollout --back`, while another node changes a key."""
         self._trace(f"{node.name} takes any rollout back")
         self._spawn(
-            self._write(node, end_rollout(node.parts.writer, options=WriteOptions(message=f"{TAKEN_BACK}by hand")))
+            self._write(node, end_rollout(node.parts.writer, options=WriteOptions(message=f"{ROLLBACK_PREFIX}by hand")))
         )
         self._change(self._any_node())
 

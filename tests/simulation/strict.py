@@ -54,7 +54,7 @@ class VoterFaults(Faults):
             if host.name in self.voters and host.node is not None
         }
         if len(deciders) < len(self.voters):
-            return False  # the disk of a host that is down could be in any era
+            return False  # the disk of a host that is down could be in any epoch
         disks = [each.voting.me for name, each in deciders.items() if each is not None and name != lost.name]
         votes = [each.voting.vote for each in deciders.values() if each is not None]
         epochs = [vote.epoch for vote in votes]
@@ -224,7 +224,7 @@ class Run:
         if state.value in self._refused:
             self._report_violation(f"write {state.value} was refused, and is there")
         self._written[state.generation] = state.value
-        place = state.generation % EPOCH_SIZE  # a new era does not change it
+        place = state.generation % EPOCH_SIZE  # a new epoch does not change it
         if self._places.setdefault(state.value, place) != place:
             self._report_violation(f"write {state.value} was made twice")
 

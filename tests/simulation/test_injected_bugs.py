@@ -35,10 +35,10 @@ KNOWN = {
     "takes a value whole during a partition": 43,
 }
 SIMULATED = [draw(seed) for seed in SEEDS]
-"""Scenarios that test_campaign.py plays, without any bug."""
+"""Scenarios that test_campaign.py runs, without any bug."""
 SCENARIOS = [each for each in dict.fromkeys(starmap(injected.scenario_of, KNOWN.items())) if each not in SIMULATED]
 CI_SEEDS = {1, 2, 8, 13, 121}
-"""Seeds of small clusters. Most find several bugs, or are played by test_campaign.py anyway."""
+"""Seeds of small clusters. Most find several bugs, or are run by test_campaign.py anyway."""
 
 
 def case(*values: object, seed: int) -> object:

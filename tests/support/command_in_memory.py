@@ -65,7 +65,7 @@ class CommandTestCase(SynchronousTestCase):
         return Response(response.status, response.headers.get("etag"), response.body)
 
     def add_responding_members(self, **hosts: Mapping[str, object]) -> None:
-        """Add these hosts as members that answer health queries. By default they are in sync."""
+        """Add these hosts as members that respond to health queries. By default they are in sync."""
         membership, clock = self.node.membership, self.node.clock
         membership.set_members(*(make_member(name, http="http:8080") for name in ("n1", *hosts)))
         membership.contact_s = 0.1

@@ -55,7 +55,7 @@ BESIDE_AGENT = tuple(each.name for each in OPTIONS.values() if not each.beside_a
 
 
 def every_option(directory: Path, name: str, host: str, without: Sequence[str] = ()) -> dict[str, str]:
-    """Return all options that can stand together, as variables of the environment.
+    """Return all mutually compatible options, as environment variables.
 
     Args:
         directory: for the files that options name.

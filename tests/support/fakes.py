@@ -100,7 +100,7 @@ class FakeMembership(Observable):
 
     def finish_dialling(self, *, only_itself: bool) -> None:
         """Notify observers that each join address was dialled at least once."""
-        self._observers.addresses_tried(nobody_else=only_itself)
+        self._observers.addresses_tried(no_peers=only_itself)
 
     def members(self) -> Sequence[Member]:
         return tuple(self._members)
@@ -123,8 +123,8 @@ class FakeMembership(Observable):
     def exchanged(self, name: str) -> None:
         self.exchanged_with.append(name)
 
-    def compare_held(self, held: Callable[[], bytes], heard: Callable[[str, bytes], None]) -> None:
-        self.held, self.heard_held = held, heard
+    def compare_digests(self, held: Callable[[], bytes], heard: Callable[[str, bytes], None]) -> None:
+        self.held, self.on_digest = held, heard
 
     def problem(self) -> str | None:
         return self.reported_problem

@@ -127,7 +127,7 @@ class Node:
         return self
 
     async def is_up(self) -> bool:
-        """Return whether the node answers."""
+        """Return whether the node responds."""
         assert self.process is not None
         self.process.assert_running()
         return (await self.call("GET", "/healthz")).status == 200

@@ -75,7 +75,7 @@ class Original:
 
     async def _send_notify(self, host: str) -> None:
         url = f"http://{host}:{HTTP_PORT}/notify/{self.value}/{self.generation}?notifier={self.agent.name}"
-        with contextlib.suppress(Exception):  # as the original: who does not answer is none of its business
+        with contextlib.suppress(Exception):  # like the original, ignore unresponsive members
             await request("POST", url, timeout_s=1.0)
 
 

@@ -118,7 +118,7 @@ def blocks(page: str, marks: str) -> list[Block]:
 
 
 def marked(marks: str) -> list[Block]:
-    """Return the blocks of a file of marks, with the code that stands there.
+    """Return the blocks of a file of marks, with their inline code.
 
     Raises:
         PageError: a mark is unknown, or has no code below it.

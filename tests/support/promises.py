@@ -188,7 +188,7 @@ def _names(document: Mapping[str, Any], place: str) -> Iterator[str]:
 
 
 def metrics(scraped: str) -> Iterator[str]:
-    """Yield the names and labels of the metrics in the answer to GET /metrics."""
+    """Yield the names and labels of the metrics in the response to GET /metrics."""
     for name, labels in re.findall(r"^(onevalue_\w+)(?:\{(.*)\})? ", scraped, re.MULTILINE):
         yield f"metric {name}"
         yield from (f"metric {name} label {label}" for label in re.findall(r'(\w+)="', labels))

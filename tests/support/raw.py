@@ -93,7 +93,7 @@ async def connect(host: str, port: int = HTTP_PORT, data: bytes = b"") -> Raw:
 
 
 async def exchange(host: str, port: int, data: bytes, within_s: float = 15.0) -> bytes:
-    """Send bytes, and return what came back until the other side closed the connection."""
+    """Send bytes, and return everything received until the peer closes the connection."""
     raw = await connect(host, port, data)
     await raw.closed(within_s)
     return raw.received

@@ -88,7 +88,7 @@ class Node:
     def respond(self, name: str, held: State | None, *, learning: bool = False) -> None:
         """Respond for a member. With None, respond as the original program does."""
         message = None if held is None else SyncMessage(name, learning, held)
-        self.replicator.answered(self.under_way.pop(name), message, self.now)
+        self.replicator.responded(self.under_way.pop(name), message, self.now)
         self.turn()
 
     def fail(self, name: str) -> None:

@@ -161,5 +161,4 @@ class RpcTestCase(SynchronousTestCase):
             self.deliver()
 
     def own_tags(self) -> Mapping[str, str]:
-        """Return the tags of the node."""
         return self.gossip.serf_side.tags

@@ -46,7 +46,7 @@ async def eventually(
                 return last
         except HopelessError:
             raise
-        except Exception as error:  # noqa: BLE001  # a node that does not answer yet fails in many ways
+        except Exception as error:  # noqa: BLE001  # a node that is still starting fails in many ways
             last = error
         waited_s = time.monotonic() - begun
         if waited_s > PATIENCE * within_s:

@@ -48,7 +48,7 @@ class Cluster:
         for exchange in exchanges:
             peer_state = held or self.node.replicator.request_for(exchange).state
             message = SyncMessage(exchange.contact.name, learning=False, state=peer_state, durable=True)
-            self.node.replicator.answered(exchange, message, self.node.context.now)
+            self.node.replicator.responded(exchange, message, self.node.context.now)
         self.node.clock.advance(0)
         return len(exchanges)
 

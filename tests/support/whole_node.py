@@ -51,7 +51,7 @@ class WholeNodeTestCase(TestCase):
         config = configured(f"--name={name}", f"--data-dir={self.directory / name}", *arguments, host=host)
         node: Any = build_node(config)
         assert verifyObject(IService, node)
-        self.addCleanup(node.stopService)  # twice does no harm
+        self.addCleanup(node.stopService)  # stopping is idempotent
         node.privilegedStartService()
         node.startService()
         return node

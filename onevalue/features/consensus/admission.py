@@ -56,7 +56,7 @@ class VoterAdmission(Service):
         new_id: Callable[[], str],
         copied: bool,
         admitted: Callable[[bool], None],
-        words: Messages,
+        messages: Messages,
         can_discard: Callable[[], bool] = lambda: True,
     ) -> None:
         self._reactor = reactor
@@ -66,7 +66,7 @@ class VoterAdmission(Service):
         self._calls = calls
         self._new_id = new_id
         self._admitted = admitted
-        self._words = words
+        self._messages = messages
         self._can_discard = can_discard
         disk, vote = decode_vote(journal.contents.vote) if journal.contents.vote else ("", Vote())
         self._own = _lineage(disk, vote, copied=copied)
@@ -123,11 +123,11 @@ class VoterAdmission(Service):
         await self._journal.save_vote(empty)
         self._journal.contents = replace(self._journal.contents, vote=empty)
         self._log.warn(
-            "discarded the {what} in the data directory: it belongs to another cluster", what=self._words.stored
+            "discarded the {what} in the data directory: it belongs to another cluster", what=self._messages.stored
         )
 
     def _why(self, missing: Sequence[str]) -> str:
-        stored, remove = self._words.stored, self._words.remove
+        stored, remove = self._messages.stored, self._messages.remove
         if missing:
             return f"{self._name} cannot verify its {stored} until more voters respond: {', '.join(missing)}"
         return (

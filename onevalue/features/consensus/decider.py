@@ -95,7 +95,7 @@ class Decider(Service):
         calls: Calls,
         rng: Rng,
         new_id: Callable[[], str],
-        words: Messages = WRITES,
+        messages: Messages = WRITES,
     ) -> None:
         self._reactor = reactor
         self._name = name
@@ -110,8 +110,8 @@ class Decider(Service):
             entered=self._entered,
             accepted=self._finish_later,
         )
-        self.readiness = Readiness(name, self.voting, store, self._is_present, words)
-        self._option = words.option
+        self.readiness = Readiness(name, self.voting, store, self._is_present, messages)
+        self._option = messages.option
         self._store = store
         self._journal = journal
         self._calls = calls
@@ -429,7 +429,7 @@ class Decider(Service):
         """Poll all voters. The leader then starts a strict epoch, or readmits a voter that has a new disk."""
         replies = await self.voting.call_all(QuorumCall(Read(), len(self.voting.names), self.voting.vote.epoch))
         epoch = self.voting.vote.epoch
-        disks = {name: answer.disk for name, answer in replies.items() if answer.vote.epoch.number == epoch.number}
+        disks = {name: reply.disk for name, reply in replies.items() if reply.vote.epoch.number == epoch.number}
         voters = tuple(Voter(voter.name, disks.get(voter.name, voter.disk)) for voter in epoch.voters)
         self.readiness.emptied = [voter.name for voter in voters if voter not in epoch.voters]
         self.readiness.never_voted = not epoch.voters and len(disks) == len(self.voting.names)

@@ -80,7 +80,7 @@ def _admission(
         new_id=world.new_id,
         copied=True,
         admitted=admitted,
-        words=WRITES,
+        messages=WRITES,
         # The cluster's state must replace the foreign one on disk first, or a crash would leave that one unmarked.
         can_discard=lambda: parts.journal.durable is not None and parts.journal.durable.generation > 0,
     )

@@ -44,7 +44,7 @@ class Readiness:
     _log = Logger()
 
     def __init__(
-        self, name: str, voting: Voting, store: Store, is_present: Callable[[str], bool], words: Messages
+        self, name: str, voting: Voting, store: Store, is_present: Callable[[str], bool], messages: Messages
     ) -> None:
         self.emptied: list[str] = []
         self.never_voted = False
@@ -53,7 +53,7 @@ class Readiness:
         self._voting = voting
         self._store = store
         self._is_present = is_present
-        self._words = words
+        self._messages = messages
         self._logged_ready = True
 
     @property
@@ -61,7 +61,7 @@ class Readiness:
         return self.unverified() or self._why_undecidable()
 
     def _why_undecidable(self) -> str | None:
-        option, reset = self._words.option, self._words.reset
+        option, reset = self._messages.option, self._messages.reset
         names, voters = self._voting.names, [voter.name for voter in self._voting.vote.epoch.voters]
         if not self._store.current.is_strict:
             silent = [f"{name} is not responding" for name in self.silent if self._votes]
@@ -85,7 +85,7 @@ class Readiness:
     @property
     def mismatches(self) -> list[str]:
         """The rejections from voters that have a new disk or a different voter list."""
-        return [why.replace(WRITES.option, self._words.option) for why in self._voting.mismatches]
+        return [why.replace(WRITES.option, self._messages.option) for why in self._voting.mismatches]
 
     @property
     def silent(self) -> list[str]:
@@ -106,6 +106,6 @@ class Readiness:
         if self._logged_ready != (why is None):
             self._logged_ready = why is None
             if why is None:
-                self._log.info("consensus is available for {what}", what=self._words.what)
+                self._log.info("consensus is available for {what}", what=self._messages.what)
             else:
-                self._log.warn("{what} are unavailable: {why}", what=self._words.what, why=why)
+                self._log.warn("{what} are unavailable: {why}", what=self._messages.what, why=why)

@@ -136,13 +136,13 @@ def _change(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO)
         old = find(before.value, path, None)
         base, patch = _plan(options, before)
         write = with_options(_write(before, path, patched(base, patch) if base else patch, is_new=bool(base)), options)
-        if (question := json.dumps([old, before.state.stage is None])) not in asked:
+        if (prompt_key := json.dumps([old, before.state.stage is None])) not in asked:
             if base:
                 _confirm_creation(options, before, write, nodes, out, err)
             elif isinstance(old, bool) and not (options.for_s or options.force):
                 _protect_hidden_flag(nodes, path)
             confirm_rollout_end(write, before, err)
-            asked.add(question)
+            asked.add(prompt_key)
         if options.to is False and not (attempts_left or base):  # a busy cluster must not block a kill switch
             write = replace(write, if_match=options.if_match)
         try:

@@ -173,7 +173,7 @@ class Connection(ClientConnection):
             self._sync.handle_timer(now)
             self.flush()
 
-    def finish_up(self) -> None:
+    def close_when_flushed(self) -> None:
         self._sync.close()
         self.flush()
 

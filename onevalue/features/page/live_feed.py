@@ -18,7 +18,7 @@ from twisted.python.failure import Failure
 from onevalue.common.scheduler import cancel
 from onevalue.features.page.poll_schedule import PollSchedule
 from onevalue.features.page.topics import HISTORY_SENT_MAX, LiveTopics, RecentEvents, RecentStates, serialize_node
-from onevalue.health.fleet import ALL_ASKED_MAX
+from onevalue.health.fleet import ALL_POLLED_MAX
 from onevalue.health.poller import RESPONSE_TIME_MAX_S
 from onevalue.store.journal.records import HistoryEntry
 from onevalue.store.state import State
@@ -194,7 +194,7 @@ class LiveFeed:
     def _changed(self, change: Change) -> None:
         if self._pages:
             now = self._context.now
-            measured = 1 < len(self._context.fleet.up()) <= ALL_ASKED_MAX
+            measured = 1 < len(self._context.fleet.up()) <= ALL_POLLED_MAX
             self._recent.add(change.transition.listed, now, measured=measured, transition=change.transition)
             self._schedule.want(now)
             self._arm()

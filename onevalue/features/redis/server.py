@@ -160,7 +160,7 @@ class Connection(ClientConnection):
             if pushes:
                 self._write(pushes)
 
-    def finish_up(self) -> None:
+    def close_when_flushed(self) -> None:
         self._session.ended = True
         if not self._busy:
             self._close()

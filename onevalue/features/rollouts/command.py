@@ -26,7 +26,7 @@ from onevalue.common.errors import ClientError, ConditionFailedError, OutcomeOpe
 from onevalue.common.types import Generation
 from onevalue.document.paths import Path, patched
 from onevalue.document.values import Value, is_same
-from onevalue.features.rollouts.plan import ASK_PAUSE_S
+from onevalue.features.rollouts.plan import QUERY_PAUSE_S
 from onevalue.features.rollouts.runner import BACK, STAGES_DEFAULT, RunningRollout, add_stage_options
 from onevalue.features.rollouts.writes import rollback_request
 from onevalue.store.crdt.rebasing import is_promoted
@@ -117,7 +117,7 @@ def roll_back(nodes: Nodes, message: str | None) -> Reading:
                     if _is_rolled_back(whole.state, (after := nodes.whole()).state):  # no matter by whom
                         return after
                 raise
-        time.sleep(ASK_PAUSE_S)
+        time.sleep(QUERY_PAUSE_S)
     raise CommandError(f"other writes kept interfering. Try again: {BACK}")
 
 

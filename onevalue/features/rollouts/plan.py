@@ -15,7 +15,7 @@ from onevalue.common.errors import OneValueError
 from onevalue.document.values import tag_of
 from onevalue.health.node_status import HostStatus
 
-TAKEN_BACK = "rollout taken back: "
+ROLLBACK_PREFIX = "rollout taken back: "
 """Prefix of a rollback's message in the history. Other nodes and releases match on it."""
 
 FAILS = "does not work with the new value"
@@ -27,7 +27,7 @@ RESPONSE_AGE_MAX_S = 6.0
 """How long a response stays valid. With packet loss, hundreds of hosts rarely all respond to the same query."""
 
 QUERY_TIME_S = 2.0  # timeout of each query
-ASK_PAUSE_S = 0.5  # delay before each query
+QUERY_PAUSE_S = 0.5  # delay before each query
 _PERCENT = re.compile(r"([1-9][0-9]?|100)%")
 
 
@@ -171,15 +171,15 @@ def _verify_stage(
     while True:
         cluster: MemberResponses = yield QueryMembers(silent)
         received.update({name: (cluster.now, status) for name, status in cluster.answers.items()})
-        answers = {name: status for name, (at, status) in received.items() if cluster.now - at <= RESPONSE_AGE_MAX_S}
-        absent = [name for name in hosts if name not in answers and name not in cluster.left]
+        responses = {name: status for name, (at, status) in received.items() if cluster.now - at <= RESPONSE_AGE_MAX_S}
+        absent = [name for name in hosts if name not in responses and name not in cluster.left]
         silent = tuple(sorted(name for name in absent if name not in added))
         if silent:
             until = None
             continue
         until = cluster.now + RESPONSE_TIME_MAX_S if until is None else until
         expected = [name for name in on if name in added or name not in cluster.left]
-        problems = {name: _problem(answers.get(name), name in reporting, rollout_id) for name in expected}
+        problems = {name: _problem(responses.get(name), name in reporting, rollout_id) for name in expected}
         found = next((f"{name} {problem}" for name, problem in problems.items() if problem), None)
         if checked is not None or found is None or cluster.now >= until:
             return checked or found

@@ -83,8 +83,8 @@ class RolloutRoutes:
             result = await self._context.membership.query(QueryRequest(EVENT_NAME, timeout_s=QUERY_TIME_S))
         except LocalProtocolError as error:  # too many queries in flight
             raise ProblemError(503, str(error), {"Retry-After": "1"}) from None
-        answers = [{"from": name, "payload": payload.decode(errors="replace")} for name, payload in result.answers]
-        return respond_json(request, {"answers": answers})
+        responses = [{"from": name, "payload": payload.decode(errors="replace")} for name, payload in result.answers]
+        return respond_json(request, {"answers": responses})
 
     async def _respond(
         self, request: IRequest, write: Write, *, force: bool = False, is_dry_run: bool = False

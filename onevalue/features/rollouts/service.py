@@ -8,7 +8,7 @@ from twisted.python.failure import Failure
 
 from onevalue.common.errors import WriteRefusedError
 from onevalue.common.scheduler import cancel
-from onevalue.features.rollouts.plan import TAKEN_BACK
+from onevalue.features.rollouts.plan import ROLLBACK_PREFIX
 from onevalue.features.rollouts.stages import NoRolloutError, end_rollout
 from onevalue.health.applied import Applied
 from onevalue.store.reports import Report
@@ -62,7 +62,7 @@ class AutoRollback(Service):
     async def _roll_back(self, key: str, report: Report) -> None:
         pause_s = 0.0
         reason = ANONYMOUS_REASON if report.is_anonymous else report.reason
-        why = shortened(f"{TAKEN_BACK}{self._store.host}: {reason}", MESSAGE_SIZE_MAX)
+        why = shortened(f"{ROLLBACK_PREFIX}{self._store.host}: {reason}", MESSAGE_SIZE_MAX)
         try:
             await end_rollout(self._writer, key, WriteOptions(message=why))
             self._log.info("rolled back the rollout, because its new value failed here: {why}", why=report.reason)

@@ -28,7 +28,7 @@ from onevalue.gossip.serf.join_addresses import TARGETS_MAX
 from onevalue.gossip.serf.keys import KeyAction
 from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.serf.own_queries import OutgoingQuery
-from onevalue.gossip.serf_tools import JoinResult, QueryNews, SerfSide
+from onevalue.gossip.serf_tools import JoinResult, QueryEvent, SerfSide
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter
 
 MEMBERS_PER_STEP: Final = 5
@@ -193,7 +193,7 @@ class Commands:
 
     def _respond(self, session: RpcSession, _: int, body: rpc.Respond) -> MaybeReply:
         self._side.respond(session.received(body.query_id), body.payload)
-        session.answered(body.query_id)
+        session.mark_responded(body.query_id)
         return Reply()
 
     def _stream(self, session: RpcSession, seq: int, body: rpc.Stream) -> MaybeReply:
@@ -221,7 +221,7 @@ class Commands:
             key = b"" if body is None else decode_key(body.key)
         except ValueError as error:
             raise LocalProtocolError(str(error)) from None
-        return self._side.ask_about_keys(_KEY_ACTIONS[command], key).addCallback(partial(_key_reply, command))
+        return self._side.query_keys(_KEY_ACTIONS[command], key).addCallback(partial(_key_reply, command))
 
     def _send_stats(self, _: None) -> MaybeReply:
         return Reply("", rpc.encode(rpc.Stats(self._stats())))
@@ -236,9 +236,9 @@ class _ClientQuery:
         self._reactor = reactor
         self._session = session
         self._seq = seq
-        self._early: list[QueryNews] | None = []  # None once the response has been written
+        self._early: list[QueryEvent] | None = []  # None once the response has been written
         self._ending: IDelayedCall | None = None
-        self._end_early = side.ask(query, self._on_update)
+        self._end_early = side.send_query(query, self._on_update)
         self._forget = session.add_query(self._stop)
 
     def begin(self) -> None:
@@ -247,7 +247,7 @@ class _ClientQuery:
         for update in early:
             self._on_update(update)
 
-    def _on_update(self, update: QueryNews) -> None:
+    def _on_update(self, update: QueryEvent) -> None:
         if self._early is not None:
             self._early.append(update)
         elif isinstance(update, events.QueryDone):
@@ -264,7 +264,7 @@ class _ClientQuery:
         self._session.send_record(self._seq, rpc.encode(rpc.QueryRecord("", b"", rpc.DONE)))
 
 
-def _query_record(update: events.QueryAcked | events.QueryAnswered) -> bytes:
+def _query_record(update: events.QueryAcked | events.QueryResponded) -> bytes:
     if isinstance(update, events.QueryAcked):
         return rpc.encode(rpc.QueryRecord(update.sender, b"", rpc.ACK))
     return rpc.encode(rpc.QueryRecord(update.sender, update.payload, rpc.RESPONSE))

@@ -105,7 +105,7 @@ class RpcService(ClientsService):
         await self._close_port()
         if leaving:
             await deferLater(self.reactor, LEFT_PAUSE_S)
-        await self._finish_up()
+        await self._close_gracefully()
 
     def change_key(self, key: str) -> None:
         """Switch to the given auth key. If the key has changed, disconnect all clients."""
@@ -184,7 +184,7 @@ class RpcConnection(Protocol):
         self._session.close()
         cancel(self._deadline)
 
-    def finish_up(self) -> None:
+    def close_when_flushed(self) -> None:
         self.quiesce()
         self._outgoing.finish()
 
@@ -201,7 +201,7 @@ class RpcConnection(Protocol):
                 await self._handle(rpc.decode(rpc.RequestHeader, await self._incoming.next()))
         except (ConnectionDone, RemoteProtocolError, HangUpError):
             if not self._ended:
-                self.finish_up()
+                self.close_when_flushed()
 
     async def _handle(self, header: rpc.RequestHeader) -> None:
         """Handle one request. Even rejections go through the scheduler, since thousands could stall the reactor."""
@@ -219,7 +219,7 @@ class RpcConnection(Protocol):
             if kind is not None:
                 await self._incoming.next()
         elif error:
-            self.finish_up()
+            self.close_when_flushed()
 
     def _why_refused(self, command: str) -> str:
         if not self._handshake_done and command != "handshake":

@@ -112,7 +112,7 @@ class RpcSession:
             raise LocalProtocolError(rpc.ErrorText.NO_SUCH_QUERY)
         return received
 
-    def answered(self, number: int) -> None:
+    def mark_responded(self, number: int) -> None:
         """Mark a query as responded to, so that a second response is rejected."""
         self._received[number] = None
 

@@ -22,7 +22,7 @@ def routes(handlers: TaskRoutes) -> list[Route]:
         Route(
             "POST /v1/tasks",
             Level.ADMIN,
-            handlers.ask_task,
+            handlers.handle_task,
             "askTask",
             "Begin a run of a task, send its heartbeat or result, forget the task, or query it",
             response(

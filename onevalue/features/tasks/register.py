@@ -102,9 +102,9 @@ def decide(document: Document, request: TaskRequest, host: str, now: int) -> Doc
             new = Run(host, request.run, now, now, keep=request.keep)
             return _with_new(unexpired(document, now - PRUNE_DELAY_S), request.name, new)
         case "live" | "end" if last is not None and last.run == request.run and last.status is None:
-            heard = max(now, last.heard + 1)  # must advance even if the clock was set back
+            received = max(now, last.heard + 1)  # must advance even if the clock was set back
             status = request.status if request.do == "end" else None
-            return _with(document, request.name, last._replace(heard=heard, status=status))
+            return _with(document, request.name, last._replace(heard=received, status=status))
         case "forget" if last is not None and last.run == request.over:
             return {name: entry for name, entry in document.items() if name != request.name}
         case _:

@@ -20,7 +20,7 @@ class TaskRoutes:
         latest = sorted(runs.items(), key=lambda each: (-each[1].began, each[0]))
         return respond_json(request, {"tasks": [_run_json(name, run) for name, run in latest]})
 
-    async def ask_task(self, request: IRequest) -> bytes:
+    async def handle_task(self, request: IRequest) -> bytes:
         """Begin, update or query a run. Respond with the task's last run."""
         parsed = _parse_request(Body(request, ("do", "name", "run", "over", "status", "keep")))
         try:

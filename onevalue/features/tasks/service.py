@@ -31,7 +31,7 @@ from onevalue.store.journal.records import state_at_start
 from onevalue.store.state import State
 from onevalue.store.store import Store
 
-WORDS = Messages(
+MESSAGES = Messages(
     "tasks",
     "--task-voters",
     "stop all nodes, and remove `tasks` from their data directories",
@@ -108,7 +108,7 @@ class Tasks(Service):
             calls=calls,
             rng=rng,
             new_id=new_id,
-            words=WORDS,
+            messages=MESSAGES,
         )
         self._admission = VoterAdmission(
             reactor=reactor,
@@ -119,7 +119,7 @@ class Tasks(Service):
             new_id=new_id,
             copied=copied,
             admitted=self._admitted,
-            words=WORDS,
+            messages=MESSAGES,
         )
         self._load()
 

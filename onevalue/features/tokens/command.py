@@ -140,7 +140,7 @@ def _name_or_digest(name: str) -> str:
 
 def _send(nodes: Nodes, route: str, body: bytes, message: str | None, done: str) -> Document:
     request = write_request(route, body, author=author(), message=message)
-    return _document_of(nodes.write(request, more_s=PUSH_WAIT_S, deed=done))
+    return _document_of(nodes.write(request, more_s=PUSH_WAIT_S, fact=done))
 
 
 def _document_of(response: Response) -> Document:

@@ -39,12 +39,12 @@ REQUEST_TIME_MAX_S: Final = 10.0
 """The request timeout. When it expires, the agent counts as unavailable and the connection is closed."""
 
 REQUESTS_MAX: Final = 256  # the most pending requests per connection
-APART_MAX: Final = 8  # the maximum number of concurrent slow requests, each of which gets a dedicated connection
+DEDICATED_MAX: Final = 8  # the maximum number of concurrent slow requests, each of which gets a dedicated connection
 
 LARGE: Final = 1 << 15
 """Bodies of this size or more are decoded in a thread. A list of thousands of members takes a second."""
 
-_AWAY: Final = "the agent is unavailable: "
+_UNAVAILABLE: Final = "the agent is unavailable: "
 _CLOSED: Final = "this node has closed the connection"
 _KEY_REMEDY: Final = ": put the agent's rpc_auth into the file of --agent-auth-file"
 
@@ -65,11 +65,11 @@ class AgentLink:
         auth_key: returns the agent's RPC key, or None. Called for each connection.
         begin: initializes a new connection; the agent then counts as available. An exception closes the connection.
         hold: runs while the agent is available, and never returns. An exception closes the connection.
-        changed: called after each change of `why_away`.
+        changed: called after each change of `why_unavailable`.
         ended: called when a connection has closed, so that no more responses will arrive on it.
 
     Attributes:
-        why_away: why the agent is unavailable; None if it is available.
+        why_unavailable: why the agent is unavailable; None if it is available.
         since: the reactor time at which availability last changed.
     """
 
@@ -86,7 +86,7 @@ class AgentLink:
         changed: Callable[[], None],
         ended: Callable[[], None],
     ) -> None:
-        self.why_away: str | None = "it has not responded yet"
+        self.why_unavailable: str | None = "it has not responded yet"
         self.since = reactor.seconds()
         self._reactor = reactor
         self._endpoint = endpoint
@@ -100,7 +100,7 @@ class AgentLink:
         self._backoff = Backoff(PAUSE_MIN_S, PAUSE_MAX_S)
         self._stopped = False
         self._running: Deferred[None] | None = None
-        self._apart = InFlight()
+        self._dedicated = InFlight()
 
     @property
     def is_connected(self) -> bool:
@@ -115,7 +115,7 @@ class AgentLink:
     def stop(self) -> None:
         self._stopped = True
         running, self._running = self._running, None
-        self._apart.cancel()
+        self._dedicated.cancel()
         if running is not None:
             running.addErrback(lambda failure: failure.trap(CancelledError, OneValueError) and None)
             running.cancel()
@@ -125,20 +125,20 @@ class AgentLink:
     ) -> Deferred[Any]:
         """Send a request; see AgentConnection. Fail with AwayError while the agent is unavailable."""
         connection = self._connection
-        return fail(self._away()) if connection is None else connection.request(command, body, on_record=on_record)
+        return fail(self._error()) if connection is None else connection.request(command, body, on_record=on_record)
 
-    def request_apart(self, command: str, body: object | None, time_max_s: float) -> Deferred[Any]:
+    def request_dedicated(self, command: str, body: object | None, time_max_s: float) -> Deferred[Any]:
         """Send a slow request on a dedicated connection, because an agent serves each connection serially."""
         if self._connection is None:
-            return fail(self._away())
-        if len(self._apart) >= APART_MAX:
-            return fail(BusyError(f"{APART_MAX} such requests are in progress; retry when one has finished"))
-        return self._apart.add(Deferred.fromCoroutine(self._request_apart(command, body, time_max_s)))
+            return fail(self._error())
+        if len(self._dedicated) >= DEDICATED_MAX:
+            return fail(BusyError(f"{DEDICATED_MAX} such requests are in progress; retry when one has finished"))
+        return self._dedicated.add(Deferred.fromCoroutine(self._request_dedicated(command, body, time_max_s)))
 
-    def _away(self) -> AwayError:
-        return AwayError(str(self.why_away), _AWAY)
+    def _error(self) -> AwayError:
+        return AwayError(str(self.why_unavailable), _UNAVAILABLE)
 
-    async def _request_apart(self, command: str, body: object | None, time_max_s: float) -> Any:
+    async def _request_dedicated(self, command: str, body: object | None, time_max_s: float) -> Any:
         try:
             connection = await self._open()
             try:
@@ -146,7 +146,7 @@ class AgentLink:
             finally:
                 connection.close(_CLOSED)
         except CancelledError:
-            raise AwayError(_CLOSED, _AWAY) from None
+            raise AwayError(_CLOSED, _UNAVAILABLE) from None
 
     async def _open(self) -> "AgentConnection":
         """Return an authenticated connection. Raise AgentError or AwayError."""
@@ -170,21 +170,21 @@ class AgentLink:
     async def _run(self) -> None:
         while True:
             try:
-                await self._hold_one()
+                await self._run_connection()
             except Exception as error:  # noqa: BLE001  # retry after any error
                 if self._stopped:  # cancellation may surface as any exception
                     return
-                self._set_away(self._reason(error))
+                self._set_unavailable(self._reason(error))
             await deferLater(self._reactor, self._backoff.failed())
 
-    async def _hold_one(self) -> None:
+    async def _run_connection(self) -> None:
         """Connect to the agent and use the connection until it is lost. This always ends with an exception."""
         connection = await self._open()
         try:
             self._connection = connection
             await self._begin(connection)
             self._backoff.reset()
-            self._set_away(None)
+            self._set_unavailable(None)
             holding: Deferred[None] = Deferred.fromCoroutine(self._hold(connection))
             connection.lost.addCallback(lambda _: holding.cancel())
             await holding
@@ -205,12 +205,12 @@ class AgentLink:
         self.log.failure("the link to the agent failed, and will reconnect")
         return f"internal error: {error!r}"
 
-    def _set_away(self, why: str | None) -> None:
-        if why == self.why_away or self._stopped:
+    def _set_unavailable(self, why: str | None) -> None:
+        if why == self.why_unavailable or self._stopped:
             return
-        if (why is None) != (self.why_away is None):
+        if (why is None) != (self.why_unavailable is None):
             self.since = self._reactor.seconds()
-        self.why_away = why
+        self.why_unavailable = why
         self._changed()
 
 
@@ -219,7 +219,7 @@ class _Request:
     """A request that was sent. `on_record` gets the records (streamed messages) that follow its response."""
 
     command: str
-    answered: Deferred[Any]
+    response: Deferred[Any]
     on_record: Callable[[Any], object] | None
 
 
@@ -269,7 +269,7 @@ class AgentConnection(Protocol):
             LocalProtocolError: the body cannot be encoded.
         """
         if self.why_lost is not None:
-            return fail(AwayError(self.why_lost, _AWAY))
+            return fail(AwayError(self.why_lost, _UNAVAILABLE))
         if len(self._waiting) >= REQUESTS_MAX:
             return fail(BusyError(f"{REQUESTS_MAX} requests to the agent are pending; retry later"))
         self._seq += 1
@@ -277,8 +277,8 @@ class AgentConnection(Protocol):
             data = rpc.encode_request(command, self._seq, body)
         except LocalProtocolError as error:
             return fail(error)
-        answered: Deferred[Any] = Deferred()
-        self._waiting[self._seq] = _Request(command, answered, on_record)
+        response: Deferred[Any] = Deferred()
+        self._waiting[self._seq] = _Request(command, response, on_record)
         too_late = f"it did not respond to {command} within {time_max_s:g} s"
         deadline = self._reactor.callLater(time_max_s, self.close, too_late)
 
@@ -287,9 +287,9 @@ class AgentConnection(Protocol):
                 deadline.cancel()
             return result
 
-        answered.addBoth(over)
+        response.addBoth(over)
         self.transport.write(data)
-        return answered
+        return response
 
     def close(self, why: str) -> None:
         if self.why_lost is not None:
@@ -299,8 +299,8 @@ class AgentConnection(Protocol):
         waiting, self._waiting, self._followed = list(self._waiting.values()), {}, {}
         self.transport.abortConnection()
         for each in waiting:
-            if not each.answered.called:
-                each.answered.errback(Failure(AwayError(why, _AWAY)))
+            if not each.response.called:
+                each.response.errback(Failure(AwayError(why, _UNAVAILABLE)))
         self.lost.callback(why)
 
     def connectionMade(self) -> None:
@@ -358,9 +358,9 @@ class AgentConnection(Protocol):
             return
         if waiting.on_record is not None and not header.error:
             self._followed[header.seq] = waiting
-        if waiting.answered.called:  # cancelled
+        if waiting.response.called:  # cancelled
             return
         if header.error:
-            waiting.answered.errback(Failure(AgentError(header.error, body)))
+            waiting.response.errback(Failure(AgentError(header.error, body)))
         else:
-            waiting.answered.callback(body)
+            waiting.response.callback(body)

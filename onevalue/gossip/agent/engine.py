@@ -89,7 +89,7 @@ class AgentEngine(AgentRequests, Observable, Service):
             begin=self._begin,
             hold=self._hold,
             changed=self._link_changed,
-            ended=partial(self._give_up_queries, "the agent is unavailable"),
+            ended=partial(self._fail_queries, "the agent is unavailable"),
         )
         super().__init__(link, reactor.seconds)
         self._tag = OwnTag(http_tag, reactor.seconds, self.log)
@@ -97,11 +97,11 @@ class AgentEngine(AgentRequests, Observable, Service):
         self._screened = ScreenedMembers(name, self._members.sorted())
         self._stats = AgentStats({})
         self._renewed_at = float("-inf")
-        self._heard_at: float | None = None
+        self._last_contact_at: float | None = None
         self._connections = 0
         self._observers = Observers(self._lines.observer_failed)
         self._notifier = MemberNotifier(reactor, lambda: len(self._members), self._observers.members)
-        self._answers: dict[str, Callable[[bytes], bytes]] = {}
+        self._query_handlers: dict[str, Callable[[bytes], bytes]] = {}
 
     # The service
 
@@ -124,7 +124,7 @@ class AgentEngine(AgentRequests, Observable, Service):
                 self.log.info("cannot remove the tag http from the agent: {why}", why=str(error))
         self._link.stop()
         self._notifier.stop()
-        self._give_up_queries("this node is stopping")
+        self._fail_queries("this node is stopping")
 
     # What the agent knows
 
@@ -147,18 +147,18 @@ class AgentEngine(AgentRequests, Observable, Service):
         return {}
 
     def last_contact_s(self) -> float | None:
-        return None if self._heard_at is None else max(0.0, self._reactor.seconds() - self._heard_at)
+        return None if self._last_contact_at is None else max(0.0, self._reactor.seconds() - self._last_contact_at)
 
     def exchanged(self, name: str) -> None:  # noqa: ARG002  # any member shows that this node is not alone
-        self._heard_at = self._reactor.seconds()
+        self._last_contact_at = self._reactor.seconds()
 
-    def compare_held(self, held: Callable[[], bytes], heard: Callable[[str, bytes], None]) -> None:
+    def compare_digests(self, held: Callable[[], bytes], on_digest: Callable[[str, bytes], None]) -> None:
         """Do nothing: the agent probes the members."""
 
     def problem(self) -> str | None:
-        if self._link.why_away is None:
+        if self._link.why_unavailable is None:
             return self._tag.problem
-        why = self._link.why_away.rstrip(".")
+        why = self._link.why_unavailable.rstrip(".")
         return f"The Serf agent at {self._at} is unavailable: {why}. Using the last known members."
 
     def exposure(self) -> list[str]:
@@ -192,7 +192,7 @@ class AgentEngine(AgentRequests, Observable, Service):
         return {
             "engine": "agent",
             "agent": self._at,
-            "connected": self._link.why_away is None,
+            "connected": self._link.why_unavailable is None,
             "trouble": self.problem(),
             "since_s": round(self._reactor.seconds() - self._link.since, 3),
             "connections": self._connections,
@@ -204,7 +204,7 @@ class AgentEngine(AgentRequests, Observable, Service):
             health_score=self._stats.health_score,
             counters={"agent_connections": self._connections},
             queues=self._stats.queues,
-            agent_connected=self._link.why_away is None,
+            agent_connected=self._link.why_unavailable is None,
         )
 
     # What the agent is asked to do
@@ -220,15 +220,15 @@ class AgentEngine(AgentRequests, Observable, Service):
     def copy_value_event(self, direct: Sequence[Member], raw: bytes | None = None) -> None:
         """Do nothing: a Serf agent can only gossip events, not send direct copies."""
 
-    def serve_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
-        self._answers[name] = answer
+    def serve_query(self, name: str, handler: Callable[[bytes], bytes]) -> None:
+        self._query_handlers[name] = handler
 
     # The connection, see AgentLink
 
     async def _begin(self, connection: AgentConnection) -> None:
         """Subscribe to events before listing the members, so that no change is missed in between."""
         await self._read_stats(connection)
-        await connection.request("stream", rpc.Stream("*"), on_record=partial(self._heard, connection))
+        await connection.request("stream", rpc.Stream("*"), on_record=partial(self._receive_event, connection))
         await self._renew(connection)
         self._tag.begin()
         await self._keep_tag(connection)
@@ -268,7 +268,7 @@ class AgentEngine(AgentRequests, Observable, Service):
     def _note_contact(self) -> None:
         """Record contact now, if the agent lists another member as alive."""
         if any(member.is_present for member in self._members.others()):
-            self._heard_at = self._reactor.seconds()
+            self._last_contact_at = self._reactor.seconds()
 
     async def _keep_tag(self, connection: AgentConnection) -> None:
         own, before = self._members.get(self.local_name), self._tag.problem
@@ -285,7 +285,7 @@ class AgentEngine(AgentRequests, Observable, Service):
             self.join(addresses).addErrback(lambda failure: failure.trap(LocalProtocolError) and None)
 
     def _link_changed(self) -> None:
-        problem = None if self._link.why_away is None else self.problem()
+        problem = None if self._link.why_unavailable is None else self.problem()
         if problem is not None:
             self.log.error("{problem}", problem=problem)
             self._emit_member_events([MemberEvent("agent-away", problem)])
@@ -299,12 +299,12 @@ class AgentEngine(AgentRequests, Observable, Service):
 
     # Events
 
-    def _heard(self, connection: AgentConnection, record: rpc.StreamRecord) -> None:
+    def _receive_event(self, connection: AgentConnection, record: rpc.StreamRecord) -> None:
         """Handle an event from the agent. Raise RemoteProtocolError, which closes the connection, if it is invalid."""
         if record.event == rpc.USER:
-            self._heard_user_event(record)
+            self._receive_user_event(record)
         elif record.event == rpc.QUERY:
-            response = self._answers.get(record.name)
+            response = self._query_handlers.get(record.name)
             if response is not None and (payload := response(record.payload)):
                 answered = connection.request("respond", rpc.Respond(record.query_id, payload))
                 answered.addErrback(self._not_sent)
@@ -312,7 +312,7 @@ class AgentEngine(AgentRequests, Observable, Service):
             self._emit_member_events(self._members.apply(record), log=True)
             self._members_changed()
 
-    def _heard_user_event(self, record: rpc.StreamRecord) -> None:
+    def _receive_user_event(self, record: rpc.StreamRecord) -> None:
         if record.name != EVENT_NAME:
             payload = shown(record.payload[:PAYLOAD_SHOWN_MAX].decode(errors="replace"))
             line = f"user event {shown(record.name)} at {record.ltime}: {payload}"
@@ -336,9 +336,9 @@ class AgentEngine(AgentRequests, Observable, Service):
         """
         self._screened.update(self._members.sorted())
         self._notifier.notify_soon()
-        if self._observers.nobody_else is None and any(self._members.others()):
+        if self._observers.no_peers is None and any(self._members.others()):
             self._notifier.notify_now()  # first the members themselves
-            self._observers.addresses_tried(nobody_else=False)
+            self._observers.addresses_tried(no_peers=False)
 
     def _emit_member_events(self, member_events: Iterable[MemberEvent], *, log: bool = False) -> None:
         """Emit at most MEMBER_EVENTS_PER_TURN membership events, and with `log` also log them."""

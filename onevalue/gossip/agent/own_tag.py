@@ -11,7 +11,7 @@ from onevalue.common.members import CLUSTER_TAG, HTTP_TAG, MERGES_BY_KEY, UNREAC
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.client import AgentConnection
 
-TAG_PATIENCE_S: Final = 10.0  # how long to wait for the agent to list a new tag before setting it again
+TAG_TIMEOUT_S: Final = 10.0  # how long to wait for the agent to list a new tag before setting it again
 
 CONTESTED_MAX: Final = 3
 """The number of times that another client may change the tag in quick succession before this node warns."""
@@ -60,7 +60,7 @@ class OwnTag:
             if now > self._contested_at + CONTESTED_PAUSE_S:
                 self._set_problem(None)
             return
-        if now < self._set_at + TAG_PATIENCE_S:
+        if now < self._set_at + TAG_TIMEOUT_S:
             return
         if present not in {None, tag} and self._set == tag and self._set_at > float("-inf"):
             self._note_change(now)

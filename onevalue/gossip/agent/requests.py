@@ -75,13 +75,13 @@ class AgentRequests:
         body = rpc.Join(tuple(addresses), replay=False)
         return self._request_slow("join", body).addCallback(lambda joined: joined.num)
 
-    def _give_up_queries(self, why: str) -> None:
+    def _fail_queries(self, why: str) -> None:
         for query in list(self._queries):
             query.fail(Failure(AwayError(why)))
 
     def _request_slow(self, command: str, body: object | None) -> Deferred[Any]:
-        answered = self._link.request_apart(command, body, SLOW_TIME_MAX_S)
-        return answered.addErrback(_reply_despite_error).addErrback(_refused)
+        response = self._link.request_dedicated(command, body, SLOW_TIME_MAX_S)
+        return response.addErrback(_reply_despite_error).addErrback(_refused)
 
 
 class _Query:
@@ -92,7 +92,7 @@ class _Query:
         self._seconds = seconds
         self._expected = expected
         self._acks: list[str] = []
-        self._answers: list[tuple[str, bytes]] = []
+        self._responses: list[tuple[str, bytes]] = []
         self._times: list[float] = []
 
     def record(self, record: rpc.QueryRecord) -> None:
@@ -106,10 +106,10 @@ class _Query:
         if record.kind == rpc.ACK:
             self._acks.append(record.sender)
         elif record.kind == rpc.RESPONSE:
-            self._answers.append((record.sender, record.payload))
+            self._responses.append((record.sender, record.payload))
             self._times.append(self._seconds())
-        if record.kind == rpc.DONE or len(self._answers) == self._expected:
-            self.done.callback(QueryResult(tuple(self._acks), tuple(self._answers), tuple(self._times)))
+        if record.kind == rpc.DONE or len(self._responses) == self._expected:
+            self.done.callback(QueryResult(tuple(self._acks), tuple(self._responses), tuple(self._times)))
 
     def fail(self, failure: Failure) -> None:
         if not self.done.called:

@@ -26,7 +26,7 @@ _MEMBER_EVENTS: Mapping[str, tuple[str, str]] = {
 }
 """For each kind of agent event, the kind and message that the web page shows."""
 
-_NOWHERE = "0.0.0.0"  # noqa: S104  # shown, never bound
+_NO_HOST = "0.0.0.0"  # noqa: S104  # shown, never bound
 """This node's address until the agent has reported it."""
 
 _STATUS = {status.value: status for status in Status}
@@ -44,8 +44,8 @@ class AgentMembers:
     """
 
     def __init__(self, local_name: str, remembered: Sequence[Member], rng: Rng) -> None:
-        self._unplaced = Member(local_name, _NOWHERE, 0, Status.ALIVE, suspect=False, tags={HTTP_TAG: UNREACHABLE})
-        self._members = {**{member.name: member for member in remembered}, local_name: self._unplaced}
+        self._stand_in = Member(local_name, _NO_HOST, 0, Status.ALIVE, suspect=False, tags={HTTP_TAG: UNREACHABLE})
+        self._members = {**{member.name: member for member in remembered}, local_name: self._stand_in}
         self._sorted: Sequence[Member] | None = None
         self._rng = rng
         self._to_join: dict[str, Member] = {}
@@ -59,7 +59,7 @@ class AgentMembers:
     def get(self, name: str) -> Member | None:
         """Return a member, or None if it is unknown. The local node is unknown until the agent lists it."""
         member = self._members.get(name)
-        return None if member is self._unplaced else member
+        return None if member is self._stand_in else member
 
     def sorted(self) -> Sequence[Member]:
         """Return all members, sorted by name. The same object is returned until a member changes."""
@@ -68,7 +68,7 @@ class AgentMembers:
         return self._sorted
 
     def others(self) -> Iterator[Member]:
-        return (member for member in self._members.values() if member.name != self._unplaced.name)
+        return (member for member in self._members.values() if member.name != self._stand_in.name)
 
     def counts(self) -> tuple[int, int, int]:
         """Return the member counts in the form of `AgentStats.counts`, for comparison with the agent's."""
@@ -80,7 +80,7 @@ class AgentMembers:
     def renew(self, listed: Sequence[RpcMember]) -> bool:
         """Replace the member list with the agent's. Return whether anything has changed."""
         members = {each.name: self._member(each) for each in listed if each.status in _STATUS}
-        members.setdefault(self._unplaced.name, self._unplaced)
+        members.setdefault(self._stand_in.name, self._stand_in)
         if members == self._members:
             return False
         self._members, self._sorted = members, None
@@ -92,7 +92,7 @@ class AgentMembers:
         """Apply an event's members, and yield a description of each change."""
         for each in record.members:
             kind, words = _MEMBER_EVENTS[record.event]
-            if record.event == REAP and each.name != self._unplaced.name:
+            if record.event == REAP and each.name != self._stand_in.name:
                 self._members.pop(each.name, None)
                 self._to_join.pop(each.name, None)
             elif each.status in _STATUS:
@@ -147,7 +147,7 @@ class AgentMembers:
         has_room = member.name in self._to_join or len(self._to_join) < KNOWN_MAX
         if member.status is Status.LEFT:
             self._to_join.pop(member.name, None)
-        elif member.is_present and member.name != self._unplaced.name and has_room:
+        elif member.is_present and member.name != self._stand_in.name and has_room:
             self._to_join[member.name] = member
 
 

@@ -67,7 +67,7 @@ class Serf:
     Attributes:
         swim: the underlying SWIM member. Callers may read its state, but must pass messages to `Serf` instead.
         held: returns the digest of this node's state. The digest is sent after the coordinate in each ack.
-        heard_held: called with a member's name and the digest in its ack.
+        on_digest: called with a member's name and the digest in its ack.
     """
 
     def __init__(  # noqa: PLR0913  # a node has this many settings
@@ -124,7 +124,7 @@ class Serf:
         self.coordinates = CoordinateClient(name, rng)
         self.names = Names(common, self._healing)
         self.held: Callable[[], bytes] = bytes
-        self.heard_held: Callable[[str, bytes], None] = lambda _name, _held: None
+        self.on_digest: Callable[[str, bytes], None] = lambda _name, _held: None
 
     # Input
 
@@ -158,9 +158,9 @@ class Serf:
         self._settle(now)
         return reply
 
-    def stream_answered(self, request_id: int, message: StreamMessage, now: float) -> None:
+    def stream_completed(self, request_id: int, message: StreamMessage, now: float) -> None:
         now = self.swim.advance(now)
-        self.swim.stream_answered(request_id, message, now)
+        self.swim.stream_completed(request_id, message, now)
         self._settle(now)
 
     def stream_failed(self, request_id: int, reason: Reason, now: float, *, refused: bool = False) -> None:
@@ -185,7 +185,7 @@ class Serf:
         return self.swim.datagrams_to_send()
 
     def streams_to_open(self) -> list[StreamRequest]:
-        """Return the new stream requests; end each with `stream_answered` or `stream_failed`."""
+        """Return the new stream requests; end each with `stream_completed` or `stream_failed`."""
         return self.swim.streams_to_open()
 
     def next_event(self) -> SerfEvent | None:
@@ -313,17 +313,17 @@ class Serf:
         self.swim.moving.move(to_bytes(address[0]), address[1], encode_tags(tags), now)
         self._settle(now)
 
-    def ask(self, question: OutgoingQuery, now: float) -> int:
-        """Start a query, and return its id. See `Queries.ask`."""
+    def send_query(self, query: OutgoingQuery, now: float) -> int:
+        """Start a query, and return its id. See `Queries.send_query`."""
         now = self.swim.advance(now)
-        request_id = self._queries.ask(question, now)
+        request_id = self._queries.send_query(query, now)
         self._settle(now)
         return request_id
 
-    def ask_about_keys(self, action: KeyAction, key: bytes, relay_factor: int, now: float) -> int:
-        """Ask all members to change or list their keys; return the id. See `Queries.ask_about_keys`."""
+    def query_keys(self, action: KeyAction, key: bytes, relay_factor: int, now: float) -> int:
+        """Ask all members to change or list their keys; return the id. See `Queries.query_keys`."""
         now = self.swim.advance(now)
-        request_id = self._queries.ask_about_keys(action, key, relay_factor, now)
+        request_id = self._queries.query_keys(action, key, relay_factor, now)
         self._settle(now)
         return request_id
 
@@ -335,7 +335,7 @@ class Serf:
         """Respond to a query. Raise LocalProtocolError if the response is too long."""
         self._queries.respond(received, payload, self.swim.advance(now))
 
-    def keyring_kept(self, change_id: int, error: str | None, now: float) -> None:
+    def keyring_saved(self, change_id: int, error: str | None, now: float) -> None:
         """Finish a KeyringChange: use the new keys, now that they are saved, or keep the old ones on `error`."""
         self._queries.keys.kept(change_id, error, self.swim.advance(now))
 
@@ -404,7 +404,7 @@ class Serf:
             case AckReceived():
                 self.swim.counters["malformed"] += not self.coordinates.acked(event)
                 if held := (event.payload or b"")[COORDINATE_SIZE:]:
-                    self.heard_held(event.member.name, held)
+                    self.on_digest(event.member.name, held)
             case NameConflict():
                 self.names.conflict(event, now)
             case LeaveSent():

@@ -94,7 +94,7 @@ class QueryAcked:
 
 
 @dataclass(frozen=True, slots=True)
-class QueryAnswered:
+class QueryResponded:
     request_id: int
     sender: str
     payload: bytes = field(repr=False)  # may have keys
@@ -109,7 +109,7 @@ class QueryDone:
 
 @dataclass(frozen=True, slots=True)
 class KeyringChange:
-    """A request to save a changed keyring (primary key first), and then call `Serf.keyring_kept` with this id."""
+    """A request to save a changed keyring (primary key first), and then call `Serf.keyring_saved` with this id."""
 
     change_id: int
     keys: tuple[bytes, ...] = field(repr=False)
@@ -117,7 +117,7 @@ class KeyringChange:
 
 @dataclass(slots=True)
 class KeyOutcome:
-    """The members' responses to a key request so far. `keys.add_answer` adds one.
+    """The members' responses to a key request so far. `keys.add_response` adds one.
 
     Attributes:
         nodes: how many members were alive when the request started.
@@ -149,7 +149,7 @@ SerfEvent = (
     | LeaveDone
     | QueryReceived
     | QueryAcked
-    | QueryAnswered
+    | QueryResponded
     | QueryDone
     | KeyringChange
 )

@@ -155,9 +155,9 @@ class Intake:
     def _receive(self, raw: bytes, now: float) -> Relay | None:
         match message := decode_serf(raw):
             case JoinIntent():
-                self._gossip_if_news(self._receive_join(message, now), raw)
+                self._gossip_if_new(self._receive_join(message, now), raw)
             case LeaveIntent():
-                self._gossip_if_news(self._receive_leave(message, now), raw)
+                self._gossip_if_new(self._receive_leave(message, now), raw)
             case UserEventMessage():
                 self._receive_event(message, raw)
             case Query():
@@ -171,8 +171,8 @@ class Intake:
                 raise RemoteProtocolError("a push/pull state came as gossip")
         return None
 
-    def _gossip_if_news(self, outcome: IntentOutcome, raw: bytes) -> None:
-        if outcome.is_news:
+    def _gossip_if_new(self, outcome: IntentOutcome, raw: bytes) -> None:
+        if outcome.is_new:
             self._common.broadcasts.add_intent(raw)
 
     def _receive_join(self, intent: JoinIntent, now: float) -> IntentOutcome:
@@ -262,7 +262,7 @@ class Intake:
         left = dict.fromkeys(state.left_members)
         for name in left:
             ltime = min(state.status_ltimes.get(name, 0) + 1, LAMPORT_TIME_MAX)
-            if self._receive_leave(LeaveIntent(LamportTime(ltime), name), now).is_news:
+            if self._receive_leave(LeaveIntent(LamportTime(ltime), name), now).is_new:
                 self._gossip_leaving(self._common.roster.get(name))
             now = yield _LEAVE_COST
         for name, ltime in state.status_ltimes.items():
@@ -294,10 +294,10 @@ def _has_possible_times(state: SerfState) -> bool:
     return max(times) <= LAMPORT_TIME_MAX
 
 
-def apply_swim_event(news: SwimEvent, roster: Roster, now: float) -> list[SerfEvent]:
+def apply_swim_event(event: SwimEvent, roster: Roster, now: float) -> list[SerfEvent]:
     """Change the roster after an event of SWIM; return Serf's events for the caller (gossip-wire.md 5.5)."""
     emitted: list[SerfEvent] = []
-    match news:
+    match event:
         case swim_events.MemberJoined(member):
             old = roster.get(member.name)
             failed_s = now - old.changed if old is not None and old.status is Status.FAILED else None
@@ -308,10 +308,10 @@ def apply_swim_event(news: SwimEvent, roster: Roster, now: float) -> list[SerfEv
         case swim_events.MemberGone(member):
             emitted += _departure(roster.departed(member.name, now), roster.prune(member.name))
         case swim_events.MemberSuspected(member) | swim_events.SuspicionEnded(member):
-            roster.set_suspect(member.name, suspect=isinstance(news, swim_events.MemberSuspected))
-            emitted.append(news)
+            roster.set_suspect(member.name, suspect=isinstance(event, swim_events.MemberSuspected))
+            emitted.append(event)
         case swim_events.Refuted() | swim_events.PacketRefused():
-            emitted.append(news)
+            emitted.append(event)
         case _:
             pass
     return emitted

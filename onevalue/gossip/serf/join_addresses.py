@@ -62,7 +62,7 @@ class _Target:
     is_satisfied: bool = False
     is_over: bool = False
     is_forgotten: bool = False
-    has_answered: bool = False
+    has_responded: bool = False
     addresses: tuple[Address, ...] = ()
 
 
@@ -73,12 +73,12 @@ class Tried:
     Attributes:
         text: the join address, as configured.
         addresses: the addresses that it last resolved to; empty if it has never resolved.
-        answered: whether any of those addresses responded to the last attempt.
+        responded: whether any of those addresses responded to the last attempt.
     """
 
     text: str
     addresses: Sequence[Address]
-    answered: bool
+    responded: bool
 
 
 class Dialler:
@@ -132,7 +132,7 @@ class Dialler:
         return all(target.was_tried or target.is_self or target.is_over for target in self._targets.values())
 
     @property
-    def leads_nowhere_else(self) -> bool:
+    def leads_only_to_self(self) -> bool:
         """Whether every target leads only to this node, so that no other node can be asked. True without targets."""
         return all(target.is_self for target in self._targets.values())
 
@@ -176,13 +176,13 @@ class Dialler:
         """Return whether a target leads to an alive member, so that a failed attempt does not matter."""
         return self._targets[text].is_satisfied
 
-    def over(self, text: str, now: float, *, answered: bool = False) -> None:
-        """End the attempt to join a target, and start its backoff. `answered` says whether a push/pull succeeded."""
+    def over(self, text: str, now: float, *, responded: bool = False) -> None:
+        """End the attempt to join a target, and start its backoff. `responded` says whether a push/pull succeeded."""
         target = self._targets[text]
         self._in_flight -= target.in_flight
         target.in_flight = False
         target.was_tried = True
-        target.has_answered = answered
+        target.has_responded = responded
         if target.is_peer and (self._alive or target.pause_s >= self._settings.join_retry_max_s):
             target.is_over = True
         if target.is_satisfied:
@@ -226,7 +226,7 @@ class Dialler:
     def tried(self) -> list[Tried]:
         """Return the join addresses that were tried and are still expected, except old peers and this node itself."""
         return [
-            Tried(text, target.addresses, target.has_answered)
+            Tried(text, target.addresses, target.has_responded)
             for text, target in self._targets.items()
             if target.was_tried and not (target.is_peer or target.is_self or target.is_forgotten)
         ]

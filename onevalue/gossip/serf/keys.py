@@ -1,7 +1,7 @@
 """Key rotation in a running cluster (gossip-wire.md 5.10; Serf's keymanager.go).
 
 `KeyRequests` serves the queries that install, use, remove or list keys. The caller must save a changed keyring; only
-then does the node use the new keys and respond. `add_answer` collects the members' responses to this node's own key
+then does the node use the new keys and respond. `add_response` collects the members' responses to this node's own key
 queries. No message contains a key, except the response to `_serf_list-keys`.
 """
 
@@ -14,7 +14,7 @@ from typing import Final
 from onevalue.common.errors import KeyChangeError, RemoteProtocolError
 from onevalue.common.key_text import encode_key
 from onevalue.gossip.serf.events import KeyOutcome, KeyringChange, ReceivedQuery, SerfEvent
-from onevalue.gossip.serf.query_answers import Answering
+from onevalue.gossip.serf.query_responses import Responder
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.gossip.wire.internal_queries import (
     KeyResponse,
@@ -60,9 +60,9 @@ class _Change:
 class KeyRequests:
     """Serves key queries from any member, and applies keyring changes one at a time."""
 
-    def __init__(self, envelope: Envelope, answering: Answering, emit: Callable[[SerfEvent], object]) -> None:
+    def __init__(self, envelope: Envelope, responder: Responder, emit: Callable[[SerfEvent], object]) -> None:
         self._envelope = envelope
-        self._answering = answering
+        self._responder = responder
         self._emit = emit
         self._waiting: deque[_Change] = deque()  # the caller is saving the first, as `_ring`
         self._ring: Keyring | None = None
@@ -124,10 +124,10 @@ class KeyRequests:
             self._accept(change.received, now)
 
     def _accept(self, received: ReceivedQuery, now: float) -> None:
-        self._answering.respond(received, encode_key_response(KeyResponse(result=True)), now)
+        self._responder.respond(received, encode_key_response(KeyResponse(result=True)), now)
 
     def _refuse(self, received: ReceivedQuery, message: str, now: float) -> None:
-        self._answering.respond(received, encode_key_response(KeyResponse(result=False, message=message)), now)
+        self._responder.respond(received, encode_key_response(KeyResponse(result=False, message=message)), now)
 
     def _list(self, received: ReceivedQuery, ring: Keyring, now: float) -> None:
         """Respond with all keys, or with as many as fit and a message that says so."""
@@ -135,12 +135,12 @@ class KeyRequests:
         for count in range(len(keys), -1, -1):
             message = "" if count == len(keys) else f"only {count} of {len(keys)} keys fit into the response"
             payload = encode_key_response(KeyResponse(True, message, tuple(keys[:count]), keys[0]))
-            if self._answering.fits(received, payload):
-                self._answering.respond(received, payload, now)
+            if self._responder.fits(received, payload):
+                self._responder.respond(received, payload, now)
                 return
 
 
-def add_answer(outcome: KeyOutcome, sender: str, payload: bytes) -> None:
+def add_response(outcome: KeyOutcome, sender: str, payload: bytes) -> None:
     """Add a member's response to the outcome of a key query. A malformed response counts as an error."""
     outcome.answers += 1
     try:

@@ -77,19 +77,19 @@ class IntentOutcome:
     """What an intent changed.
 
     Attributes:
-        is_news: the intent is the newest known, so it must be re-gossiped.
+        is_new: the intent is the newest known, so it must be re-gossiped.
         must_refute: the intent falsely claims that this node is leaving.
         left: the member whose status changed from failed to left.
         reaped: the member that was forgotten.
     """
 
-    is_news: bool = False
+    is_new: bool = False
     must_refute: bool = False
     left: SerfMember | None = None
     reaped: SerfMember | None = None
 
 
-_OLD_NEWS: Final = IntentOutcome()
+_STALE_INTENT: Final = IntentOutcome()
 
 
 class Roster:
@@ -193,7 +193,7 @@ class Roster:
         member = self._put(after_join_intent(old, ltime))
         if member.status is Status.ALIVE:
             self._to_prune.pop(name, None)
-        return IntentOutcome(is_news=member is not old)
+        return IntentOutcome(is_new=member is not old)
 
     def leave_intent(
         self, name: str, ltime: LamportTime, now: float, *, disputed: bool = False, prune: bool = False
@@ -212,14 +212,14 @@ class Roster:
             return replace(outcome, reaped=forgotten)
         rule = leave_rule(old, ltime, disputed=disputed)
         if rule is LeaveRule.STALE:
-            return _OLD_NEWS
+            return _STALE_INTENT
         if rule is LeaveRule.REFUTE:
             return IntentOutcome(must_refute=True)
         member = self._put(after_leave_intent(old, ltime, now))
         left = member if old.status is Status.FAILED else None
         if prune:
             self._to_prune[name] = None
-        return IntentOutcome(is_news=True, left=left, reaped=self.prune(name))
+        return IntentOutcome(is_new=True, left=left, reaped=self.prune(name))
 
     # Time
 
@@ -290,12 +290,12 @@ class Roster:
     def _remember(self, name: str, intent: RecentIntent) -> IntentOutcome:
         known = self._recent.get(name)
         if known is not None and intent.ltime <= known.ltime:
-            return _OLD_NEWS
+            return _STALE_INTENT
         self._recent.pop(name, None)
         self._recent[name] = intent  # at the end, so that the dict stays in the order of arrival
         if len(self._recent) > RECENT_INTENTS_MAX:
             del self._recent[next(iter(self._recent))]
-        return IntentOutcome(is_news=True)
+        return IntentOutcome(is_new=True)
 
     def _make_room(self) -> None:
         if len(self._members) >= self._members_max:

@@ -23,15 +23,15 @@ from onevalue.gossip.swim.members import to_address
 CLAIM_PAUSE_S: Final = 2.0
 """Pause between the failure of a member and the join at the other address that claims its name."""
 
-INSIST_PAUSE_S: Final = 2.0
-"""The interval for re-gossiping this node's address during the first INSIST_SOON_S of a name conflict."""
+ANNOUNCE_PAUSE_S: Final = 2.0
+"""The interval for re-gossiping this node's address during the first ANNOUNCE_OFTEN_S of a name conflict."""
 
-INSIST_SOON_S: Final = 60.0
+ANNOUNCE_OFTEN_S: Final = 60.0
 
-INSIST_LATER_S: Final = 30.0
-"""The interval for re-gossiping this node's address once a name conflict has lasted INSIST_SOON_S."""
+ANNOUNCE_LATER_S: Final = 30.0
+"""The interval for re-gossiping this node's address once a name conflict has lasted ANNOUNCE_OFTEN_S."""
 
-QUIET_S: Final = 180.0
+CONFLICT_TIMEOUT_S: Final = 180.0
 """A name conflict ends after this long without a sign of the other node. The time spans several push/pulls.
 """
 
@@ -39,10 +39,10 @@ REPORT_AGAIN_S: Final = 300.0
 """A lasting conflict is reported again after this time, not for every message that shows it."""
 
 CONFLICTS_MAX: Final = 256  # the maximum number of name conflicts that are remembered
-ASK_PAUSE_S: Final = 2.0  # the delay before this node checks the name at another address, and between two checks
-ASK_AGAIN_S: Final = 60.0  # the interval for rechecking the same address
+CHECK_PAUSE_S: Final = 2.0  # the delay before this node checks the name at another address, and between two checks
+RECHECK_S: Final = 60.0  # the interval for rechecking the same address
 
-ASKED_PER_S: Final = 50.0
+CHECKS_PER_S: Final = 50.0
 """The target rate of name checks at one address, per second, when all members notice a conflict at once."""
 
 _Key = TypeVar("_Key")
@@ -71,13 +71,13 @@ class _Claim:
     Attributes:
         seen: when it was last noticed.
         reported: when it was last reported.
-        asked: when its name was last checked.
+        checked: when its name was last checked.
         is_true: whether that check confirmed the name.
     """
 
     seen: float = float("-inf")
     reported: float = float("-inf")
-    asked: float = float("-inf")
+    checked: float = float("-inf")
     is_true: bool = False
 
 
@@ -88,7 +88,7 @@ class Names:
         self._healing = healing
         self._moved: dict[str, Address] = {}  # where a member may be after it has failed
         self._claims: dict[tuple[str, Address], _Claim] = {}
-        self._is_asking = False
+        self._is_checking = False
 
     def conflict(self, conflict: NameConflict, now: float) -> None:
         """Handle a name conflict: reassert this node's own name, or probe the other member at its old address."""
@@ -96,14 +96,14 @@ class Names:
         claim = self._claims.get((name, other)) or _Claim()
         claim.seen = now
         _remember(self._claims, (name, other), claim)
-        self._ask_for_names(now)
+        self._schedule_name_checks(now)
         if name == self._common.name:
             self._disputed(other, now)
         else:
             self._common.swim.probe_soon(name)
             _remember(self._moved, name, other)
             if conflict.existing.is_gone:
-                self._ask_soon(name, now)
+                self._check_soon(name, now)
         if now - claim.reported >= REPORT_AGAIN_S:
             claim.reported = now
             self._common.emit(conflict)
@@ -111,14 +111,14 @@ class Names:
     def notice(self, event: SerfEvent, now: float) -> None:
         """When a member fails or leaves, schedule a join at any other address that has claimed its name."""
         if isinstance(event, MemberFailed | MemberLeave):
-            self._ask_soon(event.member.name, now)
+            self._check_soon(event.member.name, now)
 
     def namesakes(self, now: float) -> dict[str, list[Address]]:
         """Return the names that several machines use now, each with all their addresses, sorted.
 
         Omit suspected members, which may simply have moved, and nodes that have since been renamed.
         """
-        true = [key for key, claim in self._claims.items() if claim.is_true and now - claim.seen <= QUIET_S]
+        true = [key for key, claim in self._claims.items() if claim.is_true and now - claim.seen <= CONFLICT_TIMEOUT_S]
         if not true:
             return {}
         taken = {member.gossip_address for member in self._common.roster.members() if member.is_present}
@@ -129,50 +129,50 @@ class Names:
                 found.setdefault(name, [known.gossip_address]).append(other)
         return {name: sorted(addresses) for name, addresses in found.items()}
 
-    def _ask_for_names(self, now: float) -> None:
+    def _schedule_name_checks(self, now: float) -> None:
         """Schedule the name checks, late enough for a member that has moved to become suspect at its old address."""
-        if not self._is_asking:
-            self._is_asking = True
-            spread_s = len(self._common.roster) / ASKED_PER_S
-            delay_s = ASK_PAUSE_S + self._common.rng.uniform(0, spread_s)
-            self._common.timers.set("names", now + delay_s, self._ask_next)
+        if not self._is_checking:
+            self._is_checking = True
+            spread_s = len(self._common.roster) / CHECKS_PER_S
+            delay_s = CHECK_PAUSE_S + self._common.rng.uniform(0, spread_s)
+            self._common.timers.set("names", now + delay_s, self._check_next)
 
-    def _ask_next(self, now: float) -> None:
+    def _check_next(self, now: float) -> None:
         """Ask the least recently checked address for its node name, and repeat while name conflicts remain."""
-        current = [(key, claim) for key, claim in self._claims.items() if now - claim.seen <= QUIET_S]
-        self._is_asking = bool(current)
+        current = [(key, claim) for key, claim in self._claims.items() if now - claim.seen <= CONFLICT_TIMEOUT_S]
+        self._is_checking = bool(current)
         if not current:
             return
-        self._common.timers.set("names", now + ASK_PAUSE_S, self._ask_next)
-        (name, other), next_claim = min(current, key=lambda pair: pair[1].asked)
-        if now - next_claim.asked >= ASK_AGAIN_S:
-            next_claim.asked = now
+        self._common.timers.set("names", now + CHECK_PAUSE_S, self._check_next)
+        (name, other), next_claim = min(current, key=lambda pair: pair[1].checked)
+        if now - next_claim.checked >= RECHECK_S:
+            next_claim.checked = now
 
-            def answered(is_true: bool, _then: float) -> None:
+            def on_response(is_true: bool, _then: float) -> None:
                 next_claim.is_true = is_true
 
-            self._common.swim.ping_by_stream(other, name, answered, now)
+            self._common.swim.ping_by_stream(other, name, on_response, now)
 
     def _disputed(self, other: Address, now: float) -> None:
         if self.dispute is None:
             self.dispute = Dispute(other, since=now, seen=now)
-            self._insist(now)
+            self._announce(now)
         self.dispute.other, self.dispute.seen = other, now
 
-    def _insist(self, now: float) -> None:
+    def _announce(self, now: float) -> None:
         """Keep gossiping this node's address until the dispute is over."""
-        if self.dispute is None or now - self.dispute.seen > QUIET_S:
+        if self.dispute is None or now - self.dispute.seen > CONFLICT_TIMEOUT_S:
             self.dispute = None
             return
         self._common.swim.repeat_alive()
-        pause_s = INSIST_PAUSE_S if now - self.dispute.since < INSIST_SOON_S else INSIST_LATER_S
-        self._common.timers.set("dispute", now + pause_s, self._insist)
+        pause_s = ANNOUNCE_PAUSE_S if now - self.dispute.since < ANNOUNCE_OFTEN_S else ANNOUNCE_LATER_S
+        self._common.timers.set("dispute", now + pause_s, self._announce)
 
-    def _ask_soon(self, name: str, now: float) -> None:
+    def _check_soon(self, name: str, now: float) -> None:
         if name in self._moved:
-            self._common.timers.set(f"claim {name}", now + CLAIM_PAUSE_S, partial(self._ask, name))
+            self._common.timers.set(f"claim {name}", now + CLAIM_PAUSE_S, partial(self._check_name, name))
 
-    def _ask(self, name: str, now: float) -> None:
+    def _check_name(self, name: str, now: float) -> None:
         """Join the node at the address that claimed a member's name, if that node really has the name."""
         claimed = self._moved.pop(name, None)
         if claimed is not None:

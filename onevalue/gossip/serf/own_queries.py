@@ -7,7 +7,7 @@ from typing import Final
 from onevalue.common.errors import BusyError, LocalProtocolError
 from onevalue.common.types import LamportTime
 from onevalue.gossip.serf.common import SerfShared
-from onevalue.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
+from onevalue.gossip.serf.events import QueryAcked, QueryDone, QueryResponded
 from onevalue.gossip.serf.filters import FILTERS_MAX, check_expression
 from onevalue.gossip.serf.lamport import LamportClock
 from onevalue.gossip.swim.members import MEMBERS_MAX
@@ -20,7 +20,7 @@ INTERNAL_PREFIX: Final = "_serf_"
 PING: Final = "_serf_ping"  # the only internal query that clients may ask
 QUERY_TIME_MAX_S: Final = 600.0  # the maximum duration of a query, whichever node started it
 
-ANSWERS_MAX: Final = MEMBERS_MAX
+RESPONSES_MAX: Final = MEMBERS_MAX
 """The maximum number of acks, and of responses, that one query accepts. Sender names can be forged."""
 
 RELAY_FACTOR_MAX: Final = 255
@@ -65,10 +65,10 @@ class _OwnQuery:
     expected: int  # the query ends after this many responses, or a ping after this many acks
     end: float
     acked: dict[str, None] = field(default_factory=dict)
-    answered: dict[str, None] = field(default_factory=dict)
+    responded: dict[str, None] = field(default_factory=dict)
 
 
-class Asking:
+class OwnQueries:
     def __init__(self, common: SerfShared, clock: LamportClock) -> None:
         self._common = common
         self._clock = clock
@@ -78,27 +78,27 @@ class Asking:
     def __len__(self) -> int:
         return len(self._queries)
 
-    def ask(self, question: OutgoingQuery, expected: int, timeout_s: float, now: float) -> tuple[int, Query, bytes]:
+    def start(self, outgoing: OutgoingQuery, expected: int, timeout_s: float, now: float) -> tuple[int, Query, bytes]:
         """Start a query, and return its event id and message. The caller processes the message as if received.
 
         Args:
             expected: number of members that will respond; the query ends when they have.
-            timeout_s: used if the question has no timeout.
+            timeout_s: used if the query has no timeout.
 
         Raises:
             LocalProtocolError: the query is too long, a number is out of range or an expression is invalid.
             BusyError: too many queries are in progress. This is a LocalProtocolError, too.
         """
-        query = self._query(question, timeout_s if question.timeout_s is None else question.timeout_s)
+        query = self._query(outgoing, timeout_s if outgoing.timeout_s is None else outgoing.timeout_s)
         raw = encode_serf(query)
         if len(raw) > self._common.settings.query_size_max:
             raise LocalProtocolError(
-                f"query {question.name!r} has {len(raw)} bytes with its payload and filters; "
+                f"query {outgoing.name!r} has {len(raw)} bytes with its payload and filters; "
                 f"at most {self._common.settings.query_size_max} bytes are allowed"
             )
-        limit = INTERNAL_QUERIES_MAX if is_internal(question.name) else QUERIES_MAX
-        alike = [own for own in self._queries.values() if is_internal(own.query.name) == is_internal(question.name)]
-        if len(alike) >= limit:
+        limit = INTERNAL_QUERIES_MAX if is_internal(outgoing.name) else QUERIES_MAX
+        similar = [own for own in self._queries.values() if is_internal(own.query.name) == is_internal(outgoing.name)]
+        if len(similar) >= limit:
             raise BusyError(f"{limit} queries are already in progress; retry later")
         end = now + query.timeout_ns / _NS
         self._requests += 1
@@ -113,15 +113,15 @@ class Asking:
         if own is None or now >= own.end:
             return False
         is_ack = bool(response.flags & IS_ACK)
-        heard = own.acked if is_ack else own.answered
-        if response.sender in heard or len(heard) >= ANSWERS_MAX:
+        received = own.acked if is_ack else own.responded
+        if response.sender in received or len(received) >= RESPONSES_MAX:
             return False
-        heard[response.sender] = None
+        received[response.sender] = None
         if is_ack:
             self._common.emit(QueryAcked(own.request_id, response.sender))
         else:
-            self._common.emit(QueryAnswered(own.request_id, response.sender, response.payload))
-        if is_ack is (own.query.name == PING) and len(heard) >= own.expected:
+            self._common.emit(QueryResponded(own.request_id, response.sender, response.payload))
+        if is_ack is (own.query.name == PING) and len(received) >= own.expected:
             self.end(own.request_id)
         return True
 
@@ -132,18 +132,18 @@ class Asking:
             self._common.timers.cancel(f"query {request_id}")
             self._common.emit(QueryDone(request_id))
 
-    def _query(self, question: OutgoingQuery, timeout_s: float) -> Query:
+    def _query(self, query: OutgoingQuery, timeout_s: float) -> Query:
         if not 0 < timeout_s <= QUERY_TIME_MAX_S:
             raise LocalProtocolError(
                 f"a query timeout must be above 0 and at most {QUERY_TIME_MAX_S:g} s, not {timeout_s:g}"
             )
-        if not 0 <= question.relay_factor <= RELAY_FACTOR_MAX:
-            raise LocalProtocolError(f"a relay factor must be 0 to {RELAY_FACTOR_MAX}, not {question.relay_factor}")
-        if question.expected is not None and question.expected < 1:
-            raise LocalProtocolError(f"a query must expect at least 1 response, not {question.expected}")
-        if len(question.filters) > FILTERS_MAX:
-            raise LocalProtocolError(f"a query may have at most {FILTERS_MAX} filters, not {len(question.filters)}")
-        for each in question.filters:
+        if not 0 <= query.relay_factor <= RELAY_FACTOR_MAX:
+            raise LocalProtocolError(f"a relay factor must be 0 to {RELAY_FACTOR_MAX}, not {query.relay_factor}")
+        if query.expected is not None and query.expected < 1:
+            raise LocalProtocolError(f"a query must expect at least 1 response, not {query.expected}")
+        if len(query.filters) > FILTERS_MAX:
+            raise LocalProtocolError(f"a query may have at most {FILTERS_MAX} filters, not {len(query.filters)}")
+        for each in query.filters:
             if isinstance(each, TagFilter):
                 check_expression(each.expression)
         local = self._common.swim.local
@@ -153,10 +153,10 @@ class Asking:
             addr=local.addr,
             port=local.port,
             source_node=local.name,
-            filters=tuple(map(encode_filter, question.filters)),
-            flags=ACK_WANTED if question.ack else 0,
-            relay_factor=question.relay_factor,
+            filters=tuple(map(encode_filter, query.filters)),
+            flags=ACK_WANTED if query.ack else 0,
+            relay_factor=query.relay_factor,
             timeout_ns=int(timeout_s * _NS),
-            name=question.name,
-            payload=question.payload,
+            name=query.name,
+            payload=query.payload,
         )

@@ -1,7 +1,7 @@
 """All queries: those of this node, those of others, and Serf's internal ones (gossip-wire.md 5.9 and 5.10).
 
-A query is a question to all members, or to those that match its filters. `Queries` passes each message to the part that
-handles it: `Asking` (own_queries.py), `Answering` (query_answers.py) or `KeyRequests` (keys.py).
+A query is a request to all members, or to those that match its filters. `Queries` passes each message to the part that
+handles it: `OwnQueries` (own_queries.py), `Responder` (query_responses.py) or `KeyRequests` (keys.py).
 """
 
 import math
@@ -18,15 +18,15 @@ from onevalue.gossip.serf.keys import KeyAction, KeyRequests
 from onevalue.gossip.serf.lamport import LamportClock, LamportRing, RingVerdict
 from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.serf.own_queries import (
-    ANSWERS_MAX,
     INTERNAL_PREFIX,
     NO_REBROADCAST,
     PING,
-    Asking,
+    RESPONSES_MAX,
     OutgoingQuery,
+    OwnQueries,
     is_internal,
 )
-from onevalue.gossip.serf.query_answers import Answering
+from onevalue.gossip.serf.query_responses import Responder
 from onevalue.gossip.swim.timers import Work, WorkBacklog
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.internal_queries import (
@@ -52,7 +52,7 @@ FILTER_COST: Final = 25.0
 
 DIRECT_MAX: Final = 100  # How many members get a query directly. Gossip carries it to the rest.
 
-CONCERNED_MAX: Final = 1000
+MATCH_COUNT_MAX: Final = 1000
 """In a cluster larger than this, a query never ends early, since counting the matching members would be too slow."""
 
 MATCHES_MAX: Final = 8
@@ -73,15 +73,15 @@ class Queries:
     def __init__(self, common: SerfShared, envelope: Envelope, gossip_interval_s: float, saved: LamportTime) -> None:
         self.clock = LamportClock(saved)
         self._ring: LamportRing[int] = LamportRing(self.clock, saved)
-        self._asking = Asking(common, self.clock)
-        self._answering = Answering(common)
-        self.keys = KeyRequests(envelope, self._answering, common.emit)
+        self._own_queries = OwnQueries(common, self.clock)
+        self._responder = Responder(common)
+        self.keys = KeyRequests(envelope, self._responder, common.emit)
         self._common = common
         self._time_unit_s = gossip_interval_s * common.settings.query_timeout_mult
         self._backlog = WorkBacklog(common.timers, "query backlog")
 
     def __len__(self) -> int:
-        return len(self._asking)
+        return len(self._own_queries)
 
     @property
     def present(self) -> int:
@@ -90,44 +90,44 @@ class Queries:
 
     # Queries of this node
 
-    def ask(self, question: OutgoingQuery, now: float) -> int:
-        """Start a query, and return the id that its events carry: QueryAcked, QueryAnswered and finally QueryDone.
+    def send_query(self, query: OutgoingQuery, now: float) -> int:
+        """Start a query, and return the id that its events carry: QueryAcked, QueryResponded and finally QueryDone.
 
         Raises:
-            LocalProtocolError: the name is reserved for internal queries, or `Asking.ask` rejects the query. Nothing
+            LocalProtocolError: the name is reserved for internal queries, or `OwnQueries` rejects the query. Nothing
                 changed.
         """
-        if is_internal(question.name) or (question.name == PING and question.payload):
+        if is_internal(query.name) or (query.name == PING and query.payload):
             raise LocalProtocolError(
                 f"names that begin with {INTERNAL_PREFIX} are Serf's own; only {PING} may be sent, without a payload"
             )
-        expected = self._concerned(question) if question.expected is None else question.expected
-        return self._begin(question, expected, now)
+        expected = self._count_matching(query) if query.expected is None else query.expected
+        return self._begin(query, expected, now)
 
-    def ask_about_keys(self, action: KeyAction, key: bytes, relay_factor: int, now: float) -> int:
+    def query_keys(self, action: KeyAction, key: bytes, relay_factor: int, now: float) -> int:
         """Ask all members to change or list their keys; return the id that the query's events carry.
 
-        `keys.add_answer` reads the answers.
+        `keys.add_response` reads the answers.
 
         Raises:
-            LocalProtocolError: `Asking.ask` rejects the query.
+            LocalProtocolError: `OwnQueries` rejects the query.
         """
         payload = encode_key_request(KeyRequest(key))
         return self._begin(OutgoingQuery(action.value, payload, relay_factor=relay_factor), self.present, now)
 
-    def _begin(self, question: OutgoingQuery, expected: int, now: float) -> int:
-        request_id, query, raw = self._asking.ask(question, expected, self.timeout_s(), now)
+    def _begin(self, outgoing: OutgoingQuery, expected: int, now: float) -> int:
+        request_id, query, raw = self._own_queries.start(outgoing, expected, self.timeout_s(), now)
         self.receive(query, raw, now)
-        for address in self._first_asked(question):
+        for address in self._direct_targets(outgoing):
             self._common.swim.send_user(address, raw, now)
         return request_id
 
-    def _first_asked(self, question: OutgoingQuery) -> list[Address]:
+    def _direct_targets(self, query: OutgoingQuery) -> list[Address]:
         """Return the addresses that get a query directly: up to DIRECT_MAX members that pass its name filters.
 
         DEPARTURE (direct-queries): Serf sends queries by gossip only, which takes a second to reach 100 members.
         """
-        named = {name for each in question.filters if isinstance(each, NodeFilter) for name in each.names}
+        named = {name for each in query.filters if isinstance(each, NodeFilter) for name in each.names}
         others = [
             member.gossip_address
             for member in self._present()
@@ -137,7 +137,7 @@ class Queries:
 
     def end(self, request_id: int) -> None:
         """End one of this node's queries early. Do nothing if the query has already ended."""
-        self._asking.end(request_id)
+        self._own_queries.end(request_id)
 
     def timeout_s(self) -> float:
         """Return the default timeout of a query in a cluster of this size (gossip-wire.md 5.9)."""
@@ -163,23 +163,23 @@ class Queries:
 
     def receive_response(self, response: QueryResponse, now: float) -> bool:
         """Handle an ack or response to one of this node's queries. Return False if that query is not pending."""
-        return self._asking.receive(response, now)
+        return self._own_queries.receive(response, now)
 
     def respond(self, received: ReceivedQuery, payload: bytes, now: float) -> None:
         """Respond to a query. Raise LocalProtocolError if the response is too long."""
-        self._answering.respond(received, payload, now)
+        self._responder.respond(received, payload, now)
 
     # Internals
 
     def _present(self) -> list[SerfMember]:
         return [member for status in PRESENT for member in self._common.roster.with_status(status)]
 
-    def _concerned(self, question: OutgoingQuery) -> int:
-        """Return the number of members that match; ANSWERS_MAX + 1 if counting them would take too long."""
-        by_tag = sum(isinstance(each, TagFilter) for each in question.filters)
-        if self.present > CONCERNED_MAX or self.present * by_tag > MATCHES_MAX:
-            return ANSWERS_MAX + 1
-        filters = tuple(map(encode_filter, question.filters))
+    def _count_matching(self, query: OutgoingQuery) -> int:
+        """Return the number of members that match; RESPONSES_MAX + 1 if counting them would take too long."""
+        by_tag = sum(isinstance(each, TagFilter) for each in query.filters)
+        if self.present > MATCH_COUNT_MAX or self.present * by_tag > MATCHES_MAX:
+            return RESPONSES_MAX + 1
+        filters = tuple(map(encode_filter, query.filters))
         return sum(matches(filters, member.name, member.tags) for member in self._present())
 
     def _match_later(self, query: Query, now: float) -> Work:
@@ -187,7 +187,7 @@ class Queries:
         yield FILTER_COST * len(query.filters)
 
     def _match(self, query: Query, now: float) -> None:
-        received = self._answering.accept(query, now)
+        received = self._responder.accept(query, now)
         if received is None:
             return
         if received.name in _KEY_ACTIONS:
@@ -210,4 +210,4 @@ class Queries:
         if member is not None:
             status, versions = _STATUS_NUMBERS[member.status], self._common.swim.versions(name)
             known = ConflictMember(name, member.addr, member.port, member.tags, status, *versions)
-        self._answering.respond(received, encode_conflict_answer(known), now)
+        self._responder.respond(received, encode_conflict_answer(known), now)

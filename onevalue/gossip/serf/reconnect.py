@@ -125,11 +125,11 @@ class Healing:
         reused. If the name differs, `begun` is called with None.
         """
 
-        def answered(is_there: bool, then: float) -> None:
+        def responded(is_there: bool, then: float) -> None:
             begun(self._common.swim.join(address, then) if is_there and not self.stopped else None)
 
         if name:
-            self._common.swim.ping_by_stream(address, name, answered, now)
+            self._common.swim.ping_by_stream(address, name, responded, now)
         else:
             begun(self._common.swim.join(address, now))
 

@@ -76,7 +76,7 @@ class Swim:
     requests and events.
 
     Attributes:
-        last_heard: the time of the last contact with another member; None if there was none.
+        last_contact_at: the time of the last contact with another member; None if there was none.
         refuted_before: the value of the refutation counter when a peer last pinged this node.
     """
 
@@ -96,7 +96,7 @@ class Swim:
         if not name or not is_addr(addr) or not 0 < port < 65536 or len(vsn) != 6:
             raise LocalProtocolError("a member needs a name, an address of 4 or 16 bytes, a port and 6 version bytes")
         _check_meta(meta)
-        self.last_heard: float | None = None
+        self.last_contact_at: float | None = None
         self._now = float("-inf")
         self._started = False
         self.refuted_before = 0
@@ -165,7 +165,7 @@ class Swim:
         self._common.received.count(_first_id(packet), len(data))
         self.counters["malformed"] += len(packet.errors)
         if packet.messages:
-            self._heard_from(self._states.table.at(source), now)
+            self._note_contact(self._states.table.at(source), now)
         pings = 0
         for message in packet.messages:
             pings += isinstance(message, Ping | IndirectPing)
@@ -184,8 +184,8 @@ class Swim:
         reply: Outgoing | None = None
         now = self.advance(now)
         if isinstance(message, PushPull):
-            self._heard_in(message, now)
-            reply = self._push_pulls.answer(message, now)
+            self._note_contact_in(message, now)
+            reply = self._push_pulls.respond(message, now)
         elif isinstance(message, Ping) and message.node in {"", self._states.local_name}:
             self.refuted_before = self.counters["refutations"]
             ack = Ack(message.seq_no)
@@ -197,11 +197,11 @@ class Swim:
         self._states.check_leave_sent()
         return reply
 
-    def stream_answered(self, request_id: int, message: StreamMessage, now: float) -> None:
+    def stream_completed(self, request_id: int, message: StreamMessage, now: float) -> None:
         """Complete a stream request with its response, unless it has already ended."""
         now = self.advance(now)
         if isinstance(message, PushPull):
-            self._heard_in(message, now)
+            self._note_contact_in(message, now)
         self._streams.end(request_id, message, now)
         self._states.check_leave_sent()
 
@@ -237,7 +237,7 @@ class Swim:
         return self._outbox.take()
 
     def streams_to_open(self) -> list[StreamRequest]:
-        """Return the new stream requests; end each with `stream_answered` or `stream_failed`."""
+        """Return the new stream requests; end each with `stream_completed` or `stream_failed`."""
         return self._streams.take()
 
     def next_event(self) -> SwimEvent | None:
@@ -329,11 +329,11 @@ class Swim:
     def choose_relays(self, count: int) -> list[MemberRecord]:
         """Return up to `count` random alive peers that can relay query responses (gossip-wire.md 5.9)."""
 
-        def suits(record: MemberRecord) -> bool:
+        def is_eligible(record: MemberRecord) -> bool:
             alive = record.status is NodeStatus.ALIVE and record.name != self._states.local_name
             return alive and record.protocol_max >= _PROTOCOL_WITH_RELAYS
 
-        return self._states.table.choose(count, suits, self._common.rng)
+        return self._states.table.choose(count, is_eligible, self._common.rng)
 
     @property
     def health_score(self) -> int:
@@ -412,14 +412,14 @@ class Swim:
         """Ack a ping, unless it is addressed to a node with a different name."""
         if message.node not in {"", self._states.local_name}:
             return
-        self._heard_from(self._states.table.get(message.source_node), now)
+        self._note_contact(self._states.table.get(message.source_node), now)
         self.refuted_before = self.counters["refutations"]
         ack = Ack(message.seq_no, self._delegate.ack_payload())
         self._outbox.send(encode_message(ack), reply_address(message, source))
 
     def _receive_ack(self, message: Ack, now: float) -> None:
         if self._prober.ack(message, now) or self._relays.ack(message.seq_no):
-            self.last_heard = now
+            self.last_contact_at = now
 
     def _receive_indirect_ping(self, message: IndirectPing, source: Address, now: float) -> None:
         if not is_addr(message.target):
@@ -428,13 +428,13 @@ class Swim:
         target = to_address(message.target, message.port or self.local.port)
         self._relays.begin(message, target, source, now)
 
-    def _heard_from(self, record: MemberRecord | None, now: float) -> None:
+    def _note_contact(self, record: MemberRecord | None, now: float) -> None:
         if record is not None and record.name != self._states.local_name:
-            self.last_heard = now
+            self.last_contact_at = now
 
-    def _heard_in(self, message: PushPull, now: float) -> None:
+    def _note_contact_in(self, message: PushPull, now: float) -> None:
         if any(node.name != self._states.local_name for node in message.nodes):
-            self.last_heard = now
+            self.last_contact_at = now
 
 
 def _first_id(packet: Packet) -> int | None:

@@ -55,7 +55,7 @@ class StallDetector:
         late_s, self._due = now - self._due, now
         self._common.counters["stalls"] += 1
         self._states.awareness.adjust(math.ceil(late_s / settings.probe_interval_s))
-        self._states.put_off_suspicions(now + settings.probe_timeout_s)
+        self._states.postpone_suspicions(now + settings.probe_timeout_s)
         self._prober.drop_probe()
 
 
@@ -126,11 +126,11 @@ class Gossip:
     def _round(self, now: float) -> None:
         """Send queued messages to `gossip_nodes` random members; stop when the queues are empty."""
 
-        def suits(record: MemberRecord) -> bool:
+        def is_eligible(record: MemberRecord) -> bool:
             if record.name == self._states.local_name or record.status is NodeStatus.LEFT:
                 return False
             return not record.is_gone or now - record.changed <= self._common.settings.gossip_to_the_dead_s
 
-        for record in self._states.table.choose(self._common.settings.gossip_nodes, suits, self._common.rng):
+        for record in self._states.table.choose(self._common.settings.gossip_nodes, is_eligible, self._common.rng):
             if not self._outbox.gossip_to(record):
                 return

@@ -176,15 +176,15 @@ class MemberTable:
         rng.shuffle(self._order)
         self._turn = 0
 
-    def choose(self, count: int, suits: Callable[[MemberRecord], bool], rng: Rng) -> list[MemberRecord]:
-        """Return `count` different random members for which `suits` is true, or all of them if there are fewer.
+    def choose(self, count: int, is_eligible: Callable[[MemberRecord], bool], rng: Rng) -> list[MemberRecord]:
+        """Return `count` different random members for which `is_eligible` is true, or all of them if there are fewer.
 
         A small sample nearly always holds enough members, so a large table is seldom searched as a whole.
         """
         sample = rng.sample(self._order, min(len(self._order), _SAMPLE_FACTOR * count))
-        found = [self._records[name] for name in sample if suits(self._records[name])]
+        found = [self._records[name] for name in sample if is_eligible(self._records[name])]
         if len(found) < count:
-            found = [record for record in self._records.values() if suits(record)]
+            found = [record for record in self._records.values() if is_eligible(record)]
             found = rng.sample(found, min(len(found), count))
         return found[:count]
 

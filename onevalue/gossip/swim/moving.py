@@ -19,7 +19,7 @@ from onevalue.gossip.swim.timers import Work, WorkBacklog
 from onevalue.gossip.wire.memberlist_messages import Dead, NodeStatus
 from onevalue.gossip.wire.packets import encode_message
 
-AWAY_S: Final = 0.1
+GAP_S: Final = 0.1
 """The delay between the leave packet and the alive packet of an address change, so that they arrive in order."""
 
 REPEATED_AFTER_S: Final = (1.0, 3.0)
@@ -50,12 +50,12 @@ class Moving:
         self._announced_at = now + ANNOUNCEMENT_S
         self._leave([self._alive_at((former.addr, former.port))], REPEATED_AFTER_S, now)
 
-    def correct(self, at: Address, believed: tuple[bytes, int], now: float) -> None:
+    def correct(self, at: Address, assumed: tuple[bytes, int], now: float) -> None:
         """Repeat the announcement to the member at `at`, which still has an old address of this node."""
         if now < self._announced_at or self._states.leaving:  # it may have received the announcement since
             return
-        self._outbox.send_alone([self._alive_at(believed), self._dead()], at)
-        self._common.timers.set(f"{_TIMER} {at}", now + AWAY_S, lambda _: self._outbox.send_alone([self._alive()], at))
+        self._outbox.send_alone([self._alive_at(assumed), self._dead()], at)
+        self._common.timers.set(f"{_TIMER} {at}", now + GAP_S, lambda _: self._outbox.send_alone([self._alive()], at))
 
     def _leave(self, before: Sequence[bytes], pauses_s: Sequence[float], now: float) -> None:
         """Announce that this node has left.
@@ -64,7 +64,7 @@ class Moving:
         """
         if not self._states.leaving:
             self._announce([*before, self._dead()], now)
-            self._common.timers.set(_TIMER, now + AWAY_S, partial(self._return, pauses_s))
+            self._common.timers.set(_TIMER, now + GAP_S, partial(self._return, pauses_s))
 
     def _return(self, pauses_s: Sequence[float], now: float) -> None:
         """Announce that this node is alive at its new address, and repeat both announcements after each delay."""

@@ -66,12 +66,12 @@ class Outbox:
     def _piggyback(self, space: int) -> list[bytes]:
         urgent = self._delegate.urgent_broadcasts(USER_OVERHEAD, space)
         space -= sum(len(body) + USER_OVERHEAD for body in urgent)
-        news = self._states.queue.take(PART_OVERHEAD, space, len(self._states.table))
-        space -= sum(len(message) + PART_OVERHEAD for message in news)
+        update = self._states.queue.take(PART_OVERHEAD, space, len(self._states.table))
+        space -= sum(len(message) + PART_OVERHEAD for message in update)
         other = self._delegate.broadcasts(USER_OVERHEAD, space) if space > USER_OVERHEAD else []
         return [
             *(encode_message(User(body)) for body in urgent),
-            *news,
+            *update,
             *(encode_message(User(body)) for body in other),
         ]
 

@@ -3,12 +3,12 @@
 `Prober` probes one member in each `probe_interval_s`:
 
 1. `_begin` sends a ping.
-2. `_ask_others` runs after `probe_timeout_s` without an ack: it asks a few members for indirect pings, and sends a ping
+2. `_ping_indirectly` runs after `probe_timeout_s` without an ack: it requests a few indirect pings, and sends a ping
    on a TCP stream.
 3. `_conclude` runs at the end of the interval, which is longer for a node with a bad health score. Without any ack it
    reports the member as suspect to `MemberStates.suspect`.
 
-A nack says that a helper heard this node but not the target. Missing nacks thus count against the health of this node
+A nack says that a relay is reachable but the target is not. Missing nacks thus count against the health of this node
 (Lifeguard).
 
 `Relays` implements the helper's side (memberlist's handleIndirectPing).
@@ -56,7 +56,7 @@ class Probe:
     seq_no: SequenceNumber
     sent: float
     deadline: float
-    asked_others: bool = False
+    sent_indirect: bool = False
     nacks_expected: int = 0
     nacks_received: int = 0
     stream_contact: bool = False
@@ -96,7 +96,7 @@ class Prober:
         probe = self.probe
         if probe is None or probe.seq_no != message.seq_no:
             return False
-        if not probe.asked_others:  # a later ack may have come through a helper, so its time is no round trip
+        if not probe.sent_indirect:  # a later ack may have come through a helper, so its time is no round trip
             member = self._states.table.get(probe.target.name) or probe.target
             round_trip_s = max(0.0, now - probe.sent)
             self._common.round_trips.observe(round_trip_s)
@@ -156,7 +156,7 @@ class Prober:
         probe = Probe(target, self._sequencer.next(), now, now + interval_s)
         self.probe = probe
         self._common.counters["probes"] += 1
-        self._common.timers.set(_TIMEOUT, now + self._common.settings.probe_timeout_s, self._ask_others)
+        self._common.timers.set(_TIMEOUT, now + self._common.settings.probe_timeout_s, self._ping_indirectly)
         self._common.timers.set(_VERDICT, probe.deadline, self._conclude)
         ping = encode_message(self._states.ping(probe.seq_no, target.name))
         if target.status is NodeStatus.ALIVE:
@@ -165,12 +165,12 @@ class Prober:
             suspect = Suspect(target.incarnation, target.name, self._states.local_name)
             self._outbox.send_alone([ping, encode_message(suspect)], target.address)
 
-    def _ask_others(self, now: float) -> None:
+    def _ping_indirectly(self, now: float) -> None:
         """Ask other members for indirect pings, and ping by stream, because no ack came in time."""
         probe = self.probe
         if probe is None:
             return
-        probe.asked_others = True
+        probe.sent_indirect = True
         target, local = probe.target, self._states.local
         helpers = self._states.table.choose(
             self._common.settings.indirect_checks,
@@ -253,7 +253,7 @@ class Relays:
         seq_no = self._sequencer.next()
         self._relays[seq_no] = _Relay(requester, message.seq_no, message.nack)
         deadline = now + self._common.settings.probe_timeout_s
-        self._common.timers.set(_timer(seq_no), deadline, lambda _: self._give_up(seq_no))
+        self._common.timers.set(_timer(seq_no), deadline, lambda _: self._time_out(seq_no))
         self._outbox.send(encode_message(self._states.ping(seq_no, message.node)), target)
 
     def ack(self, seq_no: SequenceNumber) -> bool:
@@ -268,7 +268,7 @@ class Relays:
         self._outbox.send(encode_message(Ack(relay.seq_no)), relay.address)
         return True
 
-    def _give_up(self, seq_no: SequenceNumber) -> None:
+    def _time_out(self, seq_no: SequenceNumber) -> None:
         relay = self._relays.pop(seq_no)
         if relay.nack:
             self._outbox.send(encode_message(Nack(relay.seq_no)), relay.address)

@@ -25,7 +25,7 @@ from onevalue.gossip.wire.streams import Outgoing
 MANY_NODES: Final = 64
 """Above this many members, near-simultaneous requests share one response, because encoding is slow."""
 
-NEWS_MAX: Final = 64
+REGOSSIPED_MAX: Final = 64
 """The most members that a new node re-gossips after its first push/pull. Larger clusters know them already.
 
 DEPARTURE (first-list): memberlist gossips all. With 1000 members that fills every packet for a minute, and delays the
@@ -37,7 +37,7 @@ RESPONSE_AGE_MAX_S: Final = 0.2
 
 CHECK_COST: Final = 0.05  # cost of checking the versions of one member, relative to merging one
 _SCALE_FROM_NODES: Final = 32
-_ANSWER: Final = "push/pull answer"
+_RESPONSE: Final = "push/pull response"
 _TICK: Final = "push/pull tick"
 _NO_VERSIONS: Final = bytes(6)
 _Merged = Callable[[str | None], None]
@@ -69,9 +69,9 @@ def version_fault(remote: Sequence[NodeState], local: Sequence[MemberRecord]) ->
     for member in everyone:
         vsn = member.vsn or _NO_VERSIONS
         for index, what in enumerate(("protocol", "delegate")):
-            spoken = vsn[3 * index + 2]
-            if not low[index] <= spoken <= high[index]:
-                return f"{member.name!r} speaks {what} version {spoken}, and all members {low[index]} to {high[index]}"
+            current = vsn[3 * index + 2]
+            if not low[index] <= current <= high[index]:
+                return f"{member.name!r} speaks {what} version {current}, and all members {low[index]} to {high[index]}"
         yield CHECK_COST
     return None
 
@@ -101,7 +101,7 @@ class PushPulls:
         self._delegate = delegate
         self._common = common
         self._backlog = WorkBacklog(common.timers, "push/pull backlog")
-        self._answers: dict[bool, Outgoing] = {}  # by `join`; with many members only
+        self._responses: dict[bool, Outgoing] = {}  # by `join`; with many members only
         self._is_new = True  # no push/pull was merged yet
         self._joined = 0  # nodes that have joined here
 
@@ -124,28 +124,28 @@ class PushPulls:
                 self._common.emit(PushPullDone(request_id, error))
 
             self._correct(address, outcome, now)
-            self._merge_answer(outcome, merged, now)
+            self._merge_response(outcome, merged, now)
 
         deadline = now + self._common.settings.stream_timeout_s
         return self._streams.open(address, self._own_state(join), deadline, now, done, is_long=True)
 
-    def answer(self, message: PushPull, now: float) -> Outgoing:
+    def respond(self, message: PushPull, now: float) -> Outgoing:
         """Return this node's state as the reply. The state in `message` is then merged, or refused as a whole."""
-        reply = self._answers.get(message.join) or self._new_answer(message.join, now)
+        reply = self._responses.get(message.join) or self._new_response(message.join, now)
         self._joined += message.join
         self._merge(message, lambda _: None, now)
         return reply
 
-    def _new_answer(self, join: bool, now: float) -> Outgoing:
+    def _new_response(self, join: bool, now: float) -> Outgoing:
         """Return this node's current state, and cache it briefly if the cluster is large."""
 
         def forget(_: float) -> None:
-            del self._answers[join]
+            del self._responses[join]
 
         response = self._streams.reply(self._own_state(join), is_long=True)
         if len(self._states.table) > MANY_NODES:
-            self._answers[join] = response
-            self._common.timers.set(f"{_ANSWER} {join}", now + RESPONSE_AGE_MAX_S, forget)
+            self._responses[join] = response
+            self._common.timers.set(f"{_RESPONSE} {join}", now + RESPONSE_AGE_MAX_S, forget)
         return response
 
     def _interval_s(self) -> float:
@@ -171,7 +171,7 @@ class PushPulls:
             if entry.name == self._states.local_name and self._states.was_at(entry.addr, entry.port):
                 self._moving.correct(address, (entry.addr, entry.port), now)
 
-    def _merge_answer(self, outcome: StreamOutcome, merged: _Merged, now: float) -> None:
+    def _merge_response(self, outcome: StreamOutcome, merged: _Merged, now: float) -> None:
         if isinstance(outcome, PushPull):
             self._merge(outcome, merged, now)
         elif isinstance(outcome, StreamFailed):
@@ -194,7 +194,7 @@ class PushPulls:
         if fault is not None:
             self._refuse(fault, merged)
             return
-        is_old = self._is_new and len(message.nodes) > NEWS_MAX
+        is_old = self._is_new and len(message.nodes) > REGOSSIPED_MAX
         for entry in message.nodes:
             # A node that joined here meanwhile learnt only of the members before this one.
             self._handle(as_message(entry, self._states.local_name), now, is_old=is_old and joined == self._joined)
@@ -211,10 +211,10 @@ class PushPulls:
         self._common.counters["push_pulls_refused"] += 1
         merged(why)
 
-    def _handle(self, news: Alive | Suspect | Dead, now: float, *, is_old: bool) -> None:
-        if isinstance(news, Alive):
-            self._states.alive(news, now, is_old=is_old)
-        elif isinstance(news, Suspect):
-            self._states.suspect(news, now)
+    def _handle(self, update: Alive | Suspect | Dead, now: float, *, is_old: bool) -> None:
+        if isinstance(update, Alive):
+            self._states.alive(update, now, is_old=is_old)
+        elif isinstance(update, Suspect):
+            self._states.suspect(update, now)
         else:
-            self._states.dead(news, now)
+            self._states.dead(update, now)

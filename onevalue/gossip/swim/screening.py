@@ -26,11 +26,11 @@ class Screening:
         """The value of CLUSTER_TAG that this node should advertise; "" for none."""
         return "" if self.filter is None else self.filter.tag
 
-    def refuses(self, news: Alive) -> bool:
+    def refuses(self, update: Alive) -> bool:
         """Return whether an alive message with a valid address must be ignored."""
         if self.filter is None:
             return False
-        return self.filter.refuse_member(_candidate(news.node, news.addr, news.meta)) is not None
+        return self.filter.refuse_member(_candidate(update.node, update.addr, update.meta)) is not None
 
     def refusal(self, entries: Sequence[NodeState]) -> str | None:
         """Return why a whole push/pull must be ignored; None if it may be merged."""

@@ -47,7 +47,7 @@ def transition_for_alive(
         leaving: this node is leaving or has left.
         reclaim: another address may take over the name (`may_reclaim`).
     """
-    if (local and leaving) or update.incarnation > INCARNATION_MAX or not _versions_make_sense(known, update.vsn):
+    if (local and leaving) or update.incarnation > INCARNATION_MAX or not _are_versions_valid(known, update.vsn):
         return Transition.IGNORE
     if known is None:  # an unknown node counts as dead with incarnation 0
         # DEPARTURE (incarnation-0): memberlist remembers the node even if it then drops the message as old.
@@ -71,7 +71,7 @@ def _on_alive_local(known: MemberRecord, update: Alive, *, own: bool) -> Transit
     return Transition.IGNORE if same else Transition.REFUTE
 
 
-def _versions_make_sense(known: MemberRecord | None, vsn: bytes) -> bool:
+def _are_versions_valid(known: MemberRecord | None, vsn: bytes) -> bool:
     if len(vsn) < 3:
         # DEPARTURE (no-versions): memberlist accepts a node without versions, and then every push/pull that contains
         # the node fails. A known node keeps the versions that it had.

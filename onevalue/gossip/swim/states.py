@@ -203,10 +203,10 @@ class MemberStates:
             suspicion.mark_refused()
             self._set_timer(name, max(now, suspicion.deadline))
 
-    def put_off_suspicions(self, until: float) -> None:
-        """Postpone all suspicions until at least `until`, except those already postponed PUT_OFFS_MAX times."""
+    def postpone_suspicions(self, until: float) -> None:
+        """Postpone all suspicions until at least `until`, except those already postponed POSTPONEMENTS_MAX times."""
         for name, suspicion in self._suspicions.items():
-            if suspicion.put_off(until):
+            if suspicion.postpone(until):
                 self._set_timer(name, suspicion.deadline)
 
     def _set_timer(self, name: str, deadline: float) -> None:

@@ -52,11 +52,11 @@ class Streams:
     def __init__(self, common: SwimShared) -> None:
         self._common = common
         self._requests: list[StreamRequest] = []
-        self._under_way: dict[int, tuple[Address, Done]] = {}
+        self._in_flight: dict[int, tuple[Address, Done]] = {}
         self._count = 0
 
     def __len__(self) -> int:
-        return len(self._under_way)
+        return len(self._in_flight)
 
     def take(self) -> list[StreamRequest]:
         requests, self._requests = self._requests, []
@@ -81,11 +81,11 @@ class Streams:
         """
         self._count += 1
         request_id = self._count
-        if len(self._under_way) >= STREAM_REQUESTS_MAX:
+        if len(self._in_flight) >= STREAM_REQUESTS_MAX:
             self._common.counters["streams_failed"] += 1
             done(request_id, StreamFailed(f"{STREAM_REQUESTS_MAX} stream requests are already in progress"), now)
             return request_id
-        self._under_way[request_id] = address, done
+        self._in_flight[request_id] = address, done
         seal = self._common.envelope.seal_request
         data = Outgoing(make, seal, self._common.settings.compression, is_long)
         self._requests.append(StreamRequest(request_id, address, data, deadline))
@@ -98,17 +98,17 @@ class Streams:
 
     def end(self, request_id: int, outcome: StreamOutcome, now: float) -> None:
         """Complete a request with this outcome, unless it has already ended."""
-        if request_id not in self._under_way:
+        if request_id not in self._in_flight:
             return
-        address, done = self._under_way.pop(request_id)
+        address, done = self._in_flight.pop(request_id)
         self._common.timers.cancel(_timer(request_id))
-        self._common.unreadable.note(address, _why_unread(outcome), now)
+        self._common.unreadable.note(address, _why_unreadable(outcome), now)
         if isinstance(outcome, StreamFailed):
             self._common.counters["streams_failed"] += 1
         done(request_id, outcome, now)
 
 
-def _why_unread(outcome: StreamOutcome) -> Reason | None:
+def _why_unreadable(outcome: StreamOutcome) -> Reason | None:
     """Return why one side could not read the other's message. A peer reports a wrong label in plaintext."""
     if isinstance(outcome, Err) and " label" in outcome.error:
         return MislabelledError(outcome.error)

@@ -19,7 +19,7 @@ from typing import Final
 REFUSED_SHARE: Final = 0.5
 """The fraction of the minimum suspicion timeout that applies once the suspect's host has refused a connection."""
 
-PUT_OFFS_MAX: Final = 3
+POSTPONEMENTS_MAX: Final = 3
 """How often stalls may postpone one suspicion. A node that keeps stalling must still detect failures."""
 
 
@@ -44,7 +44,7 @@ def timeout_s(confirmations: int, wanted: int, min_s: float, max_s: float) -> fl
 
 
 class Suspicion:
-    __slots__ = ("_accusers", "_max_s", "_min_s", "_not_before", "_put_offs", "_refused", "_started", "_wanted")
+    __slots__ = ("_accusers", "_max_s", "_min_s", "_not_before", "_postponements", "_refused", "_started", "_wanted")
 
     def __init__(self, accuser: str, *, wanted: int, min_s: float, max_s: float, now: float) -> None:
         self._accusers: tuple[str, ...] = (accuser,)
@@ -54,7 +54,7 @@ class Suspicion:
         self._started = now
         self._refused = False
         self._not_before = now
-        self._put_offs = 0
+        self._postponements = 0
 
     @property
     def confirmations(self) -> int:
@@ -64,10 +64,10 @@ class Suspicion:
     def deadline(self) -> float:
         """When to declare the suspect dead, in the seconds of `now`."""
         if self._refused:
-            lasts_s = REFUSED_SHARE * self._min_s
+            duration_s = REFUSED_SHARE * self._min_s
         else:
-            lasts_s = timeout_s(self.confirmations, self._wanted, self._min_s, self._max_s)
-        return max(self._started + lasts_s, self._not_before)
+            duration_s = timeout_s(self.confirmations, self._wanted, self._min_s, self._max_s)
+        return max(self._started + duration_s, self._not_before)
 
     def confirm(self, accuser: str) -> bool:
         """Count a confirmation. Return False if this member was already counted, or enough members have confirmed."""
@@ -80,15 +80,15 @@ class Suspicion:
         """Shorten the suspicion: the suspect's host has refused a connection to its port."""
         self._refused = True
 
-    def put_off(self, until: float) -> bool:
+    def postpone(self, until: float) -> bool:
         """Postpone the deadline to `until`.
 
-        Return False if the deadline is already that late, or has been postponed PUT_OFFS_MAX times.
+        Return False if the deadline is already that late, or has been postponed POSTPONEMENTS_MAX times.
         """
-        if self.deadline >= until or self._put_offs >= PUT_OFFS_MAX:
+        if self.deadline >= until or self._postponements >= POSTPONEMENTS_MAX:
             return False
         self._not_before = until
-        self._put_offs += 1
+        self._postponements += 1
         return True
 
 

@@ -96,11 +96,11 @@ def _payload(
     return encode, decode
 
 
-_CONFLICT_ANSWER = schema.optional(schema.nested(Struct(ConflictMember)))
+_CONFLICT_RESPONSE = schema.optional(schema.nested(Struct(ConflictMember)))
 
 encode_key_request, decode_key_request = _payload(SerfMessageId.KEY_REQUEST, Struct(KeyRequest))
 encode_key_response, decode_key_response = _payload(SerfMessageId.KEY_RESPONSE, Struct(KeyResponse))
-encode_conflict_answer, decode_conflict_answer = _payload(SerfMessageId.CONFLICT_RESPONSE, _CONFLICT_ANSWER)
+encode_conflict_answer, decode_conflict_answer = _payload(SerfMessageId.CONFLICT_RESPONSE, _CONFLICT_RESPONSE)
 """The response to a name conflict query. None means that no member has the disputed name."""
 
 _NAMES = schema.array(schema.NAME, empty=())

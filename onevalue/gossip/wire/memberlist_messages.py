@@ -74,7 +74,7 @@ class Ping:
     """Asks a node whether it is alive.
 
     Attributes:
-        node: name of the node that should answer; "" for any.
+        node: name of the node that should respond; "" for any.
         source_addr: the IP address to which to send the ack. If empty, the ack goes to the packet's source.
         source_port: the port to which to send the ack.
         source_node: name of the sender.

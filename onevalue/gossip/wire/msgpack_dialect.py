@@ -118,7 +118,7 @@ class Reader:
             value = _OTHER
         if value is None or type(value) is kind:
             return value
-        raise _unlike(wanted, lead)
+        raise _type_error(wanted, lead)
 
     def _size(self, wanted: str, leads: frozenset[int], read_head: Callable[[], int]) -> int:
         """Return the entry count in the next array or map header, or 0 for nil. Its first byte must be in `leads`."""
@@ -126,7 +126,7 @@ class Reader:
         if lead not in leads:
             if self.nil():
                 return 0
-            raise _unlike(wanted, lead)
+            raise _type_error(wanted, lead)
         try:
             size = read_head()
         except msgpack.OutOfData:
@@ -146,7 +146,7 @@ class Reader:
             raise TruncatedError from None
 
 
-def _unlike(wanted: str, lead: int) -> RemoteProtocolError:
+def _type_error(wanted: str, lead: int) -> RemoteProtocolError:
     return RemoteProtocolError(f"must be {wanted}, not msgpack type {lead:#04x}")
 
 

@@ -201,7 +201,7 @@ class LimitedChannel(HTTPChannel):
             self._is_watching = True
             self._enter(Phase.HANDLING, limit_s)
 
-    def finish_up(self) -> None:
+    def close_when_flushed(self) -> None:
         if self.phase is Phase.IDLE:
             self.loseConnection()
         elif self.phase is Phase.HANDLING:

@@ -91,7 +91,7 @@ def _problem(context: Context, hosts: Hosts, name: str) -> str | None:
 def _member(context: Context, member: Member, condition: str) -> dict[str, object]:
     membership = context.membership
     rtt_s = membership.rtt_s(membership.local_name, member.name)
-    away_s = context.fleet.away_s(member.name)
+    downtime_s = context.fleet.downtime_s(member.name)
     version = reported_version(member.tags) if member.is_present else None
     return {
         "name": member.name,
@@ -103,7 +103,7 @@ def _member(context: Context, member: Member, condition: str) -> dict[str, objec
             if name not in {HTTP_TAG, VERSION_TAG, CALLS_TAG, KEYS_TAG, CLUSTER_TAG}
         },
         "condition": condition,
-        "since": None if away_s is None else round(context.wall_clock() - away_s),
+        "since": None if downtime_s is None else round(context.wall_clock() - downtime_s),
         "rtt_s": None if rtt_s is None else float(f"{rtt_s:.0e}"),  # one digit, so that it seldom changes
         **_known(version=None if version == context.version else version),
     }

@@ -8,7 +8,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from onevalue.common.errors import JournalError
 from onevalue.document.paths import path_text
-from onevalue.health.stale_switches import TurnedOff, long_false, turned_off
+from onevalue.health.stale_switches import SwitchOff, stale_switches_in, switch_offs
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.journal.journal import Journal
 from onevalue.store.store import Store
@@ -31,16 +31,16 @@ class StaleSwitches:
         self._wall_clock = wall_clock
         self._store = store
         self._journal = journal
-        self._known: dict[Stamp, TurnedOff] = {}
+        self._known: dict[Stamp, SwitchOff] = {}
 
     async def serialize(self) -> list[dict[str, object]]:
-        wanted = long_false(self._store.current, self._wall_clock())
+        wanted = stale_switches_in(self._store.current, self._wall_clock())
         self._known = {stamp: off for stamp, off in self._known.items() if stamp in wanted}
         unknown = [stamp for stamp in wanted if stamp not in self._known]
         end_s = self._clock.seconds() + READ_TIME_MAX_S
         while unknown and (rest_s := end_s - self._clock.seconds()) > 0:
             some, unknown = unknown[:WRITES_READ_MAX], unknown[WRITES_READ_MAX:]
-            reading = self._journal.read(partial(turned_off, wanted={stamp: wanted[stamp] for stamp in some}))
+            reading = self._journal.read(partial(switch_offs, wanted={stamp: wanted[stamp] for stamp in some}))
             try:
                 self._known |= await reading.addTimeout(rest_s, self._clock)
             except (JournalError, LateError):  # the next request tries again

@@ -30,7 +30,7 @@ def folder(exercise: Exercise) -> None:
         exercise.disk_lost(one)
         known = max(exercise.acknowledged)
         one.start()
-        until(lambda: one.request("/healthz").status == 200, START_WITHIN_S, "n1 answers")
+        until(lambda: one.request("/healthz").status == 200, START_WITHIN_S, "n1 responds")
         early = one.put(1)
         shown = early.json()
         outcome = shown["detail"] if early.status != 200 else f"written, at generation {shown['generation']}"

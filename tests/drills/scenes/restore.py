@@ -15,7 +15,7 @@ TEAMS = ("shop", "search", "ads")
 KEYS = 400
 DEADLINE_ERROR_MAX_S = 2.0
 
-# Each program prints every new answer. No default and no initial value is ever correct.
+# Each program prints every new result. No default and no initial value is ever correct.
 WATCHER = """
 import onevalue
 last = None

@@ -36,7 +36,7 @@ def stop(exercise: Exercise) -> None:
         finally:
             report.done("n1 resumes (SIGCONT)")
             one.signal(signal.SIGCONT)
-        took_s = until(one.is_ready, START_WITHIN_S, "n1 answers again")
+        took_s = until(one.is_ready, START_WITHIN_S, "n1 responds again")
     caught_s = until(lambda: _value(one) >= missed, CAUGHT_UP_WITHIN_S, "n1 holds what it has missed")
     report.seen("n1, /get", f"{one.request('/get').text}, {took_s + caught_s:.1f} s after it resumed")
     back_s = exercise.all_alive()

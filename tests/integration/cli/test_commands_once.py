@@ -116,7 +116,7 @@ class OnceTests(CommandTestCase):
 
     def test_a_failed_release_names_the_remedy(self) -> None:
         """The task would block all hosts."""
-        with patch("secrets.token_hex", return_value=ENDED["run"]), patch("onevalue.client.task_attempt.PATIENCE_S", 0):
+        with patch("secrets.token_hex", return_value=ENDED["run"]), patch("onevalue.client.task_attempt.TIMEOUT_S", 0):
             self.script["POST /v1/tasks"] = [json_response(200, {"task": {**ENDED, "status": None}}), Lost("timeout")]
             status, _, err = self.run_("once", "migrate", self.program("broken", "#!/no/such/shell\n"))
         assert (status, "--forget migrate" in err) == (127, True)

@@ -53,7 +53,7 @@ class ReportsTests(SynchronousTestCase):
 
 
 class ScriptedNodes:
-    """Nodes with streams from a script: an error, an answer, or chunks."""
+    """Nodes with scripted streams: an error, a response, or chunks."""
 
     def __init__(self, urls: list[str], *streams: Exception | Response | list[bytes]) -> None:
         self.urls = urls
@@ -80,7 +80,7 @@ class SubscriptionTests(SynchronousTestCase):
         messages: list[str] = []
         try:
             for reading in states(cast("Nodes", nodes), random.Random(1), pauses.append, messages.append):
-                generations.append(reading.generation)  # noqa: PERF401  # what came before an error counts
+                generations.append(reading.generation)  # noqa: PERF401  # keep the items before an error
         except (EndError, RefusedError) as error:
             return generations, pauses, messages, type(error)
         raise AssertionError
@@ -129,7 +129,7 @@ class SubscriptionTests(SynchronousTestCase):
         assert pauses[8] <= RETRY_MIN_S
 
     def test_it_exits_if_all_nodes_reject_it(self) -> None:
-        """Go on while one node does not refuse. Status 503 is no refusal."""
+        """Continue while any node accepts the client. Status 503 is not a rejection."""
         refusal = Response(401, None, b"{}")
         unable = Response(503, None, b"{}")
         assert self.subscribe(ScriptedNodes(["a"], refusal))[3] is RefusedError

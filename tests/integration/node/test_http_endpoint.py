@@ -96,7 +96,7 @@ class InheritedTests(SynchronousTestCase):
             inherited(TEXT, AdoptedStreamServerEndpoint(None, 999, socket.AF_INET))
 
     def test_an_ambiguous_name_is_rejected(self) -> None:
-        """Refuse it: only one socket would be served, and clients of the others would get no answer."""
+        """Only one socket would be served, and clients of the others would get no response."""
         for text, names, words in [
             (TEXT, "http:gossip:http", "2 sockets"),
             (TEXT, "http:gossip", "did not pass"),

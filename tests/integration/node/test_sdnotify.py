@@ -146,7 +146,7 @@ class NotifierTests(SynchronousTestCase):
         assert line.startswith("STATUS=not ready: this node is still learning the cluster's value; holds 42")
         self.clock.advance(1.0)
         assert self.systemd.received() == []
-        self.node.replicator.addresses_tried(1.0, nobody_else=True)
+        self.node.replicator.addresses_tried(1.0, no_peers=True)
         self.clock.advance(READY_INTERVAL_S)
         [line] = self.systemd.received()
         assert line.startswith("READY=1,STATUS=ready;")

@@ -1,4 +1,4 @@
-"""Test the broadcaster: its exchanges, their deadlines, and a loop that goes on after any error."""
+"""The broadcaster: its exchanges, their deadlines, and a loop that survives any error."""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -61,7 +61,7 @@ class FaultyReplicator(Replicator):
 
 
 class SilentClient:
-    """An HTTP client whose requests get no answer, or fail at once."""
+    """An HTTP client whose requests hang, or fail immediately."""
 
     def __init__(self) -> None:
         self.asked: list[str] = []
@@ -237,7 +237,7 @@ class BroadcasterTests(SynchronousTestCase):
 
 
 class Scripted(Protocol):
-    """A member that answers a request with the test's bytes, and then hangs."""
+    """A member that responds with the test's bytes, and then hangs."""
 
     def __init__(self, response: bytes, lost: "Deferred[None]", *, close: bool) -> None:
         self._answer = response

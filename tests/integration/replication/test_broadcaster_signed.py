@@ -86,7 +86,7 @@ class SignedTests(SynchronousTestCase):
         return self.replicator.counters["failures"], self.replicator.counters["answers_unauthenticated"]
 
     def assert_refused(self, on_response: Callable[[Response], Response]) -> None:
-        """Check that the exchange fails with the changed answer, and works with the unchanged one."""
+        """Check that the exchange fails with the modified response, and succeeds with the original one."""
         self.build(envelope(OLD, label=b"blue"), envelope(OLD, label=b"blue"), learning=True)
         self.between.on_response = on_response
         self.set_peers()
@@ -174,7 +174,7 @@ class SignedTests(SynchronousTestCase):
             assert self.node.store.current == THEIRS
 
     def test_any_response_is_accepted_while_verification_is_off(self) -> None:
-        """Accept unsigned answers while a cluster moves to a key, but no invalid ones."""
+        """Accept unsigned responses while a cluster migrates to a key, but no invalid ones."""
         for theirs in (envelope(), envelope(NEW, incoming=False), envelope(OLD), envelope(OLD, label=b"red")):
             self.build(envelope(OLD, incoming=False, label=theirs.label), theirs)
             self.between.on_response = lambda response: replace(response, headers=without_signature(response.headers))
@@ -186,7 +186,7 @@ class SignedTests(SynchronousTestCase):
         assert self.counted() == (1, 0)
 
     def test_an_original_style_response_fails_if_signatures_are_required(self) -> None:
-        """Refuse it: a request to an original has no nonce, so nobody could sign the answer."""
+        """A request to an original has no nonce, so its response cannot be signed."""
         contact = Contact("old", "10.0.0.1", 8080, "http", original=True)
         exchange, message = Exchange(contact, Source.ANTI_ENTROPY), SyncMessage("me", learning=False, state=OURS)
         for body in (b"", encode_sync_message(SyncMessage("old", learning=False, state=THEIRS))):

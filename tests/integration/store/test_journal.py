@@ -29,7 +29,7 @@ from tests.support.skips import takes_long
 class DistrustTests(JournalTestCase):
     @inlineCallbacks
     def test_a_lower_state_replaces_a_distrusted_one(self) -> Steps:
-        """Say that it is durable only then. Keep what was there in the history, below what came afterwards."""
+        """It is reported durable only then. Earlier history entries stay below the later ones."""
         yield self.journal.commit([state(4), state(5)])
         yield self.reopen()
         self.journal.doubt()
@@ -169,7 +169,7 @@ class CommitTests(JournalTestCase):
 
     @inlineCallbacks
     def test_decided_writes_enter_the_history_once(self) -> Steps:
-        """Gossip may bring one of them before the answer of the voters."""
+        """Gossip may deliver one of them before the voters respond."""
         self.journal.learn(state(2), Source.EVENT)
         yield self.journal.when_durable(state(2))
         self.journal.learn_decided([OwnWrite(None, state(number)) for number in (1, 2, 3)])
@@ -191,7 +191,7 @@ class CommitTests(JournalTestCase):
 
     @inlineCallbacks
     def test_a_read_has_a_deadline(self) -> Steps:
-        """Fail after STALL_S, but count the reading until the disk has answered."""
+        """Fail after STALL_S, but count the read as pending until the disk responds."""
         resume = self.hang()
         readings = [self.journal.history(1) for _ in range(HISTORY_READS_MAX)]
         self.clock.advance(STALL_S)

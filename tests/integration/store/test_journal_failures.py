@@ -84,7 +84,7 @@ class DiskFailureTests(FullDiskTestCase):
 
     @inlineCallbacks
     def test_learnt_states_are_retried_until_durable(self) -> Steps:
-        """Double the pauses from RETRY_MIN_S to RETRY_MAX_S, and keep the largest learnt state."""
+        """The backoff doubles from RETRY_MIN_S to RETRY_MAX_S, and the largest replicated state is kept."""
         yield self.fill()
         self.journal.save_peers([Peer(str(number), "x" * 40, number) for number in range(PEERS_MAX)])
         self.journal.learn(state(1), Source.EVENT)
@@ -129,7 +129,7 @@ class DiskFailureTests(FullDiskTestCase):
 
     @inlineCallbacks
     def test_another_program_holding_the_file_is_reported(self) -> Steps:
-        """Blame the program, not the disk, and go on when it is gone."""
+        """The error names the program, not the disk, and clears when the program releases the file."""
         with closing(sqlite3.connect(self.directory / "journal.sqlite")) as other:
             other.execute("SELECT * FROM current").fetchall()
             with pytest.raises(JournalError, match="Another program has it open"):

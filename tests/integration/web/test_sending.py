@@ -17,7 +17,7 @@ from tests.support.web_node import WebNode
 
 NONE = b"GET /none HTTP/1.1\r\nHost: n1\r\n\r\n"
 REQUESTS = 1800
-"""Requests whose answers exceed Twisted's bound and the buffers of the system together."""
+"""Requests whose responses exceed Twisted's limit plus the kernel's buffers."""
 
 
 class Turns(Clock):
@@ -60,7 +60,7 @@ class Turns(Clock):
 
 class SendingTests(SynchronousTestCase):
     def setUp(self) -> None:
-        """Make a connection, and read the value on it, so that the answer is cached."""
+        """Connect and read the value, so that the response is cached."""
         self.turns = Turns()
         self.node = WebNode(clock=self.turns)
         with socket.create_server(("127.0.0.1", 0)) as listener:

@@ -179,7 +179,7 @@ class UndoTests(TtlTestCase):
         self.expect_the_original_deadline()
 
     def test_undo_during_a_rollout_of_another_key(self) -> None:
-        """The extension is undone, and the rollout goes on."""
+        """The extension is undone, and the rollout continues."""
         stage = {"id": "r1", "on": ["n1"], "next": {**json.loads(self.run_("get")[1]), "release": 2}}
         assert self.node.request("PUT", "/v1/rollout", json.dumps(stage).encode(), JSON).status == 200
         self.ok("set", '.x="override"', "--for", "1h")

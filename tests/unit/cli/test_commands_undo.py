@@ -186,7 +186,7 @@ class EditTests(PromptTestCase):
         assert self.node.store.current.generation == 2
 
     def test_intervening_changes_are_merged(self) -> None:
-        """Do not ask again: under a steady writer no answer would come in time."""
+        """It does not prompt again: under a steady writer, every confirmation would be too late."""
         self.rival = lambda: self.write(".on=true", ".new=1")
         status, out, err = self.edit("s/10/11/", "y\n")
         assert (status, out) == (0, "written\n    .percent: 10 -> 11\n")

@@ -56,7 +56,7 @@ class GetTests(ClientTestCase):
         assert found.document["last_contact_s"] == 0.5
 
     def test_the_tag_may_be_the_etag_alone(self) -> None:
-        """Accept an answer of an older node, which has the tag in the header only."""
+        """An older node sends the tag only in the header."""
         getting = self.client.get()
         body = state_json(5, 43)
         tag = body.pop("tag")

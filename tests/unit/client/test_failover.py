@@ -66,7 +66,7 @@ class WriteTests(SynchronousTestCase):
             check_wording(raised.value)
             assert "http://b" in str(raised.value)
         with pytest.raises(OutcomeOpenError, match="whether the event was sent: http://a: reset"):
-            run_plan(write(URLS, deed="the event was sent"), [GONE])
+            run_plan(write(URLS, fact="the event was sent"), [GONE])
 
     def test_a_rejection_is_final(self) -> None:
         for response in [problem(412), problem(409), problem(400), problem(504, written={}), problem(504, answers=1)]:

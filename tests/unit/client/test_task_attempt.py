@@ -9,8 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.client.task_attempt import (
     BUSY,
     FAILED,
-    PATIENCE_S,
     SILENCE_MAX_S,
+    TIMEOUT_S,
     Fault,
     Pause,
     Print,
@@ -39,7 +39,7 @@ class ScriptedAttempt:
         self.runs = 0
         self._responses = list(responses)
         turn = TaskAttempt("migrate", RUN, lambda: self.now, Random(1), again=again, waits=waits)
-        self.status = self._drive(turn.forget() if forget else turn.play())
+        self.status = self._drive(turn.forget() if forget else turn.steps())
 
     def _drive(self, steps: Generator[Step, Any, int]) -> int:
         result: Any = None
@@ -80,7 +80,7 @@ class TaskAttemptTests(SynchronousTestCase):
     def test_without_a_response_nothing_runs(self) -> None:
         result = ScriptedAttempt(Fault("Connection refused"))
         assert (result.status, result.runs) == (FAILED, 0)
-        assert result.now >= PATIENCE_S
+        assert result.now >= TIMEOUT_S
         check_wording(result.messages[-1])
 
     def test_the_others_wait_for_the_end(self) -> None:
@@ -139,7 +139,7 @@ class TaskAttemptTests(SynchronousTestCase):
             (task(OTHER), False),
         ):
             turn = TaskAttempt("migrate", RUN, lambda: 0.0, Random(1))
-            steps = turn.play()
+            steps = turn.steps()
             next(steps)
             steps.send(response)
             forget = SendRequest({"do": "forget", "name": "migrate", "over": RUN})

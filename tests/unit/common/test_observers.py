@@ -38,10 +38,10 @@ class ObserversTests(SynchronousTestCase):
     def test_addresses_tried_is_reported_once_and_to_late_observers(self) -> None:
         self.engine.observe_addresses_tried(self._fail)
         self.engine.observe_addresses_tried(self.calls.append)
-        assert (self.calls, self.observers.nobody_else) == ([], None)
-        self.observers.addresses_tried(nobody_else=True)
+        assert (self.calls, self.observers.no_peers) == ([], None)
+        self.observers.addresses_tried(no_peers=True)
         self.engine.observe_addresses_tried(self.calls.append)
-        assert (self.calls, self.observers.nobody_else) == ([True, True], True)
+        assert (self.calls, self.observers.no_peers) == ([True, True], True)
         assert len(self.faults) == 1
 
     def test_an_observer_added_during_an_event_gets_the_next_ones(self) -> None:

@@ -21,12 +21,12 @@ class AbsentTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.unreadable: dict[Address, str] = {}
 
-    def absent(self, text: str, found: list[Address], *members: Member, answered: bool = False) -> dict[str, str]:
+    def absent(self, text: str, found: list[Address], *members: Member, responded: bool = False) -> dict[str, str]:
         dialler = Dialler([text], SerfSettings(), [OWN], {"old/10.0.0.9:7946": ("10.0.0.9", 7946)}, rng=Random(1))
         for target in dialler.due(0.0):
             dialler.resolved(target, found if target == text else [("10.0.0.9", 7946)])
         for target in (text, "old/10.0.0.9:7946"):
-            dialler.over(target, 1.0, answered=answered)
+            dialler.over(target, 1.0, responded=responded)
         return self.of(dialler, *members)
 
     def of(self, dialler: Dialler, *members: Member) -> dict[str, str]:
@@ -97,7 +97,7 @@ class AbsentTests(SynchronousTestCase):
         assert self.of(dialler) == {"web-2": NOT_JOINED}
 
     def test_a_host_behind_nat_is_not_absent(self) -> None:
-        assert self.absent("web-3", [A], make_member("n3", B[0]), answered=True) == {}
+        assert self.absent("web-3", [A], make_member("n3", B[0]), responded=True) == {}
 
     def test_own_addresses_are_not_reported_absent(self) -> None:
         assert self.absent("web-1", [OWN]) == {}

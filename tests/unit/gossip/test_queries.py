@@ -1,4 +1,4 @@
-"""Queries and key requests fire Deferreds, remote queries are answered, and a thread saves changed keyrings."""
+"""Queries and key requests fire Deferreds, remote queries get responses, and a thread saves changed keyrings."""
 
 import os
 import random
@@ -12,7 +12,7 @@ from onevalue.common.errors import LocalProtocolError
 from onevalue.common.key_text import encode_key, fingerprint
 from onevalue.common.logs import LimitedLog
 from onevalue.common.members import KeyResult, QueryRequest, QueryResult
-from onevalue.gossip.queries import KEEPING_TIME_MAX_S, Keep, QueryManager
+from onevalue.gossip.queries import SAVE_TIME_MAX_S, QueryManager, Save
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.settings import LAN, SerfSettings
 from onevalue.gossip.wire.encryption import Envelope, Keyring
@@ -46,7 +46,7 @@ class QueriesTestCase(SynchronousTestCase):
         self.log = LimitedLog(log, self.reactor.seconds)
         self.queries = self.make(self.kept.append)
 
-    def make(self, keep: Keep | None) -> QueryManager:
+    def make(self, keep: Save | None) -> QueryManager:
         """Return the queries of the node; `keep` writes its keyrings to disk."""
         return QueryManager(
             reactor=self.reactor, serf=self.serf, lines=self.log, drain=self.drain, keep=keep, keys=self.keys
@@ -62,7 +62,6 @@ class QueriesTestCase(SynchronousTestCase):
             self.drain()
 
     def keys(self) -> tuple[bytes, ...]:
-        """Return the keys in use."""
         assert self.envelope.keyring is not None
         return self.envelope.keyring.keys
 
@@ -141,9 +140,9 @@ class KeyTests(QueriesTestCase):
 
     def test_a_disk_that_hangs_blocks_nothing(self) -> None:
         asked = self.queries.change_keys("install", NEW, 0)
-        self.reactor.advance(KEEPING_TIME_MAX_S)
+        self.reactor.advance(SAVE_TIME_MAX_S)
         self.wait(0.0)
-        assert self.result(asked).answers == 0  # it came too late to be heard
+        assert self.result(asked).answers == 0  # the response arrived too late
         assert self.keys() == (OLD,)
         assert "did not finish within 10 s" in self.lines[0]
         self.reactor.pool.run()  # the disk is back, and has taken what does not count any more
@@ -153,7 +152,7 @@ class KeyTests(QueriesTestCase):
 
     def test_keyring_writes_are_serialized(self) -> None:
         self.queries.change_keys("install", NEW, 0)
-        self.reactor.advance(KEEPING_TIME_MAX_S)
+        self.reactor.advance(SAVE_TIME_MAX_S)
         self.wait(0.0)
         self.queries.change_keys("install", OTHER, 0)
         assert self.reactor.pool.run() == 1

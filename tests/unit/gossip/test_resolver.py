@@ -7,7 +7,7 @@ from twisted.internet.interfaces import IResolutionReceiver
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
-from onevalue.gossip.joining import LOOKUP_FORGOTTEN_S, LOOKUPS_MAX, RESOLVE_TIME_MAX_S, Resolver
+from onevalue.gossip.joining import LOOKUP_EXPIRY_S, LOOKUPS_MAX, RESOLVE_TIME_MAX_S, Resolver
 from tests.support.memory_reactor import GossipReactor, Names
 
 
@@ -54,7 +54,7 @@ class ResolverTests(SynchronousTestCase):
         for index in range(LOOKUPS_MAX):
             self.pending(self.resolver.resolve(f"n{index}.example"))
         assert self.found(self.resolver.resolve("other.example")) == []
-        self.reactor.advance(LOOKUP_FORGOTTEN_S)
+        self.reactor.advance(LOOKUP_EXPIRY_S)
         self.pending(self.resolver.resolve("other.example"))
         assert len(self.names.asked) == LOOKUPS_MAX + 1
 
@@ -65,7 +65,7 @@ class ResolverTests(SynchronousTestCase):
         assert not self.reactor.getDelayedCalls()
 
     def test_an_invalid_host_name_resolves_to_nothing(self) -> None:
-        """Return none if a part is too long or empty: Twisted's resolver would log a traceback, and never answer."""
+        """With an empty or overlong label, Twisted's resolver would log a traceback and never finish."""
         for host in ["x" * 64 + ".example", "a..b", "\udcff"]:
             assert self.found(self.resolver.resolve(host)) == []
         assert not self.names.asked

@@ -74,7 +74,7 @@ class BroadcastsTests(SynchronousTestCase):
 class UrgentTests(SynchronousTestCase):
     @takes_long
     def test_a_thousand_value_events_in_a_row_leave_room_for_others(self) -> None:
-        serf = make_serf(1, swim_settings=replace(LAN, probe_interval_s=1e6))  # nobody is there to answer a probe
+        serf = make_serf(1, swim_settings=replace(LAN, probe_interval_s=1e6))  # no peer would ack a probe
         serf.start(0.0)
         for index in range(2, 7):
             receive_alive(serf, f"n{index}", index)

@@ -67,10 +67,10 @@ class MembershipTests(SynchronousTestCase):
 
     @takes_long
     def test_a_node_that_restarts_with_incarnation_one_becomes_alive_everywhere(self) -> None:
-        for away_s, leaves in [(0.2, False), (20.0, False), (20.0, True)]:
-            self._check_restart(away_s, leaves=leaves)
+        for downtime_s, leaves in [(0.2, False), (20.0, False), (20.0, True)]:
+            self._check_restart(downtime_s, leaves=leaves)
 
-    def _check_restart(self, away_s: float, *, leaves: bool) -> None:
+    def _check_restart(self, downtime_s: float, *, leaves: bool) -> None:
         net = _joined(4)
         for run in ("1", "2", "3"):  # the others remember an incarnation above 1
             net.call("n4", partial(_update_tags, net.serfs["n4"], {"run": run}))
@@ -79,13 +79,13 @@ class MembershipTests(SynchronousTestCase):
             net.call("n4", lambda _, now: net.serfs["n4"].leave(now))
             net.run(7.1)
         net.crash("n4")
-        net.run(away_s)
+        net.run(downtime_s)
         net.begin(4)
         net.join("n4", "n2")
         net.run(5.0)
-        assert net.all_see(ALIVE, net.names), (away_s, leaves)
+        assert net.all_see(ALIVE, net.names), (downtime_s, leaves)
         net.run(60.0)
-        assert net.all_see(ALIVE, net.names), (away_s, leaves)
+        assert net.all_see(ALIVE, net.names), (downtime_s, leaves)
         assert all(member(net.serfs[name], "n4").tags == {"index": "4"} for name in net.names)
 
     def test_a_left_member_is_reaped_after_its_time(self) -> None:
@@ -213,7 +213,7 @@ class HeldTests(SynchronousTestCase):
         received: set[tuple[str, str, bytes]] = set()
         for name, serf in net.serfs.items():
             serf.held = bytes if name == "n3" else name.encode
-            serf.heard_held = lambda other, held, name=name: received.add((name, other, held))
+            serf.on_digest = lambda other, held, name=name: received.add((name, other, held))
         net.join_all()
         net.run(10.0)
         assert received == {("n1", "n2", b"n2"), ("n2", "n1", b"n1"), ("n3", "n1", b"n1"), ("n3", "n2", b"n2")}

@@ -367,7 +367,7 @@ class JoinTests(SynchronousTestCase):
         (request,) = serf.streams_to_open()
         reply = peer.receive_stream(decode_stream(request.data), 0.1)
         assert reply is not None
-        serf.stream_answered(request_id, decode_stream(reply), 0.2)
+        serf.stream_completed(request_id, decode_stream(reply), 0.2)
         assert JoinDone(request_id, None) in emitted(serf)
         assert [decode_serf(raw) for raw in _gossiped(serf)] == [JoinIntent(time_of(40), "n1")]
         own = member(serf, "n1")

@@ -172,13 +172,13 @@ class DiallerTests(SynchronousTestCase):
         assert dialler.first_round_done
 
     def test_it_detects_that_all_targets_are_this_node(self) -> None:
-        assert _dialler().leads_nowhere_else
+        assert _dialler().leads_only_to_self
         dialler = _dialler("self", "x")
         dialler.due(0.0)
         for addresses, alone in [([], False), ([A], False), ([OWN], True)]:
             dialler.resolved("self", [OWN])
             dialler.resolved("x", addresses)
-            assert dialler.leads_nowhere_else is alone, addresses
+            assert dialler.leads_only_to_self is alone, addresses
 
     def test_targets_and_their_addresses_are_bounded(self) -> None:
         with pytest.raises(ConfigError, match=str(TARGETS_MAX)):
@@ -196,7 +196,7 @@ class DiallerTests(SynchronousTestCase):
                 dialler.over(text, now)
         assert dialled.count("n2/x") == 8
         assert dialled.count("a") > 30
-        assert not dialler.leads_nowhere_else
+        assert not dialler.leads_only_to_self
 
     def test_a_peer_that_was_seen_alive_needs_no_dialling(self) -> None:
         dialler = Dialler([], SerfSettings(), [OWN], {"n2/x": A, "n3/x": B}, rng=Random(1))
@@ -230,7 +230,7 @@ class DiallerTests(SynchronousTestCase):
     def test_a_peer_at_the_address_of_this_node_is_not_dialled(self) -> None:
         """Skip it: this node had that name before."""
         dialler = Dialler([], SerfSettings(), [OWN], {"old/x": OWN}, rng=Random(1))
-        assert (dialler.due(0.0), dialler.first_round_done, dialler.leads_nowhere_else) == ([], True, True)
+        assert (dialler.due(0.0), dialler.first_round_done, dialler.leads_only_to_self) == ([], True, True)
 
     @given(st.lists(st.tuples(st.sampled_from(["due", "over", "seen", "lost"]), st.floats(0, 100)), max_size=40))
     def test_a_target_without_a_member_is_always_retried(self, steps: list[tuple[str, float]]) -> None:

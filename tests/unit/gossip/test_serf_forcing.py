@@ -93,7 +93,7 @@ class ForceLeaveTests(SynchronousTestCase):
             if is_force_left:
                 deliver(serf, LeaveIntent(time_of(7), "n2"))
             while serf.broadcasts(3, 1300):
-                pass  # what came as gossip is sent on, as often as it should be
+                pass  # gossip is retransmitted the usual number of times
             receive_alive(serf, "n2", 2)
             assert serf.broadcasts(3, 1300) == ([encode_serf(LeaveIntent(time_of(7), "n2"))] if is_force_left else [])
 
@@ -110,15 +110,15 @@ class ForceLeaveTests(SynchronousTestCase):
     def test_an_unreachable_member_is_alive_when_it_is_back_in_every_combination(self) -> None:
         for side in (["n4"], ["n3", "n4"]):
             for prune in (False, True):
-                for away_s in (60.0, 280.0, SerfSettings().recent_intent_timeout_s + 60.0):
-                    self.check_return(side, away_s, prune=prune)
+                for downtime_s in (60.0, 280.0, SerfSettings().recent_intent_timeout_s + 60.0):
+                    self.check_return(side, downtime_s, prune=prune)
 
-    def check_return(self, side: list[str], away_s: float, *, prune: bool) -> None:
+    def check_return(self, side: list[str], downtime_s: float, *, prune: bool) -> None:
         net = self.cluster()
         net.cut([name for name in net.names if name not in side], side)
-        net.run(away_s)
+        net.run(downtime_s)
         self.force(net, prune=prune)
         net.heal()
-        assert net.run_until(lambda: net.all_see(ALIVE, net.names), BACK_WITHIN_S), (side, prune, away_s)
+        assert net.run_until(lambda: net.all_see(ALIVE, net.names), BACK_WITHIN_S), (side, prune, downtime_s)
         net.run(60.0)
-        assert net.all_see(ALIVE, net.names), (side, prune, away_s)
+        assert net.all_see(ALIVE, net.names), (side, prune, downtime_s)

@@ -62,7 +62,7 @@ class LeavingTests(SynchronousTestCase):
     def test_a_member_stuck_in_leaving_is_notified_and_refutes(self) -> None:
         net = cluster(3)
         net.serfs["n1"]._intake.message(encode_serf(LeaveIntent(time_of(90), "n3")), net.now)
-        net.serfs["n1"]._broadcasts.take(0, 10_000, 1)  # nobody hears of it from n1 by gossip
+        net.serfs["n1"]._broadcasts.take(0, 10_000, 1)  # n1 gossips it to no member
         assert net.status("n1", "n3") is Status.LEAVING
         assert net.run_until(lambda: net.status("n1", "n3") is ALIVE, 2 * SerfSettings().reap_interval_s + 2.0)
 

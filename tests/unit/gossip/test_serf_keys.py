@@ -11,7 +11,7 @@ from onevalue.common.members import Status
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.events import KeyOutcome
-from onevalue.gossip.serf.keys import CHANGES_MAX, KEYS_LISTED_MAX, MESSAGES_MAX, KeyAction, add_answer
+from onevalue.gossip.serf.keys import CHANGES_MAX, KEYS_LISTED_MAX, MESSAGES_MAX, KeyAction, add_response
 from onevalue.gossip.swim.events import PacketRefused
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.gossip.wire.internal_queries import (
@@ -60,19 +60,19 @@ class KeyNet(SerfNet):
 
     @staticmethod
     def _kept(serf: Serf, change_id: int, error: str | None, _: object, now: float) -> None:
-        serf.keyring_kept(change_id, error, now)
+        serf.keyring_saved(change_id, error, now)
 
     def request_keys(self, at: str, action: KeyAction, key: bytes = b"") -> KeyOutcome:
         outcome = KeyOutcome(self.serfs[at].present)
-        self.call(at, lambda _, now: self.serfs[at].ask_about_keys(action, key, 0, now))
+        self.call(at, lambda _, now: self.serfs[at].query_keys(action, key, 0, now))
 
         def over() -> bool:
             self.keep()
             return bool(self.emitted(at, events.QueryDone))
 
         assert self.run_until(over, 5.0)
-        for response in self.emitted(at, events.QueryAnswered):
-            add_answer(outcome, response.sender, response.payload)
+        for response in self.emitted(at, events.QueryResponded):
+            add_response(outcome, response.sender, response.payload)
         self.clear_events()
         return outcome
 
@@ -94,14 +94,14 @@ class EncryptedTests(SynchronousTestCase):
         assert not any(decode_packet(data).messages for data in received)
 
     def test_a_different_or_missing_key_or_label_separates_clusters(self) -> None:
-        for mine, theirs, counter in [
+        for ours, theirs, counter in [
             (sealed(OLD), sealed(NEW), "undecipherable"),
             (sealed(OLD), sealed(), "undecipherable"),
             (sealed(label=b"blue"), sealed(label=b"red"), "mislabelled"),
             (sealed(label=b"blue"), sealed(), "mislabelled"),
             (sealed(OLD, label=b"blue"), sealed(OLD), "mislabelled"),
         ]:
-            net = KeyNet(mine, theirs)
+            net = KeyNet(ours, theirs)
             net.join("n2", "n1")
             net.run(5.0)
             assert [len(serf.members()) for serf in net.serfs.values()] == [1, 1]
@@ -186,7 +186,7 @@ class PollTests(SynchronousTestCase):
     def outcome(self, payloads: Sequence[bytes]) -> KeyOutcome:
         outcome = KeyOutcome(5)
         for number, payload in enumerate(payloads):
-            add_answer(outcome, f"m{number}", payload)
+            add_response(outcome, f"m{number}", payload)
         return outcome
 
     def test_intents_are_counted(self) -> None:
@@ -269,9 +269,9 @@ class RequestTests(SynchronousTestCase):
             (change,) = emitted(serf)
             assert isinstance(change, events.KeyringChange)
             assert len(change.keys) == number + 2
-            serf.keyring_kept(change.change_id + 1, None, 0.0)  # no such change
-            serf.keyring_kept(change.change_id, None, 0.0)
-            serf.keyring_kept(change.change_id, None, 0.0)  # twice does no harm
+            serf.keyring_saved(change.change_id + 1, None, 0.0)  # no such change
+            serf.keyring_saved(change.change_id, None, 0.0)
+            serf.keyring_saved(change.change_id, None, 0.0)  # it is idempotent
         assert emitted(serf) == []
         assert [response.result for response in self.answers(serf, envelope)] == [True] * CHANGES_MAX
 

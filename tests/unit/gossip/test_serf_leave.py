@@ -72,14 +72,14 @@ class TimelineTests(SynchronousTestCase):
         assert serf.status()["leave"] == "done"
 
     def test_a_leaving_node_cannot_be_made_to_forget_itself_or_rejoin(self) -> None:
-        """Ignore a leave intent with prune, and a late answer to an earlier join."""
+        """Ignore a leave intent with prune, and a late response to an earlier join."""
         serf = make_serf(1)
         serf.start(0.0)
         receive_alive(serf, "n2", 2)
         request_id = serf.join(("10.0.0.2", 7946), 0.5)
         serf.leave(1.0)
         deliver(serf, LeaveIntent(time_of(50), "n1", prune=True), 1.1)
-        serf.stream_answered(request_id, PushPull(join=True, nodes=()), 1.2)
+        serf.stream_completed(request_id, PushPull(join=True, nodes=()), 1.2)
         assert any(isinstance(event, JoinDone) and event.error is None for event in emitted(serf))
         self._sent(serf, 20.0)
         own = member(serf, "n1")

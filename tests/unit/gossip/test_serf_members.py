@@ -117,15 +117,15 @@ class RosterTests(SynchronousTestCase):
         for is_leave, status in [(False, ALIVE), (True, LEAVING)]:
             self.roster = Roster(self.settings)
             intent = self.roster.leave_intent if is_leave else self.roster.join_intent
-            assert intent("m", SAME, 0.0).is_news
+            assert intent("m", SAME, 0.0).is_new
             member = self.roster.joined(_record(), 1.0)
             assert (member.status, member.status_ltime) == (status, SAME)
 
     def test_the_newest_buffered_intent_wins(self) -> None:
-        assert self.roster.join_intent("m", SAME, 0.0).is_news
-        assert not self.roster.leave_intent("m", SAME, 0.0).is_news
-        assert self.roster.leave_intent("m", NEW, 0.0).is_news
-        assert not self.roster.join_intent("m", OLD, 0.0).is_news
+        assert self.roster.join_intent("m", SAME, 0.0).is_new
+        assert not self.roster.leave_intent("m", SAME, 0.0).is_new
+        assert self.roster.leave_intent("m", NEW, 0.0).is_new
+        assert not self.roster.join_intent("m", OLD, 0.0).is_new
         assert self.roster.joined(_record(), 1.0).status is LEAVING
 
     def test_buffered_intents_expire_after_five_minutes(self) -> None:

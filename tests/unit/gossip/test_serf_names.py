@@ -9,7 +9,7 @@ from onevalue.common.members import Status
 from onevalue.common.types import Address, Incarnation
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
-from onevalue.gossip.serf.names import ASK_AGAIN_S, CONFLICTS_MAX, INSIST_SOON_S, QUIET_S, REPORT_AGAIN_S
+from onevalue.gossip.serf.names import ANNOUNCE_OFTEN_S, CONFLICT_TIMEOUT_S, CONFLICTS_MAX, RECHECK_S, REPORT_AGAIN_S
 from onevalue.gossip.serf.queries import _STATUS_NUMBERS, CONFLICT
 from onevalue.gossip.swim.events import NameConflict
 from onevalue.gossip.wire.internal_queries import decode_conflict_answer
@@ -101,7 +101,7 @@ class ConflictTests(SynchronousTestCase):
         serf = make_serf(1)
         serf.start(now := 0.0)
         with patch.object(serf.swim, "repeat_alive") as repeat_alive:
-            for until_s, is_there, times in ((INSIST_SOON_S, True, 30), (300.0, True, 8), (600.0, False, 6)):
+            for until_s, is_there, times in ((ANNOUNCE_OFTEN_S, True, 30), (300.0, True, 8), (600.0, False, 6)):
                 repeat_alive.reset_mock()
                 while now < until_s - 1:
                     now += 1
@@ -160,7 +160,7 @@ class DuplicateNameTests(SynchronousTestCase):
         net = self.begin("raspberrypi", "raspberrypi", "web-3")
         self.run_on(net, 12.0)
         net.crash("2")
-        self.run_on(net, QUIET_S + ASK_AGAIN_S)
+        self.run_on(net, CONFLICT_TIMEOUT_S + RECHECK_S)
         assert self.reports(net, "1", "3") == [{}, {}]
 
     def test_a_node_that_has_moved_does_not_conflict_with_itself(self) -> None:

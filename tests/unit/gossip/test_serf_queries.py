@@ -21,7 +21,7 @@ from onevalue.gossip.serf.own_queries import (
     OutgoingQuery,
 )
 from onevalue.gossip.serf.queries import DIRECT_MAX
-from onevalue.gossip.serf.query_answers import RELAYS_PER_ANSWER_MAX
+from onevalue.gossip.serf.query_responses import RELAYS_PER_RESPONSE_MAX
 from onevalue.gossip.settings import SerfSettings
 from onevalue.gossip.swim.members import to_address
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter, encode_filter
@@ -112,7 +112,13 @@ class ResponseTests(SynchronousTestCase):
         assert serf.broadcasts(3, 1000) == []
 
     def test_responses_are_also_sent_through_relays(self) -> None:
-        for factor, others, relays in [(0, 3, 0), (2, 3, 2), (4, 3, 0), (255, 3, 0), (100, 120, RELAYS_PER_ANSWER_MAX)]:
+        for factor, others, relays in [
+            (0, 3, 0),
+            (2, 3, 2),
+            (4, 3, 0),
+            (255, 3, 0),
+            (100, 120, RELAYS_PER_RESPONSE_MAX),
+        ]:
             serf = started(*range(2, 2 + others))
             deliver(serf, query(relay_factor=factor))
             (first, *copies) = sent(serf)
@@ -156,9 +162,9 @@ class ResponseTests(SynchronousTestCase):
 
 
 class RequestTests(SynchronousTestCase):
-    def ask(self, net: SerfNet, query: OutgoingQuery, at: str = "n1") -> int:
+    def send_query(self, net: SerfNet, query: OutgoingQuery, at: str = "n1") -> int:
         ids: list[int] = []
-        net.call(at, lambda _, now: ids.append(net.serfs[at].ask(query, now)))
+        net.call(at, lambda _, now: ids.append(net.serfs[at].send_query(query, now)))
         return ids[0]
 
     def responder(self, net: SerfNet, *names: str) -> Callable[[], bool]:
@@ -181,20 +187,20 @@ class RequestTests(SynchronousTestCase):
 
     def test_a_query_is_sent_directly_to_the_nodes_in_its_filter(self) -> None:
         serf = started(*range(2, DIRECT_MAX + 4))
-        serf.ask(OutgoingQuery("which", filters=[NodeFilter(("n3", "n9", "n1", "nobody"))]), 1.0)
+        serf.send_query(OutgoingQuery("which", filters=[NodeFilter(("n3", "n9", "n1", "nobody"))]), 1.0)
         asked = [address for message, address in sent(serf) if isinstance(message, Query)]
         assert sorted(asked) == [("10.0.0.3", PORT), ("10.0.0.9", PORT)]
-        serf.ask(OutgoingQuery("which"), 1.0)
+        serf.send_query(OutgoingQuery("which"), 1.0)
         asked = [address for message, address in sent(serf) if isinstance(message, Query)]
         assert len(set(asked)) == len(asked) == DIRECT_MAX
 
     def test_all_members_including_the_sender_ack_and_respond(self) -> None:
         net = self.joined(5)
         begun = net.now
-        request = self.ask(net, OutgoingQuery("which", ack=True))
+        request = self.send_query(net, OutgoingQuery("which", ack=True))
         net.run_until(self.responder(net, *net.names), 1.0)
         assert sorted(event.sender for event in net.emitted("n1", events.QueryAcked)) == net.names
-        responses = net.emitted("n1", events.QueryAnswered)
+        responses = net.emitted("n1", events.QueryResponded)
         assert sorted((event.request_id, event.sender, event.payload) for event in responses) == [
             (request, name, name.encode()) for name in net.names
         ]
@@ -203,7 +209,7 @@ class RequestTests(SynchronousTestCase):
 
     def test_a_query_without_responses_ends_at_its_deadline(self) -> None:
         net = self.joined(3)
-        self.ask(net, OutgoingQuery("nobody-knows"))
+        self.send_query(net, OutgoingQuery("nobody-knows"))
         net.run(3.1)
         assert net.emitted("n1", events.QueryDone) == []
         net.run(0.2)
@@ -211,36 +217,36 @@ class RequestTests(SynchronousTestCase):
 
     def test_only_matching_members_are_awaited(self) -> None:
         net = self.joined(4)
-        self.ask(net, OutgoingQuery("which", filters=[NodeFilter(("n2", "n3")), TagFilter("index", "[3-9]")]))
+        self.send_query(net, OutgoingQuery("which", filters=[NodeFilter(("n2", "n3")), TagFilter("index", "[3-9]")]))
         net.run_until(self.responder(net, *net.names), 1.0)
-        assert [event.sender for event in net.emitted("n1", events.QueryAnswered)] == ["n3"]
+        assert [event.sender for event in net.emitted("n1", events.QueryResponded)] == ["n3"]
         assert len(net.emitted("n1", events.QueryDone)) == 1
 
     def test_it_ends_after_the_expected_number_of_responses(self) -> None:
         for expected, is_over in ((2, True), (None, False)):
             net = self.joined(9)
-            self.ask(net, OutgoingQuery("which", filters=[TagFilter("index", "[34]")], expected=expected))
+            self.send_query(net, OutgoingQuery("which", filters=[TagFilter("index", "[34]")], expected=expected))
             net.run_until(self.responder(net, *net.names), 1.0)
-            assert sorted(event.sender for event in net.emitted("n1", events.QueryAnswered)) == ["n3", "n4"]
+            assert sorted(event.sender for event in net.emitted("n1", events.QueryResponded)) == ["n3", "n4"]
             assert bool(net.emitted("n1", events.QueryDone)) is is_over
 
     def test_a_ping_of_all_ends_with_the_last_ack(self) -> None:
         net = self.joined(4)
-        self.ask(net, OutgoingQuery("_serf_ping", ack=True))
+        self.send_query(net, OutgoingQuery("_serf_ping", ack=True))
         assert net.run_until(lambda: bool(net.emitted("n1", events.QueryDone)), 2.0)
         assert len(net.emitted("n1", events.QueryAcked)) == 4
 
     def test_relays_carry_responses_around_a_broken_link(self) -> None:
         net = self.joined(6)
         net.cut(["n1"], ["n6"])
-        self.ask(net, OutgoingQuery("which", ack=True, relay_factor=4))
+        self.send_query(net, OutgoingQuery("which", ack=True, relay_factor=4))
         net.run_until(self.responder(net, *net.names), 3.0)
-        assert sorted(event.sender for event in net.emitted("n1", events.QueryAnswered)) == net.names
+        assert sorted(event.sender for event in net.emitted("n1", events.QueryResponded)) == net.names
         assert sorted(event.sender for event in net.emitted("n1", events.QueryAcked)) == net.names
 
     def test_late_responses_and_those_of_unknown_nodes_are_only_counted(self) -> None:
         serf = started(2, 3)
-        request = serf.ask(OutgoingQuery("which", timeout_s=1.0), 0.0)
+        request = serf.send_query(OutgoingQuery("which", timeout_s=1.0), 0.0)
         (own,) = [m for m in map(decode_serf, serf.broadcasts(3, 1400)) if isinstance(m, Query)]
         good = QueryResponse(own.ltime, own.query_id, "n2", 0, b"a")
         emitted(serf)
@@ -249,8 +255,8 @@ class RequestTests(SynchronousTestCase):
         assert emitted(serf) == []
         deliver(serf, good)
         deliver(serf, good)
-        assert [e for e in emitted(serf) if isinstance(e, events.QueryAnswered)] == [
-            events.QueryAnswered(request, "n2", b"a")
+        assert [e for e in emitted(serf) if isinstance(e, events.QueryResponded)] == [
+            events.QueryResponded(request, "n2", b"a")
         ]
         deliver(serf, replace(good, sender="n3"), 1.0)  # the timer of the end has not run yet
         serf.handle_timer(1.0)
@@ -272,21 +278,21 @@ class RequestTests(SynchronousTestCase):
             OutgoingQuery("q", filters=[TagFilter("index", "(")]),
         ):
             with pytest.raises(LocalProtocolError):
-                serf.ask(query, 0.0)
+                serf.send_query(query, 0.0)
         assert serf.broadcasts(3, 1400) == []
         for _ in range(QUERIES_MAX):
-            serf.ask(OutgoingQuery("q"), 0.0)
+            serf.send_query(OutgoingQuery("q"), 0.0)
         with pytest.raises(BusyError, match="in progress"):
-            serf.ask(OutgoingQuery("q"), 0.0)
+            serf.send_query(OutgoingQuery("q"), 0.0)
         for _ in range(INTERNAL_QUERIES_MAX):  # for Serf's own there is room all the same
-            serf.ask_about_keys(KeyAction.LIST, b"", 0, 0.0)
+            serf.query_keys(KeyAction.LIST, b"", 0, 0.0)
         with pytest.raises(BusyError, match="in progress"):
-            serf.ask_about_keys(KeyAction.LIST, b"", 0, 0.0)
+            serf.query_keys(KeyAction.LIST, b"", 0, 0.0)
 
     def test_concurrent_queries_have_independent_deadlines(self) -> None:
         serf = started(2)
-        asked = [serf.ask(OutgoingQuery("which", timeout_s=seconds), 0.0) for seconds in (3.0, 1.0, 2.0)]
-        asked.append(serf.ask_about_keys(KeyAction.LIST, b"", 0, 0.0))
+        asked = [serf.send_query(OutgoingQuery("which", timeout_s=seconds), 0.0) for seconds in (3.0, 1.0, 2.0)]
+        asked.append(serf.query_keys(KeyAction.LIST, b"", 0, 0.0))
         assert len(dict.fromkeys(asked)) == len(asked), "each has an id of its own"
         ended: list[tuple[int, float]] = []
         now = 0.0
@@ -299,7 +305,7 @@ class RequestTests(SynchronousTestCase):
     def test_acks_are_collected_only_if_requested(self) -> None:
         for ack, flags in ((False, 0), (True, ACK_WANTED)):
             serf = started(2)
-            serf.ask(OutgoingQuery("which", ack=ack), 0.0)
+            serf.send_query(OutgoingQuery("which", ack=ack), 0.0)
             (raw,) = serf.broadcasts(3, 1000)
             asked = decode_serf(raw)
             assert isinstance(asked, Query)
@@ -307,7 +313,7 @@ class RequestTests(SynchronousTestCase):
 
     def test_a_local_query_can_be_cancelled(self) -> None:
         serf = started()
-        request = serf.ask(OutgoingQuery("q"), 0.0)
+        request = serf.send_query(OutgoingQuery("q"), 0.0)
         serf.end_query(request)
         serf.end_query(request)
         assert [e for e in emitted(serf) if isinstance(e, events.QueryDone)] == [events.QueryDone(request)]

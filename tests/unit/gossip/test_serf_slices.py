@@ -77,7 +77,7 @@ class StateTests(SynchronousTestCase):
         self.serf.streams_to_open()
         times = {f"m{index}": time_of(7) for index in range(LONG)}
         message = PushPull(False, nodes(LONG), state(status_ltimes=times, left_members=("m5",)))
-        self.serf.stream_answered(request_id, message, self.node.now)
+        self.serf.stream_completed(request_id, message, self.node.now)
         events = emitted(self.serf)
         assert self.node.unmerged[0] == LONG
         events += self.node.wait(1.0)
@@ -94,7 +94,7 @@ class StateTests(SynchronousTestCase):
         long = state(status_ltimes={f"m{index}": time_of(7) for index in range(LONG)})
         self.serf.receive_stream(PushPull(True, (), long), self.node.now)
         assert self.node.unmerged == (0, LONG)
-        self.serf.stream_answered(request_id, PushPull(False, (), state()), self.node.now)
+        self.serf.stream_completed(request_id, PushPull(False, (), state()), self.node.now)
         assert emitted(self.serf) == []
         assert self.node.wait(1.0) == [JoinDone(request_id, None)]
 

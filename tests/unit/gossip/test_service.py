@@ -330,7 +330,7 @@ class StopTests(GossipTestCase):
         assert self.reactor.connectors[1].stoppedConnecting
 
     def test_a_peer_that_just_admitted_this_node_learns_of_its_leave(self) -> None:
-        """Wait for the answer to a join, or the other host would see this node as failed."""
+        """Wait for the response to a join, or the other host would see this node as failed."""
         self.gossip = self.make([OTHER[0]])
         asked = []
         self.patch(self.gossip._transport, "ask", asked.append)

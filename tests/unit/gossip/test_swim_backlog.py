@@ -133,7 +133,7 @@ class LongMergeTests(SynchronousTestCase):
     def test_members_come_first_then_the_state_then_the_end(self) -> None:
         bench = Bench()
         request_id = bench.swim.join(address_of("b"), bench.now)
-        bench.swim.stream_answered(request_id, PushPull(False, _members(LONG), b"state"), bench.now)
+        bench.swim.stream_completed(request_id, PushPull(False, _members(LONG), b"state"), bench.now)
         events = bench.events()
         assert 0 < len(events) <= SLICE_COST
         assert bench.swim.status()["unmerged"] == LONG
@@ -184,7 +184,7 @@ class LongMergeTests(SynchronousTestCase):
             bench.swim.receive_stream(PushPull(True, _members(LONG)), bench.now)
         assert bench.swim.receive_stream(PushPull(True, _members(1, "x")), bench.now) is not None
         request_id = bench.swim.join(address_of("b"), bench.now)
-        bench.swim.stream_answered(request_id, PushPull(False, _members(1, "y"), b"state"), bench.now)
+        bench.swim.stream_completed(request_id, PushPull(False, _members(1, "y"), b"state"), bench.now)
         (done,) = bench.events_of(PushPullDone)
         assert isinstance(done, PushPullDone)
         assert done.error is not None

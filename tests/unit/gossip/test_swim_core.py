@@ -186,25 +186,25 @@ class PacketTests(SynchronousTestCase):
 class LastContactTests(SynchronousTestCase):
     def test_packets_of_members_count_and_those_of_unknown_senders_do_not(self) -> None:
         bench = Bench("bc")
-        assert bench.swim.last_heard is None
+        assert bench.swim.last_contact_at is None
         bench.now = 1.0
         bench.deliver(Ping(SequenceNumber(1), "a"), Ack(SequenceNumber(99)), alive("b"))
-        assert bench.swim.last_heard is None
+        assert bench.swim.last_contact_at is None
         bench.deliver(Ack(SequenceNumber(99)), source=("::ffff:10.0.0.2", PORT))
-        assert bench.swim.last_heard == 1.0
+        assert bench.swim.last_contact_at == 1.0
         bench.now = 2.0
         bench.deliver(Ping(SequenceNumber(1), "a", addr_of("c"), PORT, "c"))
-        assert bench.swim.last_heard == 2.0
+        assert bench.swim.last_contact_at == 2.0
         ping, _ = bench.wait_for(Ping)
         assert isinstance(ping, Ping)
         bench.now = 2.1
         bench.deliver(Ack(ping.seq_no))
-        assert bench.swim.last_heard == 2.1
+        assert bench.swim.last_contact_at == 2.1
 
     def test_invalid_packets_do_not_count(self) -> None:
         bench = Bench("b")
         bench.swim.receive_datagram(b"\xfe nonsense", address_of("b"), 0.0)
-        assert (bench.swim.last_heard, bench.swim.counters["malformed"]) == (None, 1)
+        assert (bench.swim.last_contact_at, bench.swim.counters["malformed"]) == (None, 1)
 
 
 class TimeTests(SynchronousTestCase):

@@ -147,11 +147,11 @@ class IndirectTests(SynchronousTestCase):
             if how == "late ack":
                 bench.deliver(Ack(ping.seq_no))
             elif how == "stream":
-                bench.swim.stream_answered(request.request_id, Ack(ping.seq_no), bench.now)
+                bench.swim.stream_completed(request.request_id, Ack(ping.seq_no), bench.now)
             elif how == "stream of another number":
-                bench.swim.stream_answered(request.request_id, Ack(SequenceNumber(77)), bench.now)
+                bench.swim.stream_completed(request.request_id, Ack(SequenceNumber(77)), bench.now)
             elif how == "stream error":
-                bench.swim.stream_answered(request.request_id, Err("no"), bench.now)
+                bench.swim.stream_completed(request.request_id, Err("no"), bench.now)
             bench.events()
             bench.wait(0.0 if how == "late ack" else 4.501)  # at health 4 the verdict comes after five intervals
             got = [event for event in bench.events_of(MemberSuspected) if isinstance(event, MemberSuspected)]

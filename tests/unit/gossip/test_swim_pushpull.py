@@ -11,7 +11,7 @@ from onevalue.gossip.swim.events import MemberJoined, NameConflict, PushPullDone
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.swim.push_pull import (
     MANY_NODES,
-    NEWS_MAX,
+    REGOSSIPED_MAX,
     RESPONSE_AGE_MAX_S,
     as_entry,
     as_message,
@@ -97,7 +97,7 @@ class VersionTests(SynchronousTestCase):
         reply = _push_pull(bench.swim.receive_stream(bad, 0.0))
         assert [node.name for node in reply.nodes] == ["a", "b"]
         request_id = bench.swim.join(address_of("b"), 0.0)
-        bench.swim.stream_answered(request_id, bad, 0.0)
+        bench.swim.stream_completed(request_id, bad, 0.0)
         (event,) = bench.events()
         assert isinstance(event, PushPullDone)
         assert event.error is not None
@@ -133,14 +133,14 @@ class MergeTests(SynchronousTestCase):
         sent = _push_pull(request.data)
         assert (sent.join, [node.name for node in sent.nodes]) == (True, ["a"])
         assert (request.request_id, request.address, request.deadline) == (request_id, address_of("b"), 10.0)
-        bench.swim.stream_answered(request_id, PushPull(False, (_entry("b"),), b"state"), 0.5)
+        bench.swim.stream_completed(request_id, PushPull(False, (_entry("b"),), b"state"), 0.5)
         joined, state, done = bench.events()
         assert isinstance(joined, MemberJoined)
         assert (state, done) == (
             UserStateReceived(b"state"),
             PushPullDone(request_id, None),
         )
-        assert bench.swim.last_heard == 0.5
+        assert bench.swim.last_contact_at == 0.5
 
     def test_the_own_name_at_another_address_is_a_conflict_even_if_not_alive(self) -> None:
         elsewhere, port = addr_of("q"), PORT + 1
@@ -212,15 +212,15 @@ class UpdateTests(SynchronousTestCase):
     def test_a_new_node_does_not_gossip_a_large_cluster_back_to_it(self) -> None:
         """Gossip nothing of the first list, and all that is new in later ones."""
         bench = Bench(settings=SLOW)
-        assert self.gossiped(bench, _list("m", NEWS_MAX + 1)) == 0
-        assert self.gossiped(bench, _list("n", NEWS_MAX + 1)) == NEWS_MAX + 1
+        assert self.gossiped(bench, _list("m", REGOSSIPED_MAX + 1)) == 0
+        assert self.gossiped(bench, _list("n", REGOSSIPED_MAX + 1)) == REGOSSIPED_MAX + 1
 
     def test_a_few_new_members_are_gossiped(self) -> None:
         """Gossip a short first list: the others may be new as well."""
-        assert self.gossiped(Bench(settings=SLOW), _list("m", NEWS_MAX)) == NEWS_MAX
+        assert self.gossiped(Bench(settings=SLOW), _list("m", REGOSSIPED_MAX)) == REGOSSIPED_MAX
 
     def test_a_node_that_joins_meanwhile_receives_the_rest(self) -> None:
-        """Gossip the entries that were merged after the answer to another new node."""
+        """Gossip the entries that were merged after the response to another new node."""
         bench = Bench(settings=SLOW)
         bench.swim.receive_stream(_list("m", 500), bench.now)
         bench.wait(0.005)
@@ -243,7 +243,7 @@ class RequestTests(SynchronousTestCase):
             if response is None:
                 bench.swim.stream_failed(request_id, "refused", 0.0)
             else:
-                bench.swim.stream_answered(request_id, response, 0.0)
+                bench.swim.stream_completed(request_id, response, 0.0)
             (event,) = bench.events()
             assert isinstance(event, PushPullDone)
             assert words in str(event.error)
@@ -255,7 +255,7 @@ class RequestTests(SynchronousTestCase):
         assert bench.events() == []
         bench.wait(0.2)
         assert len(bench.events_of(PushPullDone)) == 1
-        bench.swim.stream_answered(request_id, PushPull(False, (_entry("b"),)), bench.now)
+        bench.swim.stream_completed(request_id, PushPull(False, (_entry("b"),)), bench.now)
         bench.swim.stream_failed(request_id, "late", bench.now)
         bench.swim.stream_failed(request_id + 50, "unknown", bench.now)
         assert (bench.events(), len(bench.swim.members())) == ([], 1)

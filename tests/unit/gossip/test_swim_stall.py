@@ -7,7 +7,7 @@ from onevalue.common.types import Incarnation
 from onevalue.gossip.settings import LAN, SwimSettings
 from onevalue.gossip.swim.gossip import STALL_SHARE
 from onevalue.gossip.swim.probe import DROPPED_MAX
-from onevalue.gossip.swim.suspicion import PUT_OFFS_MAX, Suspicion
+from onevalue.gossip.swim.suspicion import POSTPONEMENTS_MAX, Suspicion
 from onevalue.gossip.wire.memberlist_messages import Ack, Alive, NodeStatus, Ping, Suspect
 from tests.support.swim_bench import Bench, address_of, alive
 
@@ -60,10 +60,12 @@ class SuspicionTests(SynchronousTestCase):
 
     def test_a_longer_stall_does_not_consume_the_timeout(self) -> None:
         suspicion = Suspicion("x", wanted=0, min_s=10.0, max_s=60.0, now=0.0)
-        assert not any(suspicion.put_off(float(until)) for until in range(11))
+        assert not any(suspicion.postpone(float(until)) for until in range(11))
         assert suspicion.deadline == 10.0
-        assert [suspicion.put_off(11.0 + count) for count in range(PUT_OFFS_MAX + 1)] == [True] * PUT_OFFS_MAX + [False]
-        assert suspicion.deadline == 10.0 + PUT_OFFS_MAX
+        assert [suspicion.postpone(11.0 + count) for count in range(POSTPONEMENTS_MAX + 1)] == [
+            True
+        ] * POSTPONEMENTS_MAX + [False]
+        assert suspicion.deadline == 10.0 + POSTPONEMENTS_MAX
 
     def test_confirmations_do_not_end_it_before_that(self) -> None:
         bench = self.suspected()
@@ -75,7 +77,7 @@ class SuspicionTests(SynchronousTestCase):
     def test_a_member_that_stalls_repeatedly_eventually_accuses(self) -> None:
         bench = self.suspected()
         stall_for(bench, 30_000.0)
-        for _ in range(PUT_OFFS_MAX):
+        for _ in range(POSTPONEMENTS_MAX):
             assert status(bench, "b") is NodeStatus.SUSPECT
             stall_for(bench, LAN.probe_timeout_s + 0.3)
         assert status(bench, "b") is NodeStatus.DEAD

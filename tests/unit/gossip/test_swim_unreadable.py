@@ -92,7 +92,7 @@ class SwimTests(SynchronousTestCase):
 
     def test_each_stream_result_replaces_the_recorded_reason(self) -> None:
         for over in (
-            lambda asked: self.bench.swim.stream_answered(asked, Ack(1), 0.0),
+            lambda asked: self.bench.swim.stream_completed(asked, Ack(1), 0.0),
             lambda asked: self.bench.swim.stream_failed(asked, "connection refused", 0.0, refused=True),
         ):
             self.bench.swim.stream_failed(self.start_push_pull(), KEY, 0.0)
@@ -107,7 +107,7 @@ class SwimTests(SynchronousTestCase):
             try:
                 theirs.check_label(label)
             except MislabelledError as error:
-                self.bench.swim.stream_answered(self.start_push_pull(), Err(str(error)), 0.0)
+                self.bench.swim.stream_completed(self.start_push_pull(), Err(str(error)), 0.0)
             assert self.why() == OTHER_LABEL
-        self.bench.swim.stream_answered(self.start_push_pull(), Err("a stream of more than 5 bytes"), 0.0)
+        self.bench.swim.stream_completed(self.start_push_pull(), Err("a stream of more than 5 bytes"), 0.0)
         assert self.why() is None

@@ -3,7 +3,7 @@
 from onevalue.common.members import Status
 from onevalue.common.types import Generation
 from onevalue.health.checks import LocalHealth, evaluate
-from onevalue.health.fleet import ALL_ASKED_MAX, FOLLOWING_S, RESPONSE_AGE_MAX_S, RESPONSES_KEPT_MAX
+from onevalue.health.fleet import ALL_POLLED_MAX, FOLLOWING_S, RESPONSE_AGE_MAX_S, RESPONSES_KEPT_MAX
 from onevalue.health.node_status import HostStatus
 from onevalue.store.reports import Report
 from onevalue.store.state import State
@@ -126,14 +126,14 @@ class HostsTests(FleetTestCase):
         assert [self.condition(name) for name in ("n2", "n3", "n4")] == ["down", "left", "down"]
 
     def test_only_sampled_hosts_count_in_a_large_fleet(self):
-        names = [f"m{number}" for number in range(ALL_ASKED_MAX)]
+        names = [f"m{number}" for number in range(ALL_POLLED_MAX)]
         self.set_peers("n1", *names)
         self.clock.advance(1.0)
         state = self.write()
-        assert (self.fleet.hosts().have, self.fleet.hosts().unasked) == (1, ALL_ASKED_MAX)
+        assert (self.fleet.hosts().have, self.fleet.hosts().unasked) == (1, ALL_POLLED_MAX)
         self.fleet.sample = names[:2]
         self.receive("m0", state)
         self.receive("m7", State(Generation(0), 42))
         hosts = self.fleet.hosts()
         assert (hosts.have, hosts.silent, hosts.behind) == (2, ["m1"], ["m7"])
-        assert (hosts.unasked, hosts.count) == (ALL_ASKED_MAX - 3, ALL_ASKED_MAX + 1)
+        assert (hosts.unasked, hosts.count) == (ALL_POLLED_MAX - 3, ALL_POLLED_MAX + 1)

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import BusyError
 from onevalue.common.members import QueryResult
-from onevalue.health.fleet import ALL_ASKED_MAX
+from onevalue.health.fleet import ALL_POLLED_MAX
 from onevalue.health.poller import NAMES_SIZE_MAX
 from tests.support.fakes import make_member
 from tests.support.web_node import WebNode, logged_errors
@@ -93,7 +93,7 @@ class PollerTests(SynchronousTestCase):
             assert len(logged_errors(self, ZeroDivisionError)) == logged
 
     def test_a_large_fleet_is_sampled_for_state_and_fully_queried_for_problems(self):
-        names = [f"host-{number}.shop.example" for number in range(2 * ALL_ASKED_MAX)]
+        names = [f"host-{number}.shop.example" for number in range(2 * ALL_POLLED_MAX)]
         self.set_peers("n1", *names)
         self.respond()
         self.poller.ask()

@@ -104,7 +104,7 @@ class NodeTests(SynchronousTestCase):
         self.successResultOf(stopped)
         assert self.notes[-1] == "last"
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
-        hanging.callback(None)  # too late, and no harm
+        hanging.callback(None)  # too late, so it is ignored
         assert not self.clock.getDelayedCalls()
 
     def test_stopping_twice_stops_once(self) -> None:

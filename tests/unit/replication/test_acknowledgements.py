@@ -36,7 +36,7 @@ class AckRig:
     def holds(self, name: str, held: State, *, durable: bool = True) -> None:
         exchange = self.node.under_way.pop(name)
         message = SyncMessage(name, learning=False, state=held, durable=durable)
-        self.node.replicator.answered(exchange, message, self.node.now)
+        self.node.replicator.responded(exchange, message, self.node.now)
         self.node.turn()
 
     @property
@@ -151,7 +151,7 @@ class CountingTests(SynchronousTestCase):
             rig.node.replicator.confirm(written, 2, by_all=False, until=until, done=rig.results.append)
             rig.node.turn()
             message = SyncMessage("a", learning=False, state=None, named=named or written.tag, durable=True)
-            rig.node.replicator.answered(rig.node.under_way.pop("a"), message, rig.node.now)
+            rig.node.replicator.responded(rig.node.under_way.pop("a"), message, rig.node.now)
             assert rig.only == Confirmed(2, 2, None, None)
 
     def test_an_earlier_confirmation_counts(self) -> None:
@@ -230,7 +230,7 @@ class CountingTests(SynchronousTestCase):
         exchange = rig.node.under_way.pop("a")
         for name in ("me", "b"):
             message = SyncMessage(name, learning=False, state=written, durable=True)
-            rig.node.replicator.answered(exchange, message, rig.node.now)
+            rig.node.replicator.responded(exchange, message, rig.node.now)
         assert rig.results == []
 
     def test_the_value_is_not_resent_to_a_member_that_has_it_in_memory(self) -> None:
@@ -264,7 +264,7 @@ class EndTests(SynchronousTestCase):
         rig = AckRig(members(3))
         written = rig.write(7, 3, within_s=1.0)
         rig.holds(rig.asked()[0], written)
-        rig.node.replicator.give_up_confirming()
+        rig.node.replicator.cancel_confirmations()
         assert rig.only == Confirmed(2, 3, None, None)
         rig.node.run(2.0)
         assert len(rig.results) == 1

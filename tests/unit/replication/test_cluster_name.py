@@ -156,7 +156,7 @@ class ReplicationTests(SynchronousTestCase):
         """Another cluster has taken over a member's address."""
         node = self.production
         node.set_peers(member("stage"))
-        node.replicator.answered(node.under_way.pop("stage"), self.staging.replicator.sync_message(), node.now)
+        node.replicator.responded(node.under_way.pop("stage"), self.staging.replicator.sync_message(), node.now)
         assert (node.store.current, node.replicator.counters["failures"]) == (state(0, 42), 1)
 
     def test_malformed_name(self) -> None:

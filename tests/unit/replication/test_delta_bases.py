@@ -9,7 +9,7 @@ from onevalue.common.members import CALLS_AT_GOSSIP, EVENT_NAME, UserEvent
 from onevalue.common.types import Generation
 from onevalue.document.values import DENSE_CONTAINERS, Value
 from onevalue.replication.delta_bases import KNOWN_DENSE_MAX, KNOWN_MAX, DeltaBase, KnownBases
-from onevalue.replication.fetching import PATIENCE_S
+from onevalue.replication.fetching import CONTEXT_TIMEOUT_S
 from onevalue.replication.rumours import FullState, decode_event, encode_event
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.crdt.local_writes import Intent, apply_write
@@ -107,7 +107,7 @@ class EventTests(SynchronousTestCase):
         while self.node.under_way:
             self.node.fail("b")
             self.node.run(0.5)
-        self.node.run(PATIENCE_S)
+        self.node.run(CONTEXT_TIMEOUT_S)
         assert (self.held.value, merges) == (2, [self.other.current])
 
     def test_a_timeout_on_the_gossip_port_means_a_partition(self) -> None:
@@ -123,7 +123,7 @@ class EventTests(SynchronousTestCase):
             self.other.event()  # which is lost
             self.other.write({"checkout": True, "percent": 2})
             self.receive()
-            self.node.run(3 * PATIENCE_S)
+            self.node.run(3 * CONTEXT_TIMEOUT_S)
             assert (self.held.value, self.node.replicator.missed.generation) == ({"checkout": False}, 3)
             self.node.replicator.receive_sync_message(SyncMessage("b", False, self.other.current), self.node.now)
             assert self.held.value == {"checkout": False, "percent": 2}
@@ -136,7 +136,7 @@ class EventTests(SynchronousTestCase):
         self.other.event()
         self.other.write(2)
         self.receive()
-        self.node.now += 3 * PATIENCE_S
+        self.node.now += 3 * CONTEXT_TIMEOUT_S
         self.node.turn()
         assert self.held.value == 7
         self.node.respond("b", self.other.current)
@@ -162,7 +162,7 @@ class EventTests(SynchronousTestCase):
         self.other.event()
         self.other.write(9)
         self.receive(fresh=False)
-        self.node.run(2 * PATIENCE_S)
+        self.node.run(2 * CONTEXT_TIMEOUT_S)
         assert self.held.value == 7
 
     def test_a_lower_state_without_context_is_left_to_its_sender(self) -> None:

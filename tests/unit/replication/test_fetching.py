@@ -328,7 +328,7 @@ class SyncMessageTests(SynchronousTestCase):
                         response = decode_sync_message(
                             encode_sync_message(that.replicator.response_to(message, that.replicator.held))
                         )
-                        this.replicator.answered(this.under_way.pop(name), response, this.now)
+                        this.replicator.responded(this.under_way.pop(name), response, this.now)
                         this.run(WAIT_MAX_S)
                         that.run(WAIT_MAX_S)
             assert one.store.current == two.store.current == large(3), first

@@ -33,7 +33,7 @@ class EndTests(SynchronousTestCase):
         why = node.replicator.ready_because
         node.respond("c", state(8, 80))
         node.fail("d")
-        node.replicator.addresses_tried(node.now, nobody_else=True)
+        node.replicator.addresses_tried(node.now, no_peers=True)
         node.run(TIMEOUT_S)
         node.set_peers(member("b"), member("e"))
         assert reports == [False]
@@ -88,7 +88,7 @@ class EndTests(SynchronousTestCase):
             node.start()
             begun = node.now
             node.set_peers(*others)
-            node.replicator.addresses_tried(node.now, nobody_else=False)
+            node.replicator.addresses_tried(node.now, no_peers=False)
             assert node.replicator.next_deadline() == begun + TIMEOUT_S
             assert node.replicator.retry_after_s(node.now) == TIMEOUT_S
             node.run(TIMEOUT_S - 0.01)
@@ -102,7 +102,7 @@ class EndTests(SynchronousTestCase):
     def test_it_ends_when_all_addresses_are_its_own(self) -> None:
         node = Node()
         node.start()
-        node.replicator.addresses_tried(node.now, nobody_else=True)
+        node.replicator.addresses_tried(node.now, no_peers=True)
         assert not node.replicator.learning
         assert node.replicator.next_deadline() is None
 
@@ -127,7 +127,7 @@ class ColdStartTests(SynchronousTestCase):
         node = Node()
         node.start()
         node.set_peers(member("b"), member("c"))
-        node.replicator.addresses_tried(node.now, nobody_else=False)
+        node.replicator.addresses_tried(node.now, no_peers=False)
         for name in ("b", "c"):
             node.respond(name, state(3, 30), learning=True)
         assert node.under_way == {}
@@ -151,7 +151,7 @@ class ColdStartTests(SynchronousTestCase):
             node.respond("b", state(0, 42), learning=True)
             node.run(PAUSE_S + 0.01)
         assert node.replicator.learning
-        node.replicator.addresses_tried(node.now, nobody_else=False)
+        node.replicator.addresses_tried(node.now, no_peers=False)
         assert not node.replicator.learning
 
     def test_learning_does_not_end_while_a_member_may_be_an_original(self) -> None:
@@ -159,7 +159,7 @@ class ColdStartTests(SynchronousTestCase):
             node = Node()
             node.start()
             node.set_peers(member("b"), member("c"), member("original", None))
-            node.replicator.addresses_tried(node.now, nobody_else=False)
+            node.replicator.addresses_tried(node.now, no_peers=False)
             for name in ("b", "c"):
                 node.respond(name, state(0, 42), learning=True)
             node.run(PAUSE_S + 0.01)
@@ -183,7 +183,7 @@ class ColdStartTests(SynchronousTestCase):
             node = Node(settings=ReplicationSettings(encrypted=encrypted))
             node.start()
             node.set_peers(member("b"), *[member(f"agent{number}", None) for number in range(5)])
-            node.replicator.addresses_tried(node.now, nobody_else=False)
+            node.replicator.addresses_tried(node.now, no_peers=False)
             node.respond("b", state(0, 42), learning=True)
             node.run(PAUSE_S + 0.01)
             node.respond("b", state(0, 42), learning=True)
@@ -194,7 +194,7 @@ class ColdStartTests(SynchronousTestCase):
         node = Node(settings=ReplicationSettings(encrypted=True))
         node.start()
         node.set_peers(member("agent", None))
-        node.replicator.addresses_tried(node.now, nobody_else=False)
+        node.replicator.addresses_tried(node.now, no_peers=False)
         node.run(TIMEOUT_S - 0.01)
         assert node.replicator.learning
         node.run(0.02)
@@ -205,7 +205,7 @@ class ColdStartTests(SynchronousTestCase):
         node = Node()
         node.start()
         node.set_peers(member("b"), member("dead"))
-        node.replicator.addresses_tried(node.now, nobody_else=False)
+        node.replicator.addresses_tried(node.now, no_peers=False)
         node.respond("b", state(0, 42), learning=True)
         node.fail("dead")
         node.run(PAUSE_S + 0.01)
@@ -219,7 +219,7 @@ class ColdStartTests(SynchronousTestCase):
         node = Node()
         node.start()
         node.set_peers(member("b"), member("holder"))
-        node.replicator.addresses_tried(node.now, nobody_else=False)
+        node.replicator.addresses_tried(node.now, no_peers=False)
         node.respond("b", state(0, 42), learning=True)
         node.fail("holder")
         node.run(PAUSE_S + 0.01)
@@ -233,7 +233,7 @@ class ColdStartTests(SynchronousTestCase):
         node = Node()
         node.start()
         node.set_peers(member("b"), member("holder"))
-        node.replicator.addresses_tried(node.now, nobody_else=False)
+        node.replicator.addresses_tried(node.now, no_peers=False)
         node.fail("holder")
         node.respond("b", state(0, 42), learning=True)
         node.run(PAUSE_S + 0.01)
@@ -261,7 +261,7 @@ class ColdStartTests(SynchronousTestCase):
         node = Node()
         node.start()
         node.set_peers(member("b"))
-        node.replicator.addresses_tried(node.now, nobody_else=False)
+        node.replicator.addresses_tried(node.now, no_peers=False)
         node.fail("b")
         assert node.replicator.learning
 
@@ -269,7 +269,7 @@ class ColdStartTests(SynchronousTestCase):
         node = Node()
         node.start()
         node.set_peers(member("b"))
-        node.replicator.addresses_tried(node.now, nobody_else=False)
+        node.replicator.addresses_tried(node.now, no_peers=False)
         node.respond("b", state(0, 42), learning=True)
         node.run(PAUSE_S + 0.01)
         node.set_peers(member("b"), member("c"))
@@ -284,7 +284,7 @@ class ColdStartTests(SynchronousTestCase):
         for name, other in (("b", "c"), ("c", "b")):
             pair[name].start()
             pair[name].set_peers(member(other))
-            pair[name].replicator.addresses_tried(pair[name].now, nobody_else=False)
+            pair[name].replicator.addresses_tried(pair[name].now, no_peers=False)
         for _ in range(3):
             for name, other in (("b", "c"), ("c", "b")):
                 if other in pair[name].under_way:
@@ -363,7 +363,7 @@ class QueryTests(SynchronousTestCase):
         node.start()
         node.replicator.receive_original(state(3, 29), node.now)
         node.turn()
-        node.replicator.addresses_tried(node.now, nobody_else=True)
+        node.replicator.addresses_tried(node.now, no_peers=True)
         node.turn()
         node.run(ReplicationSettings().tie_patience_s)
         assert [one for _, one in node.raised] == [state(3, 30)]

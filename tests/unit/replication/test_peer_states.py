@@ -1,4 +1,4 @@
-"""Test `PeerStates`: the states that members had when they last answered."""
+"""`PeerStates`: the state in each member's last response."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -16,11 +16,11 @@ class PeerStatesTests(SynchronousTestCase):
             State(Generation(2), 2),
             State(Generation(3), 3),
         )
-        holdings.answered("same", now.tag, old.tag)
-        holdings.answered("less", old.tag, now.tag)
-        holdings.answered("untold", old.tag, old.tag)
-        holdings.answered("more", more.tag, now.tag)
-        holdings.answered("rival", State(Generation(2), 1).tag, now.tag)
+        holdings.responded("same", now.tag, old.tag)
+        holdings.responded("less", old.tag, now.tag)
+        holdings.responded("untold", old.tag, old.tag)
+        holdings.responded("more", more.tag, now.tag)
+        holdings.responded("rival", State(Generation(2), 1).tag, now.tag)
         names = ("same", "less", "rival", "untold", "more", "nobody")
         assert [holdings.holds(name, now) for name in names] == [True, False, False, None, None, None]
 

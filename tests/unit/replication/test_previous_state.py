@@ -69,14 +69,14 @@ class PreviousStateQueryTests(SynchronousTestCase):
         if self.is_old:
             fields.pop("before", None)
         node, body = self.writing, json.dumps(fields).encode()
-        answered = handle_sync_request(node.replicator, SIGNER, node.journal, None, None, body, self.clock.seconds())
-        return answered.addCallback(lambda response: decode_sync_message(response[0]))
+        responded = handle_sync_request(node.replicator, SIGNER, node.journal, None, None, body, self.clock.seconds())
+        return responded.addCallback(lambda response: decode_sync_message(response[0]))
 
     def write(self, value: Value, message: str = "") -> State:
         return self.successResultOf(self.writing.writer.write(value, WriteOptions(author="ann", message=message)))
 
     def before(self, write: State) -> State | None:
-        return self.successResultOf(self.broadcaster.ask_before(write.origin, write.tag))
+        return self.successResultOf(self.broadcaster.fetch_previous(write.origin, write.tag))
 
     def test_the_origin_responds(self) -> None:
         first, second = self.write(1, "INC-1"), self.write(2)
@@ -103,7 +103,7 @@ class PreviousStateQueryTests(SynchronousTestCase):
         self.broadcaster._exchange_states = lambda *_: fail(RemoteProtocolError("it is gone"))
         assert self.before(second) is None
         self.broadcaster._exchange_states = lambda *_: Deferred()
-        asked = self.broadcaster.ask_before(second.origin, second.tag)
+        asked = self.broadcaster.fetch_previous(second.origin, second.tag)
         self.clock.advance(EXCHANGE_TIME_MAX_S)
         assert self.successResultOf(asked) is None
 

@@ -15,7 +15,7 @@ from unittest import mock
 import pytest
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from onevalue.common.data_directory import close_to_writers, lock_directory
+from onevalue.common.data_directory import lock_directory, restrict_writes
 from onevalue.common.errors import JournalError
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_MAX, VALUE_MIN, Value
@@ -70,7 +70,7 @@ def read_history(path: Path) -> list[HistoryEntry]:
 
 class DirectoryTestCase(SynchronousTestCase):
     def setUp(self) -> None:
-        """Make an empty folder."""
+        """Create an empty directory."""
         self.directory = Path(tempfile.mkdtemp(prefix="onevalue-"))
         self.addCleanup(shutil.rmtree, self.directory)
         self.path = self.directory / FILE_NAME
@@ -360,12 +360,12 @@ class LockTests(DirectoryTestCase):
     def test_our_directory_loses_write_access_for_others(self) -> None:
         for mode, fixed_mode in [(0o777, 0o755), (0o770, 0o750), (0o755, 0o755), (0o700, 0o700)]:
             self.directory.chmod(mode)
-            assert close_to_writers(self.directory) is None
+            assert restrict_writes(self.directory) is None
             assert stat.S_IMODE(self.directory.stat().st_mode) == fixed_mode
 
     def test_a_shared_directory_is_left_unchanged(self) -> None:
         self.directory.chmod(0o1777)
-        assert f"{self.directory}: other users can write" in str(close_to_writers(self.directory))
+        assert f"{self.directory}: other users can write" in str(restrict_writes(self.directory))
         assert stat.S_IMODE(self.directory.stat().st_mode) == 0o1777
 
     def test_a_directory_of_another_user_is_left_unchanged(self) -> None:
@@ -373,7 +373,7 @@ class LockTests(DirectoryTestCase):
             raise SkipTest("only root can have a folder of another user here")
         self.directory.chmod(0o777)
         with as_nobody():
-            assert "belongs to user 0" in str(close_to_writers(self.directory))
+            assert "belongs to user 0" in str(restrict_writes(self.directory))
         assert stat.S_IMODE(self.directory.stat().st_mode) == 0o777
 
     def test_a_file_that_is_not_readable_is_refused(self) -> None:

@@ -41,7 +41,7 @@ def send_request(node: WebNode, method: str, path: str, *authorization: str) -> 
     wire = node.start_request(method, path, headers=dict(zip(["Authorization"], authorization, strict=False)))
     if path == "/v1/rollout/hosts" and node.membership.queries:
         node.membership.query_result.callback(QueryResult((), []))
-    head, _, body = wire.take_bytes().partition(b"\r\n\r\n")  # some go on without end
+    head, _, body = wire.take_bytes().partition(b"\r\n\r\n")  # some are endless streams
     first, *lines = head.decode().split("\r\n")
     headers = {name.lower(): value for name, _, value in (line.partition(": ") for line in lines)}
     return Response(int(first.split(" ")[1]), headers, body)

@@ -36,7 +36,7 @@ class HeaderTests(SynchronousTestCase):
     def test_caches_must_revalidate(self) -> None:
         """`no-cache` where the ETag covers the whole response, also with 304, and `no-store` everywhere else.
 
-        Otherwise a proxy would answer GET /set/7 itself, and show an old `last_contact_s`.
+        Otherwise a proxy would serve GET /set/7 from its cache, and show an old `last_contact_s`.
         """
         node = WebNode(state=State(Generation(3), {"a": 1}))
         for path, kept in [

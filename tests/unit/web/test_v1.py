@@ -45,7 +45,7 @@ class ReadTests(ProblemTestCase):
         assert WebNode().get("/v1/value").json["last_contact_s"] is None
 
     def test_if_none_match_of_the_state_is_304(self) -> None:
-        """Compare a strong tag, a weak tag, a list and *. Answer 200 if the state is another one.
+        """Compare a strong tag, a weak tag, a list and *. The status is 200 if the state differs.
 
         RFC 9110, 5.6.1.2: a list may have empty elements.
         """
@@ -60,7 +60,7 @@ class ReadTests(ProblemTestCase):
             self.assert_problem(WebNode().get("/v1/value", If_None_Match=known), 400, "If-None-Match")
 
     def test_if_match_of_another_state_is_412(self) -> None:
-        """Answer only with a state that the client wants (RFC 9110, 13.2.1). A weak tag never matches."""
+        """Respond only with a state that matches (RFC 9110, 13.2.1). A weak tag never matches."""
         node = WebNode()
         tag = f'"{node.store.current.tag}"'
         for wanted, status in [(tag, 200), (f'"x", {tag}', 200), ("*", 200), ('"x"', 412), (f"W/{tag}", 412)]:

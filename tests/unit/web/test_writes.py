@@ -106,7 +106,7 @@ class AckTests(SynchronousTestCase):
     def test_shutdown_reports_partial_acknowledgements(self) -> None:
         cluster = Cluster("n2")
         wire = cluster.put("?ack=2")
-        cluster.node.replicator.give_up_confirming()
+        cluster.node.replicator.cancel_confirmations()
         cluster.node.clock.advance(0)
         response = only(wire)
         assert (response.status, response.json["acks"]["held"], response.json["written"]["value"]) == (504, 1, 7)

@@ -1,8 +1,8 @@
 // The cluster's audit trail, a page at a time: for one key, or filtered by key, author and age.
 
-import { byId, element, refresh, say } from "./dom.js";
+import { byId, element, refresh, setText } from "./dom.js";
 import { changeLine, time } from "./history.js";
-import { ask } from "./requests.js";
+import { fetchBody } from "./requests.js";
 import { adjust, linkTo, route } from "./route.js";
 import { counted, sentence } from "./words.js";
 
@@ -28,7 +28,7 @@ const FIELDS = { "audit-key": "key", "audit-author": "author", "audit-days": "da
 export class AuditView {
   constructor(redraw) {
     this.redraw = redraw;
-    this.turn = 0; // a counter, to ignore responses to earlier questions
+    this.requestId = 0; // a counter, to ignore responses to earlier queries
     this.loadedAt = -Infinity;
     byId("audit-filters").addEventListener("submit", (event) => event.preventDefault());
     byId("audit-filters").addEventListener("input", () => {
@@ -43,16 +43,16 @@ export class AuditView {
     this.page = page;
     const shown = page.view === "history" || (page.view === "keys" && route.key !== "");
     byId("audit").hidden = !shown;
-    if (!shown) this.question = undefined;
+    if (!shown) this.queryKey = undefined;
     if (!shown || !page.live) return;
     byId("audit-filters").hidden = page.view !== "history";
     byId("audit-heading").classList.toggle("unseen", page.view === "history");
-    const question = JSON.stringify([page.view, route.key, route.author, route.days, page.access]);
-    if (question !== this.question) {
-      this.question = question;
+    const queryKey = JSON.stringify([page.view, route.key, route.author, route.days, page.access]);
+    if (queryKey !== this.queryKey) {
+      this.queryKey = queryKey;
       byId("audit-entries").replaceChildren();
       byId("audit-more").hidden = true; // its cursor belongs to the previous filters
-      say("audit-note", "");
+      setText("audit-note", "");
       for (const [id, name] of Object.entries(FIELDS))
         if (byId(id) !== document.activeElement) byId(id).value = route[name].replace(/^\./, "");
     } else {
@@ -64,18 +64,18 @@ export class AuditView {
   }
 
   async load(cursor) {
-    const turn = (this.turn += 1);
+    const requestId = (this.requestId += 1);
     const { page } = this;
     [this.tag, this.isPaged, this.isLoading] = [page.state.tag, cursor !== null, true];
     const since = Number(route.days) > 0 ? Math.max(0, Math.floor(page.now() - route.days * 86400)) : "";
     const all = { path: route.key, author: route.author, since, cursor, limit: PAGE_SIZE };
     const query = new URLSearchParams(Object.entries(all).filter(([, value]) => value));
-    const found = await ask(`v1/audit?${query}`).then(JSON.parse, (error) => error);
-    if (turn !== this.turn) return;
+    const found = await fetchBody(`v1/audit?${query}`).then(JSON.parse, (error) => error);
+    if (requestId !== this.requestId) return;
     [this.isLoading, this.loadedAt] = [false, performance.now()];
     if (found instanceof Error) {
       if (found.status !== 400) this.tag = undefined; // so that `render` tries again
-      return say("audit-note", sentence(`cannot load the history: ${found.message}`));
+      return setText("audit-note", sentence(`cannot load the history: ${found.message}`));
     }
     const rows = found.entries.map((entry) => row(entry, page.now()));
     if (cursor === null) refresh(byId("audit-entries"), rows);
@@ -87,7 +87,7 @@ export class AuditView {
     const texts = found.gaps.slice(0, GAPS_SHOWN_MAX).map(({ text }) => text);
     const gaps = texts.join("; ") + more;
     const none = byId("audit-entries").children.length === 0 ? "No changes." : "";
-    say("audit-note", gaps === "" ? none : `Changes may be missing: ${gaps}.`);
+    setText("audit-note", gaps === "" ? none : `Changes may be missing: ${gaps}.`);
     this.redraw();
   }
 }

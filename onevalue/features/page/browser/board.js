@@ -1,8 +1,8 @@
 // The list of keys: switches first, then the other settings, each grouped by parent. Rows are updated in place.
 
-import { arrange, byId, element, enable, enabled, put, refresh, say } from "./dom.js";
+import { arrange, byId, element, enable, enabled, refresh, setIfChanged, setText } from "./dom.js";
 import { FlagView } from "./flag.js";
-import { ask } from "./requests.js";
+import { fetchBody } from "./requests.js";
 import { inView, linkTo, navigate, overlap, route } from "./route.js";
 import { Row } from "./row.js";
 import { inScope, touchesScope, whyLocked } from "./session.js";
@@ -63,7 +63,7 @@ export class Board {
   }
 
   /** This page has written a key. */
-  wrote(path, { tag, generation, superseded_by: winner }) {
+  onWritten(path, { tag, generation, superseded_by: winner }) {
     const note = winner === undefined ? "" : "Overwritten by a concurrent write";
     this.receipts.set(path, { tag, generation, note, have: 1, at: Date.now() });
     for (const row of this.rows.values()) if (row.data.path === path && row.save !== undefined) row.reset();
@@ -74,7 +74,7 @@ export class Board {
   async load(state) {
     [this.loadedFor, this.isStale, this.isLoading] = [state, false, true];
     try {
-      this.keys = JSON.parse(await ask("v1/page/keys"));
+      this.keys = JSON.parse(await fetchBody("v1/page/keys"));
       this.problem = "";
     } catch (error) {
       this.problem = `Cannot load the keys: ${error.message}. Retrying.`;
@@ -95,7 +95,7 @@ export class Board {
     }
     const isOutdated = this.isStale || page.state !== this.loadedFor;
     if (isOutdated && !this.isLoading && page.connection === "live" && !document.hidden) this.load(page.state);
-    say("board-problem", this.problem ?? "");
+    setText("board-problem", this.problem ?? "");
     if (this.keys === null) return;
     this.count(page);
     // Each second only the countdowns change, and relative times at most every ten seconds.
@@ -192,7 +192,7 @@ export class Board {
     }
     const node = this.groups.get(id);
     const about = [section === "settings" && description, owner && `owner: ${owner}`].filter(Boolean).join(" · ");
-    put(node.firstChild.lastChild, "text", about);
+    setIfChanged(node.firstChild.lastChild, "text", about);
     arrange(node.lastChild, rows);
     return node;
   }
@@ -218,11 +218,11 @@ export class Board {
     this.isMissing = visible.length === 0;
     const off = visible.filter(({ data }) => data.on === false).length;
     const switches = visible.filter(({ data }) => data.control === "switch").length;
-    say("switches-count", `${switches - off} on, ${off} off`);
-    say("settings-count", counted(visible.length - switches, "key"));
+    setText("switches-count", `${switches - off} on, ${off} off`);
+    setText("settings-count", counted(visible.length - switches, "key"));
     const missing = route.key === "" ? "No key matches." : `There is no key ${route.key.slice(1)}.`;
     const isEmpty = this.keys.groups.length === 0 && route.key === "";
-    say("board-empty", visible.length > 0 ? "" : isEmpty ? "There are no keys yet." : missing);
+    setText("board-empty", visible.length > 0 ? "" : isEmpty ? "There are no keys yet." : missing);
     byId("key-actions").hidden = route.key === "";
     byId("key-add").hidden = (this.single ?? around) !== undefined;
     enable(byId("key-add"), writable && access.write);
@@ -232,7 +232,7 @@ export class Board {
     }
     const { data, locked = "" } = this.single ?? {};
     const isPartial = locked !== "" && writable && touchesScope(access, data.names) && !inScope(access, data.names);
-    say("key-locked", sentence(isPartial ? "Your token changes only a part of this key" : locked));
+    setText("key-locked", sentence(isPartial ? "Your token changes only a part of this key" : locked));
   }
 }
 

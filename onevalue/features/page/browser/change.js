@@ -1,10 +1,10 @@
 // The confirmation for a change of one key: before and after, a reason and a duration. The node turns the change into
 // a merge patch of that key, so the write never touches another, and other writers cannot make it fail.
 
-import { byId, element, enable, enabled, say } from "./dom.js";
+import { byId, element, enable, enabled, setText } from "./dom.js";
 import { changes } from "./history.js";
 import { indented, parsed } from "./json.js";
-import { Refusal, ask } from "./requests.js";
+import { Refusal, fetchBody } from "./requests.js";
 import { overlap } from "./route.js";
 import { AUTHOR, forDevice } from "./storage.js";
 import { clock, sentence } from "./words.js";
@@ -13,7 +13,7 @@ const CONFIRM_DELAY_MS = 350; // so that a double tap on a switch cannot confirm
 const TYPING_PAUSE_MS = 250;
 const RETRY_MS = 1000;
 const FOR_MAX_S = 31 * 86400; // the longest duration that a node accepts
-const TRY_ANOTHER = " Retrying. The page of any other host can make the same change.";
+const RETRY_HINT = " Retrying. The page of any other host can make the same change.";
 const JSON_BODY = { "Content-Type": "application/json" };
 
 /** The heading and the button for each kind of change. */
@@ -31,19 +31,19 @@ const WORDS = {
   end: ["End the override of KEY?", "End override"],
 };
 
-/** Ask the node what a change would do. Throws like `ask`. */
+/** Ask the node what a change would do. Throws like `fetchBody`. */
 export async function previewOf({ path, action, text, base, user }) {
   const body = JSON.stringify({ path, action: action === "extend" ? "keep" : action, text, base, user });
-  return JSON.parse(await ask("v1/page/preview", { method: "POST", headers: JSON_BODY, body }));
+  return JSON.parse(await fetchBody("v1/page/preview", { method: "POST", headers: JSON_BODY, body }));
 }
 
 export class Change {
-  /** `wrote(path, state)` is called after each write. */
-  constructor(page, wrote) {
+  /** `onWritten(path, state)` is called after each write. */
+  constructor(page, onWritten) {
     this.page = page;
-    this.wrote = wrote;
+    this.onWritten = onWritten;
     this.dialog = byId("change");
-    this.turn = 0; // a counter, to ignore responses to earlier questions
+    this.requestId = 0; // a counter, to ignore responses to earlier previews
     byId("change-form").addEventListener("submit", (event) => {
       event.preventDefault();
       if (enabled(byId("change-go"))) this.write();
@@ -60,9 +60,9 @@ export class Change {
     this.preview = null;
     this.busy = false;
     this.state = this.page.state;
-    this.turn += 1;
+    this.requestId += 1;
     clearTimeout(this.typing);
-    say(
+    setText(
       "change-heading",
       WORDS[action][0].replace("KEY", () => path.slice(1)),
     );
@@ -75,7 +75,7 @@ export class Change {
     byId("change-text").rows = Math.max(3, Math.min(16, byId("change-text").value.split("\n").length + 1));
     byId("change-for-field").hidden = Boolean(strict) || action === "keep" || action === "end";
     byId("change-forever").hidden = byId("change-forever").disabled = action === "extend";
-    say("change-for-label", action === "extend" ? "Extend by" : "Duration");
+    setText("change-for-label", action === "extend" ? "Extend by" : "Duration");
     byId("change-for").value = action === "extend" ? "3600" : "";
     byId("change-author-field").hidden = this.page.access.author !== ""; // the token names the author
     byId("change-author").value = forDevice.get(AUTHOR);
@@ -91,12 +91,12 @@ export class Change {
 
   clear() {
     byId("change-diff").replaceChildren();
-    for (const id of ["change-problem", "change-place", "change-news"]) say(id, "");
+    for (const id of ["change-problem", "change-place", "change-news"]) setText(id, "");
   }
 
   typed() {
     this.preview = null;
-    this.turn += 1;
+    this.requestId += 1;
     this.ready();
     clearTimeout(this.typing);
     this.typing = setTimeout(() => this.check(), TYPING_PAUSE_MS);
@@ -115,29 +115,29 @@ export class Change {
 
   /** Get the preview, and show it. The button waits until the user has had a moment to see anything new. */
   async check() {
-    const turn = (this.turn += 1);
+    const requestId = (this.requestId += 1);
     const { current } = this;
     this.retryAt = Infinity;
     if (current.path.trim() === "" || current.text?.trim() === "") return this.clear();
-    this.awaited = turn;
+    this.awaited = requestId;
     const preview = await previewOf(current).catch((error) => error);
-    if (turn !== this.turn) return;
+    if (requestId !== this.requestId) return;
     this.awaited = undefined;
     const failed = preview instanceof Error;
     const isSilent = failed && !(preview instanceof Refusal);
     if (isSilent) this.retryAt = performance.now() + RETRY_MS;
     const [before, after] = [this.preview, preview].map((each) => JSON.stringify(each?.differences));
     if (!failed && this.preview !== null && before !== after)
-      say("change-news", "Someone has changed this key in the meantime.");
+      setText("change-news", "Someone has changed this key in the meantime.");
     const isNew = failed || JSON.stringify(preview) !== JSON.stringify(this.preview);
     this.preview = failed ? null : preview;
     // Writes of other keys change nothing here, so they do not wipe out the error of a failed write.
     if (isNew) {
-      say(
+      setText(
         "change-problem",
-        sentence(failed ? preview.message : (preview.refusal ?? "")) + (isSilent ? TRY_ANOTHER : ""),
+        sentence(failed ? preview.message : (preview.refusal ?? "")) + (isSilent ? RETRY_HINT : ""),
       );
-      say("change-place", preview.response?.excerpt ?? "");
+      setText("change-place", preview.response?.excerpt ?? "");
       byId("change-diff").replaceChildren(...(failed ? [] : this.lines(preview)));
       this.shownAt = performance.now();
       setTimeout(() => this.ready(), CONFIRM_DELAY_MS + 10);
@@ -163,8 +163,8 @@ export class Change {
     const waited = performance.now() - this.shownAt >= CONFIRM_DELAY_MS;
     const allowed = !forces || page.access.scope === undefined;
     enable(byId("change-go"), preview !== null && preview.patch !== "{}" && waited && allowed && !busy && page.live);
-    say("change-go", busy ? "Saving" : WORDS[request.action][1] + (forces && allowed ? " anyway" : ""));
-    say("change-override", this.effectOnOverride());
+    setText("change-go", busy ? "Saving" : WORDS[request.action][1] + (forces && allowed ? " anyway" : ""));
+    setText("change-override", this.effectOnOverride());
   }
 
   /** The override that the change affects, if any. One of another field of the same flag is left alone. */
@@ -197,7 +197,7 @@ export class Change {
     if (!this.dialog.open) return;
     // One request at a time: on a slow connection, a busy cluster would make each response obsolete.
     const isDue = page.state !== this.state || performance.now() > this.retryAt;
-    if (isDue && page.live && !this.busy && this.awaited !== this.turn) {
+    if (isDue && page.live && !this.busy && this.awaited !== this.requestId) {
       this.state = page.state;
       this.check();
     }
@@ -216,16 +216,17 @@ export class Change {
     };
     const query = new URLSearchParams(Object.entries(all).filter(([, text]) => text !== ""));
     this.busy = true;
-    say("change-problem", ""); // so that a repeated error is announced again
+    setText("change-problem", ""); // so that a repeated error is announced again
     this.ready();
     try {
-      const written = await ask(`v1/value?${query}`, { method: "PATCH", headers: JSON_BODY, body: preview.patch });
+      const options = { method: "PATCH", headers: JSON_BODY, body: preview.patch };
+      const written = await fetchBody(`v1/value?${query}`, options);
       if (request === this.request) this.dialog.close();
-      this.wrote(preview.path, JSON.parse(written));
+      this.onWritten(preview.path, JSON.parse(written));
     } catch (error) {
       const isCertain = error instanceof Refusal && error.status !== 504;
       const why = isCertain ? `Not saved: ${error.message}` : `The outcome is unknown: ${error.message}`;
-      if (request === this.request) say("change-problem", sentence(why));
+      if (request === this.request) setText("change-problem", sentence(why));
     }
     if (request !== this.request) return;
     this.busy = false;

@@ -1,13 +1,13 @@
 // Conflicts: changes that a concurrent write to the same key overwrote or hides. Each can be restored or dismissed.
 
-import { button, byId, element, enable, enabled, keyLink, say } from "./dom.js";
-import { ask } from "./requests.js";
+import { button, byId, element, enable, enabled, keyLink, setText } from "./dom.js";
+import { fetchBody } from "./requests.js";
 import { inView } from "./route.js";
 import { whyLocked } from "./session.js";
 import { AUTHOR, forDevice } from "./storage.js";
 import { ago, brief, clock, sentence } from "./words.js";
 
-const whoOf = ({ author, origin }) => author || `a client of ${origin || "an unknown host"}`;
+const authorOf = ({ author, origin }) => author || `a client of ${origin || "an unknown host"}`;
 
 export class ConflictsView {
   /** `restore(conflict, who)` is called when the user wants to restore a change. */
@@ -24,7 +24,7 @@ export class ConflictsView {
 
   confirmDismissal(conflict) {
     this.dismissing = conflict;
-    say("dismissing-heading", `Dismiss the conflict of ${conflict.path.slice(1) || "the value"}?`);
+    setText("dismissing-heading", `Dismiss the conflict of ${conflict.path.slice(1) || "the value"}?`);
     byId("dismissing").showModal();
   }
 
@@ -34,7 +34,7 @@ export class ConflictsView {
     if (signature !== this.signature) {
       this.signature = signature;
       byId("conflicts").replaceChildren(...conflicts.map((each) => this.row(each, page.now())));
-      say("conflicts-problem", "");
+      setText("conflicts-problem", "");
     }
     byId("conflicts").hidden = conflicts.length === 0;
     conflicts.forEach(({ names }, at) => {
@@ -49,8 +49,9 @@ export class ConflictsView {
     const won = stands === undefined ? "removed it" : `changed it to ${brief(stands)}`;
     const [what, then] = diff.length > 0 ? ["changed", "set another value"] : [lost, won];
     const hides = until ? ` in an override, until ${clock(until, now)}. Restoring it sooner ends the override` : "";
-    const who = whoOf(conflict);
-    const text = ` was ${what} by ${who}, ${ago(Math.max(0, now - time))}. Concurrently, ${whoOf(by)} ${then}${hides}.`;
+    const who = authorOf(conflict);
+    const age = ago(Math.max(0, now - time));
+    const text = ` was ${what} by ${who}, ${age}. Concurrently, ${authorOf(by)} ${then}${hides}.`;
     const action = (label, press) => button(label, ({ target }) => enabled(target) && press());
     const restore = conflict.restore.length > 0 ? [action("Restore", () => this.restore(conflict, who))] : [];
     const actions = element(
@@ -72,5 +73,7 @@ async function dismiss({ names }) {
     headers: { "Content-Type": "application/json" },
     body: JSON.stringify({ names }),
   };
-  await ask(`v1/dismiss?${query}`, request).catch((error) => say("conflicts-problem", sentence(error.message)));
+  await fetchBody(`v1/dismiss?${query}`, request).catch((error) =>
+    setText("conflicts-problem", sentence(error.message)),
+  );
 }

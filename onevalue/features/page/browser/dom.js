@@ -32,7 +32,7 @@ export function keyLink(path) {
 }
 
 /** Set an attribute, or with "text" the text, unless it has that value already. `undefined` removes an attribute. */
-export function put(node, name, value) {
+export function setIfChanged(node, name, value) {
   if (name === "text") {
     if (node.textContent !== escaped(value)) node.textContent = escaped(value);
   } else if (value === undefined) node.removeAttribute(name);
@@ -40,7 +40,7 @@ export function put(node, name, value) {
 }
 
 /** Set an element's text, and hide it if empty. Unchanged text is left alone, so it is not announced twice. */
-export function say(id, words) {
+export function setText(id, words) {
   const [node, text] = [byId(id), escaped(words)];
   if (node.textContent !== text) node.textContent = text;
   node.hidden = text === "";
@@ -48,7 +48,7 @@ export function say(id, words) {
 
 /** Enable or disable a button. `disabled` would lose the keyboard focus, so handlers check `enabled` instead. */
 export function enable(node, usable) {
-  put(node, "aria-disabled", usable ? undefined : "true");
+  setIfChanged(node, "aria-disabled", usable ? undefined : "true");
 }
 
 /** Whether a button is enabled. */

@@ -1,8 +1,8 @@
 // The write dialog's JSON editor: search, and syntax errors as the user types.
 
-import { byId, say } from "./dom.js";
-import { faultOf } from "./json.js";
-import { ask } from "./requests.js";
+import { byId, setText } from "./dom.js";
+import { syntaxErrorOf } from "./json.js";
+import { fetchBody } from "./requests.js";
 
 const TYPING_PAUSE_MS = 300; // then the node is asked to explain the error
 export const LINES_MAX = 25; // visible at once; a longer text gets a search field
@@ -47,23 +47,23 @@ export class Editor {
 
   validate() {
     const typed = this.text.value.trim();
-    const fault = this.dialog.base === null ? "" : faultOf(typed);
-    say("writing-fault", fault);
-    say("writing-place", "");
-    say("as-text", fault !== "" && /^[^{["]/.test(typed) ? "Save as a string" : "");
+    const fault = this.dialog.base === null ? "" : syntaxErrorOf(typed);
+    setText("writing-fault", fault);
+    setText("writing-place", "");
+    setText("as-text", fault !== "" && /^[^{["]/.test(typed) ? "Save as a string" : "");
     this.text.setAttribute("aria-invalid", String(fault !== "" && typed !== ""));
     this.dialog.ready();
-    clearTimeout(this.asking);
-    if (fault !== "" && typed !== "") this.asking = setTimeout(() => this.explain(typed), TYPING_PAUSE_MS);
+    clearTimeout(this.explainTimer);
+    if (fault !== "" && typed !== "") this.explainTimer = setTimeout(() => this.explain(typed), TYPING_PAUSE_MS);
   }
 
   /** Get the node's explanation of a syntax error. The request's precondition always fails, so nothing is written. */
   async explain(typed) {
     const headers = { "Content-Type": "application/json", "If-None-Match": "*" };
-    const error = await ask("v1/value", { method: "PUT", headers, body: typed }).catch((refusal) => refusal);
+    const error = await fetchBody("v1/value", { method: "PUT", headers, body: typed }).catch((refusal) => refusal);
     if (error.status !== 400 || typed !== this.text.value.trim()) return;
-    say("writing-fault", `${error.message}.`);
-    say("writing-place", error.response.excerpt ?? "");
-    if (/: use (true|false|null)$/.test(error.message)) say("as-text", ""); // the string "False" is truthy
+    setText("writing-fault", `${error.message}.`);
+    setText("writing-place", error.response.excerpt ?? "");
+    if (/: use (true|false|null)$/.test(error.message)) setText("as-text", ""); // the string "False" is truthy
   }
 }

@@ -1,7 +1,7 @@
 // A flag's own view: its rules, or the forms that edit its audience and evaluate it. The node supplies every fact.
 
 import { previewOf } from "./change.js";
-import { button, byId, element, enable, enabled, put, refresh, say } from "./dom.js";
+import { button, byId, element, enable, enabled, refresh, setIfChanged, setText } from "./dom.js";
 import { indented, parsed } from "./json.js";
 import { whyLocked } from "./session.js";
 import { sentence } from "./words.js";
@@ -13,7 +13,7 @@ export class FlagView {
   /** `board` carries out changes. */
   constructor(board) {
     this.board = board;
-    this.turn = 0; // a counter, to ignore responses to earlier evaluations
+    this.requestId = 0; // a counter, to ignore responses to earlier evaluations
     const submit = (id, action, text) =>
       byId(`${id}-form`).addEventListener("submit", (event) => {
         event.preventDefault();
@@ -23,8 +23,8 @@ export class FlagView {
     submit("member", "include", () => (this.adding = `${this.list}=${byId("member").value.trim()}`));
     for (const id of ["member", "member-list"]) byId(id).addEventListener("input", () => this.drawAudience());
     byId("trial").addEventListener("input", () => {
-      this.turn += 1;
-      say("trial-result", "");
+      this.requestId += 1;
+      setText("trial-result", "");
       clearTimeout(this.typing);
       this.typing = setTimeout(() => this.evaluate(), TYPING_PAUSE_MS);
     });
@@ -47,15 +47,15 @@ export class FlagView {
     byId("flag").hidden = data?.state === undefined;
     byId("audience").hidden = byId("trial").hidden = data?.audience === undefined;
     if (byId("flag").hidden) return;
-    say("flag-state", sentence(data.state));
-    say("flag-problems", (data.problems ?? []).map(sentence).join(" "));
-    say("flag-rules", data.rules === undefined ? "" : indented(parsed(data.rules)));
+    setText("flag-state", sentence(data.state));
+    setText("flag-problems", (data.problems ?? []).map(sentence).join(" "));
+    setText("flag-rules", data.rules === undefined ? "" : indented(parsed(data.rules)));
     if (data.audience === undefined) return;
     const isAnother = data.path !== before?.path;
     if (isAnother) byId("member").value = "";
     if (isAnother || byId("percent").value === before.audience?.percent) byId("percent").value = data.audience.percent;
     this.drawAudience();
-    if (isAnother) say("trial-result", "");
+    if (isAnother) setText("trial-result", "");
     if (data !== before) this.evaluate(); // a segment may have changed, too
   }
 
@@ -72,7 +72,7 @@ export class FlagView {
     }
     const typed = byId("member").value.trim();
     enable(byId("percent-go"), this.mayChange("percent"));
-    put(byId("percent"), "readonly", this.mayChange("percent") ? undefined : "");
+    setIfChanged(byId("percent"), "readonly", this.mayChange("percent") ? undefined : "");
     enable(byId("member-go"), this.mayChange(this.list, typed));
     const names = new Set(["users", "segments", ...lists.map(([list]) => list)]);
     refresh(
@@ -100,12 +100,12 @@ export class FlagView {
   }
 
   async evaluate() {
-    const turn = (this.turn += 1);
+    const requestId = (this.requestId += 1);
     const [user, text] = [byId("trial-user").value.trim(), byId("trial-attributes").value.trim()];
-    if (user === "" && text === "") return say("trial-result", "");
+    if (user === "" && text === "") return setText("trial-result", "");
     const found = await previewOf({ path: this.data.path, action: "evaluate", user, text }).catch((error) => error);
-    if (turn !== this.turn) return;
-    say("trial-result", found instanceof Error ? sentence(found.message) : `${found.value}: ${found.reason}`);
-    put(byId("trial-result"), "data-value", String(found.value));
+    if (requestId !== this.requestId) return;
+    setText("trial-result", found instanceof Error ? sentence(found.message) : `${found.value}: ${found.reason}`);
+    setIfChanged(byId("trial-result"), "data-value", String(found.value));
   }
 }

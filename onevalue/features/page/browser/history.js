@@ -1,6 +1,6 @@
 // The latest changes: each with its author, reason and replication time, and recent events.
 
-import { button, byId, element, enable, keyLink, refresh, say } from "./dom.js";
+import { button, byId, element, enable, keyLink, refresh, setText } from "./dom.js";
 import { clock, duration } from "./words.js";
 
 const ROWS_MAX = 5;
@@ -23,7 +23,7 @@ export class HistoryView {
       refresh(byId("history"), items);
       if (rows.length === 0) byId("history").append(element("li", { class: "muted", text: "No changes yet." }));
       byId("events").replaceChildren(...events.map((event) => eventRow(event, now)));
-      say("events-host", page.hosts?.name ?? "this host");
+      setText("events-host", page.hosts?.name ?? "this host");
     }
     for (const each of byId("history").querySelectorAll("button")) enable(each, page.writable && page.access.write);
   }

@@ -1,7 +1,7 @@
 // The host list: unhealthy hosts first, each linking to its own page. In a large fleet, healthy hosts are dots.
 
-import { button, byId, element, refresh, say } from "./dom.js";
-import { ask } from "./requests.js";
+import { button, byId, element, refresh, setText } from "./dom.js";
+import { fetchBody } from "./requests.js";
 import { clock, duration } from "./words.js";
 
 const ROWS_MAX = 16;
@@ -42,7 +42,7 @@ export class HostsView {
     if (page.hosts === null || page.hosts === this.rendered) return;
     this.rendered = page.hosts;
     const { members, name, count, programs } = this.rendered;
-    say("programs", programs?.text ? `Programs: ${programs.text}` : "");
+    setText("programs", programs?.text ? `Programs: ${programs.text}` : "");
     byId("programs").classList.toggle("fault", programs?.overdue > 0);
     const urgent = (host) => URGENT.includes(markOf(host));
     const rank = (host) =>
@@ -63,7 +63,7 @@ export class HostsView {
     const dots = sorted.slice(rows.length).map((host) => element("li", {}, this.dot(host)));
     refresh(byId("dots"), dots);
     byId("dots").hidden = few;
-    say("hosts-all", count <= ROWS_MAX ? "" : this.all ? "Show fewer" : `List all ${count}`);
+    setText("hosts-all", count <= ROWS_MAX ? "" : this.all ? "Show fewer" : `List all ${count}`);
     this.conditions = new Map(members.map((host) => [host.name, host.condition]));
     this.next(members, name);
   }
@@ -111,25 +111,25 @@ export class HostsView {
     const { address } = members[0];
     const local = address.startsWith("127.") || address.startsWith("[::1]") || address === "::1";
     const start = "Other hosts cannot reach this one yet. Restart it with its address:";
-    say("next-host-how", local ? start : "On the next host:");
-    say("next-host-command", local ? "onevalue run --advertise ADDRESS" : `onevalue run --join ${address}`);
+    setText("next-host-how", local ? start : "On the next host:");
+    setText("next-host-command", local ? "onevalue run --advertise ADDRESS" : `onevalue run --join ${address}`);
   }
 
   open(name) {
     this.name = name;
-    say("forgetting-heading", `Remove ${name}?`);
-    say("forgetting-problem", "");
+    setText("forgetting-heading", `Remove ${name}?`);
+    setText("forgetting-problem", "");
     this.forgetting.showModal();
   }
 
   async forget(name) {
-    say("forgetting-problem", "");
+    setText("forgetting-problem", "");
     const body = JSON.stringify({ name, prune: true });
     try {
-      await ask("v1/force-leave", { method: "POST", headers: { "Content-Type": "application/json" }, body });
+      await fetchBody("v1/force-leave", { method: "POST", headers: { "Content-Type": "application/json" }, body });
       if (name === this.name) this.forgetting.close();
     } catch (error) {
-      if (name === this.name) say("forgetting-problem", `The host was not removed: ${error.message}.`);
+      if (name === this.name) setText("forgetting-problem", `The host was not removed: ${error.message}.`);
     }
   }
 }

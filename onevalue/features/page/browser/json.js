@@ -84,7 +84,7 @@ export const next = (tree) => tree.members && member(member(tree, ROLLOUT) ?? { 
 const STRING_OR_WHITESPACE = /("[^"\\]*(?:\\.[^"\\]*)*")|[\s\u200b\u2060]+/g;
 
 /** The syntax error in a string, or "" if it is valid JSON. Nodes accept any whitespace, including non-breaking. */
-export function faultOf(text) {
+export function syntaxErrorOf(text) {
   if (text.trim() === "") return "Enter a value.";
   try {
     JSON.parse(text.replace(STRING_OR_WHITESPACE, (_, quoted) => quoted ?? " "));
@@ -137,17 +137,17 @@ function between(a, b) {
 }
 
 /**
- * A three-way merge of `mine` and `theirs`, as {text, clash}. Objects are merged key by key, and anything else
- * is replaced whole, as on the nodes. If both changed the same key, `mine` wins and `clash` is set.
+ * A three-way merge of `mine` and `theirs`, as {text, hasConflict}. Objects are merged key by key, and anything else
+ * is replaced whole, as on the nodes. If both changed the same key, `mine` wins and `hasConflict` is set.
  */
 export function merged(base, mine, theirs) {
-  let clash = false;
+  let hasConflict = false;
   const merge = (was, own, other) => {
     if (same(own, was)) return other;
     if (same(other, was) || same(other, own)) return own;
     const sides = [was, own, other];
     if (sides.some((each) => each?.open !== "{")) {
-      clash = true;
+      hasConflict = true;
       return own;
     }
     const [before, here, there] = sides.map(({ members }) => new Map(members.map((each) => [each.name, each])));
@@ -155,7 +155,7 @@ export function merged(base, mine, theirs) {
     return { ...own, members: members.filter((each) => each !== undefined) };
   };
   const text = indented(merge(parsed(base), parsed(mine), parsed(theirs)));
-  return { text, clash };
+  return { text, hasConflict };
 }
 
 /** Both trees have the same text, or neither is there. */

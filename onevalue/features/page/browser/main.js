@@ -4,7 +4,7 @@ import { AuditView } from "./audit.js";
 import { Board } from "./board.js";
 import { Change } from "./change.js";
 import { ConflictsView } from "./conflicts.js";
-import { byId, element, refresh, say } from "./dom.js";
+import { byId, element, refresh, setText } from "./dom.js";
 import { HistoryView } from "./history.js";
 import { HostsView } from "./hosts.js";
 import { token } from "./requests.js";
@@ -16,10 +16,10 @@ import { SILENCE_MAX_MS, Stream } from "./stream.js";
 import { TemporaryView } from "./temporary.js";
 import { Toolbar } from "./toolbar.js";
 import { ValueView } from "./value.js";
-import { counted, duration, escaped, haveIt } from "./words.js";
+import { counted, describeHosts, duration, escaped } from "./words.js";
 import { Writing } from "./writing.js";
 
-const QUIET_MS = 1500; // shorter states are neither shown as waiting nor announced
+const TRANSIENT_MS = 1500; // shorter states are neither shown as waiting nor announced
 const TITLE_VALUE_MAX = 24;
 
 /** What the page knows: the newest of each kind of event, and the connection. */
@@ -80,7 +80,7 @@ const ifWritable =
   };
 const edit = ifWritable(() => writing.edit());
 const undo = ifWritable((state) => writing.undo(state));
-const change = new Change(page, (path, written) => board.wrote(path, written));
+const change = new Change(page, (path, written) => board.onWritten(path, written));
 const changeKey = ifWritable((request) => change.open(request));
 const board = new Board(page, { change: changeKey, undo, signIn: () => session.open(), redraw: draw });
 const views = [
@@ -122,25 +122,25 @@ function frame() {
   const { connection, hosts, state } = page;
   document.body.dataset.connection = connection;
   byId("all").hidden = state === null || hosts === null;
-  say("connection", { live: "live", lost: "disconnected", denied: "no token" }[connection] ?? connection);
+  setText("connection", { live: "live", lost: "disconnected", denied: "no token" }[connection] ?? connection);
   const { level, text, more } = sentence();
   const remedies = connection === "live" ? (hosts?.health?.troubles ?? []).map(({ mend }) => mend) : [];
   const items = [...new Set(remedies)].filter(Boolean).map((text) => element("li", { text }));
   refresh(byId("remedies"), items);
-  say("headline", text);
-  say("more", more);
+  setText("headline", text);
+  setText("more", more);
   byId("now").hidden = text === "";
   byId("now").dataset.level = level;
   document.title = title(level, text, state?.text ?? "");
   if (hosts === null) return;
   loaded ??= hosts.version;
-  say("cluster", hosts.cluster);
+  setText("cluster", hosts.cluster);
   byId("cluster").style.setProperty("--hue", hueOf(hosts.cluster));
   document.body.style.setProperty("--band", hosts.cluster ? `hsl(${hueOf(hosts.cluster)} 65% 42%)` : "transparent");
-  say("count", counted(hosts.expected, "host"));
-  say("seen", `seen from ${hosts.name}`);
-  say("version", `OneValue ${hosts.version}`);
-  say("exposure", hosts.exposure.map((each) => `${each[0].toUpperCase()}${each.slice(1)}.`).join(" "));
+  setText("count", counted(hosts.expected, "host"));
+  setText("seen", `seen from ${hosts.name}`);
+  setText("version", `OneValue ${hosts.version}`);
+  setText("exposure", hosts.exposure.map((each) => `${each[0].toUpperCase()}${each.slice(1)}.`).join(" "));
 }
 
 /** The headline. Problems of the page itself take precedence over the node's. */
@@ -164,7 +164,7 @@ function sentence() {
       more: `The node runs ${hosts.version}. Reload the page.`,
     };
   if (hosts.headline.level !== "wait") waitsSince = null;
-  else if (performance.now() - (waitsSince ??= performance.now()) < QUIET_MS && shown !== null) return shown;
+  else if (performance.now() - (waitsSince ??= performance.now()) < TRANSIENT_MS && shown !== null) return shown;
   shown = hosts.headline;
   return shown;
 }
@@ -187,7 +187,7 @@ const HUES = [20, 45, 190, 220, 262, 325]; // no red and no green, which indicat
 /** A colour for a name, as an angle: production, staging, dev, test and qa differ. */
 export function hueOf(name) {
   let hash = 7;
-  for (const letter of name) hash = (hash * 1989 + letter.codePointAt(0)) % 100_003;
+  for (const character of name) hash = (hash * 1989 + character.codePointAt(0)) % 100_003;
   return HUES[hash % HUES.length];
 }
 
@@ -210,19 +210,20 @@ function announce() {
   const { connection, state } = page;
   if (connection === "connecting") return; // usually transient
   firstTag ??= state?.tag;
-  const rollout = state?.rollout && `Rollout in progress: ${haveIt(state.rollout.on, page.hosts?.expected ?? 0)}`;
-  const news = { how: byId("headline").textContent, value: state === null ? "" : (rollout ?? spoken(page)) };
-  for (const [kind, text] of Object.entries(news)) {
+  const rollout =
+    state?.rollout && `Rollout in progress: ${describeHosts(state.rollout.on, page.hosts?.expected ?? 0)}`;
+  const updates = { how: byId("headline").textContent, value: state === null ? "" : (rollout ?? announcementOf(page)) };
+  for (const [kind, text] of Object.entries(updates)) {
     if (text === announced[kind] || text === "") continue;
     const first = kind === "value" ? state.tag === firstTag : !announced[kind]; // what was there is no news
     announced[kind] = text;
     clearTimeout(announced[`${kind} timer`]);
     if (!first)
-      announced[`${kind} timer`] = setTimeout(() => (byId("announcer").textContent = escaped(text)), QUIET_MS);
+      announced[`${kind} timer`] = setTimeout(() => (byId("announcer").textContent = escaped(text)), TRANSIENT_MS);
   }
 }
 
-function spoken({ history, state }) {
+function announcementOf({ history, state }) {
   const { author, origin, text = "" } = state;
   const who = author ? `by ${author}` : `at ${origin || "an unknown host"}`;
   const { tag, differences: [first] = [], differences_count: count } = history?.states[0] ?? {};

@@ -46,7 +46,7 @@ export class Refusal extends Error {
 }
 
 /** Return the response body. Throws a Refusal for a problem document, and a readable Error for anything else. */
-export async function ask(path, { method = "GET", headers = {}, body } = {}) {
+export async function fetchBody(path, { method = "GET", headers = {}, body } = {}) {
   let response;
   try {
     const signal = AbortSignal.timeout(RESPONSE_TIME_MAX_MS);

@@ -1,10 +1,10 @@
 // The current rollout: which hosts have the new value, what changes, and the rollback button.
 
-import { byId, enable, say } from "./dom.js";
+import { byId, enable, setText } from "./dom.js";
 import { changes } from "./history.js";
 import { inView, route } from "./route.js";
-import { sayWho } from "./value.js";
-import { haveIt } from "./words.js";
+import { showAttribution } from "./value.js";
+import { describeHosts } from "./words.js";
 
 const inRoute = ({ path }) => inView(path);
 
@@ -22,9 +22,9 @@ export class RolloutView {
       rollout.differences_count > rollout.differences.length || rollout.differences.some(inRoute);
     byId("rollout").hidden = rollout === undefined || hosts === null || (route.key !== "" && !concerns());
     if (byId("rollout").hidden) return;
-    say("rollout-where", haveIt(rollout.on, hosts.expected));
-    if (rollout.started) sayWho("rollout-by", "Started", rollout.started, page.now());
-    else sayWho("rollout-by", "This stage was started", state, page.now());
+    setText("rollout-where", describeHosts(rollout.on, hosts.expected));
+    if (rollout.started) showAttribution("rollout-by", "Started", rollout.started, page.now());
+    else showAttribution("rollout-by", "This stage was started", state, page.now());
     enable(byId("roll-back"), writable && page.access.write);
     if (rollout === this.rendered) return;
     this.rendered = rollout;

@@ -1,7 +1,7 @@
 // One key: its name, description and last change, and the switch, field or button that changes it.
 
 import { previewOf } from "./change.js";
-import { button, element, enable, enabled, put } from "./dom.js";
+import { button, element, enable, enabled, setIfChanged } from "./dom.js";
 import { linkTo, navigate } from "./route.js";
 import { ago, brief, countdown, counted, quoted, sentence } from "./words.js";
 
@@ -53,26 +53,26 @@ export class Row {
     const isNew = data.text !== this.data.text || data.options?.join() !== this.data.options?.join();
     this.data = data;
     if (data.control === "switch") {
-      put(this.control, "aria-checked", String(data.on));
-      put(this.node, "data-on", String(data.on));
+      setIfChanged(this.control, "aria-checked", String(data.on));
+      setIfChanged(this.node, "data-on", String(data.on));
     } else if (data.control === "json") {
-      put(this.control, "text", data.text === undefined ? "not set" : brief(data.text));
-      put(this.control, "aria-label", `${this.control.textContent}: edit ${data.path.slice(1)}`);
+      setIfChanged(this.control, "text", data.text === undefined ? "not set" : brief(data.text));
+      setIfChanged(this.control, "aria-label", `${this.control.textContent}: edit ${data.path.slice(1)}`);
     } else if (this.shown === undefined || isNew) this.showValue(isDirty);
     this.locked = locked;
     this.lock(controlLocked, access);
     const about = [data.description, data.owner !== owner && `owner: ${data.owner}`].filter(Boolean).join(" · ");
-    put(this.description, "text", about);
-    put(this.description, "title", about || undefined);
+    setIfChanged(this.description, "text", about);
+    setIfChanged(this.description, "title", about || undefined);
     const { by } = data;
     const last = by && [by.author, ago(Math.max(0, now - by.time)), by.message].filter(Boolean).join(" · ");
-    put(this.last, "text", last ?? "");
-    put(this.last, "title", last);
+    setIfChanged(this.last, "text", last ?? "");
+    setIfChanged(this.last, "title", last);
     this.showBadges(badgesOf(data, badges, now));
     if (data.flag === undefined) return this.rules.remove();
     if (this.rules.parentNode === null) this.title.insertBefore(this.rules, this.badges);
-    put(this.rules, "text", brief(data.flag, data.audience ? 32 : 16));
-    put(this.rules, "aria-label", `${this.rules.textContent}: edit ${data.path.slice(1)}`);
+    setIfChanged(this.rules, "text", brief(data.flag, data.audience ? 32 : 16));
+    setIfChanged(this.rules, "aria-label", `${this.rules.textContent}: edit ${data.path.slice(1)}`);
     enable(this.rules, locked === "" || data.audience !== undefined);
   }
 
@@ -81,9 +81,9 @@ export class Row {
     const { control } = this;
     // A control that asks for a sign-in must still get the tap.
     if (control.tagName === "BUTTON") enable(control, why === "");
-    else put(control, control.tagName === "INPUT" ? "readonly" : "disabled", why === "" ? undefined : "");
-    put(this.cell, "title", why || undefined);
-    put(this.node, "data-locked", why !== "" && access.signed_in ? "" : undefined);
+    else setIfChanged(control, control.tagName === "INPUT" ? "readonly" : "disabled", why === "" ? undefined : "");
+    setIfChanged(this.cell, "title", why || undefined);
+    setIfChanged(this.node, "data-locked", why !== "" && access.signed_in ? "" : undefined);
   }
 
   showBadges(badges) {
@@ -149,8 +149,8 @@ export class Row {
 
   showFault(text) {
     if (text !== "") this.fault ??= this.node.appendChild(element("p", { class: "fault", role: "alert" }));
-    if (this.fault !== undefined) put(this.fault, "text", text);
-    put(this.control, "aria-invalid", text === "" ? undefined : "true");
+    if (this.fault !== undefined) setIfChanged(this.fault, "text", text);
+    setIfChanged(this.control, "aria-invalid", text === "" ? undefined : "true");
   }
 
   async submit() {
@@ -189,8 +189,8 @@ export class Row {
     const { connected = 0, have: confirmed = 0 } = programs ?? {};
     const noun = isSample ? "sampled program" : "program";
     const reach = connected > 0 ? `, received by ${confirmed} of ${counted(connected, noun)}` : "";
-    put(mark, "class", have >= expected && confirmed >= connected ? "mark has-it" : "mark suspect");
-    put(words, "text", receipt.note || spread + reach);
+    setIfChanged(mark, "class", have >= expected && confirmed >= connected ? "mark has-it" : "mark suspect");
+    setIfChanged(words, "text", receipt.note || spread + reach);
     enable(undo, page.writable);
   }
 }

@@ -1,6 +1,6 @@
 // Signing in and out, and what the token allows. The node enforces scopes; the page only avoids offering a refusal.
 
-import { byId, say } from "./dom.js";
+import { byId, setText } from "./dom.js";
 import { token } from "./requests.js";
 
 const startsWith = (names, prefix) => prefix.every((name, at) => names[at] === name);
@@ -67,10 +67,10 @@ export class Session {
     const opens = shown && byId("gate").hidden;
     byId("gate").hidden = !shown;
     byId("gate-cancel").hidden = denied;
-    say("gate-why", refused ? "This token is unknown, has expired or was revoked." : "Paste your token.");
+    setText("gate-why", refused ? "This token is unknown, has expired or was revoked." : "Paste your token.");
     if (opens) byId("gate-token").focus();
     const known = access.signed_in && !denied;
-    say("user", known ? (access.author || "Signed in") + (access.write ? "" : " (read-only)") : "");
+    setText("user", known ? (access.author || "Signed in") + (access.write ? "" : " (read-only)") : "");
     byId("sign-in").hidden = shown || known || access.write;
     byId("sign-out").hidden = !known || token.text === ""; // a login proxy may have added the token
   }

@@ -1,6 +1,6 @@
 // Temporary overrides, each with its countdown, the value that it reverts to, and the buttons that change it.
 
-import { button, byId, element, enable, enabled, keyLink, put } from "./dom.js";
+import { button, byId, element, enable, enabled, keyLink, setIfChanged } from "./dom.js";
 import { inView } from "./route.js";
 import { whyLocked } from "./session.js";
 import { brief, clock, countdown, duration } from "./words.js";
@@ -23,8 +23,8 @@ export class TemporaryView {
     byId("temporary").hidden = overrides.length === 0;
     overrides.forEach((each, at) => {
       const row = byId("temporary").children[at];
-      put(row.querySelector(".badge"), "text", `${countdown(each, page.now())} left`);
-      put(row.querySelector(".what"), "text", sentence(each, page.now()));
+      setIfChanged(row.querySelector(".badge"), "text", `${countdown(each, page.now())} left`);
+      setIfChanged(row.querySelector(".what"), "text", sentence(each, page.now()));
       const usable = page.writable && whyLocked(page.access, each.names) === "";
       for (const control of row.querySelectorAll("button")) enable(control, usable);
     });

@@ -1,6 +1,6 @@
 // The tabs, the search field and filters, the path to the key that the URL names, and two buttons.
 
-import { byId, element, enable, put, say } from "./dom.js";
+import { byId, element, enable, setIfChanged, setText } from "./dom.js";
 import { adjust, linkTo, route } from "./route.js";
 
 const NAME = /\.(?:"(?:[^"\\]|\\.)*"|[^.]+)/g;
@@ -10,7 +10,7 @@ export class Toolbar {
   constructor(edit) {
     byId("edit").addEventListener("click", edit);
     byId("tools-toggle").addEventListener("click", ({ target }) =>
-      put(target, "aria-expanded", String(target.getAttribute("aria-expanded") !== "true")),
+      setIfChanged(target, "aria-expanded", String(target.getAttribute("aria-expanded") !== "true")),
     );
     byId("search").addEventListener("input", ({ target }) => adjust({ q: target.value, key: "" }));
     for (const chip of byId("filters").children) {
@@ -22,17 +22,19 @@ export class Toolbar {
   render({ access, live, state, view, writable }) {
     const hasKeys = state?.has_keys ?? false;
     const key = view === "keys" ? route.key : "";
-    for (const tab of byId("tabs").children) put(tab, "aria-current", tab.dataset.view === view ? "page" : undefined);
+    for (const tab of byId("tabs").children) {
+      setIfChanged(tab, "aria-current", tab.dataset.view === view ? "page" : undefined);
+    }
     byId("tabs").firstElementChild.hidden = !hasKeys;
     byId("toolbar").hidden = key !== "";
     byId("search").hidden = view === "history" || (!hasKeys && (state?.size ?? 0) < 100);
     if (byId("search") !== document.activeElement) byId("search").value = route.q;
     byId("filters").hidden = byId("add").hidden = byId("tools-toggle").hidden = view !== "keys";
     for (const chip of byId("filters").children)
-      put(chip, "aria-pressed", String(chip.dataset.filter === route.filter));
+      setIfChanged(chip, "aria-pressed", String(chip.dataset.filter === route.filter));
     enable(byId("add"), writable && access.write);
     enable(byId("edit"), writable && (access.write || !access.signed_in));
-    say("why-not", writable || !live ? "" : "This node is not accepting writes right now.");
+    setText("why-not", writable || !live ? "" : "This node is not accepting writes right now.");
     byId("crumbs").hidden = key === "";
     if (key !== this.key) byId("crumbs").replaceChildren(...crumbs((this.key = key)));
   }

@@ -1,21 +1,21 @@
 // The whole value: a number or a word large, an object as coloured JSON that folds and can be searched.
 
-import { byId, element, enable, say } from "./dom.js";
+import { byId, element, enable, setText } from "./dom.js";
 import { indented, member, parsed, plain } from "./json.js";
-import { ask } from "./requests.js";
+import { fetchBody } from "./requests.js";
 import { route } from "./route.js";
 import { ago, escaped, size } from "./words.js";
 
 const LINES_FIRST = 30; // as many as fit on the screen; deeper objects are folded
 const MEMBERS_FIRST = 50; // of an object or list; the others are folded
 const FETCH_PAUSE_MS = 2000; // the maximum jitter, so that many pages do not fetch a large value all at once
-const AGAIN_MS = 2000; // after a fetch that failed
+const RETRY_MS = 2000; // after a fetch that failed
 
 export class ValueView {
   constructor() {
     this.tag = null;
     this.tree = null; // null: it is being fetched
-    this.againAt = Infinity; // performance.now() from which on it is fetched again
+    this.retryAt = Infinity; // performance.now() from which on it is fetched again
     byId("copy").addEventListener("click", () => this.copy());
   }
 
@@ -24,7 +24,7 @@ export class ValueView {
     byId("value-card").hidden = page.view !== "json";
     if (state === null || page.view !== "json") return;
     if (route.q !== this.searched) this.draw();
-    if (state.tag !== this.tag || (page.live && performance.now() > this.againAt)) this.change(state);
+    if (state.tag !== this.tag || (page.live && performance.now() > this.retryAt)) this.change(state);
     enable(byId("copy"), this.tree !== null);
     this.by(state, page.now());
   }
@@ -33,23 +33,23 @@ export class ValueView {
     const first = this.tag === null;
     const again = state.tag === this.tag;
     this.tag = state.tag;
-    this.againAt = Infinity;
+    this.retryAt = Infinity;
     this.tree = state.text === undefined ? null : parsed(state.text);
     if (this.tree === null) {
       if (!again) showMessage(`Fetching ${size(state.size)}`);
       if (!first) await new Promise((done) => setTimeout(done, Math.random() * FETCH_PAUSE_MS));
-      const response = await ask("v1/value").catch((error) => error);
+      const response = await fetchBody("v1/value").catch((error) => error);
       if (state.tag !== this.tag) return;
       if (response instanceof Error) {
         showMessage(`Cannot load the value: ${response.message}. Retrying.`);
-        this.againAt = performance.now() + AGAIN_MS;
+        this.retryAt = performance.now() + RETRY_MS;
         return;
       }
       this.tree = plain(member(parsed(response), "value"));
       enable(byId("copy"), true);
     }
     this.draw();
-    if (!first) byId("value").animate([{ opacity: 0.25 }, { opacity: 1 }], still() ? 1 : 600);
+    if (!first) byId("value").animate([{ opacity: 0.25 }, { opacity: 1 }], prefersReducedMotion() ? 1 : 600);
   }
 
   draw() {
@@ -75,8 +75,8 @@ export class ValueView {
   /** Who wrote the value. During a rollout without an id, the last write is its stage, which the rollout shows. */
   by(state, now) {
     byId("by").hidden = state.rollout !== undefined && state.rollout.id === undefined;
-    if (state.generation === 0) say("by", "Never changed.");
-    else sayWho("by", "Changed", state, now);
+    if (state.generation === 0) setText("by", "Never changed.");
+    else showAttribution("by", "Changed", state, now);
   }
 
   async copy() {
@@ -93,7 +93,7 @@ export class ValueView {
 const showMessage = (text) => byId("value").replaceChildren(element("p", { class: "muted", text }));
 
 /** Who did something, when and why: "Changed 5 minutes ago by ann: “INC-412”". */
-export function sayWho(id, what, { author, message, origin, time }, now) {
+export function showAttribution(id, what, { author, message, origin, time }, now) {
   const when = time > 0 ? ` ${ago(Math.max(0, now - time))}` : "";
   const words = `${what}${when} ${author ? "by" : "at"} `;
   const who = author || origin || "an unknown host";
@@ -102,7 +102,7 @@ export function sayWho(id, what, { author, message, origin, time }, now) {
   if (place.textContent !== words + who + why) place.replaceChildren(words, element("b", { text: who }), why);
 }
 
-export const still = () => matchMedia("(prefers-reduced-motion: reduce)").matches;
+export const prefersReducedMotion = () => matchMedia("(prefers-reduced-motion: reduce)").matches;
 
 function copied(text) {
   const area = element("textarea", { class: "unseen" });

@@ -60,7 +60,7 @@ export function clock(unixSeconds, nowSeconds) {
 const NAMED_MAX = 3; // hosts; more are only counted
 
 /** Which hosts have the new value: web-1 and web-9 have the new value, 2 of 12 hosts. */
-export function haveIt(names, count) {
+export function describeHosts(names, count) {
   const have = `${names.length === 1 ? "has" : "have"} the new value`;
   if (names.length > NAMED_MAX) return `${names.length} of ${counted(count, "host")} ${have}.`;
   const who = new Intl.ListFormat("en-GB").format([...names].sort());

@@ -2,10 +2,10 @@
 // The write is conditional on the reviewed state; if another change arrives, the diff is recomputed.
 
 import { diffLines } from "./diff.js";
-import { button, byId, element, enable, enabled, say } from "./dom.js";
+import { button, byId, element, enable, enabled, setText } from "./dom.js";
 import { Editor, LINES_MAX } from "./editor.js";
-import { faultOf, indented, member, merged, next, parsed, plain, withFloats, withKey } from "./json.js";
-import { Refusal, ask } from "./requests.js";
+import { indented, member, merged, next, parsed, plain, syntaxErrorOf, withFloats, withKey } from "./json.js";
+import { Refusal, fetchBody } from "./requests.js";
 import { AUTHOR, forDevice } from "./storage.js";
 import { endedBy, timerChange } from "./temporary.js";
 import { clock, duration } from "./words.js";
@@ -14,7 +14,7 @@ const CONFIRM_DELAY_MS = 800; // so that a double click cannot skip the review
 const ENDS = "A rollout is in progress. This write ends it, and applies to all hosts.";
 const MAY_END = "A rollout is in progress. This write ends it only if it changes one of the rollout's keys.";
 
-const SET_IT = "Set the key in its row instead. Its name links to its earlier values.";
+const SET_KEY_HINT = "Set the key in its row instead. Its name links to its earlier values.";
 const LOST = "The page is disconnected. Wait for it to reconnect.";
 
 /** A state's author, for display. */
@@ -25,11 +25,11 @@ export class Writing {
     this.page = page;
     this.dialog = byId("writing");
     this.text = byId("writing-text");
-    this.go = byId("writing-go");
+    this.submitButton = byId("writing-go");
     this.opened = 0; // a counter, to ignore responses that belong to an earlier use of the dialog
     byId("writing-form").addEventListener("submit", (event) => {
       event.preventDefault();
-      if (!enabled(this.go)) return;
+      if (!enabled(this.submitButton)) return;
       if (this.step !== "edit") return this.write();
       this.text.value = withFloats(this.source, this.text.value);
       this.review();
@@ -98,8 +98,8 @@ export class Writing {
     byId("author").value = byId("author-field").hidden ? "" : forDevice.get(AUTHOR);
     byId("diff").replaceChildren();
     byId("candidates").replaceChildren();
-    for (const id of ["writing-news", "writing-fault", "writing-problem", "as-text"]) say(id, "");
-    say("writing-heading", heading);
+    for (const id of ["writing-news", "writing-fault", "writing-problem", "as-text"]) setText(id, "");
+    setText("writing-heading", heading);
     this.dialog.showModal();
   }
 
@@ -109,7 +109,7 @@ export class Writing {
     const { state } = this.page;
     if (state.text !== undefined) this.base = { tag: state.tag, text: indented(parsed(state.text)) };
     else {
-      const response = await this.asked("v1/value");
+      const response = await this.fetchForDialog("v1/value");
       if (response === null || opened !== this.opened) return false;
       this.base = { tag: JSON.parse(response).tag, text: indented(plain(member(parsed(response), "value"))) };
     }
@@ -117,14 +117,14 @@ export class Writing {
   }
 
   /** Return the response body, or show the error and return null. */
-  async asked(path) {
+  async fetchForDialog(path) {
     const { opened } = this;
     try {
-      return await ask(path);
+      return await fetchBody(path);
     } catch (error) {
       if (opened !== this.opened) return null;
       if (error instanceof Refusal && error.response.candidates) await this.offer(error);
-      else say("writing-problem", `${error.message[0].toUpperCase()}${error.message.slice(1)}.`);
+      else setText("writing-problem", `${error.message[0].toUpperCase()}${error.message.slice(1)}.`);
       return null;
     }
   }
@@ -132,15 +132,15 @@ export class Writing {
   async propose() {
     if (this.rollsBack) return this.proposeRollback();
     const { opened } = this;
-    const asksFor = this.undoes;
-    const response = await this.asked(`v1/undo${this.undoes && `?tag=${this.undoes}`}`);
+    const target = this.undoes;
+    const response = await this.fetchForDialog(`v1/undo${this.undoes && `?tag=${this.undoes}`}`);
     if (response === null || opened !== this.opened) return;
     const { before, current, undoes, timers } = JSON.parse(response);
     // A value alone cannot recreate a TTL, and it conflicts with every other write, so the node makes such undos.
     // The current tag may be that of a merge, for which the node picks another write later, so it stays conditional.
-    const isFixed = asksFor !== "" && asksFor !== current.tag;
+    const isFixed = target !== "" && target !== current.tag;
     this.timers = timers;
-    this.byNode = timers || isFixed ? { isFixed, body: JSON.stringify(asksFor ? { tag: asksFor } : {}) } : undefined;
+    this.byNode = timers || isFixed ? { isFixed, body: JSON.stringify(target ? { tag: target } : {}) } : undefined;
     const tree = parsed(response);
     // Only for a rollback does the node propose the current state without its stage as the one before.
     this.rollsBack = before.generation === current.generation && current.value?.$rollout !== undefined;
@@ -154,13 +154,13 @@ export class Writing {
 
   async proposeRollback() {
     const { opened } = this;
-    const response = await this.asked("v1/value");
+    const response = await this.fetchForDialog("v1/value");
     if (response === null || opened !== this.opened) return;
     const { tag, value } = JSON.parse(response);
     const whole = member(parsed(response), "value");
-    say("writing-heading", "Roll back the rollout?");
+    setText("writing-heading", "Roll back the rollout?");
     const newest = next(whole);
-    if (newest === undefined) return say("writing-news", "The rollout has already ended.");
+    if (newest === undefined) return setText("writing-news", "The rollout has already ended.");
     this.base = { tag, text: indented(newest), rollout: value.$rollout.id };
     byId("message").value ||= "undo of the rollout";
     this.compare(indented(plain(whole)));
@@ -170,9 +170,9 @@ export class Writing {
   async offer({ text, response }) {
     this.timers = this.byNode = undefined;
     if (this.page.state.has_keys)
-      return say("writing-news", `Cannot undo this change: ${response.detail}. ${SET_IT}`);
+      return setText("writing-news", `Cannot undo this change: ${response.detail}. ${SET_KEY_HINT}`);
     if (!(await this.load())) return;
-    say("writing-news", `Cannot undo this change: ${response.detail}. You can revert to an earlier value instead.`);
+    setText("writing-news", `Cannot undo this change: ${response.detail}. You can revert to an earlier value instead.`);
     const trees = member(parsed(text), "candidates").members;
     const rows = response.candidates.map((state, index) => {
       const value = indented(member(trees[index], "value"));
@@ -232,38 +232,38 @@ export class Writing {
   /** The button works only when it does what it says. */
   ready() {
     const { base, busy, delayed, page, same, step, wanted } = this;
-    const fits = step === "edit" ? faultOf(this.text.value) === "" : wanted !== null && !delayed && !same;
-    enable(this.go, base !== null && !busy && page.live && fits);
+    const fits = step === "edit" ? syntaxErrorOf(this.text.value) === "" : wanted !== null && !delayed && !same;
+    enable(this.submitButton, base !== null && !busy && page.live && fits);
     const rollout = step === "review" && !this.rollsBack ? page.state.rollout : undefined;
     const ends = rollout !== undefined && rollout.id === undefined;
-    say("writing-ends", ends ? ENDS : rollout ? MAY_END : "");
+    setText("writing-ends", ends ? ENDS : rollout ? MAY_END : "");
     const written = ends ? "End the rollout and save" : this.undoes === null ? "Save" : "Undo";
-    const deed = this.rollsBack ? "Roll back" : this.forced ? "Save anyway" : written;
-    const label = busy ? "Saving" : step === "edit" ? "Review changes" : deed;
-    if (this.go.textContent !== label) this.go.textContent = label;
+    const action = this.rollsBack ? "Roll back" : this.forced ? "Save anyway" : written;
+    const label = busy ? "Saving" : step === "edit" ? "Review changes" : action;
+    if (this.submitButton.textContent !== label) this.submitButton.textContent = label;
   }
 
   /** Handle changes that arrive while the dialog is open. */
   render(page) {
     if (!this.dialog.open) return;
     const problem = byId("writing-problem");
-    if (!page.live) say("writing-problem", LOST);
-    else if (problem.textContent === LOST) say("writing-problem", "");
+    if (!page.live) setText("writing-problem", LOST);
+    else if (problem.textContent === LOST) setText("writing-problem", "");
     const { base, busy } = this;
     // Ignore an older state that was in flight when the base was loaded.
     const newer = base !== null && page.state.tag !== base.tag && parseInt(page.state.tag) >= parseInt(base.tag);
-    if (newer && !busy && page.live) this.overtaken(page.state);
+    if (newer && !busy && page.live) this.onConcurrentWrite(page.state);
     this.ready();
   }
 
-  async overtaken(state) {
+  async onConcurrentWrite(state) {
     const { base: old, opened } = this;
     if (old.rollout !== undefined && old.rollout === state.rollout?.id) return; // the rollback is still the same
     if (this.byNode?.isFixed && !this.rollsBack && state.has_keys) return; // the node checks the keys of the undo
     this.base = this.wanted = null; // nothing is written before it is compared with the new value
     if (this.rollsBack && state.rollout === undefined) {
       byId("diff").replaceChildren();
-      say("writing-news", `The rollout was ended by ${writerOf(state)} in the meantime.`);
+      setText("writing-news", `The rollout was ended by ${writerOf(state)} in the meantime.`);
       return;
     }
     await (this.undoes === null ? this.load() : this.propose());
@@ -272,13 +272,13 @@ export class Writing {
       this.base = { ...old, unread: true }; // so that `render` tries again
       return;
     }
-    if (old.unread) say("writing-problem", "");
-    const news = `The value was changed by ${writerOf(state)} in the meantime.`;
+    if (old.unread) setText("writing-problem", "");
+    const notice = `The value was changed by ${writerOf(state)} in the meantime.`;
     if (this.undoes !== null) {
-      if (this.wanted !== null) say("writing-news", `${news} This is what would change now.`);
+      if (this.wanted !== null) setText("writing-news", `${notice} This is what would change now.`);
       return;
     }
-    if (this.base.text !== old.text) say("writing-news", (this.news = news)); // else it was a stage of a rollout
+    if (this.base.text !== old.text) setText("writing-news", (this.notice = notice)); // else it was a rollout stage
     this.join();
     if (this.step === "review") this.compare(this.text.value.trim());
   }
@@ -286,21 +286,23 @@ export class Writing {
   /** Merge concurrent changes into the edited text, as soon as it is valid JSON. */
   join() {
     const { base, source, text } = this;
-    if (this.undoes !== null || source === base.text || faultOf(text.value) !== "") return;
-    const { text: both, clash } = merged(source, text.value, base.text);
+    if (this.undoes !== null || source === base.text || syntaxErrorOf(text.value) !== "") return;
+    const { text: both, hasConflict } = merged(source, text.value, base.text);
     const cursor = text.selectionStart;
     text.value = both;
     text.setSelectionRange(cursor, cursor);
     this.source = base.text;
-    const how = clash ? "You both changed the same key; check what you would overwrite." : "Both changes are kept.";
-    say("writing-news", `${this.news} ${how}`);
+    const how = hasConflict
+      ? "You both changed the same key; check what you would overwrite."
+      : "Both changes are kept.";
+    setText("writing-news", `${this.notice} ${how}`);
   }
 
   // Writing ------------------------------------------------------------------------------------------------------
 
   async write() {
     const { opened } = this;
-    say("writing-problem", ""); // so that a repeated error is announced again
+    setText("writing-problem", ""); // so that a repeated error is announced again
     this.working(true);
     try {
       const written = JSON.parse(await this.put());
@@ -321,7 +323,7 @@ export class Writing {
     this.base = { tag, text: this.base.text };
     this.wanted = null;
     const what = `Your change was overwritten by a concurrent write by ${writerOf(winner)}.`;
-    say("writing-problem", `${what} Save again to reapply it.`);
+    setText("writing-problem", `${what} Save again to reapply it.`);
   }
 
   /** The value was written, but programs cannot use it as it is: show why, and let the user fix it. */
@@ -333,10 +335,10 @@ export class Writing {
     this.rollsBack = false;
     this.timers = this.byNode = undefined;
     byId("candidates").replaceChildren();
-    say("writing-heading", "Change the value");
-    say("writing-news", "");
+    setText("writing-heading", "Change the value");
+    setText("writing-news", "");
     this.enter("edit");
-    say("writing-problem", `Saved, but ${warnings.join("; ")}.`);
+    setText("writing-problem", `Saved, but ${warnings.join("; ")}.`);
   }
 
   working(busy) {
@@ -356,26 +358,26 @@ export class Writing {
       query.set("id", this.base.rollout);
       delete headers["If-Match"]; // writes to other keys do not matter
     }
-    if (this.rollsBack) return ask(`v1/rollout?${query}`, { method: "DELETE", headers });
+    if (this.rollsBack) return fetchBody(`v1/rollout?${query}`, { method: "DELETE", headers });
     if (this.byNode) {
       if (this.byNode.isFixed) delete headers["If-Match"];
-      return ask(`v1/undo?${query}`, { method: "POST", headers, body: this.byNode.body });
+      return fetchBody(`v1/undo?${query}`, { method: "POST", headers, body: this.byNode.body });
     }
-    return ask(`v1/value?${query}`, { method: "PUT", headers, body: this.wanted });
+    return fetchBody(`v1/value?${query}`, { method: "PUT", headers, body: this.wanted });
   }
 
   refused(error) {
     const { status } = error;
     if (!(error instanceof Refusal)) {
-      say("writing-problem", `The outcome is unknown: ${error.message}. Check the value before you retry.`);
+      setText("writing-problem", `The outcome is unknown: ${error.message}. Check the value before you retry.`);
     } else if (status === 409 && error.response.candidates) {
       this.wanted = null;
       byId("diff").replaceChildren();
       this.offer(error);
     } else if (status === 412) {
-      say("writing-problem", "Not saved: the value changed in the meantime."); // the stream delivers that change
+      setText("writing-problem", "Not saved: the value changed in the meantime."); // the stream delivers that change
     } else {
-      say(
+      setText(
         "writing-problem",
         status === 504 ? `${error.message}.` : `Not saved: ${error.response?.reason ?? error.message}.`,
       );

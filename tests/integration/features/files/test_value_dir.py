@@ -149,7 +149,7 @@ class ReplaceTests(DirectoryTestCase):
             writer.start()
             while not over.is_set():
                 dated = (self.path / "..data").resolve()
-                with contextlib.suppress(FileNotFoundError):  # the folder is gone: a reader begins again
+                with contextlib.suppress(FileNotFoundError):  # the directory was removed, so the reader retries
                     assert (dated / "a").read_bytes() == (dated / "b").read_bytes()
             writer.join()
         assert contents(self.path) == {"a": "199", "b": "199"}

@@ -36,8 +36,8 @@ class WritesTests(CommandTestCase):
 
     Attributes:
         held: for how many more requests no commit ends.
-        refuse: may answer a request in place of the node.
-        disturb: what happens once during a request, by its method and path. An outcome takes the place of the answer.
+        refuse: may respond to a request in place of the node.
+        disturb: a one-time action during a request, by method and path. An outcome replaces the response.
     """
 
     def setUp(self) -> None:

@@ -47,7 +47,7 @@ class RpcNodeTests(WholeNodeTestCase):
 
     @inlineCallbacks
     def test_a_client_is_served_until_the_node_stops(self) -> Steps:
-        """Read the key again at SIGHUP, and cut off the clients that showed the old one."""
+        """Reload the key on SIGHUP, and disconnect the clients that used the old one."""
         path = self.directory / "auth"
         path.write_text("sesame\n")
         path.chmod(0o600)

@@ -349,7 +349,7 @@ class ContactTests(ApplyTestCase):
     def test_a_node_in_contact_is_used(self):
         self.add_responding_members(n1={}, n2={}, n3={})
         self.members(n2=Status.ALIVE, n3=Status.ALIVE)
-        self.node.clock.callLater(10, self.node.replicator.give_up_confirming)  # no timer runs the replicator here
+        self.node.clock.callLater(10, self.node.replicator.cancel_confirmations)  # no timer runs the replicator here
         assert self.apply(FASTER)[1].endswith("3 of 3 hosts\n")
 
     def test_an_isolated_node_is_refused_but_can_be_compared(self):

@@ -101,7 +101,7 @@ class DeciderTests(StrictCluster):
         self.failureResultOf(written, NotReadyError)
 
     def test_a_write_rejected_without_a_majority_is_never_applied(self) -> None:
-        """The voters go on while a round still asks them for promises."""
+        """The voters advance while a round is still in its prepare phase."""
         for number in range(8):
             self.run_for(3)  # the next round asks for promises first
             written = self.write(0, f"refused {number}")
@@ -165,7 +165,7 @@ class DeciderTests(StrictCluster):
         assert self.cluster.nodes[0].parts.writer.not_ready is None
 
     def test_a_proposal_from_an_earlier_epoch_is_rejected(self) -> None:
-        """A voter may hear of a new era in the middle of a round."""
+        """A voter may learn of a new epoch in the middle of a round."""
         decider = self.cluster.nodes[0].parts.writer.voters
         assert decider is not None
         before = decider.voting.vote.epoch

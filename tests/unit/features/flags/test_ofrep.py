@@ -153,7 +153,7 @@ class DocumentTests(SynchronousTestCase):
         assert [value_of(node, "a"), value_of(node, "b")] == ["default", "default"]
 
     def test_all_variants_of_a_number_have_one_type(self) -> None:
-        """Answer with 1.0 if another variant is 0.5: typed clients refuse an integer there."""
+        """Respond with 1.0 if another variant is 0.5: typed clients reject an integer there."""
         ratio = {"state": "ENABLED", "variants": {"all": 1, "half": 0.5}, "defaultVariant": "all"}
         assert b'"value": 1.0' in evaluate_flag(node_with({"flags": {"ratio": ratio}}), "ratio").body
 

@@ -72,7 +72,7 @@ class FileTests(SynchronousTestCase):
     def own(self) -> dict[str, str]:
         return {path.name: path.read_text(encoding="utf-8") for path in DIRECTORY.iterdir()}
 
-    def test_scripts_and_styles_have_a_header_comment(self) -> None:
+    def test_scripts_and_styles_have_a_header_comment_and_fit_the_size_limits(self) -> None:
         for name, text in self.own().items():
             if name.endswith((".js", ".css")):
                 assert text.startswith(("// ", "/* ")), name

@@ -170,7 +170,7 @@ class StreamTests(LiveTestCase):
         self.node = WebNode(journal, clock=self.clock)
         self.node.replicator.start(self.clock.seconds(), has_peers=True)
         self.settle(1.0)
-        self.node.replicator.addresses_tried(self.clock.seconds(), nobody_else=True)
+        self.node.replicator.addresses_tried(self.clock.seconds(), no_peers=True)
         journal.fail("the disk is full")
         happened = self.node.context.wall_clock()
         self.settle(60.0)
@@ -353,7 +353,7 @@ class InSyncTests(LiveTestCase):
         assert found["history"]["states"][0]["spread_s"] is None
         repoll_after_s = PAUSE_S + ASK_PAUSE_S
         self.report_tags(n2=(state.tag, 0.2 + repoll_after_s))
-        self.node.membership.round_trips["n1", "n2"] = 0.1  # of which the answer takes half
+        self.node.membership.round_trips["n1", "n2"] = 0.1  # of which the response takes half
         self.settle(ASK_PAUSE_S)
         self.settle(PAUSE_S)
         assert self.of_kind(wire, "history")[-1]["states"][0]["spread_s"] == pytest.approx(0.25, abs=0.01)

@@ -1,4 +1,4 @@
-"""Test the commands that Redis clients send, and the answers."""
+"""The commands that Redis clients send, and their replies."""
 
 from onevalue.common.errors import JournalError
 from onevalue.common.tokens import Tokens, parse_tokens

@@ -1,4 +1,4 @@
-"""Test the patterns of keys and channels. redis-server 8.8 gives the same answers."""
+"""Patterns of keys and channels. redis-server 8.8 gives the same results."""
 
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -102,8 +102,8 @@ class OtherWriteTests(RolloutTestCase):
         assert self.value == {**OLD, "checkout": False}
 
     def test_the_reserved_key_is_rejected_without_a_rollout(self) -> None:
-        for mine in (7, None, {}, {"on": "n1", "next": {}, "from": ""}):
-            document = {"a": 1, ROLLOUT: mine}
+        for ours in (7, None, {}, {"on": "n1", "next": {}, "from": ""}):
+            document = {"a": 1, ROLLOUT: ours}
             refused = self.node.put(json.dumps(document).encode())
             assert (refused.status, "reserved" in refused.json["detail"], self.value) == (400, True, OLD)
         assert self.send("PATCH", "/v1/value", {ROLLOUT: 7}).status == 400

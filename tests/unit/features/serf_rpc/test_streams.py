@@ -1,4 +1,4 @@
-"""RPC streams: which events a client receives, and which queries it may answer."""
+"""RPC streams: which events a client receives, and which queries it may respond to."""
 
 import pytest
 
@@ -72,7 +72,7 @@ class RecordTests(StreamTestCase):
         client = self.stream("*")
         self.client().call("tags", 1, rpc.Tags({"a": "b"}))
         self.receive_alive_of("n2")
-        self.wait(60)  # it does not answer
+        self.wait(60)  # it does not respond
         self.client().call("force-leave", 1, rpc.ForceLeave("n2", prune=True))
         assert self.event_names(client) == [
             *("member-update:", "member-join:", "member-failed:", "member-leave:", "member-reap:"),

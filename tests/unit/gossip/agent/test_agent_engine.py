@@ -14,7 +14,7 @@ from onevalue.common.secret_files import AuthFile, auth_file
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.client import PAUSE_MAX_S
 from onevalue.gossip.agent.engine import POLL_S, RENEW_S
-from onevalue.gossip.agent.own_tag import CONTESTED_MAX, TAG_PATIENCE_S
+from onevalue.gossip.agent.own_tag import CONTESTED_MAX, TAG_TIMEOUT_S
 from tests.support.fake_serf_agent import EngineTestCase, agent_member
 
 OWN = {HTTP_TAG: "http:8080", VERSION_TAG: __version__, "ov-keys": "1"}
@@ -47,7 +47,7 @@ class ConnectTests(EngineTestCase):
         self.start()
         assert self.engine.members()[0].tags == {"role": "web", "http": "http:8080"}
         assert self.engine.problem() is None
-        self.wait(TAG_PATIENCE_S + 2 * POLL_S)
+        self.wait(TAG_TIMEOUT_S + 2 * POLL_S)
         assert len(self.agent.bodies("tags")) == 2, "it is not asked again and again"
 
     def test_an_existing_tag_is_not_set_again(self) -> None:
@@ -61,7 +61,7 @@ class ConnectTests(EngineTestCase):
         self.start()
         self.agent.members[0] = agent_member("n1", 1, role="web")
         self.agent.wire.record("stream", rpc.StreamRecord("member-update", (self.agent.members[0],)))
-        self.wait(TAG_PATIENCE_S + 2 * POLL_S)
+        self.wait(TAG_TIMEOUT_S + 2 * POLL_S)
         assert self.engine.members()[0].tags == {"role": "web", **OWN}
 
     def test_an_agent_that_refuses_the_tag_is_still_used(self) -> None:
@@ -72,9 +72,9 @@ class ConnectTests(EngineTestCase):
         assert self.engine.figures().agent_connected
         assert len(self.engine.members()) == 3
         assert len(self.lines("agent-away")) == 1
-        self.wait(TAG_PATIENCE_S)
+        self.wait(TAG_TIMEOUT_S)
         del self.agent.errors["tags"]
-        self.wait(TAG_PATIENCE_S + POLL_S)
+        self.wait(TAG_TIMEOUT_S + POLL_S)
         assert self.engine.problem() is None
         assert self.engine.members()[0].tags["http"] == "http:8080"
 
@@ -84,7 +84,7 @@ class ConnectTests(EngineTestCase):
             assert self.engine.problem() is None
             self.agent.members[0] = agent_member("n1", 1, http="http:9999")
             self.agent.wire.record("stream", rpc.StreamRecord("member-update", (self.agent.members[0],)))
-            self.wait(TAG_PATIENCE_S + 2 * POLL_S)
+            self.wait(TAG_TIMEOUT_S + 2 * POLL_S)
         assert "Do two nodes share this agent?" in str(self.engine.problem())
         self.wait(90)
         assert self.engine.problem() is None

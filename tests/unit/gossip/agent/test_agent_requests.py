@@ -10,7 +10,7 @@ from onevalue.common.errors import AwayError, BusyError, LocalProtocolError
 from onevalue.common.key_text import encode_key, fingerprint
 from onevalue.common.members import QueryRequest
 from onevalue.gossip.agent import rpc
-from onevalue.gossip.agent.client import APART_MAX, REQUESTS_MAX
+from onevalue.gossip.agent.client import DEDICATED_MAX, REQUESTS_MAX
 from onevalue.gossip.agent.requests import QUERIES_MAX
 from tests.support.fake_serf_agent import KEY, EngineTestCase
 
@@ -158,7 +158,7 @@ class RequestTests(EngineTestCase):
 
     def test_side_connections_are_bounded(self) -> None:
         self.agent.silent = ["list-keys"]
-        asked = [self.engine.change_keys("list", b"", 0) for _ in range(APART_MAX)]
+        asked = [self.engine.change_keys("list", b"", 0) for _ in range(DEDICATED_MAX)]
         assert "in progress" in self.failure_of(self.engine.change_keys("list", b"", 0), BusyError)
         for each in asked:
             each.addErrback(lambda failure: failure.trap(AwayError))
