@@ -25,11 +25,10 @@ from onevalue.document.flag_documents import flag_warnings
 from onevalue.document.paths import ABSENT, Path, patched, path_text
 from onevalue.document.values import Value, is_same
 from onevalue.features.apply.arguments import FILE_HELP, add_at_option, read_file, require_subtree
-from onevalue.features.apply.cluster import Live, last_writes, read_live, require_contact, untouched
+from onevalue.features.apply.cluster import Live, last_writes, read_live, require_contact, schema_refusal, untouched
 from onevalue.features.apply.delivery import deliver
 from onevalue.features.apply.plan import Action, Policy, Step, merge_patch_of, plan, replaces_group, result_of
 from onevalue.features.apply.report import Report
-from onevalue.features.apply.validation import schema_refusal
 from onevalue.features.rollouts.runner import BACK, RunningRollout, add_stage_options
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within, value_at
