@@ -117,9 +117,8 @@ class SerfSide:
     def move(self, host: str, http_tag: str) -> None:
         address, now = (host, self.address[1]), self._reactor.seconds()
         self._serf.move(address, {**self.tags, HTTP_TAG: http_tag}, now)
-        self._serf.swim.refuted_before = self._serf.swim.counters[
-            "refutations"
-        ]  # those who declared it failed probed the old address
+        # Members that declared this node failed were probing its old address.
+        self._serf.swim.refuted_before = self._serf.swim.counters["refutations"]
         self._joiner.moved(address)
         self._drain()
 

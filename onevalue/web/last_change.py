@@ -23,8 +23,6 @@ class LastChange:
 
     def _on_change(self, change: Change) -> None:
         here = self._store.here
-        has_gap = (
-            change.new.generation > change.old.generation + 1
-        )  # clients may have read skipped states on other nodes
+        has_gap = change.new.generation > change.old.generation + 1  # clients may have read the skipped ones elsewhere
         if has_gap or here.text != self._state.text:
             self._state = here

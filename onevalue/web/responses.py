@@ -42,9 +42,7 @@ if TYPE_CHECKING:
 TEXT = b"text/plain; charset=utf-8"
 JSON = b"application/json"
 
-_SORTED = json.JSONEncoder(
-    allow_nan=False, sort_keys=True
-)  # sorted like a state's value, so that the two can be diffed
+_SORTED = json.JSONEncoder(allow_nan=False, sort_keys=True)  # like a state's value, so that the two can be diffed
 
 
 def respond_text(request: IRequest, body: bytes) -> bytes:

@@ -434,9 +434,8 @@ class Decider(Service):
         self.readiness.emptied = [voter.name for voter in voters if voter not in epoch.voters]
         self.readiness.never_voted = not epoch.voters and len(disks) == len(self.voting.names)
         self.readiness.log_change()
-        self._settled = bool(epoch.voters) and len(disks) == len(
-            replies
-        )  # otherwise a voter has only just learned of this epoch
+        # A voter that replies from another epoch has only just learned of this one.
+        self._settled = bool(epoch.voters) and len(disks) == len(replies)
         if self._leader != self._name:
             return
         if not epoch.voters:

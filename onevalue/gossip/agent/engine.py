@@ -317,9 +317,8 @@ class AgentEngine(AgentRequests, Observable, Service):
             payload = shown(record.payload[:PAYLOAD_SHOWN_MAX].decode(errors="replace"))
             line = f"user event {shown(record.name)} at {record.ltime}: {payload}"
             self._emit_member_events([MemberEvent("event", line)], log=True)
-        self._observers.events.send(
-            [UserEvent(record.name, record.payload, b"", relay_wanted=False)]
-        )  # the agent relays
+        event = UserEvent(record.name, record.payload, b"", relay_wanted=False)  # the agent relays it
+        self._observers.events.send([event])
 
     def _not_sent(self, failure: Failure) -> None:
         """Log why an event or a response was not sent. Anti-entropy or a later query makes up for the loss."""

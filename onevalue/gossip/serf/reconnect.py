@@ -40,9 +40,7 @@ class Healing:
 
     def start(self, now: float) -> None:
         self._common.timers.set("reap", now + self._common.settings.reap_interval_s, self._reap)
-        delay_s = self._common.rng.uniform(
-            0, self._common.settings.reconnect_interval_s
-        )  # jitter, so that nodes do not all dial at once
+        delay_s = self._common.rng.uniform(0, self._common.settings.reconnect_interval_s)  # not all nodes at once
         self._common.timers.set("reconnect", now + delay_s, self._reconnect)
 
     def notice(self, event: SerfEvent, now: float) -> None:
