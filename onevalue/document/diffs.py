@@ -3,6 +3,7 @@
 `differences` walks the two trees. `within_lists`, `within_objects` and store/crdt/registers.py refine its result.
 """
 
+import marshal
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import compress, filterfalse, islice, repeat, zip_longest
 from operator import is_not
@@ -95,13 +96,13 @@ def within_lists(found: Iterable[Difference]) -> Iterator[Difference]:
         if not (isinstance(old, list) and isinstance(new, list)):
             yield Difference(path, old, new)
             continue
-        one, other = [*map(repr, old)], [*map(repr, new)]  # fast, and distinguishes 1 from True
+        one, other = ([marshal.dumps(item, 2) for item in side] for side in (old, new))  # fast, and 1 is not True
         length = min(len(old), len(new))
         start = next((at for at in range(length) if one[at] != other[at]), length)
         end = next((at for at in range(length - start) if one[-1 - at] != other[-1 - at]), length - start)
         pairs = zip_longest(old[start : len(old) - end], new[start : len(new) - end], fillvalue=ABSENT)
         for each in (Difference((*path, str(at)), *pair) for at, pair in enumerate(pairs, start)):
-            are_lists = isinstance(each.old, list) and isinstance(each.new, list)  # compared by their reprs alone
+            are_lists = isinstance(each.old, list) and isinstance(each.new, list)  # compared by marshal alone
             yield from within_lists([each] if are_lists else differences(each.old, each.new, each.path))
 
 
