@@ -35,6 +35,7 @@ _STUCK = {
         f"restart `onevalue watch` there, or this clears {FORGOTTEN_AFTER_S / 60:g} min after its last heartbeat",
     ),
 }
+_RESTORE_FIRST = "this node has no value: run `onevalue restore`. A program that restarts before that loses its flags"
 _V = TypeVar("_V")
 
 
@@ -166,7 +167,8 @@ class Programs:
         """Yield one problem for all overdue programs, and one for each stuck watcher."""
         if (tally := self.tally()).overdue:
             others = f", and {tally.overdue - 1} more" if tally.overdue > 1 else ""
-            yield Problem(f"program {tally.lag}{others}", "resume or restart that program", here=True)
+            remedy = "resume or restart that program" if self._store.current.count else _RESTORE_FIRST
+            yield Problem(f"program {tally.lag}{others}", remedy, here=True)
         for label, why in dict.fromkeys((_label(w, "`"), self._condition(w)) for w in self._watchers.values()):
             if why in _STUCK and not (why == "failing" and failure_is_reported):
                 yield Problem(f"`watch --exec {label} {_STUCK[why][0]}", _STUCK[why][1], here=True)

@@ -64,6 +64,17 @@ class ReceiptTests(WatchTestCase):
         self.confirm(*program)
         assert (self.tally(), self.problems()) == (Tally(1, 1), [])
 
+    def test_an_empty_node_advises_a_restore_rather_than_a_restart(self):
+        stream, follower = self.connect()
+        follower.receipts.hold("7-0123456789abcdef")  # a state of the lost cluster
+        self.confirm(stream, follower)
+        self.clock.advance(OVERDUE_AFTER_S)
+        [problem] = self.node.health.here().problems
+        assert "run `onevalue restore`" in problem.remedy
+        self.change(1)
+        [problem] = self.node.health.here().problems
+        assert problem.remedy == "resume or restart that program"
+
     def test_a_program_that_the_node_drops_stays_behind_until_it_is_forgotten(self):
         stream, follower = self.connect()
         self.confirm(stream, follower)
