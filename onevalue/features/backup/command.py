@@ -52,7 +52,9 @@ def backup(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         write_json({"generation": export["state"]["generation"], "gaps": [*gaps.values()]}, out)
     else:
         out.write(f"saved generation {export['state']['generation']} to {options.file}\n")
-    err.writelines(f"onevalue: the backup may lack writes: {printable(gap['text'])}\n" for gap in gaps.values())
+    for gap in gaps.values():
+        what = "writes" if gap["reason"] in {"down", "unreachable"} else "audit entries"
+        err.write(f"onevalue: the backup may lack {what}: {printable(gap['text'])}\n")
     return Exit.DONE
 
 

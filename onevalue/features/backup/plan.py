@@ -68,7 +68,8 @@ def notes_on(base: State, saved: State, result: State, left_s: Mapping[str, floa
     for each in sorted((old ^ new) | (backed_up - old - new)):
         remaining_s, subject = left_s.get(timer_id(each.timer), each.for_s), f"the override of {path_text(each.path)}"
         if each in new:
-            yield f"{subject} returns {ttl_note(ceil(remaining_s))}"
+            step_s = next((each for each in (86400, 3600, 60) if remaining_s >= 10 * each), 1)
+            yield f"{subject} returns {ttl_note(max(1, round(remaining_s / step_s)) * step_s)}"
         elif each in old or remaining_s <= 0:
             yield f"{subject} {'ends' if each in old else 'has expired since the backup'}"
     if result.stage is None and (base.stage or saved.stage):

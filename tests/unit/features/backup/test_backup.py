@@ -72,7 +72,7 @@ class BackupTestCase(CommandTestCase):
 class BackupTests(BackupTestCase):
     def test_the_file_is_private_and_unreachable_hosts_are_named(self):
         self.node.set_members(make_member("n1", http="http:1"), make_member("n2", status=Status.FAILED, http="http:1"))
-        assert "n2 is down" in self.ok("backup", self.file)
+        assert "may lack writes: n2 is down" in self.ok("backup", self.file)
         assert stat.S_IMODE(self.file.stat().st_mode) == 0o600
         assert "n2 is down" in self.ok("audit", "--backup", self.file)
 
@@ -193,6 +193,18 @@ class RestoreTests(BackupTestCase):
             assert self.value["shop"]["checkout"] is False
             self.node.clock.pump([1] * 10)
             assert self.value == VALUE
+
+    def test_the_time_left_of_an_override_is_rounded(self):
+        self.ok("set", ".rps=1", "--for", "14d")
+        self.ok("backup", self.file)
+        self.rebuild()
+        assert "the override of .rps returns for 14 d" in self.ok("restore", self.file)
+
+    def test_a_backup_after_a_restore_warns_only_about_the_audit_trail(self):
+        self.ok("backup", self.file)
+        self.rebuild()
+        self.ok("restore", self.file)
+        assert "may lack audit entries: n1 " in self.ok("backup", self.file)
 
     def test_a_pending_rollout_is_dropped_but_a_running_one_continues(self):
         stage = {"id": "r1", "on": ["n1"], "next": {**VALUE, "rps": 20}}
