@@ -130,6 +130,10 @@ async def test_a_rolling_upgrade_and_a_rollback_lose_nothing(sandbox: Sandbox) -
         await late.start()
         await patch(late, {"mail": {"log": {"db": "warn"}}})
     await check(hosts, [".mail.enabled", ".mail.log.app"])
+    # The last two writes were concurrent. A node may still be querying members, up to ATTEMPTS_MAX times, for a state
+    # that all have merged into another of the same generation. A newer state ends that.
+    await patch(one, {"pay": {"release": "v3"}})
+    await agreed(hosts)
     await check_no_loop(late, hosts)
 
     async with writers.running():
