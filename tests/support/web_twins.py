@@ -107,4 +107,5 @@ def _seen(wire: Wire | None) -> object:
     if b"requests_remembered" in sent:  # the status includes the count, in which the two differ
         sent = _DIGITS.sub(b"#", sent)
     channel = wire.channel
-    return sent, channel.phase, channel.deadline, channel.paused, wire.lost, wire.disconnecting, wire.producerState
+    reading = None if wire.disconnecting else wire.producerState  # a closing transport reads nothing, paused or not
+    return sent, channel.phase, channel.deadline, channel.paused, wire.lost, wire.disconnecting, reading
