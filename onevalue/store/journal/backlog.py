@@ -54,7 +54,7 @@ def attributed(written: State | None, entries: Sequence[HistoryEntry]) -> list[H
     """Annotate each history entry with the keys that other writes changed, if this node never saw those writes."""
     states = [entry.state for entry in entries]
     return [
-        # An unchanged state is from `explain`: the history already has it, with its changes.
+        # An unchanged state is from `explain`: its entry and changes are already in the history.
         entry if each.new == each.old else HistoryEntry(each.listed, entry.source, each.others)
         for entry, each in zip(entries, map(shared_transition, [written, *states], states), strict=True)
     ]
