@@ -1,36 +1,27 @@
 """The service that runs CASPaxos for the reads and writes of a strict cluster (docs/strict.md).
 
 `register` is the acceptor and `rounds` the proposer. This module drives both: it batches operations into rounds,
-retries, and completes each client's request. The leader is the first available voter in name order, and other nodes
-forward their operations to it. The leader only avoids contention; safety does not depend on it.
+retries, and completes each client's request. Only the leader normally proposes (`forwarding`).
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
 from twisted.application.service import Service
-from twisted.internet.defer import Deferred, DeferredList, DeferredLock, TimeoutError, fail  # noqa: A004  # Twisted's own
-from twisted.internet.error import ConnectError
+from twisted.internet.defer import Deferred, DeferredLock, TimeoutError, fail  # noqa: A004  # Twisted's own
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import deferLater
-from twisted.logger import Logger
 
 from onevalue.common.backoff import Backoff
 from onevalue.common.errors import ConflictError, JournalError, NotReadyError
 from onevalue.common.scheduler import cancel
 from onevalue.common.types import Rng
-from onevalue.features.consensus.messages import (
-    Forwarded,
-    decode_call,
-    decode_outcomes,
-    encode_forwarded,
-    encode_outcomes,
-    encode_reply,
-)
-from onevalue.features.consensus.operations import FORWARD_TIME_MAX_S, RETRY_AFTER_S, Operations, Waiting
-from onevalue.features.consensus.readiness import WRITES, Messages, Readiness
-from onevalue.features.consensus.register import EnterEpoch, Epoch, Read, Voter
+from onevalue.features.consensus.forwarding import Forwarder
+from onevalue.features.consensus.messages import Forwarded, decode_call, encode_reply
+from onevalue.features.consensus.operations import RETRY_AFTER_S, Operations, Waiting
+from onevalue.features.consensus.readiness import POLL_FAST_S, WRITES, Messages, Readiness
+from onevalue.features.consensus.register import EnterEpoch, Epoch, Voter
 from onevalue.features.consensus.rounds import Chosen, Operation, OperationResult, Proposer, QuorumCall, Round
 from onevalue.features.consensus.voting import Calls, Voting
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
@@ -41,12 +32,6 @@ from onevalue.store.store import Condition, Source, Store
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.005, 0.5
 """Upper bounds on the backoff: after the first failed round, and after many failed rounds."""
-
-POLL_INTERVAL_S, POLL_FAST_S = 10.0, 1.0
-"""Interval at which voters are polled for failures and new disks.
-
-The shorter interval applies while an epoch is starting or a voter is unresponsive.
-"""
 
 FRESH_S = 1.0
 """How long after a successful round the next round may skip the prepare phase.
@@ -60,29 +45,16 @@ GATHER_TIME_MAX_S = 0.01
 
 FINISH_S = 1.0  # minimum delay before a voter completes a round that appears to be abandoned
 
-SKIPPED_S = 5.0
-"""How long a voter is skipped after forwarding to it has failed.
-
-Detecting a failure can take a second, which leaves a write time to try several others.
-"""
-
 CHANGE_ATTEMPTS_MAX = 100  # maximum attempts at a read-modify-write that conflicts with writes on other nodes
 
 PAUSE_EVERY = 32
 """A node with queued changes pauses for three rounds after this many, or those of other nodes could lose every race."""
 
-NONCES_MAX = 4096  # Maximum number of members whose nonce a voter remembers. An evicted member simply forwards again.
-
 
 class Decider(Service):
-    """Runs this node's operations through consensus, and serves calls from other nodes.
-
-    Args:
-        new_id: returns 16 random hex digits.
-    """
+    """Runs this node's operations, and serves calls from other nodes. `new_id` returns 16 random hex digits."""
 
     name = "decider"
-    _log = Logger()
 
     def __init__(
         self,
@@ -110,28 +82,25 @@ class Decider(Service):
             entered=self._entered,
             accepted=self._finish_later,
         )
-        self.readiness = Readiness(name, self.voting, store, self._is_present, messages)
+        self.readiness = Readiness(self.voting, store, messages)
         self._option = messages.option
         self._store = store
         self._journal = journal
-        self._calls = calls
         self._lock = DeferredLock()
         self._rng = rng
         self._new_id = new_id
         self._proposer = self._new_proposer()
-        self._operations = Operations(reactor, lambda: self._problem)
+        self._operations = Operations(reactor, self.readiness.problems)
+        self._forwarder = Forwarder(
+            reactor=reactor, voting=self.voting, calls=calls, store=store, operations=self._operations, new_id=new_id
+        )
         self._replaced: tuple[Voter, ...] = ()  # the voters of the next epoch, if one has a new disk
-        self._settled = False  # all responding voters are in the same strict epoch
         self._begins = False  # all voters respond, so a strict epoch can start
-        self._skipped: dict[str, float] = {}  # until when each failed voter is skipped
-        self._polled_s = 0.0
         self._busy = False
         self._backoff = Backoff(PAUSE_MIN_S, PAUSE_MAX_S)
         self._decided_s = 0.0  # when the last successful round ended
         self._poll_call: IDelayedCall | None = None
         self._finish_call: IDelayedCall | None = None
-        self._expected_nonces: dict[str, str] = {}  # per member: the nonce that it must send next
-        self._nonces: dict[str, str] = {}  # per voter: the nonce that we must send next
 
     # Local interface --------------------------------------------------------------------------------------------------
 
@@ -142,13 +111,6 @@ class Decider(Service):
     @property
     def not_ready(self) -> str | None:
         return self.readiness.not_ready
-
-    def _is_present(self, name: str) -> bool:
-        return name == self._name or self._calls.is_present(name)
-
-    @property
-    def _problem(self) -> list[str]:
-        return [f"{name} is not responding" for name in self.readiness.silent] + self.readiness.mismatches
 
     def submit(self, operation: Operation, *, taken: bool = False) -> Deferred[OperationResult]:
         """Submit an operation, and return a Deferred for its result. `taken` means that another node forwarded it.
@@ -256,7 +218,7 @@ class Decider(Service):
         if isinstance(incoming, Forwarded):
             if not self.voting.can_decide:
                 raise NotReadyError(f"{self._name} cannot reach a majority of the voters", RETRY_AFTER_S)
-            return await self._serve_forwarded(incoming)
+            return await self._forwarder.serve(incoming, lambda operation: self.submit(operation, taken=True))
         return encode_reply(await self.voting.handle(incoming.epoch, incoming.call), incoming)
 
     def _entered(self, _epoch: Epoch) -> None:
@@ -271,20 +233,6 @@ class Decider(Service):
         return Proposer(
             self.voting.me, self.voting.names, self.voting.vote.epoch, self._new_id, self.voting.vote.promised
         )
-
-    async def _serve_forwarded(self, forwarded: Forwarded) -> bytes:
-        """Run forwarded operations. A single-use nonce (`turn`) protects against replayed calls."""
-        expected, turn = self._expected_nonces.pop(forwarded.name, None), self._new_id()
-        self._expected_nonces[forwarded.name] = turn
-        if len(self._expected_nonces) > NONCES_MAX:
-            del self._expected_nonces[next(iter(self._expected_nonces))]
-        if forwarded.turn != expected:
-            return encode_outcomes(turn, None, self._store.current)
-        # A disconnect cancels all of them, since the other node's clients will retry elsewhere.
-        taken = [self.submit(each, taken=True) for each in forwarded.operations]
-        ended: Sequence[tuple[bool, Any]] = await DeferredList(taken, consumeErrors=True)
-        found = [result if ok else result.value for ok, result in ended]
-        return encode_outcomes(turn, found, self._store.current)
 
     # Operations -------------------------------------------------------------------------------------------------------
 
@@ -315,17 +263,7 @@ class Decider(Service):
     def _should_propose(self) -> bool:
         """Whether this voter should propose. Normally only the leader does, to avoid duelling proposers."""
         must = not self._operations or any(each.stays for each in self._operations)
-        return self.votes and (must or self._leader == self._name)
-
-    @property
-    def _leader(self) -> str:
-        """The first voter, in name order, that gossip reports as alive and that responded when last called."""
-        now = self._reactor.seconds()
-        for name in self.voting.names:
-            replies = self._is_present(name) and self.voting.responding.get(name, True)
-            if replies and self._skipped.get(name, now) <= now:
-                return name
-        return self.voting.names[0]
+        return self.votes and (must or self._forwarder.leader == self._name)
 
     @property
     def _unfinished(self) -> bool:
@@ -346,10 +284,8 @@ class Decider(Service):
         if chosen is None or proposer is not self._proposer:
             return False
         self._decided_s = self._reactor.seconds()
-        own = self._learn([(each, chosen.outcomes.get(each.operation)) for each in waiting], chosen.state)
-        for each in waiting:
-            if (outcome := chosen.outcomes.get(each.operation)) is not None:
-                self._operations.end(each, outcome)
+        outcomes = {each: chosen.outcomes[each.operation] for each in waiting if each.operation in chosen.outcomes}
+        own = self._complete(outcomes, chosen.state)
         if chosen.epoch is not None:
             # Notify all voters: if only this one knew and then failed, the others would be stuck.
             await self.voting.call_all(QuorumCall(EnterEpoch(chosen.epoch), len(self.voting.names), chosen.epoch))
@@ -369,39 +305,22 @@ class Decider(Service):
 
     async def _forward(self) -> bool:
         """Forward pending operations to the leader, and return whether it responded."""
-        name, waiting = self._leader, self._operations.batch_to_forward()
-        forwarded = Forwarded(self._name, self._nonces.get(name, ""), [each.operation for each in waiting])
-        try:
-            calling = self._calls.call(name, encode_forwarded(forwarded), once=True)
-            response = await calling.addTimeout(FORWARD_TIME_MAX_S, self._reactor)
-            self._nonces[name], outcomes, current = decode_outcomes(response, forwarded.operations)
-        except Exception as error:  # noqa: BLE001  # whatever the error, never forward a write twice
-            self._log.debug("forwarding to {name} failed: {why}", name=name, why=str(error))
-            self._skipped[name] = self._reactor.seconds() + SKIPPED_S
-            if isinstance(error, ConnectError | NotReadyError):  # not delivered, or rejected without effect
-                self._operations.mark_undelivered(waiting)
-            else:
-                for each in waiting:
-                    self._operations.give_up(each)
-            return False
-        self._learn(zip(waiting, outcomes or (), strict=False), current)
-        if outcomes is None:  # the voter rejected our nonce and did nothing
-            self._operations.mark_undelivered(waiting)
-        else:
-            for each, outcome in zip(waiting, outcomes, strict=True):
-                self._operations.end(each, outcome)
-        return True
+        if (response := await self._forwarder.forward()) is not None:
+            self._complete(*response)
+        return response is not None
 
-    def _learn(self, ended: Iterable[tuple[Waiting, OperationResult | Exception | None]], newest: State) -> list[State]:
-        """Merge the latest state into the store. Record this node's own writes in the history, and return them."""
+    def _complete(self, outcomes: Mapping[Waiting, OperationResult | Exception], newest: State) -> list[State]:
+        """Merge the latest state and deliver the outcomes. Record this node's own writes, and return them."""
         own = [
             OwnWrite(outcome.before, outcome.state)
-            for each, outcome in ended
+            for each, outcome in outcomes.items()
             if isinstance(outcome, OperationResult) and not (outcome.refusal or each.operation.reads or each.taken)
         ]
         if own:
             self._journal.learn_decided(own)
         self._store.merge(newest, Source.VOTE)
+        for each, outcome in outcomes.items():
+            self._operations.end(each, outcome)
         return [write.state for write in own]
 
     # Timers -----------------------------------------------------------------------------------------------------------
@@ -418,29 +337,15 @@ class Decider(Service):
     def _poll_if_due(self) -> None:
         """Poll the voters if a poll is due. Check often, because a voter may have failed since the last one."""
         self._poll_call = self._reactor.callLater(POLL_FAST_S, self._poll_if_due)
-        now, stable = self._reactor.seconds(), self._settled and all(self.voting.responding.values())
-        if self.readiness.unverified():
-            self.readiness.log_change()
-        elif not stable or now >= self._polled_s + POLL_INTERVAL_S:
-            self._polled_s = now
+        if self.readiness.is_poll_due(self._reactor.seconds()):
             Deferred.fromCoroutine(self._poll()).addErrback(self.voting.log_bug)
 
     async def _poll(self) -> None:
         """Poll all voters. The leader then starts a strict epoch, or readmits a voter that has a new disk."""
-        replies = await self.voting.call_all(QuorumCall(Read(), len(self.voting.names), self.voting.vote.epoch))
-        epoch = self.voting.vote.epoch
-        disks = {name: reply.disk for name, reply in replies.items() if reply.vote.epoch.number == epoch.number}
-        voters = tuple(Voter(voter.name, disks.get(voter.name, voter.disk)) for voter in epoch.voters)
-        self.readiness.emptied = [voter.name for voter in voters if voter not in epoch.voters]
-        self.readiness.never_voted = not epoch.voters and len(disks) == len(self.voting.names)
-        self.readiness.log_change()
-        # A voter that replies from another epoch has only just learned of this one.
-        self._settled = bool(epoch.voters) and len(disks) == len(replies)
-        if self._leader != self._name:
-            return
-        if not epoch.voters:
-            self._begins = len(replies) == len(self.voting.names)
+        voters, all_responded = await self.readiness.poll(self._reactor.seconds())
+        if self._forwarder.leader == self._name:
+            if voters:
+                self._replaced = voters if self.readiness.emptied else ()
+            else:
+                self._begins = all_responded
             self._wake()
-            return
-        self._replaced = voters if self.readiness.emptied else ()
-        self._wake()

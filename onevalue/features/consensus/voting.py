@@ -101,6 +101,9 @@ class Voting:
         replies = [self.responding.get(name, True) for name in self.names]
         return self.responding.get(self.me.name, True) and sum(replies) > len(replies) // 2
 
+    def is_present(self, name: str) -> bool:
+        return name == self.me.name or self._calls.is_present(name)
+
     def handle(self, epoch: int, call: Call) -> Deferred[VoterReply]:
         """Handle a call as an acceptor. Fails with JournalError if the vote could not be saved."""
         # Return a separate Deferred, so that cancelling it does not interrupt saving the vote.

@@ -7,8 +7,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import InDoubtError, NotReadyError
 from onevalue.common.types import Generation
-from onevalue.features.consensus.decider import SKIPPED_S
 from onevalue.features.consensus.forgetting import forget_voters
+from onevalue.features.consensus.forwarding import SKIPPED_S
 from onevalue.features.consensus.messages import IncomingCall, decode_vote, encode_call, encode_vote
 from onevalue.features.consensus.register import Epoch, Prepare, Proposal, Read, Vote
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
