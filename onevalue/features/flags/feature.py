@@ -2,9 +2,14 @@
 # ruff: noqa: PLC0415
 
 from dataclasses import replace
+from typing import Any
 
+from twisted.application.service import MultiService
+from twisted.logger import Logger
+
+from onevalue.common.scheduler import cancel
 from onevalue.document.flag_export import Export, export
-from onevalue.features.flags.export_gate import ExportGate
+from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.health import FlagHealth
 from onevalue.node.assembly import Parts, join_targets
 from onevalue.node.config import NodeConfig
@@ -12,6 +17,7 @@ from onevalue.node.feature import Feature
 from onevalue.node.value_file import HEALTHY_HELP, ValueFile
 from onevalue.node.world import World
 from onevalue.store.state import State
+from onevalue.web.context import Context
 
 WITHHELD_HELP = "1 while the node exports no flags, because its value may be older than what programs have."
 
@@ -41,6 +47,30 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         built = replace(built, services=[server], clients=server.figures, exposure=server.exposure)
         built = replace(built, connections_max=server.connections_max - world.spare_files)
     return replace(built, copies=[gate], gauges=lambda: {name: read() for name, read in gauges.items()})
+
+
+class ExportGate(MultiService):
+    """Holds back the sync stream and the flags file until `Freshness` allows them."""
+
+    _log = Logger()
+    _timeout = None
+
+    def __init__(self, context: Context, *, has_peers: bool, join_timeout_s: float) -> None:
+        super().__init__()
+        self.freshness = Freshness(context.store, has_peers=has_peers)
+        self._clock, self._join_timeout_s = context.clock, join_timeout_s
+        context.replicator.sync_messages.connect(self.freshness.message_received)
+        context.replicator.observe_ready(self._initial_sync_ended)
+
+    def stopService(self) -> Any:
+        cancel(self._timeout)
+        return super().stopService()
+
+    def _initial_sync_ended(self) -> None:
+        self.freshness.initial_sync_ended()
+        if not self.freshness.is_fresh:
+            self._log.info("not exporting flags until a value is written here or received from a member")
+            self._timeout = self._clock.callLater(self._join_timeout_s, self.freshness.stop_waiting)
 
 
 class FlagsFile(ValueFile):
