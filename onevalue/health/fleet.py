@@ -10,7 +10,7 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.members import Member, Status
+from onevalue.common.members import HTTP_TAG, Member, Status
 from onevalue.common.types import Generation
 from onevalue.health.hosts import Absences, Hosts, is_ours
 from onevalue.health.node_status import HostStatus
@@ -139,7 +139,7 @@ class Fleet:
                 return "down"
             case Status.ALIVE if member.suspect:
                 return "suspect"
-            case Status.ALIVE if not self._is_host(member):
+            case Status.ALIVE if not is_ours(member) and member.name != self._membership.local_name:
                 return "other"
             case Status.ALIVE:
                 return {True: "has it", False: "behind", None: "unknown"}[self.holds(member)]
@@ -149,10 +149,8 @@ class Fleet:
     # Membership -------------------------------------------------------------------------------------------------------
 
     def up(self) -> list[Member]:
-        return [member for member in self._membership.members() if member.is_present and self._is_host(member)]
-
-    def _is_host(self, member: Member) -> bool:
-        return is_ours(member) or member.name == self._membership.local_name
+        me = self._membership.local_name
+        return [m for m in self._membership.members() if (HTTP_TAG in m.tags or m.name == me) and m.is_present]
 
     def members(self) -> list[Member]:
         """Return all members, including lost ones (failed and forgotten, but still redialled)."""

@@ -10,7 +10,6 @@ nodes keep running and never call a vote, though they take part in votes that Se
 """
 
 from dataclasses import dataclass
-from functools import partial
 from typing import Final, TypeVar
 
 from onevalue.common.types import Address
@@ -170,7 +169,7 @@ class Names:
 
     def _check_soon(self, name: str, now: float) -> None:
         if name in self._moved:
-            self._common.timers.set(f"claim {name}", now + CLAIM_PAUSE_S, partial(self._check_name, name))
+            self._common.timers.set(f"claim {name}", now + CLAIM_PAUSE_S, self._check_name, name)
 
     def _check_name(self, name: str, now: float) -> None:
         """Join the node at the address that claimed a member's name, if that node really has the name."""

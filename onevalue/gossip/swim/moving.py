@@ -7,7 +7,6 @@ would see a name conflict.
 """
 
 from collections.abc import Sequence
-from functools import partial
 from typing import Final
 
 from onevalue.common.types import Address, Incarnation
@@ -64,7 +63,7 @@ class Moving:
         """
         if not self._states.leaving:
             self._announce([*before, self._dead()], now)
-            self._common.timers.set(_TIMER, now + GAP_S, partial(self._return, pauses_s))
+            self._common.timers.set(_TIMER, now + GAP_S, self._return, pauses_s)
 
     def _return(self, pauses_s: Sequence[float], now: float) -> None:
         """Announce that this node is alive at its new address, and repeat both announcements after each delay."""
@@ -73,7 +72,7 @@ class Moving:
         self._announce([self._alive()], now)
         if pauses_s:
             pause_s, *later = pauses_s
-            self._common.timers.set(_TIMER, now + pause_s, partial(self._leave, [], later))
+            self._common.timers.set(_TIMER, now + pause_s, self._leave, [], later)
 
     def _announce(self, messages: Sequence[bytes], now: float) -> None:
         # After a network outage this node lists the others as dead, although they may be alive.

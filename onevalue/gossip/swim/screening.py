@@ -1,7 +1,6 @@
 """Refuse members based on their tags, as memberlist's AliveDelegate and MergeDelegate do."""
 
 from collections.abc import Sequence
-from functools import lru_cache
 from typing import Final
 
 from onevalue.common.members import Candidate, MemberFilter
@@ -9,12 +8,8 @@ from onevalue.gossip.swim.members import is_addr, to_address
 from onevalue.gossip.wire.memberlist_messages import Alive, NodeState, NodeStatus
 from onevalue.gossip.wire.serf_messages import decode_tags
 
-DECODED_MAX: Final = 64  # The number of decoded tag sets to cache. Most members of a cluster have the same tags.
-
 SAMPLED_MAX: Final = 2048
 """The entries sampled, in one reactor turn, to accept or refuse a whole push/pull. Merging still checks every entry."""
-
-_tags_in = lru_cache(DECODED_MAX)(decode_tags)
 
 
 class Screening:
@@ -42,4 +37,4 @@ class Screening:
 
 
 def _candidate(name: str, addr: bytes, meta: bytes) -> Candidate:
-    return Candidate(name, to_address(addr, 0)[0], _tags_in(meta))
+    return Candidate(name, to_address(addr, 0)[0], decode_tags(meta))

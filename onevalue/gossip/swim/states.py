@@ -7,7 +7,6 @@ does not refute in time. Follows gossip-wire.md 4.5 and memberlist's state.go.
 
 import math
 from dataclasses import replace
-from functools import partial
 from typing import Final
 
 from onevalue.common.types import Incarnation, SequenceNumber
@@ -210,8 +209,8 @@ class MemberStates:
                 self._set_timer(name, suspicion.deadline)
 
     def _set_timer(self, name: str, deadline: float) -> None:
-        # A partial needs less memory than a closure, and thousands of members may be suspect at once.
-        self._common.timers.set(_timer(name), deadline, partial(self._declare_dead, name))
+        # No closure or partial: with thousands of suspects, each extra object prolongs full garbage collections.
+        self._common.timers.set(_timer(name), deadline, self._declare_dead, name)
 
     def _declare_dead(self, name: str, now: float) -> None:
         """Declare a suspect dead, because its suspicion timed out without a refutation."""

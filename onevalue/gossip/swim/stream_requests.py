@@ -90,7 +90,7 @@ class Streams:
         data = Outgoing(make, seal, self._common.settings.compression, is_long)
         self._requests.append(StreamRequest(request_id, address, data, deadline))
         timed_out = StreamFailed("timed out")
-        self._common.timers.set(_timer(request_id), deadline, lambda late: self.end(request_id, timed_out, late))
+        self._common.timers.set(_timer(request_id), deadline, self.end, request_id, timed_out)
         return request_id
 
     def reply(self, make: Callable[[], StreamMessage], *, is_long: bool = False) -> Outgoing:

@@ -9,30 +9,30 @@ few milliseconds. Packets and other timers are handled between the slices.
 import heapq
 from collections import deque
 from collections.abc import Callable, Generator
-from typing import Final, TypeAlias
+from typing import Final, TypeAlias, TypeVarTuple
 
 ACTIONS_PER_RUN_MAX: Final = 200
 """The maximum number of timer actions per run, since thousands of suspicions may be due at once. The rest wait."""
 
 _STALE_MAX: Final = 64  # how many replaced or cancelled timers can stay in the heap, in addition to one per live timer
-Action = Callable[[float], None]
+_Args = TypeVarTuple("_Args")
 
 
 class Timers:
     """A set of timers, at most one per key. Timers with equal deadlines run in the order in which they were set."""
 
     def __init__(self) -> None:
-        self._live: dict[str, tuple[int, Action]] = {}
+        self._live: dict[str, tuple[int, Callable[..., None], tuple[object, ...]]] = {}
         self._heap: list[tuple[float, int, str]] = []
         self._count = 0
 
     def __len__(self) -> int:
         return len(self._live)
 
-    def set(self, key: str, at: float, action: Action) -> None:
-        """Run `action(now)` once, at `at` or soon after; replace the earlier timer of this key."""
+    def set(self, key: str, at: float, action: Callable[[*_Args, float], None], *args: *_Args) -> None:
+        """Run `action(*args, now)` once, at `at` or soon after; replace the earlier timer of this key."""
         self._count += 1
-        self._live[key] = (self._count, action)
+        self._live[key] = (self._count, action, args)
         heapq.heappush(self._heap, (at, self._count, key))
         if len(self._heap) > 2 * len(self._live) + _STALE_MAX:
             self._heap = [entry for entry in self._heap if self._is_live(entry)]
@@ -57,8 +57,8 @@ class Timers:
             if at is None or at > now:
                 return
             _, _, key = heapq.heappop(self._heap)
-            _, action = self._live.pop(key)
-            action(now)
+            _, action, args = self._live.pop(key)
+            action(*args, now)
 
     def _is_live(self, entry: tuple[float, int, str]) -> bool:
         _, count, key = entry

@@ -20,6 +20,7 @@ from onevalue.gossip.wire.msgpack_dialect import Reader, pack
 from onevalue.gossip.wire.schema import META_SIZE_MAX, Addr, Flag, Int64, Name, Struct, UInt8, UInt16, UInt32
 
 BODY_SIZE_MAX = 1 << 16  # the maximum size of a name or payload in a message, in bytes
+TAG_SETS_MAX = 64  # Decoded tag sets to cache. Most members have the same tags, and then share one mapping.
 
 STATE_ENTRIES_MAX = 1 << 17
 """The maximum total number of map and array entries in Serf's push/pull state: names, times, slots and events.
@@ -284,7 +285,8 @@ def encode_tags(tags: Mapping[str, str]) -> bytes:
     return meta
 
 
-def decode_tags(meta: bytes) -> dict[str, str]:
+@lru_cache(TAG_SETS_MAX)
+def decode_tags(meta: bytes) -> Mapping[str, str]:
     """Return the tags in a member's meta. Never raises: malformed tags count as none.
 
     A meta that does not begin with TAGS_BYTE comes from a node of protocol 2, and is the value of the tag `role`.
