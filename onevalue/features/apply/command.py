@@ -10,6 +10,7 @@ from typing import Any, TextIO
 
 from onevalue.cli.conflicts import check_overwritten
 from onevalue.cli.flag_warnings import warn_about_flags
+from onevalue.cli.fleet import NAMED_MAX, OTHER_HOSTS, QUICK_SETTLE_TIME_S, SETTLE_TIME_S, fleet_of
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.prompts import ask
 from onevalue.cli.shell_syntax import split_command
@@ -19,19 +20,27 @@ from onevalue.cli.value_arguments import key_name
 from onevalue.cli.write_warnings import DROPPED_MIN, Warnings, add_yes_option, warn_of_removals, warn_of_types
 from onevalue.cli.writing import ATTEMPTS_MAX, Write, add_message_option
 from onevalue.client.nodes import Nodes
-from onevalue.client.responses import Reading
-from onevalue.common.errors import ConditionFailedError, RefusedError
+from onevalue.client.responses import Reading, reading_of
+from onevalue.common.errors import (
+    ClientError,
+    ConditionFailedError,
+    OutcomeOpenError,
+    RefusedError,
+    RemoteProtocolError,
+    UnconfirmedError,
+)
 from onevalue.document.flag_documents import flag_warnings
 from onevalue.document.paths import ABSENT, Path, patched, path_text
 from onevalue.document.values import Value, is_same
 from onevalue.features.apply.arguments import FILE_HELP, add_at_option, read_file, require_subtree
 from onevalue.features.apply.cluster import Live, last_writes, read_live, require_contact, schema_refusal, untouched
-from onevalue.features.apply.delivery import deliver
 from onevalue.features.apply.plan import Action, Policy, Step, merge_patch_of, plan, replaces_group, result_of
 from onevalue.features.apply.report import Report
 from onevalue.features.rollouts.runner import BACK, RunningRollout, add_stage_options
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within, value_at
+
+ACK_WAIT_S = 2.0  # How long to wait for acknowledgements. An undetected dead host makes the wait this long.
 
 
 def add_apply_options(parser: argparse.ArgumentParser) -> None:
@@ -240,7 +249,7 @@ class _Apply:
         write = Write(sent, new, method, before.tag, message=options.message, force=options.force)
         if (status := self._validate(report, write)) is not None:
             return status
-        written, where = deliver(write, self.nodes, self.host_count)
+        written, where = _deliver(write, self.nodes, self.host_count)
         if notice := check_overwritten(written, before, self.nodes):
             self.err.write(f"onevalue: {notice}\n")
         warn_about_flags(written.value, "written", self.err, written.document, before.value)
@@ -287,6 +296,28 @@ class _Apply:
         elif self.base is ABSENT:
             why = "without --base, every key that differs is a conflict"
         return f"nothing was written: {why}. To write the file's values anyway, add {overwrite}"
+
+
+def _deliver(write: Write, nodes: Nodes, host_count: int) -> tuple[Reading, str]:
+    """Send a write. Return the new state, and a suffix such as ", on 3 of 3 hosts" if the count is known.
+
+    The health report counts only hosts whose state equals the node's, which is rare while others write.
+    Acknowledgements also count the hosts whose later state contains the write. Missing ones are not an error.
+    """
+    wants_acks = 1 < host_count <= NAMED_MAX  # each costs the node a request, so a large fleet is only sampled
+    try:
+        written = (replace(write, ack="all", ack_s=ACK_WAIT_S) if wants_acks else write).send(nodes)
+    except (UnconfirmedError, OutcomeOpenError) as error:
+        if "written" not in error.document:
+            raise
+        written = reading_of(error.document["written"])
+        written = replace(written, document={**written.document, "acks": error.document.get("acks")})
+    with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
+        fleet = fleet_of(nodes, QUICK_SETTLE_TIME_S if wants_acks else SETTLE_TIME_S).counting(written)
+        if fleet.count:
+            is_short = fleet.have != (fleet.expected if wants_acks else fleet.asked)
+            return written, f", on {fleet.count}" + (f". {OTHER_HOSTS}" if is_short else "")
+    return written, ""
 
 
 def _overwriting(steps: Sequence[Step]) -> str:

@@ -193,7 +193,6 @@ def _newest(replies: Mapping[str, VoterReply]) -> Proposal | None:
 
 
 def _apply(operation: Operation, state: State) -> tuple[OperationResult, State]:
-    """Apply an operation to a state. Return its result and the new state."""
     if operation.reads:
         return OperationResult(state), state
     refusal = None if operation.condition is None else operation.condition.refusal(state)

@@ -164,7 +164,6 @@ class Serf:
         self._settle(now)
 
     def stream_failed(self, request_id: int, reason: Reason, now: float, *, refused: bool = False) -> None:
-        """Fail a stream request; see `Swim.stream_failed`."""
         now = self.swim.advance(now)
         self.swim.stream_failed(request_id, reason, now, refused=refused)
         self._settle(now)

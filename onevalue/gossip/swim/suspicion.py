@@ -101,7 +101,6 @@ class Awareness:
 
     @property
     def score(self) -> int:
-        """The health score; 0 is best."""
         return self._score
 
     def adjust(self, delta: int) -> None:
