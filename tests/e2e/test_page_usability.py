@@ -183,11 +183,14 @@ async def test_a_change_touches_only_its_row(sandbox: Sandbox, browser: Browser)
     node, page = await with_2000_keys(sandbox), Switchboard(browser)
     browser.open(node.url)
     await page.shows("#switches-count", "1000 on")
-    browser.script(WATCH_ROWS + "const now = Date.now(); Date.now = () => now")  # or "just now" would age
+    browser.script("const now = Date.now(); Date.now = () => now")  # or "just now" would age
+    await patch(node, {"team_20": {"key_01": False}})  # rows that aged since the last redraw change with this one
+    await page.shows("#switches-count", "999 on, 1 off")
+    browser.script(WATCH_ROWS)
     await patch(node, {"team_39": {"key_00": 7}}, "author=tom")
     await page.click(switch(".team_00.key_01"))
     await page.confirm()
-    await page.shows("#switches-count", "999 on, 1 off")
+    await page.shows("#switches-count", "998 on, 2 off")
     assert page.get(row(".team_39.key_00", "input"), "value") == "7"
     assert browser.script("return [...touched].sort()") == [".team_00.key_01", ".team_39.key_00"]
     assert browser.console_errors() == []
