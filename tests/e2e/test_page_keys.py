@@ -13,7 +13,7 @@ from tests.support.harness import Sandbox
 from tests.support.page_actions import NEEDS_BROWSER, RECENTLY, patch, shop, value_of
 from tests.support.processes import Process
 from tests.support.switchboard import ON_OFF, RULES, SHOP, Switchboard, row, switch
-from tests.support.waiting import ensure_deferred, pause, started
+from tests.support.waiting import ensure_deferred, eventually, pause, started
 
 pytestmark = NEEDS_BROWSER
 
@@ -79,6 +79,25 @@ async def test_the_receipt_of_a_switch_ignores_later_writes(sandbox, browser):
         await patch(node, {"pay": {"retries": 9}})
         await page.shows("#programs", "0 of 1")
         assert "received by 1 of 1" in page.get(row(".shop.checkout", ".receipt"), "textContent")
+    finally:
+        await program.kill()
+
+
+@ensure_deferred
+async def test_receipts_are_pending_until_the_hosts_are_polled(sandbox, browser):
+    nodes, page, numbers = await shop(sandbox, 2), Switchboard(browser), count()
+    command = [sys.executable, "-c", "import onevalue\nfor _ in onevalue.watch(): pass"]
+    program = Process("program", command, {"ONEVALUE_URL": nodes[1].url}, sandbox.directory)
+
+    async def is_pending_after_a_write():
+        await patch(nodes[0], {"pay": {"retries": next(numbers) % 2}})
+        return page.get("#programs", "textContent") == "Programs: 1 connected, checking receipts…"
+
+    try:
+        browser.open(nodes[0].url)
+        await page.shows("#programs", "1 of 1", 20)
+        await eventually(is_pending_after_a_write, 10, "the receipts are pending")
+        await page.shows("#programs", "1 of 1")
     finally:
         await program.kill()
 

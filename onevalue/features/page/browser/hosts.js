@@ -42,7 +42,7 @@ export class HostsView {
     if (page.hosts === null || page.hosts === this.rendered) return;
     this.rendered = page.hosts;
     const { members, name, count, programs } = this.rendered;
-    setText("programs", programs?.text ? `Programs: ${programs.text}` : "");
+    setText("programs", programs?.text ? `Programs: ${programsOf(programs, members)}` : "");
     byId("programs").classList.toggle("fault", programs?.overdue > 0);
     const urgent = (host) => URGENT.includes(markOf(host));
     const rank = (host) =>
@@ -132,6 +132,12 @@ export class HostsView {
       if (name === this.name) setText("forgetting-problem", `The host was not removed: ${error.message}.`);
     }
   }
+}
+
+/** The node counts no receipts from a host that it has not polled since the last write. That is not a delay. */
+function programsOf({ connected, have, overdue, text }, members) {
+  const isPending = have < connected && overdue === 0 && members.some(({ condition }) => condition === "unknown");
+  return isPending ? `${connected} connected, checking receipts…` : text;
 }
 
 /** A host's CSS class: "failed" if it has a problem and no more urgent condition. */
