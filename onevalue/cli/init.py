@@ -139,7 +139,7 @@ def _next_steps(key: Path, tokens: Path, own: Path, name: str, hosts: Iterable[s
             [*settings, "systemctl restart onevalue"] if finds_both else []
         ),
         "Writing needs the token. Anyone can read, unless you change that in the token file:": [
-            f"onevalue set 43 --token-file {quote(str(own))}"
+            f"onevalue set .example=1 --token-file {quote(str(own))}"
         ],
         f"{keep}\nGive each person, team and pipeline its own (docs/tokens.md):": [
             f"onevalue token create ann --write .shop --token-file {quote(str(own))}"

@@ -21,7 +21,7 @@ def document_problems(state: State, _digest: str, schema: Schema | None, size_ma
     """Return a state's problems. The digest is part of the cache key, since equal states can differ in overrides."""
     problems = []
     if schema is not None and (refusal := schema.refusal(state.whole)) is not None:
-        restore = "" if state.count else ", or after a loss of all data, run `onevalue restore`"
+        restore = "" if state.count else ", or after a loss of all data, run `onevalue restore FILE`"
         problems.append(Problem(escape_controls(refusal), f"write a valid value there{restore}"))
     size = len(state.without_stage.text)
     if state.view.context.overrides:

@@ -35,7 +35,7 @@ _STUCK = {
         f"restart `onevalue watch` there, or this clears {FORGOTTEN_AFTER_S / 60:g} min after its last heartbeat",
     ),
 }
-_RESTORE_FIRST = "this node has no value: run `onevalue restore`. A program that restarts before that loses its flags"
+_RESTORE_FIRST = "this node has no value: run `onevalue restore FILE`. A program that restarts first loses its flags"
 _V = TypeVar("_V")
 
 

@@ -60,7 +60,7 @@ def backup(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 
 def add_restore_options(parser: argparse.ArgumentParser) -> None:
     parser.description = """\
-Restore the value, overrides and scoped tokens from a backup. If the cluster has a value, show the plan and ask.
+Restore the value, overrides and scoped tokens from a backup. Show the plan, and ask on a terminal.
 
   onevalue restore prod.backup    keep the changes made after the backup, unless you add --overwrite"""
     parser.add_argument("file", type=path_in, metavar="FILE", help="the backup")
@@ -84,11 +84,13 @@ def restore(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if current.state.count:
         err.write(f"This cluster has a value. Restoring {name} changes it as follows:\n")
         err.write(diff(current.value, plan["value"], err) or "(no change)\n")
+    else:
+        err.write(f"Programs will read {name}: a switch that was turned off since then turns on (docs/backup.md).\n")
     if kept := change_lines(differences(plan["saved"], plan["value"])):
         err.write("These changes are kept. To revert them too, add --overwrite:\n")
         err.writelines(f"  {line}\n" for line in kept)
     err.writelines(f"{printable(note)}\n" for note in notes)
-    if current.state.count and has_effect and not options.yes:
+    if has_effect and not options.yes and (current.state.count or sys.stdin.isatty()):
         if not sys.stdin.isatty():
             raise CommandError("nothing was restored: confirmation needs a terminal. To skip it, add --yes")
         confirm("Restore?", err)

@@ -78,7 +78,7 @@ class SyncService(ClientsService):
             remedy = "give them a read token, or add --flagd-anonymous; the log has their addresses"
             yield Problem("flagd clients without a valid token get no flags", remedy, here=True)
         if Status.UNAVAILABLE in recent and not self._freshness.is_fresh:
-            remedy = "after a loss of all data, run `onevalue restore` first: any other write replaces their flags"
+            remedy = "after a loss of all data, run `onevalue restore FILE` first: any other write replaces their flags"
             yield Problem("flagd clients are waiting for this cluster's first value", remedy, here=True)
 
     def exposure(self) -> list[str]:

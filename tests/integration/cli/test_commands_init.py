@@ -42,7 +42,7 @@ class InitTests(CommandTestCase):
         assert (own.stat().st_mode & 0o777, token in self.tokens.read_text() + out) == (0o600, False)
         assert token_file(self.tokens).read().right_of(token.encode()) is Right.WRITE
         assert f"scp -p {self.key} {self.tokens} 192" in out
-        assert all(f"onevalue set 43 --token-file {own}\n" in each for each in (out, self.init()))
+        assert all(f"onevalue set .example=1 --token-file {own}\n" in each for each in (out, self.init()))
         assert "digest" in self.usage("get", "--token-file", str(self.tokens))
 
     def test_digests_uses_the_token_that_an_interrupted_run_left(self):
@@ -93,7 +93,7 @@ class InitTests(CommandTestCase):
             f"scp -p {files} '192.0.2.77:{directory}/'",
             f"scp -p {files} '[2001:db8::7]:{directory}/'",
             f"{run} --cluster-name 'eu shop' --join '127.0.0.1:7947,192.0.2.77,[2001:db8::7]:1'",
-            f"onevalue set 43 --token-file '{directory}/onevalue.tokens'",
+            f"onevalue set .example=1 --token-file '{directory}/onevalue.tokens'",
             f"onevalue token create ann --write .shop --token-file '{directory}/onevalue.tokens'",
         ]
 

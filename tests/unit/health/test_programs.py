@@ -70,7 +70,7 @@ class ReceiptTests(WatchTestCase):
         self.confirm(stream, follower)
         self.clock.advance(OVERDUE_AFTER_S)
         [problem] = self.node.health.here().problems
-        assert "run `onevalue restore`" in problem.remedy
+        assert "run `onevalue restore FILE`" in problem.remedy
         self.change(1)
         [problem] = self.node.health.here().problems
         assert problem.remedy == "resume or restart that program"

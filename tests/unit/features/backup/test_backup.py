@@ -171,6 +171,14 @@ class RestoreTests(BackupTestCase):
         sync(self.node, self.old)
         assert self.value == VALUE
 
+    def test_an_empty_cluster_warns_of_later_kill_switches_and_asks_only_on_a_terminal(self):
+        self.ok("backup", self.file)
+        self.rebuild()
+        assert self.at_terminal("restore", str(self.file), types="n\n")[0] == 1
+        assert self.value == {"initial": 1}
+        assert "turned off since then turns on" in self.ok("restore", self.file)
+        assert self.value == VALUE
+
     def test_a_write_during_the_confirmation_stops_the_restore(self):
         self.ok("backup", self.file)
         self.ok("set", ".rps=1")
