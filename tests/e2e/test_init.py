@@ -23,9 +23,13 @@ async def test_the_options_that_init_prints_secure_a_cluster(sandbox: Sandbox) -
         await eventually(node.is_ready, 20, f"{node.name} is ready")
         await node.sees({"n0": "alive", "n1": "alive"})
     assert (await run(one, sandbox, *write[1:]))[0] == 0
-    await other.holds(43)
+
+    async def is_replicated() -> bool:
+        return (await other.value())["value"] == {"example": 1}
+
+    await eventually(is_replicated, 10, "n1 has the write")
     assert (await run(one, sandbox, *create[1:]))[0] == 0
-    status, _, err = await run(one, sandbox, "set", "44")
+    status, _, err = await run(one, sandbox, "set", ".example=2")
     assert (status, "--token-file" in err) == (1, True)
     keyless = await sandbox.node("keyless", join=[one]).start(ready=False)
 
