@@ -2,6 +2,7 @@
 
 import gc
 import pkgutil
+import re
 from importlib import import_module
 from pathlib import Path
 
@@ -14,8 +15,8 @@ TESTS = Path(__file__).parent
 GC_THRESHOLDS = (50_000, 20, 100)
 
 
-def _is_trial(item: pytest.Item) -> bool:
-    return item.path.relative_to(TESTS).parts[0] in {"unit", "integration"}
+def _is_trial(path: Path) -> bool:
+    return path.relative_to(TESTS).parts[0] in {"unit", "integration"}
 
 
 @pytest.hookimpl(trylast=True)
@@ -25,7 +26,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     Trial spins the reactor for each test. pytest-twisted starts it for the first test function and leaves it running,
     so no trial test can follow.
     """
-    items.sort(key=lambda item: (not _is_trial(item), item.get_closest_marker("long") is None))
+    items.sort(key=lambda item: (not _is_trial(item.path), item.get_closest_marker("long") is None))
 
 
 def pytest_configure() -> None:
@@ -34,10 +35,14 @@ def pytest_configure() -> None:
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Do not even import the modules that have only slow tests, if those are deselected."""
-    directory = collection_path.relative_to(TESTS).parts[0] if TESTS in collection_path.parents else ""
-    if config.option.markexpr.startswith("not slow") and directory in {"e2e", "simulation"}:
-        return (collection_path.match("test_*.py") and b"smoke" not in collection_path.read_bytes()) or None
+    """Do not even import a module whose tests are all deselected. Each worker would spend seconds on those."""
+    if TESTS not in collection_path.parents or not collection_path.match("test_*.py"):
+        return None
+    is_trial, selected = _is_trial(collection_path), config.option.markexpr
+    if selected.startswith("not slow") and not is_trial:
+        return b"smoke" not in collection_path.read_bytes() or None
+    if selected.startswith("slow and") and is_trial:
+        return not re.search(rb"takes_long|mark\.slow", collection_path.read_bytes()) or None
     return None
 
 
@@ -63,7 +68,7 @@ def _collect_garbage() -> None:
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     """Mark every test outside tests/unit and tests/integration as slow, unless it is a smoke test."""
-    if not _is_trial(item):
+    if not _is_trial(item.path):
         item.add_marker("no_cover")  # coverage finds no other lines there, and makes simulations four times as slow
         if item.get_closest_marker("smoke") is None:
             item.add_marker("slow")
