@@ -134,9 +134,9 @@ export class HostsView {
   }
 }
 
-/** The node counts no receipts from a host that it has not polled since the last write. That is not a delay. */
+/** The node counts no receipts from a host that it has not polled since the last write. That is no fault. */
 function programsOf({ connected, have, overdue, text }, members) {
-  const isPending = have < connected && overdue === 0 && members.some(({ condition }) => condition === "unknown");
+  const isPending = have < connected && overdue === 0 && members.every(({ condition }) => condition !== "behind");
   return isPending ? `${connected} connected, checking receipts…` : text;
 }
 
