@@ -11,10 +11,7 @@ from selenium.webdriver.common.by import By
 
 from tests.support.waiting import PATIENCE, eventually
 
-HEADLESS_SHELL = shutil.which("chromium-headless-shell", path="/usr/lib/chromium")
-"""Chromium without its own user interface, which needs a quarter less CPU time. The wrapper on PATH would leak it."""
-
-CHROMIUM = HEADLESS_SHELL or shutil.which("chromium")
+CHROMIUM = shutil.which("chromium")
 CHROMEDRIVER = shutil.which("chromedriver")
 FLAGS = (
     *("--headless=new", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--hide-scrollbars"),
@@ -36,7 +33,6 @@ class Browser:
         assert CHROMIUM is not None
         options = webdriver.ChromeOptions()
         options.binary_location = CHROMIUM
-        options.set_capability("browserName", "chrome-headless-shell" if HEADLESS_SHELL else "chrome")
         for flag in (*FLAGS, f"--user-data-dir={directory}"):
             options.add_argument(flag)
         options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
