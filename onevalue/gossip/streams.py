@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, cast
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IAddress, IDelayedCall, IProtocol
 from twisted.internet.protocol import Factory, Protocol, connectionDone
 from twisted.logger import Logger
@@ -124,11 +124,9 @@ class MessageReader(Protocol):
 
     def write(self, data: Outgoing) -> Deferred[None]:
         """Encode and send a message. Fire when it is buffered or the connection is gone; fail if it is too long."""
-        done: Deferred[None] = Deferred()
         if not data.is_long:
             self._write(data.encode())
-            done.callback(None)
-            return done
+            return succeed(None)
         return self._context.worker.run(data.encode).addCallback(self._write)
 
     def _write(self, encoded: bytes) -> None:
@@ -171,6 +169,7 @@ class MessageReader(Protocol):
             return
         if message is not None:
             self._over = True
+            del self._decoder  # it holds the message, whose objects would lengthen each garbage collection
             self.message_received(message)
         elif self._arrived:
             self._decode()

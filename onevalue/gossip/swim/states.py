@@ -62,6 +62,7 @@ class MemberStates:
         self.local_name = local.name
         self._common = common
         self._suspicions: dict[str, Suspicion] = {}
+        self._on_deadline = self._declare_dead  # one bound method for thousands of timers
         self._forget_at = math.inf  # when the first member that is dead or left is forgotten
         self._leave_sent = False
         self._former: tuple[tuple[bytes, int], ...] = ()  # addresses that this node had since its start
@@ -210,7 +211,7 @@ class MemberStates:
 
     def _set_timer(self, name: str, deadline: float) -> None:
         # No closure or partial: with thousands of suspects, each extra object prolongs full garbage collections.
-        self._common.timers.set(_timer(name), deadline, self._declare_dead, name)
+        self._common.timers.set(_timer(name), deadline, self._on_deadline, name)
 
     def _declare_dead(self, name: str, now: float) -> None:
         """Declare a suspect dead, because its suspicion timed out without a refutation."""

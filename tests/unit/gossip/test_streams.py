@@ -1,5 +1,7 @@
 """Gossip streams read one message and send at most one, on an in-memory transport."""
 
+import gc
+
 from twisted.internet.defer import CancelledError
 from twisted.internet.error import ConnectionDone
 from twisted.internet.testing import AccumulatingProtocol, StringTransport
@@ -84,6 +86,12 @@ class InboundTests(StreamsTestCase):
         self.successResultOf(stream.gone)
         assert not self.malformed
         self.check_nothing_left()
+
+    def test_an_open_stream_does_not_keep_its_message(self) -> None:
+        stream, _ = self.make()
+        stream.dataReceived(PING)
+        assert gc.get_referrers(self.received[0]) == [self.received]
+        self.lose(stream)
 
     def test_a_call_is_handed_over_with_its_first_bytes(self) -> None:
         for calls in ([AccumulatingProtocol()], []):
