@@ -126,6 +126,8 @@ class Clients:
             condition = state.generation == write.named.generation + 1
             self._require(condition, f"{name} made {state}, which was conditional on {write.named}")
         write.state = self.acknowledged[name] = state
+        # A write that was merged during its commit is first seen at a later generation than the one on disk.
+        self._seen[write.value] = state.generation
 
     def _refused(self, failure: Failure, write: ClientWrite) -> None:
         error = failure.value

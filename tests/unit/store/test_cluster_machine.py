@@ -279,6 +279,22 @@ class ClusterMachineTests(SynchronousTestCase):
         gc.collect()  # what a Deferred failed with unheard is logged then
         self.flushLoggedErrors(TimeoutError)
 
+    def test_a_crash_may_lose_the_merge_of_an_acknowledged_write_but_not_the_write(self) -> None:
+        """Host 4 merges a concurrent state while it commits its write, and crashes before it has saved the merge."""
+        life, link = ClusterMachine(), Link(LATENCIES["lan"])
+        life.begin(seed=23660, size=5, join=1, swim=LAN, link=link, disk_s=0.1, calm_s=3.0, newcomer=True)
+        life.stall(group=27, seconds=12.0, pause=6.91)
+        life.lose_disk(index=3, pause=2.0)
+        life.all_write(pause=0.0)
+        host, write = life.checked.cluster.hosts[4], life.checked.clients.last
+        life.crash_when_overtaken(index=2, moment=1.0, pause=0.0)
+        life.lose_power_when_in_doubt(index=2, precondition="nothing", pause=0.1)
+        assert write.state.generation < host.node.current.generation
+        life.crash(index=4, power=False, back=True, pause=0.0)
+        assert host.node.current == write.state
+        life.no_violation()
+        life.teardown()
+
     def test_runs_are_deterministic(self) -> None:
         one, same, other = _outcome(7), _outcome(7), _outcome(8)
         assert one == same
