@@ -16,7 +16,7 @@ from onevalue.store.crdt.registers import value_at
 from tests.support.command_process import run
 from tests.support.harness import Node, Sandbox
 from tests.support.releases import PREVIOUS, TWO_LEVEL, code_of
-from tests.support.waiting import at_once, ensure_deferred, eventually, pause, started
+from tests.support.waiting import POLL_S, at_once, ensure_deferred, eventually, pause, started
 
 DOCUMENT = {
     team: {
@@ -28,7 +28,6 @@ DOCUMENT = {
     }
     for team in ("pay", "search", "mail")
 }
-WRITE_INTERVAL_S = 0.2  # several writes during each restart, which takes a second or more
 
 
 class Writers:
@@ -56,7 +55,7 @@ class Writers:
         while self._is_running:
             with suppress(ConnectError, RequestTransmissionFailed, ResponseFailed):  # its node is restarting
                 await self._write(team)
-            await pause(WRITE_INTERVAL_S)
+            await pause(POLL_S)
 
     async def _write(self, team: str) -> bool:
         number = next(self._numbers)
