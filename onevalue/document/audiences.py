@@ -13,9 +13,9 @@ import json
 import re
 import struct
 from collections.abc import Callable, Iterator, Mapping
-from functools import cached_property
 from typing import TypeGuard
 
+from onevalue.common.caching import cached_property
 from onevalue.common.escaping import first_few
 from onevalue.document.flag_rules import PERCENT, shown
 from onevalue.document.values import Value

@@ -8,9 +8,9 @@ collide, those entries win, and otherwise the key that has the dots in its own n
 import json
 from collections.abc import Iterator, Mapping
 from enum import Enum
-from functools import cached_property
 from typing import Any
 
+from onevalue.common.caching import cached_property
 from onevalue.document.audiences import Audience, is_audience_flag
 from onevalue.document.flag_definitions import definition_of, faults_of, is_whole_flag, labels, missing_variant
 from onevalue.document.flag_rules import Rules
@@ -23,6 +23,7 @@ PATH_LENGTH_MAX = 200  # maximum number of characters in the name of a nested fl
 EXPORT_SIZE_MAX = 3 * 1024 * 1024
 """Maximum bytes of flags in `flagd_json`. gRPC clients reject a message of over 4 MiB."""
 
+_WRAPPER_SIZE_MAX = 72  # bytes that an entry of `flagd_json` adds to the name and value of a plain flag
 _json = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode  # ASCII: providers read files in any encoding
 _OFF: dict[str, Value] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
 
@@ -221,7 +222,11 @@ class Export:
 
         `flagd_json` leaves them out, except that a flag with an audience is false if there is room for that.
         """
-        return frozenset(self.flags.keys() - self._entries.keys() | self._off)
+        # Measure all plain values in one call. `_entries` would stall `status` if thousands of keys are new.
+        plain = [flag.value for flag in self.flags.values() if flag.kind is PLAIN or flag.kind is GROUP]
+        rest = sum(flag.size for flag in self.flags.values() if flag.kind is AUDIENCE or flag.kind is FLAGD)
+        fits = len(_json([[*self.flags], plain])) + _WRAPPER_SIZE_MAX * len(self.flags) + rest <= EXPORT_SIZE_MAX
+        return frozenset(() if fits else self.flags.keys() - self._entries.keys() | self._off)
 
     @cached_property
     def _entries(self) -> dict[str, str]:

@@ -7,7 +7,6 @@ section 10.3), so `on`, `no` and dates are strings. Merge keys (`<<`) work as in
 
 import re
 from collections.abc import Iterator
-from functools import cached_property
 from itertools import count
 from typing import Any
 
@@ -16,6 +15,7 @@ from ruamel.yaml.error import MarkedYAMLError
 from ruamel.yaml.reader import Reader, ReaderError
 from ruamel.yaml.scanner import Scanner
 
+from onevalue.common.caching import cached_property
 from onevalue.common.errors import NoJsonError
 from onevalue.common.escaping import escape_controls
 from onevalue.document.excerpts import located

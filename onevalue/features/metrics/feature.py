@@ -2,7 +2,7 @@
 
 import sys
 from collections.abc import Callable
-from functools import cached_property, partial
+from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, TypeVar
 
@@ -10,6 +10,7 @@ from twisted.internet.interfaces import IReactorThreads
 from twisted.internet.threads import deferToThreadPool
 from twisted.web.iweb import IRequest
 
+from onevalue.common.caching import cached_property
 from onevalue.features.metrics.arrivals import Arrivals
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig

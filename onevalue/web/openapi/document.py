@@ -8,10 +8,10 @@ import hashlib
 import json
 import re
 from collections.abc import Sequence
-from functools import cached_property
 
 from twisted.web.iweb import IRequest
 
+from onevalue.common.caching import cached_property
 from onevalue.web.extension import Extension
 from onevalue.web.openapi.builders import Description, Part, ref
 from onevalue.web.openapi.components import ANYWHERE, PARAMETERS, errors

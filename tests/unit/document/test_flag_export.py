@@ -3,6 +3,7 @@
 import json
 import random
 from copy import deepcopy
+from unittest import mock
 
 import mmh3
 from twisted.trial.unittest import SynchronousTestCase
@@ -99,6 +100,23 @@ class SizeTests(SynchronousTestCase):
             assert len(found.flagd_json()) <= EXPORT_SIZE_MAX + 100
             assert served(found, "shop") == served(export(own))
             assert found.oversized
+
+    def test_the_oversized_flags_are_those_left_out_at_any_limit(self):
+        names = [f"é{n}" for n in range(10)]
+        for value in (None, False, 10**18, "é", [], {"a": None}, ON):
+            document = dict.fromkeys(names, value)
+            size, counts = len(export(document).flagd_json()), set()
+            for limit in range(size - 200, size + 200):
+                with mock.patch("onevalue.document.flag_export.EXPORT_SIZE_MAX", limit):
+                    found = export(document)
+                    assert found.oversized == found.flags.keys() - served(found).keys()
+                    counts.add(len(found.oversized))
+            assert min(counts) == 0 < max(counts)
+
+    def test_the_size_check_serializes_no_plain_flag_separately(self):
+        found = export({"team": {f"key{n}": n for n in range(6000)}})
+        assert not found.oversized
+        assert [flag.name for flag in found.flags.values() if "text" in vars(flag)] == []
 
     def test_a_flag_whose_audience_does_not_fit_is_false(self):
         flags = {f"f{n}": nav(segments={"s": True}) for n in range(200)}
