@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from onevalue.common.escaping import first_few
-from onevalue.document.diffs import Difference, differing_names
+from onevalue.document.diffs import differing_names
 from onevalue.document.flag_definitions import faults_of, missing_variant
 from onevalue.document.flag_export import AUDIENCE, FLAGD, GROUP, entries_of_flags, kind_of, rules_of
 from onevalue.document.flag_rules import Rules, shown
@@ -27,16 +27,16 @@ def served_values(base: State, state: State) -> list[tuple[Value, Value]]:
     return [(base.value, state.value), (base.newest if is_running else base.value, state.newest)]
 
 
-def changed_keys(old: Any, new: Any, path: Path = ()) -> Iterator[Difference]:
-    """Yield each changed key that is served as a flag before or after.
+def changed_keys(old: Any, new: Any, path: Path = ()) -> Iterator[tuple[Path, Any, Any]]:
+    """Yield the path, old value and new value of each changed key that is served as a flag before or after.
 
     This cannot refine `differences`: a group that becomes a flag stops serving even its unchanged keys.
     """
     before, after = keys_in(old, path), keys_in(new, path)
     for name in differing_names(after, before):
-        yield (each := Difference((*path, name), before.get(name, ABSENT), after.get(name, ABSENT)))
-        if isinstance(each.old, dict | list) or isinstance(each.new, dict | list):
-            yield from changed_keys(each.old, each.new, each.path)
+        yield (key := (*path, name)), (was := before.get(name, ABSENT)), (now := after.get(name, ABSENT))
+        if isinstance(was, (dict, list)) or isinstance(now, (dict, list)):
+            yield from changed_keys(was, now, key)
 
 
 def keys_in(item: Any, path: Path) -> dict[str, Any]:
@@ -51,9 +51,9 @@ def broken_flag(base: State, state: State) -> str | None:
         rules = rules_of(old), rules_of(new)
         changes = [*changed_keys(old, new)]
         if not is_same(rules[0].shared, rules[1].shared):  # any flag may use them
-            changes += [Difference(key, item, item) for key, _, item in changed_keys({}, old) if find(new, key) == item]
+            changes += [(key, item, item) for key, _, item in changed_keys({}, old) if find(new, key) == item]
         for path, before, after in changes:
-            if why := _damage(path, before, after, *rules):
+            if isinstance(before, dict) and (why := _damage(path, before, after, *rules)):
                 return f"this write would break the flag {_shown(path)}: {why}"
     if state.context is None or not state.context.overrides:
         return None
