@@ -96,6 +96,7 @@ class LimitedChannel(HTTPChannel):
 
     def connectionMade(self) -> None:
         super().connectionMade()
+        self._turn = self.site.write_time
         self._address: IAddress = super().getHost()
         self._peer: IAddress = super().getPeer()
         self._is_secure: bool = super().isSecure()
@@ -123,12 +124,11 @@ class LimitedChannel(HTTPChannel):
     def dataReceived(self, data: bytes) -> None:
         if self.phase is Phase.CLOSING:
             return
-        turn = self.site.turn
-        if turn.over and self.phase is not Phase.HANDLING:
+        if self._turn.over and self.phase is not Phase.HANDLING:
             self.wait_for_turn()
-        turn.begin_work()
+        self._turn.begin_work()
         super().dataReceived(data)
-        turn.count_work()
+        self._turn.count_work()
         if self.paused and len(self._buffer) > HELD_SIZE_MAX:
             self.transport.pauseProducing()
         if self.phase is Phase.IDLE and not self.paused and (self._buffer or self.requests):
@@ -148,8 +148,8 @@ class LimitedChannel(HTTPChannel):
         if self.phase is not Phase.CLOSING:
             self._enter(Phase.IDLE, IDLE_TIME_MAX_S)
         if self._busyReceiving:  # dataReceived is still running, and may hold further requests
-            self.site.turn.count_work()
-            if self._buffer and self.site.turn.over:
+            self._turn.count_work()
+            if self._buffer and self._turn.over:
                 self.wait_for_turn()
         super().requestDone(request)
         if self.paused and self.phase is not Phase.CLOSING:
@@ -225,7 +225,7 @@ class LimitedChannel(HTTPChannel):
         if not self._waits:
             self._waits = self.paused = True
             self.transport.pauseProducing()
-            self.site.turn.wait(self._take_turn)
+            self._turn.wait(self._take_turn)
 
     def _take_turn(self) -> None:
         self._waits = False

@@ -57,6 +57,7 @@ class LimitedSite(Site):
 
     Attributes:
         stopping: if true, new connections are refused, and each open connection is closed after its current request.
+        read_time: the time budget of GET and HEAD. Others use `write_time`, so that reads never queue behind uploads.
         large_requests: limits large requests to half of the reactor's time.
         dense_requests: admits dense bodies one at a time, so that the others wait as bytes rather than as objects.
         bodies_size: total bytes of the bodies of unanswered requests, at most `request.BODIES_SIZE_MAX`.
@@ -89,7 +90,7 @@ class LimitedSite(Site):
         self.error_log = error_log
         self.response_cache = response_cache
         self.stopping = False
-        self.turn = RequestTime(reactor)
+        self.read_time, self.write_time = RequestTime(reactor), RequestTime(reactor)
         self.large_requests = Scheduler(reactor)
         self.dense_requests = DeferredLock()
         self.bodies_size = 0
@@ -121,7 +122,8 @@ class LimitedSite(Site):
         self._hosts.remove(self._channels.pop(channel, None))
         self.traffic.connections = len(self._channels)
         if not self._channels:
-            self.turn.stop()
+            self.read_time.stop()
+            self.write_time.stop()
             if self._sweep_call is not None:
                 self._sweep_call.cancel()
                 self._sweep_call = None

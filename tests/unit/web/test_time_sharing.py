@@ -8,6 +8,7 @@ from tests.support.web_node import WebNode, Wire
 
 GET = b"GET /get HTTP/1.1\r\nHost: n1\r\n\r\n"
 NONE = b"GET /none HTTP/1.1\r\nHost: n1\r\n\r\n"
+PUT = b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nContent-Length: 2\r\n\r\n43"
 TICK_S = TURN_TIME_S / 50
 
 
@@ -36,8 +37,7 @@ class TurnTests(SynchronousTestCase):
         return wire
 
     def test_pipelined_requests_are_spread_over_several_turns(self) -> None:
-        put = b"PUT /v1/value HTTP/1.1\r\nHost: n1\r\nContent-Length: 2\r\n\r\n43"
-        for requests, statuses in [([NONE], [404]), ([GET], [200]), ([NONE, GET, put], [404, 200, 200])]:
+        for requests, statuses in [([NONE], [404]), ([GET], [200]), ([NONE, GET, PUT], [404, 200, 200])]:
             count = 3000 // len(requests)
             wire = self.send(b"".join(requests) * count)
             answered = [response.status for response in wire.take_responses()]
@@ -59,6 +59,18 @@ class TurnTests(SynchronousTestCase):
         self.clock.turn()
         assert [response.status for response in client.take_responses()] == [404]
         assert all(len(wire.take_responses()) < 500 for wire in floods)
+
+    def test_a_read_does_not_wait_behind_writes(self) -> None:
+        client = self.send(PUT)
+        self.clock.turn()
+        assert [response.status for response in client.take_responses()] == [200]
+        writers = [self.send(PUT) for _ in range(100)]
+        assert writers[-1].producerState == "paused"
+        assert [response.status for response in self.send(GET, client).take_responses()] == [200]
+
+    def test_a_write_does_not_wait_behind_reads(self) -> None:
+        assert self.send(NONE * 1000).producerState == "paused"
+        assert self.send(PUT).producerState == "producing"
 
     def test_waiting_connections_are_served_round_robin(self) -> None:
         floods = [self.send(NONE * 500) for _ in range(5)]
