@@ -69,7 +69,7 @@ def _members_table(document: Document, out: TextIO) -> str:
             cell(member.get("name")),
             f"{cell(member.get('address'))}:{cell(member.get('port'))}",
             cell(member.get("status")) + (" (suspect)" if member.get("suspect") else ""),
-            _milliseconds(member.get("rtt_s")),
+            f"{1000 * rtt_s:.2f} ms" if isinstance(rtt_s := member.get("rtt_s"), int | float) else "-",
             cell(member.get("http")),
             *version,
             _tags(member.get("tags"), without=hidden),
@@ -83,10 +83,6 @@ def _members_table(document: Document, out: TextIO) -> str:
         for line, member in zip(lines, members, strict=True)
     ]
     return "\n".join([head, *shown, ""])
-
-
-def _milliseconds(rtt_s: object) -> str:
-    return f"{1000 * rtt_s:.2f} ms" if isinstance(rtt_s, int | float) else "-"
 
 
 def _version(tags: object) -> str:

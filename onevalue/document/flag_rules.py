@@ -183,15 +183,12 @@ def _fault_of_arguments(name: str, found: Sequence[Value]) -> str:  # noqa: PLR0
         case "sem_ver", [one, how, other]:
             if how not in _COMPARISONS:
                 return f"sem_ver needs one of {' '.join(_COMPARISONS)}, not {_json(how)}"
-            invalid = [each for each in (one, other) if not isinstance(each, dict) and not _is_version(each)]
+            literals = [each for each in (one, other) if not isinstance(each, dict)]
+            invalid = [each for each in literals if not (isinstance(each, str) and _VERSION.fullmatch(each))]
             return f"{_json(invalid[0])} is not a version such as 1.2.3" if invalid else ""
         case "var", [str(attribute), *_] if re.match(r"\$flagd\.(?!(timestamp|flagKey)$)", attribute):
             return f"{shown(attribute)} does not exist; use $flagd.timestamp or $flagd.flagKey"
     return ""
-
-
-def _is_version(value: Value) -> bool:
-    return isinstance(value, str) and _VERSION.fullmatch(value) is not None
 
 
 def _buckets(found: Sequence[Value]) -> Sequence[Value]:

@@ -24,11 +24,7 @@ STALE_AGE_MAX_S = 30 * 86400.0  # a switch that has been off this long is assume
 
 
 class SwitchOff(NamedTuple):
-    """The keys that one write changed from true to false, and why.
-
-    Attributes:
-        paths: the keys that were true before the write.
-    """
+    """The keys that one write changed from true to false, and why."""
 
     paths: frozenset[Path] = frozenset()
     message: str = ""
