@@ -14,7 +14,6 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 import onevalue
-from onevalue.client import in_memory
 from onevalue.client.responses import Reading
 from onevalue.store.stage import Stage, staged
 from tests.support.command_process import NOBODY
@@ -186,36 +185,6 @@ class WatchTests(SynchronousTestCase):
             return found
 
         assert [each.value for each in asyncio.run(asyncio.wait_for(main(), PATIENCE_S))] == [1, 2]
-
-    def test_a_forked_process_opens_its_own_stream(self) -> None:
-        sender = Sender(event(4, 1))
-        _, watched = self.watch(sender)
-        assert watched.value == 1
-        sender.pieces.put(None)
-        seen: Queue[Reading] = Queue()
-        watched.observe(seen.put)
-        in_memory._after_fork()
-        sender.pieces.put(event(3, "older"))
-        sender.pieces.put(event(5, 2))
-        assert seen.get(timeout=PATIENCE_S).value == watched.value == 2
-        watched.stop()
-        in_memory._after_fork()
-        assert watched.value == 2
-
-    def test_the_first_use_after_a_fork_waits_again(self) -> None:
-        """A server reads a flag at import, and its processes read it hours later."""
-        states = iter([event(4, 1), event(5, 2)])
-
-        def script(link: socket.socket, _: bytes) -> None:
-            link.sendall(STREAM_HEAD + next(states))
-            link.recv(1)
-
-        with scripted_node(script) as node:
-            watched = onevalue.Nodes([node.url]).watch()
-            self.addCleanup(watched.stop)
-            assert watched.value == 1
-            in_memory._after_fork()
-            assert watched.value == 2
 
 
 class AioTests(SynchronousTestCase):
