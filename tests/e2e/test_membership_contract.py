@@ -201,7 +201,7 @@ async def test_contact_times_and_statistics_reflect_the_cluster(make: Make) -> N
     contact_s = ours.engine.last_contact_s()
     assert contact_s is not None
     assert contact_s <= time.monotonic() - began_s + 1, "the event counts as a contact"
-    assert ours.engine.figures().health_score == 0
+    await until(lambda: ours.engine.figures().health_score == 0, "no recent probe has failed")
     assert ours.engine.figures().queues
     assert ours.engine.status()["engine"] in ENGINES
 

@@ -106,12 +106,13 @@ MEMBERS = [
     *(["-tag", "role=web"], ["-tag", "role=w"], ["-tag", "role=.*"], ["-tag", "role=web", "-tag", "none=x"]),
     *(["-format", "json"], ["-format=json", "-detailed"], ["-format", "text"], ["-format", "odd"], ["-status=("]),
 ]
+# A short timeout is safe only if no other member responds, because gossip alone takes up to 200 ms to reach one.
 ORDERS = [
     *(["event", "deploy", "release 7"], ["event", "-coalesce=false", "deploy"], ["event"]),
     *(["query", "uptime"], ["query", "-no-ack", "uptime", "now"], ["query", "-format", "json", "uptime"]),
-    *(["query", "-node", "two", "uptime"], ["query", "-tag", "role=w.b", "-timeout=500ms", "uptime"]),
+    *(["query", "-node", "two", "uptime"], ["query", "-tag", "role=w.b", "-timeout=1s", "uptime"]),
     *(["query", "-node", "nobody", "-timeout=300ms", "uptime"], ["query", "-relay-factor=1", "uptime"]),
-    *(["query", "_serf_ping"], ["query", "-timeout=300ms", "nobody-answers"]),
+    *(["query", "_serf_ping"], ["query", "nobody-answers"]),
     *(["query", "-timeout=-1s", "uptime"], ["query", "-timeout=1ns", "uptime"]),
     *(["tags", "-set", "a=b", "-set", "c=d"], ["tags", "-delete", "a", "-set", "c=e"], ["tags", "-delete", "none"]),
     *(["tags", "-delete", "c"], ["tags"], ["reachability"], ["rtt", "one"], ["rtt", "none"], ["rtt", "one", "none"]),

@@ -73,9 +73,9 @@ async def test_watch_runs_a_command_and_the_latest_state_wins(sandbox: Sandbox) 
         go.write_text("bad\n")
         last = 'begin 1 10\nend\nbegin 4 {"a": 40}\n'
         await eventually(lambda: saw(last), 5, "the latest state runs, though reports get no response")
-        assert "failed with status 1" in watching.errors
         watching.signal("TERM")
         assert await watching.ended() == 0
+        assert "failed with status 1" in watching.errors
         assert await saw(last)
         assert "Traceback" not in watching.errors
         over.set()
