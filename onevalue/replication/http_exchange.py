@@ -11,12 +11,13 @@ from urllib.parse import quote
 
 from OpenSSL import SSL
 from treq.client import HTTPClient
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.endpoints import TCP4ClientEndpoint, TCP6ClientEndpoint, wrapClientTLS
+from twisted.internet.error import ConnectingCancelledError
 from twisted.internet.interfaces import IStreamClientEndpoint
 from twisted.internet.ssl import Certificate
 from twisted.python.failure import Failure
-from twisted.web.client import URI, Agent, RequestTransmissionFailed, ResponseFailed
+from twisted.web.client import URI, Agent, RequestGenerationFailed, RequestTransmissionFailed, ResponseFailed
 from twisted.web.http_headers import Headers
 from twisted.web.iweb import IAgentEndpointFactory, IResponse
 from zope.interface import implementer
@@ -160,22 +161,20 @@ def exchange_states(
 
 
 def raise_reason(failure: Failure) -> NoReturn:
-    """Unwrap Twisted's ResponseFailed errors, and raise the cause.
+    """Unwrap the errors of Twisted's HTTP client, and raise the cause.
 
     `addTimeout` needs to see the CancelledError, and the log needs the real reason.
     """
     error = failure.value
-    if isinstance(error, RequestTransmissionFailed | ResponseFailed):
+    if isinstance(error, ConnectingCancelledError):
+        raise CancelledError from None
+    if isinstance(error, RequestGenerationFailed | RequestTransmissionFailed | ResponseFailed):
         for each in error.reasons:
             if each.check(UndecipherableError):
                 each.raiseException()
             if each.check(SSL.Error):
-                why = (
-                    ", ".join(part for *_, part in each.value.args[0])
-                    if each.value.args
-                    else "the connection was closed"
-                )
-                raise RemoteProtocolError(f"no TLS connection: {why}")
+                why = each.value.args and ", ".join(part for *_, part in each.value.args[0])
+                raise RemoteProtocolError(f"no TLS connection: {why or 'the connection was closed'}")
         if error.reasons:
             error.reasons[0].raiseException()
     failure.raiseException()

@@ -35,6 +35,7 @@ from tests.support.fakes import FakeMembership, at_once, make_member
 from tests.support.golden import check_wording
 from tests.support.journals import MemoryJournal
 from tests.support.open_journal import Steps
+from tests.support.scripted_node import Net
 from tools.loopback import refusing_port
 
 reactor: Any = _reactor
@@ -325,6 +326,18 @@ class ExchangeTests(TestCase):
             clock.advance(1)
             yield self.assertFailure(exchange, TimeoutError)
             yield lost
+
+    def test_a_deadline_while_connecting_or_sending_is_a_timeout(self):
+        exchange = Exchange(Contact("n2", "127.0.0.1", 8080, "http", original=False), Source.ANTI_ENTROPY)
+        sync_message = SyncMessage("n1", learning=False, state=State(Generation(1), 2))
+        for is_connected in (False, True):
+            net = Net()
+            pending = exchange_states(quiet_client(net, 30.0), Signer(Envelope(), bytes), exchange, sync_message)
+            pending.addTimeout(1, net)
+            if is_connected:
+                assert net.accept().request.endswith(b"\r\n\r\n"), "the body is not sent yet"
+            net.advance(1)
+            self.failureResultOf(pending, TimeoutError)
 
     @inlineCallbacks
     def test_a_refused_connection_fails(self) -> Steps:
