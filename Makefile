@@ -40,6 +40,7 @@ test-extended: $(VENV)/installed-lint $(VENV)/installed-test ## what CI omits: n
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "extended and not alone" $(ARGS)
 	$(BIN)/python -m pytest -m "extended and alone" tests/e2e $(ARGS)
 	$(BIN)/python tools/check_package.py --all
+	$(BIN)/python tools/check_client.py --all
 
 unit: TESTS = tests.unit tests.integration
 unit: $(VENV)/installed-test ## run the unit and integration tests with trial
@@ -79,8 +80,9 @@ picture: $(VENV)/installed-test ## the animation in README.md, from real nodes; 
 pictures: $(VENV)/installed-test ## the live page in each state, from real nodes; ARGS="healthy large" for some of them
 	$(BIN)/python tools/pictures.py $(ARGS)
 
-package: $(VENV)/installed-lint ## build sdist and wheel, install, and upgrade an earlier release; ARGS=--all adds git and pipx
+package: $(VENV)/installed-lint ## build and install both packages, and upgrade an earlier release; ARGS=--all tries more installers
 	$(BIN)/python tools/check_package.py $(ARGS)
+	$(BIN)/python tools/check_client.py $(ARGS)
 	$(BIN)/python tools/check_upgrade.py
 
 deb: $(VENV)/installed-lint ## build the package for Debian 12, build/onevalue_VERSION_ARCHITECTURE.deb
@@ -91,7 +93,7 @@ packages: $(VENV)/installed-lint ## build and test the Debian package and the im
 	$(BIN)/python tools/check_image.py
 
 clean:
-	rm -rf $(VENV) build *.egg-info .mypy_cache .ruff_cache .pytest_cache _trial_temp* demo
+	rm -rf $(VENV) build *.egg-info client/build client/*.egg-info .mypy_cache .ruff_cache .pytest_cache _trial_temp* demo
 
 $(VENV)/installed: setup.py
 	@echo "Installing OneValue and its packages into $(VENV): once, about half a minute."

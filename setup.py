@@ -85,7 +85,7 @@ setup(
             "redis>=8.2",  # clients of --redis
             "txredisapi>=1.6",  # likewise
         ],
-        "lint": ["build", "mypy>=1.11", "mypy-zope>=1.0.7", "ruff>=0.6", "types-pyyaml", "types-setuptools"],
+        "lint": ["build", "mypy>=1.11", "mypy-zope>=1.0.7", "ruff>=0.6", "types-pyyaml", "types-setuptools", "uv"],
         "fuzz": ["atheris>=3.0"],
         "plot": ["matplotlib>=3.8"],  # plots of `onevalue simulate`
     },

@@ -13,6 +13,8 @@ import tempfile
 import time
 import venv
 import zipfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from urllib.request import Request, urlopen
 
@@ -50,15 +52,9 @@ def check_files(wheel: Path, sdist: Path) -> None:
         sys.exit(f"missing from the wheel or sdist: {', '.join(missing)}")
 
 
-def check_node(python: Path, directory: Path, *options: str, client: Path | None = None) -> None:
-    """Start a node, and check that it serves 42, the live page and, with --ofrep, flags.
-
-    Args:
-        python: the interpreter of the node's environment.
-        directory: the working directory of all programs.
-        options: the node's options.
-        client: the interpreter for the Python client; None means `python`.
-    """
+@contextmanager
+def running_node(python: Path, directory: Path, *options: str) -> Iterator[str]:
+    """Run a node from the environment of `python`. Yield its URL once it serves the live page."""
     host = reserve_address()
     url = f"http://{host}:8080"
     command = ["twistd", "--nodaemon", "--pidfile=", "onevalue", "--no-journal", "--advertise", host, *options]
@@ -73,6 +69,22 @@ def check_node(python: Path, directory: Path, *options: str, client: Path | None
                 if node.poll() is not None or time.monotonic() > deadline:
                     raise
                 time.sleep(0.1)
+        yield url
+    finally:
+        node.terminate()
+        node.wait()
+
+
+def check_node(python: Path, directory: Path, *options: str, client: Path | None = None) -> None:
+    """Start a node, and check that it serves 42, the live page and, with --ofrep, flags.
+
+    Args:
+        python: the interpreter of the node's environment.
+        directory: the working directory of all programs.
+        options: the node's options.
+        client: the interpreter for the Python client; None means `python`.
+    """
+    with running_node(python, directory, *options) as url:
         if "--ofrep" in options:
             urlopen(Request(f"{url}/ofrep/v1/evaluate/flags", data=b"{}"), timeout=5).close()
         if (output := run(python, "onevalue", "get", "--url", url, cwd=directory)) != "42\n":
@@ -80,9 +92,6 @@ def check_node(python: Path, directory: Path, *options: str, client: Path | None
         output = run(client or python, "python", "-c", PROGRAM, cwd=directory, environ={"ONEVALUE_URL": url})
         if output != "42\n":
             sys.exit(f"the Python client did not read 42: {output}")
-    finally:
-        node.terminate()
-        node.wait()
 
 
 def check(python: Path, directory: Path, version: str) -> None:
@@ -127,7 +136,7 @@ def main() -> None:
         check(python, directory, version)
         venv.create(directory / "program")
         client = directory / "program" / "bin" / "python"
-        # Without dependencies, as docs/python-client.md says.
+        # Programs that were set up with release 0.4 install the client this way.
         run(python, "pip", "--python", str(client), "install", "--quiet", "--no-deps", str(wheel))
         check_node(python, directory, *all_options, client=client)
         print(f"{version} works as a wheel built from the sdist, also with flags and a schema")
