@@ -1,7 +1,7 @@
 """Audiences: the users for whom a flag is on, as in `{"percent": 10, "users": {"acme": true}, "plan": {"pro": true}}`.
 
-Any one entry suffices, and an invalid entry matches nobody. `Audience.matches` and the JsonLogic of `Audience.tests`
-select the same users.
+Any one entry suffices, and an invalid entry matches nobody. An attribute that is a list matches if any element does.
+`Audience.matches` and the JsonLogic of `Audience.tests` select the same users.
 
 flagd's providers disagree about `fractional`: some hash the bucketing string, and others its CBOR encoding. The string
 therefore always has 72 characters, so that its CBOR header is "xH" for ASCII users, and the rule prepends that header
@@ -17,6 +17,7 @@ from typing import TypeGuard
 
 from onevalue.common.caching import cached_property
 from onevalue.common.escaping import first_few
+from onevalue.document.audience_rules import any_element_listed, as_text, numbers_among, text_listed
 from onevalue.document.flag_rules import PERCENT, shown
 from onevalue.document.values import Value
 
@@ -55,6 +56,44 @@ def is_audience_flag(item: object) -> TypeGuard[dict[str, Value]]:
     return isinstance(item, dict) and "enabled_for" in item
 
 
+class _Listing:
+    """One entry of an audience, such as `"plan": {"pro": true}`.
+
+    Attributes:
+        steps: the attribute's path in the context.
+        names: the strings that match.
+    """
+
+    def __init__(self, key: str, names: frozenset[str]) -> None:
+        self.key = key
+        self.steps = [_USER] if key == "users" else key.split(".")
+        self.names = names | {_BOOLEANS[name] for name in names & _BOOLEANS.keys()}
+
+    @cached_property
+    def _numbers(self) -> set[float]:
+        return numbers_among(self.names)
+
+    def accepts(self, attribute: object) -> bool:
+        if isinstance(attribute, list):
+            return any(map(self._accepts_element, attribute))
+        return self._accepts_element(attribute)
+
+    def _accepts_element(self, element: object) -> bool:
+        if type(element) is float:
+            return element in self._numbers
+        return not isinstance(element, list) and text_of(element) in self.names
+
+    @cached_property
+    def test(self) -> Value:
+        if self.steps == [_USER]:  # OpenFeature defines it as a string
+            return self.short_test
+        return any_element_listed(".".join(self.steps), self.names)
+
+    @cached_property
+    def short_test(self) -> Value:
+        return text_listed(".".join(self.steps), self.names)
+
+
 class Audience:
     """A flag's `enabled_for`, or a segment.
 
@@ -75,10 +114,7 @@ class Audience:
             self.problems += self._add(key, given, segments)
         self._seed = hashlib.sha256(name.encode()).hexdigest()[:8]
         self._share = round(self.percent * BUCKETS / PERCENT)
-        self._checks = [  # the entry, its attribute's path in the context, and the values that match
-            (key, [_USER] if key == "users" else key.split("."), names | {_BOOLEANS.get(each, each) for each in names})
-            for key, names in self.lists.items()
-        ]
+        self._listings = [_Listing(key, names) for key, names in self.lists.items()]
 
     def _add(self, key: str, given: Value, segments: Mapping[str, "Audience"] | None) -> Iterator[str]:
         if key == "percent":
@@ -114,7 +150,7 @@ class Audience:
         user = user if type(user) is str else text_of(user)
         if self._share and self._is_in_share(user):
             return True
-        if self._checks and self._listed_in(user, attributes):
+        if self._listings and self._listed_in(user, attributes):
             return True
         return bool(self.segments) and any(each.matches(user, attributes) for each in self.segments.values())
 
@@ -136,12 +172,14 @@ class Audience:
         return (_hash(encoded) & _MASK) * BUCKETS >> 32 < self._share
 
     def _listed_in(self, user: str, attributes: Mapping[str, object]) -> str | None:
-        for key, steps, names in self._checks:
+        for listing in self._listings:
+            steps = listing.steps
             found = user if steps[0] == _USER else attributes.get(steps[0])
             for step in steps[1:]:
                 found = found.get(step) if isinstance(found, Mapping) else None
-            if (found if type(found) is str else text_of(found)) in names:
-                return key
+            is_listed = found in listing.names if type(found) is str else listing.accepts(found)
+            if is_listed:
+                return listing.key
         return None
 
     @property
@@ -151,17 +189,32 @@ class Audience:
     @cached_property
     def tests(self) -> list[Value]:
         """The audience as JsonLogic rules, any one of which suffices."""
-        tests: list[Value] = [{"in": [_as_text(".".join(steps)), [*sorted(names)]]} for _, steps, names in self._checks]
-        if self._share:
-            user: Value = {"substr": [{"cat": ["." * USER_LENGTH, {"var": _USER}]}, -USER_LENGTH]}
-            buckets: list[Value] = [["in", self._share], ["out", BUCKETS - self._share]]
-            bucket: Value = {"fractional": [{"cat": [_PROBE, self._seed, user]}, *buckets]}
-            tests.append({"and": [_as_text(_USER), {"==": [bucket, "in"]}]})
-        return tests + [test for each in self.segments.values() for test in each.tests]
+        inherited = [test for segment in self.segments.values() for test in segment.tests]
+        return [*(listing.test for listing in self._listings), *self._percent_tests(), *inherited]
 
     @cached_property
-    def size(self) -> int:
-        return len(json.dumps(self.tests, separators=(",", ":")))
+    def short_tests(self) -> list[Value]:
+        """Like `tests`, for a flag that has no room for those. Providers agree on these only for string attributes."""
+        inherited = [test for segment in self.segments.values() for test in segment.short_tests]
+        return [*(listing.short_test for listing in self._listings), *self._percent_tests(), *inherited]
+
+    def _percent_tests(self) -> list[Value]:
+        if not self._share:
+            return []
+        user: Value = {"substr": [{"cat": ["." * USER_LENGTH, {"var": _USER}]}, -USER_LENGTH]}
+        buckets: list[Value] = [["in", self._share], ["out", BUCKETS - self._share]]
+        bucket: Value = {"fractional": [{"cat": [_PROBE, self._seed, user]}, *buckets]}
+        return [{"and": [as_text(_USER), {"==": [bucket, "in"]}]}]
+
+    @cached_property
+    def short_size(self) -> int:
+        return _size_of(self.short_tests)
+
+    @cached_property
+    def extra_size(self) -> int:
+        """How many bytes longer `tests` is than `short_tests`. Each segment is measured once, for all its flags."""
+        own_size = sum(_size_of(listing.test) - _size_of(listing.short_test) for listing in self._listings)
+        return own_size + sum(segment.extra_size for segment in self.segments.values())
 
     def describe(self) -> str:
         """Return a phrase such as "25% of users, and the user acme"."""
@@ -192,12 +245,12 @@ def _cbor_header(size: int) -> bytes:
     return b"y" + size.to_bytes(2, "big") if size >> 8 else b"x%c" % size
 
 
-def _as_text(attribute: str) -> Value:
-    return {"cat": [{"var": [attribute, ""]}]}
+def _size_of(rule: Value) -> int:
+    return len(json.dumps(rule, separators=(",", ":")))
 
 
 def text_of(value: object) -> str:
-    """Convert an attribute to a string as `_as_text` does in Python's evaluator."""
+    """Convert a user or an attribute to a string, as `cat` does in Python's evaluator."""
     if isinstance(value, list):
         return ",".join(map(text_of, value))
     return "" if value is None else f"{value:.15g}" if isinstance(value, float) else str(value)

@@ -6,6 +6,7 @@ collide, those entries win, and otherwise the key that has the dots in its own n
 """
 
 import json
+from bisect import bisect_left
 from collections.abc import Iterator, Mapping
 from enum import Enum
 from typing import Any
@@ -14,6 +15,7 @@ from onevalue.common.caching import cached_property
 from onevalue.document.audiences import Audience, is_audience_flag
 from onevalue.document.flag_definitions import definition_of, faults_of, is_whole_flag, labels, missing_variant
 from onevalue.document.flag_rules import Rules
+from onevalue.document.flag_shares import Need, divide
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value, is_same
 
@@ -21,7 +23,12 @@ PATH_DEPTH_MAX = 8  # Maximum number of keys in a flag's name. Each level of gro
 PATH_LENGTH_MAX = 200  # maximum number of characters in the name of a nested flag
 
 EXPORT_SIZE_MAX = 3 * 1024 * 1024
-"""Maximum bytes of flags in `flagd_json`. gRPC clients reject a message of over 4 MiB."""
+"""Maximum bytes of flags in `flagd_json`, if each audience has its short rules. gRPC clients reject over 4 MiB."""
+
+EXTRA_SIZE_MAX = 512 * 1024
+"""Further bytes for replacing short rules with full ones, which can also use what is left of EXPORT_SIZE_MAX."""
+
+FLAG_SET_PREFIX = "flagSetId="
 
 _WRAPPER_SIZE_MAX = 72  # bytes that an entry of `flagd_json` adds to the name and value of a plain flag
 _json = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode  # ASCII: providers read files in any encoding
@@ -74,8 +81,14 @@ class ExportedFlag:
             return {"state": state, "variants": {"value": value}, "defaultVariant": "value"}
         if self.enabled and self.audience.is_everyone:
             return {**_OFF, "defaultVariant": "on"}
-        tests = self.audience.tests if self.enabled else []
-        return {**_OFF, "targeting": {"if": [{"or": tests}, "on", "off"]}} if tests else _OFF
+        return _on_if_any(self.audience.tests if self.enabled else [])
+
+    @property
+    def _targeted(self) -> Audience | None:
+        """The audience, if the flag's value depends on the user."""
+        if self.enabled and self.audience is not None and not self.audience.is_everyone:
+            return self.audience
+        return None
 
     @cached_property
     def problems(self) -> list[str]:
@@ -93,12 +106,78 @@ class ExportedFlag:
         return _json(self.definition)
 
     @cached_property
+    def short_text(self) -> str:
+        """`text` with the audience's short rules."""
+        if self._targeted is None or not self.extra_size:
+            return self.text
+        return _json(_on_if_any(self._targeted.short_tests))
+
+    @cached_property
     def size(self) -> int:
-        """An upper bound on the length of `text`. Segments and shared rules are not expanded, as they can be large."""
+        """An upper bound on the length of `short_text`. Segments and shared rules can be large, so are not expanded."""
         repeated = self.rules.repeated_size(self.source.get("targeting")) if self.kind is FLAGD else 0
-        if self.enabled and self.audience and not self.audience.is_everyone:
-            repeated = sum(each.size for each in self.audience.segments.values())
-        return repeated + 4 * len(_json(self.source)) + 500 if repeated else len(self.text)
+        if self._targeted is not None:
+            repeated = sum(segment.short_size for segment in self._targeted.segments.values())
+        return repeated + 4 * len(_json(self.source)) + 500 if repeated else len(self.short_text)
+
+    @cached_property
+    def extra_size(self) -> int:
+        """How many bytes longer `text` is than `short_text`."""
+        return 0 if self._targeted is None else self._targeted.extra_size
+
+
+def _on_if_any(tests: list[Value]) -> dict[str, Value]:
+    if not tests:
+        return _OFF
+    return {**_OFF, "targeting": {"if": [{"or": tests}, "on", "off"]}}
+
+
+class _Entries:
+    """The entries of `flagd_json`, within its size limits.
+
+    Attributes:
+        texts: each entry's JSON, by name. A flag that does not fit is missing, unless it is in `off`.
+        off: the flags with an audience that are false, because their rules do not fit.
+        shortened: the flags with an audience that have room only for its short rules.
+    """
+
+    def __init__(self, flags: Mapping[str, ExportedFlag]) -> None:
+        self.texts: dict[str, str] = {}
+        self.off: set[str] = set()
+        self.shortened: set[str] = set()
+        self._flags = flags
+        self._quoted = {name: _json(name) for name in flags}
+        self._extra_needs: list[Need] = []
+        needs = [Need(flag.path, name, len(self._quoted[name]) + flag.size + 2) for name, flag in flags.items()]
+        used_size = divide(needs, EXPORT_SIZE_MAX, self._take)
+        divide(self._extra_needs, EXPORT_SIZE_MAX - used_size + EXTRA_SIZE_MAX, self._take_extra)
+
+    def _take(self, need: Need, share_size: int) -> int:
+        flag = self._flags[need.name]
+        if need.size <= share_size:
+            if flag.extra_size:
+                self._extra_needs.append(Need(need.path, need.name, flag.extra_size))
+            else:
+                self.texts[need.name] = self._entry(need.name, flag.text)
+            return need.size
+        off = self._entry(need.name, _json(_OFF))
+        if flag.kind is AUDIENCE and len(off) < share_size:
+            self.texts[need.name] = off
+            self.off.add(need.name)
+            return len(off) + 1
+        return 0
+
+    def _take_extra(self, need: Need, share_size: int) -> int:
+        flag = self._flags[need.name]
+        if need.size <= share_size:
+            self.texts[need.name] = self._entry(need.name, flag.text)
+            return need.size
+        self.texts[need.name] = self._entry(need.name, flag.short_text)
+        self.shortened.add(need.name)
+        return 0
+
+    def _entry(self, name: str, definition: str) -> str:
+        return f"{self._quoted[name]}:{definition}"
 
 
 class Export:
@@ -120,7 +199,6 @@ class Export:
         self._old: tuple[Mapping[Path, ExportedFlag], Mapping[Path, Audience]]
         self._old = ({}, {}) if before is None else (before._by_path, before._segments)  # noqa: SLF001  # as above
         self._private: set[Path] = set()  # flags with an audience, and their segments
-        self._off: set[str] = set()
         self._groups: list[tuple[str, Path, Value]] = []
         for key, item in document.items():
             self._add(key, (key,), item, 1)
@@ -222,48 +300,65 @@ class Export:
 
         `flagd_json` leaves them out, except that a flag with an audience is false if there is room for that.
         """
-        # Measure all plain values in one call. `_entries` would stall `status` if thousands of keys are new.
-        plain = [flag.value for flag in self.flags.values() if flag.kind is PLAIN or flag.kind is GROUP]
-        rest = sum(flag.size for flag in self.flags.values() if flag.kind is AUDIENCE or flag.kind is FLAGD)
-        fits = len(_json([[*self.flags], plain])) + _WRAPPER_SIZE_MAX * len(self.flags) + rest <= EXPORT_SIZE_MAX
-        return frozenset(() if fits else self.flags.keys() - self._entries.keys() | self._off)
+        if self._surely_fits:
+            return frozenset()
+        return frozenset(self.flags.keys() - self._entries.texts.keys() | self._entries.off)
 
     @cached_property
-    def _entries(self) -> dict[str, str]:
-        quoted = {name: _json(name) for name in self.flags}
-        needs = [(flag.path, name, len(quoted[name]) + flag.size + 2) for name, flag in self.flags.items()]
-        texts: dict[str, str] = {}
+    def shortened(self) -> frozenset[str]:
+        """The names that have room only for `Audience.short_tests`."""
+        return frozenset(() if self._surely_fits else self._entries.shortened)
 
-        def take(name: str, size: int, share: int) -> int:
-            if size <= share:
-                texts[name] = f"{quoted[name]}:{self.flags[name].text}"
-                return size
-            if self.flags[name].kind is AUDIENCE and len(off := f"{quoted[name]}:{_json(_OFF)}") < share:
-                texts[name] = off
-                self._off.add(name)
-                return len(off) + 1
-            return 0
+    @cached_property
+    def _surely_fits(self) -> bool:
+        # Measure all plain values in one call. `_entries` would stall `status` if thousands of keys are new.
+        plain = [flag.value for flag in self.flags.values() if flag.kind is PLAIN or flag.kind is GROUP]
+        with_rules = [flag for flag in self.flags.values() if flag.kind is AUDIENCE or flag.kind is FLAGD]
+        plain_size = len(_json([[*self.flags], plain])) + _WRAPPER_SIZE_MAX * len(self.flags)
+        return plain_size + sum(flag.size + flag.extra_size for flag in with_rules) <= EXPORT_SIZE_MAX
 
-        def divide(needs: list[tuple[Path, str, int]], depth: int, budget: int) -> int:
-            # Max-min fairness at each level: a subtree can use only what its siblings leave of their equal shares.
-            if len(needs) == 1 or sum(size for _, _, size in needs) <= budget:
-                return sum(take(name, size, budget) for _, name, size in needs)
-            subtrees: dict[object, list[tuple[Path, str, int]]] = {}
-            for need in needs:
-                subtrees.setdefault(need[0][depth] if depth < len(need[0]) else need, []).append(need)
-            used = 0
-            for index, each in enumerate(sorted(subtrees.values(), key=lambda each: sum(need[2] for need in each))):
-                used += divide(each, depth + 1, (budget - used) // (len(subtrees) - index))
-            return used
+    @cached_property
+    def _entries(self) -> _Entries:
+        return _Entries(self.flags)
 
-        divide(needs, 0, EXPORT_SIZE_MAX)
-        return texts
+    @cached_property
+    def _sorted_names(self) -> list[str]:
+        return sorted(name for name in self._entries.texts if name)
+
+    @cached_property
+    def _flag_sets(self) -> dict[str, list[str]]:
+        """The names by `flagSetId`. As in flagd, a flag's own metadata overrides the document's."""
+        flag_sets: dict[str, list[str]] = {}
+        for name in self._sorted_names:
+            flag = self.flags[name]
+            own = labels(flag.source.get("metadata")) if flag.kind is FLAGD else {}
+            flag_set = own.get("flagSetId", self.metadata.get("flagSetId"))
+            if isinstance(flag_set, str):
+                flag_sets.setdefault(flag_set, []).append(name)
+        return flag_sets
+
+    def selected(self, selector: str) -> list[str]:
+        """Return the sorted names in `flagd_json`.
+
+        The selector `shop` matches that name and those below it. `flagSetId=shop` also matches that metadata.
+        """
+        if not selector.startswith(FLAG_SET_PREFIX):
+            return self._subtree(selector)
+        flag_set = selector.removeprefix(FLAG_SET_PREFIX)
+        return sorted({*self._subtree(flag_set), *self._flag_sets.get(flag_set, ())})
+
+    def _subtree(self, selector: str) -> list[str]:
+        root = selector.removeprefix(".")
+        names = self._sorted_names
+        if not root:
+            return names
+        below = names[bisect_left(names, f"{root}.") : bisect_left(names, f"{root}/")]  # "/" follows "." in ASCII
+        return [root, *below] if root in self._entries.texts else below
 
     def flagd_json(self, selector: str = "") -> bytes:
-        """Return the document for flagd's providers. A selector such as `shop` limits it to the names of a subtree."""
-        prefix = selector.removeprefix(".") + "."
-        names = self._entries if prefix == "." else (each for each in self._entries if f"{each}.".startswith(prefix))
-        flags = ",".join([self._entries[name] for name in sorted(names) if name])
+        """Return the document for flagd's providers, with the flags that a selector matches."""
+        texts = self._entries.texts
+        flags = ",".join([texts[name] for name in self.selected(selector)])
         return f'{{"flags":{{{flags}}},"metadata":{_json(self.metadata)}}}'.encode()
 
 

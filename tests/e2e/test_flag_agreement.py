@@ -79,9 +79,10 @@ process.exit(0);
 WAYS = {"Python stream", "Python file", "Node.js stream", "Node.js file", "OFREP", "client"}
 
 ON = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
-NAMES = ["ann", "7", "0", "2.5", "true", "null", "a b", 'q"\\`${x}', "__proto__", "x" * 80]
+NAMES = ["ann", "7", "0", "1", "2.5", "true", "false", "null", "a b", 'q"\\`${x}', "__proto__", "x" * 80]
 ATTRIBUTES = ["users", "plan", "org.id", "length", "a-b c"]
 CONTEXT_VALUES = [*NAMES, 7, 7.0, 0, 2.5, True, False, None, "", "Ann", ["ann"], ["ann", "7"], {"a": 1}]
+CONTEXT_VALUES += [1, [], [0, True], [None, 2.5], [["ann"]]]
 INVALID = [None, True, 7, "ann", ["ann"], {"ann": 1, "": True}, -1, 101]
 
 ODD = {

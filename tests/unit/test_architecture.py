@@ -63,7 +63,7 @@ PURE = (
     "features.consensus.lineage",
     "features.apply.plan",
     "features.backup.plan",
-    *(f"features.flags.{name}" for name in ("freshness", "grpc_messages", "sync_protocol")),
+    *(f"features.flags.{name}" for name in ("freshness", "grpc_messages", "pacing", "sync_documents", "sync_protocol")),
     *(f"features.tokens.{name}" for name in ("grants", "ledger", "scopes")),
     "store.authorization",
     "store.flag_guards",
@@ -74,6 +74,7 @@ PURE = (
 STANDARD = (
     *("abc", "bisect", "collections", "contextlib", "copy", "dataclasses", "enum", "functools", "hashlib", "heapq"),
     *("hmac", "ipaddress", "itertools", "json", "math", "operator", "re", "struct", "types", "typing", "zlib"),
+    "bisect",
     *("array", "base64", "binascii", "codecs", "difflib", "marshal", "shlex", "string", "unicodedata", "weakref"),
 )
 """Modules of the standard library that pure code may import."""

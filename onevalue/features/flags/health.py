@@ -82,6 +82,11 @@ class FlagHealth:
         if self._has_flagd:
             large = [f"flag {shown(name)} is too large for flagd's providers" for name in sorted(exported.oversized)]
             yield from _bounded(large, "shorten its segments or shared rules, or use them in fewer flags")
+            shortened = [
+                f"flag {shown(name)} is so large that flagd's providers match only its string attributes reliably"
+                for name in sorted(exported.shortened)
+            ]
+            yield from _bounded(shortened, "shorten its segments, or use them in fewer flags")
         since_s = self._seconds() - HIDDEN_REPORTED_S
         if hidden := [shown(name) for name, at_s in self._hidden.items() if at_s > since_s and self._is_hidden(name)]:
             text = (

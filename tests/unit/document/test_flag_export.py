@@ -6,6 +6,7 @@ from copy import deepcopy
 from unittest import mock
 
 import mmh3
+from json_logic import jsonLogic
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.audiences import Audience, murmur3
@@ -118,6 +119,16 @@ class SizeTests(SynchronousTestCase):
         assert not found.oversized
         assert [flag.name for flag in found.flags.values() if "text" in vars(flag)] == []
 
+    def test_flags_that_fit_only_with_short_rules_keep_them_and_leave_other_teams_alone(self):
+        segments = {"s": {f"attribute{n}": {"x": True} for n in range(100)}}
+        ads = {"segments": segments, **{f"f{n}": nav(segments={"s": True}) for n in range(480)}}
+        shop = {"nav": nav(groups={"beta": True})}
+        found = export({"ads": ads, "shop": shop})
+        assert not found.oversized
+        assert len(found.flagd_json()) < 4 * 1024 * 1024
+        assert served(found, "shop") == served(export({"shop": shop}))
+        assert jsonLogic(served(found)[min(found.shortened)]["targeting"], {"attribute7": "x"}) == "on"
+
     def test_a_flag_whose_audience_does_not_fit_is_false(self):
         flags = {f"f{n}": nav(segments={"s": True}) for n in range(200)}
         found = export({**flags, "segments": {"s": {"users": {"x" * 30_000: True}}}})
@@ -125,7 +136,39 @@ class SizeTests(SynchronousTestCase):
         assert served(found)[min(found.oversized)] == {**ON, "defaultVariant": "off"}
 
 
+class SelectorTests(SynchronousTestCase):
+    def test_a_selector_matches_whole_steps_of_a_name(self):
+        found = export({"shop": {"a": {"b": 1}}, "shop-eu": 1, "shop/x": 1, "shopping": 1, "shop.c": 1})
+        assert found.selected("shop") == ["shop", "shop.a", "shop.a.b", "shop.c"]
+        assert found.selected("sho") == []
+
+    def test_a_flag_set_matches_metadata_and_names(self):
+        flags = {"a": ON | {"metadata": {"flagSetId": "payments"}}, "b": ON}
+        found = export({"flags": flags, "metadata": {"flagSetId": "web"}, "payments": 1})
+        assert found.selected("flagSetId=payments") == ["a", "flags.a", "payments"]
+        assert {"a", "b"}.intersection(found.selected("flagSetId=web")) == {"b"}
+        assert found.selected("payments") == ["payments"]
+
+
 class AudienceTests(SynchronousTestCase):
+    def test_each_type_of_attribute_matches_alike_here_and_in_the_exported_rule(self):
+        for name, matching, others in [
+            ("beta", ["beta", ["beta"], ["staff", None, "beta"]], [None, [], 0, True, [["beta"]], {"beta": True}]),
+            ("a,b", ["a,b"], [["a", "b"]]),
+            ("true", [True, "true", [False, True]], [1, 1.0, False]),
+            ("false", [False, "false"], [0, None, "", []]),
+            ("1", [1, 1.0, "1", [0, 1]], [True, "01"]),
+            ("0", [0, "0"], [False, None, ""]),
+            ("007", ["007"], [7]),
+            ("2.5", [2.5, "2.5"], [2, "2.50"]),
+            ("12345678901", [12345678901, [12345678901.0]], [12345678902]),
+        ]:
+            audience = Audience({"x": {name: True}}, "a")
+            for attribute in [*matching, *others]:
+                expected = any(attribute is candidate for candidate in matching)
+                assert audience.matches(None, {"x": attribute}) is expected, (name, attribute)
+                assert jsonLogic({"or": audience.tests}, {"x": attribute}) is expected, (name, attribute)
+
     def test_the_plain_python_hash_is_murmur3(self):
         for size in range(80):
             data = random.Random(size).randbytes(size)

@@ -1,0 +1,79 @@
+"""JsonLogic that tests whether an attribute of the context is listed, with the same result in every provider.
+
+JsonLogic leaves type coercion unspecified, and the evaluators differ:
+
+- Go's `cat` fails for a boolean or a list, and its `in` compares a number with each string as a number, or else as 0.
+- Java's `cat` writes 12345678 as "1.2345678E7".
+- Python's `===` and `in` take true for 1, and false for 0.
+
+So each type is compared with literals of its own type. The name "7" matches the string "7" and the number 7.
+"""
+
+import math
+import re
+from collections.abc import Collection, Iterator
+
+from onevalue.document.values import Value
+
+_ELEMENT: Value = {"var": ""}  # inside `some`
+_INTEGER = re.compile(r"0|-?[1-9][0-9]{0,19}")  # 20 digits hold any 64-bit id
+
+
+def any_element_listed(attribute: str, names: Collection[str]) -> Value:
+    """Return a rule that is true if an attribute is among `names`, or is a list with such an element."""
+    elements: Value = {"merge": [{"var": attribute}, []]}  # with one argument, Java would flatten nested lists too
+    tests = list(_element_tests(names))
+    if len(tests) == 1:
+        return {"some": [elements, tests[0]]}
+    return {"some": [elements, {"or": tests}]}
+
+
+def text_listed(attribute: str, names: Collection[str]) -> Value:
+    """Return a shorter rule, which is portable only if the attribute is a string."""
+    return {"in": [as_text(attribute), [*sorted(names)]]}
+
+
+def as_text(attribute: str) -> Value:
+    return {"cat": [{"var": [attribute, ""]}]}
+
+
+def numbers_among(names: Collection[str]) -> set[float]:
+    """Return the numbers that are written as one of `names`: 7 for "7" and 2.5 for "2.5", but none for "007"."""
+    numbers: set[float] = set()
+    for name in names:
+        if _INTEGER.fullmatch(name):
+            numbers.add(int(name))
+        elif (number := _parse_number(name)) and f"{number:.15g}" == name:
+            numbers.add(number)
+    return numbers
+
+
+def _element_tests(names: Collection[str]) -> Iterator[Value]:
+    numbers = numbers_among(names)
+    lookalikes = {0, *map(_parse_number, names)} - numbers  # Go would find 7 in ["007"], and 0 in ["ann"]
+    is_listed_string = _is_among([*sorted(names)])
+    if lookalikes:
+        yield {"and": [is_listed_string, {"!": [_is_among([*sorted(lookalikes)])]}]}
+    else:
+        yield is_listed_string
+    if unambiguous := numbers - {0, 1}:
+        yield _is_among([*sorted(unambiguous)])
+    for number, boolean, name in ((0, False, "false"), (1, True, "true")):
+        is_number: Value = {"and": [{"===": [_ELEMENT, number]}, {"===": [{"cat": [_ELEMENT]}, str(number)]}]}
+        if number in numbers:
+            yield is_number
+        if name in names:
+            yield {"and": [{"===": [_ELEMENT, boolean]}, {"!": [is_number]}]}
+
+
+def _is_among(literals: list[Value]) -> Value:
+    return {"in": [_ELEMENT, literals]}
+
+
+def _parse_number(name: str) -> float:
+    """Return the finite number that a name spells in any way, or else 0."""
+    try:
+        number = float(name)
+    except ValueError:
+        return 0
+    return number if math.isfinite(number) else 0
