@@ -32,6 +32,7 @@ from onevalue.store.state import State
 from onevalue.store.store import Store
 
 MODE = 0o644  # the permissions of a new file: world-readable, regardless of the umask
+MTIME_STEPS_NS = (1_000_000, 2_000_000_000)  # the second is for file systems that round times to one or two seconds
 RETRY_MIN_S = 0.5
 RETRY_MAX_S = 30.0
 """Backoff after a failure doubles from RETRY_MIN_S up to this limit. A new value is attempted immediately."""
@@ -284,6 +285,8 @@ def replace_text(path: Path, text: bytes) -> None:
     try:
         new.unlink(missing_ok=True)
         write_synced(new, text + b"\n", old)
+        if old is not None:
+            _advance_mtime(new, old)
         new.replace(target)
     except BaseException as error:
         with suppress(OSError):  # report the first error, not this one
@@ -292,6 +295,18 @@ def replace_text(path: Path, text: bytes) -> None:
             what = "the file is a mount point, so it cannot be replaced. Mount its directory instead"
             raise InTheWayError(errno.EBUSY, what) from None
         raise
+
+
+def _advance_mtime(path: Path, old: os.stat_result) -> None:
+    """Make a file newer than the one that it replaces, even after a backward clock step.
+
+    Programs that poll a file, such as flagd's Python provider, reload it only if its mtime has increased.
+    """
+    for step_ns in MTIME_STEPS_NS:
+        if path.lstat().st_mtime > old.st_mtime:
+            return
+        mtime_ns = old.st_mtime_ns + step_ns
+        os.utime(path, ns=(mtime_ns, mtime_ns), follow_symlinks=False)
 
 
 def status_of(path: Path) -> os.stat_result | None:

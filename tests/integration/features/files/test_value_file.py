@@ -60,6 +60,13 @@ class ReplaceTests(DirectoryTestCase):
             assert self.path.read_text(encoding="utf-8") == text
             assert (self.names(), oct(self.path.stat().st_mode)[-3:]) == (["value"], "644")
 
+    def test_the_mtime_increases_after_a_backward_clock_step(self) -> None:
+        replace_text(self.path, canonical(1))
+        before_s = self.path.stat().st_mtime + 3600
+        os.utime(self.path, (before_s, before_s))
+        replace_text(self.path, canonical(2))
+        assert before_s < self.path.stat().st_mtime < before_s + 3
+
     def test_the_file_is_synced_before_the_rename(self) -> None:
         """Otherwise a power failure could leave an empty file."""
         replace_text(self.path, canonical(1))
