@@ -9,6 +9,9 @@ _VARINT, _LENGTH_DELIMITED = 0, 2
 _FIXED_SIZES = {1: 8, 5: 4}  # by wire type
 _INVALID = "the request is not a valid protobuf message"
 
+EMPTY_METADATA = (2).to_bytes(5) + bytes([2 << 3 | _LENGTH_DELIMITED, 0])
+"""The response to `GetMetadata`. Older Python providers require its field 2, a struct, to be present."""
+
 
 def encode_response(flags: bytes) -> bytes:
     head, size = bytearray([1 << 3 | _LENGTH_DELIMITED]), len(flags)

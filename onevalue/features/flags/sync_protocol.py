@@ -4,6 +4,7 @@ A `SyncFlags` stream never ends with the status OK, after which the Node.js prov
 cannot be served yet waits without a response, because providers pause for seconds after any error.
 
 A PING follows each document. Clients process frames in order, so its acknowledgement is a receipt for that document.
+While pacing holds a newer document back, nothing confirms it.
 """
 
 from collections.abc import Sequence
@@ -20,10 +21,12 @@ from h2.exceptions import ProtocolError
 from h2.settings import SettingCodes, Settings
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.features.flags.grpc_messages import parse_request
+from onevalue.features.flags.grpc_messages import EMPTY_METADATA, parse_request
+from onevalue.features.flags.pacing import Pacer, needs_pacing
+from onevalue.features.flags.sync_documents import Document
 from onevalue.health.programs import Programs, Version
 
-METHODS: Final = ("SyncFlags", "FetchAllFlags")
+METHODS: Final = ("SyncFlags", "FetchAllFlags")  # those that return flags, and are counted
 
 CALLS_MAX: Final = 32  # Concurrent calls per connection. The providers of one process may share a connection.
 HEADERS_SIZE_MAX: Final = 8192
@@ -41,7 +44,7 @@ WAIT_TIME_MAX_S: Final = 5.0
 READ_TIME_MAX_S: Final = 30.0
 
 _NOTHING: Final = memoryview(b"")
-_PATHS: Final = {f"/flagd.sync.v1.FlagSyncService/{method}".encode(): method for method in METHODS}
+_PATHS: Final = {f"/flagd.sync.v1.FlagSyncService/{method}".encode(): method for method in (*METHODS, "GetMetadata")}
 _RESPONSE_HEADERS: Final = ((":status", "200"), ("content-type", "application/grpc"))
 _TOKEN_REQUIRED: Final = "a valid read token is required. For providers that cannot send one, use --flagd-anonymous"  # noqa: S105  # a message
 
@@ -64,6 +67,9 @@ class Call:
         document: the response message that was begun last, of which `unsent` is the rest.
         version: the newest version whose export is `document`.
         pinged: the version that the call's only unacknowledged PING confirms.
+        pacer: None if the client needs no pacing.
+        is_held: whether the pacer holds back a newer document.
+        is_unmatched: whether the selector matches no flag.
     """
 
     stream_id: int
@@ -78,13 +84,22 @@ class Call:
     version: Version | None = None
     pinged: Version | None = None
     needs_ping: bool = False
+    pacer: Pacer | None = None
+    is_held: bool = False
+    is_unmatched: bool = False
+
+    @property
+    def next_deadline_s(self) -> float:
+        if self.pacer is None or self.unsent:
+            return self.deadline_s
+        return min(self.deadline_s, self.pacer.next_s if self.is_held else self.pacer.repeat_s)
 
 
 class Server(Protocol):
     requests: dict[str, int]
     programs: Programs
 
-    def document(self, selector: str) -> bytes | None:
+    def document(self, selector: str) -> Document | None:
         """Return the response message with the newest flags; None while the node must not export any."""
 
     def may_read(self, authorization: Sequence[bytes]) -> bool:
@@ -104,8 +119,12 @@ class SyncConnection:
     def __init__(self, server: Server, peer: str, now: float, host: str = "") -> None:
         self.calls: dict[int, Call] = {}
         self.is_closed = False
-        self._server, self._peer, self._host = server, peer, host
-        self._allowance_size, self._received_s, self._active_s = float(INPUT_BURST_SIZE), now, now
+        self._server = server
+        self._peer = peer
+        self._host = host
+        self._allowance_size = float(INPUT_BURST_SIZE)
+        self._received_s = now
+        self._unused_until_s = now + WAIT_TIME_MAX_S  # when to close the connection, if it has no authorized call
         self._h2 = _H2Connection(H2Configuration(client_side=False))
         limits = {SettingCodes.MAX_CONCURRENT_STREAMS: CALLS_MAX, SettingCodes.MAX_HEADER_LIST_SIZE: HEADERS_SIZE_MAX}
         self._h2.local_settings = Settings(client=False, initial_values=limits)
@@ -131,33 +150,43 @@ class SyncConnection:
 
     def data_to_send(self, now: float) -> bytes:
         """Return the pending output, with at most one more frame of each call's document."""
-        for call in [each for each in self.calls.values() if each.request is None]:
-            if not call.unsent:
+        for call in tuple(self.calls.values()):
+            if call.request is None and not call.unsent:
                 self._begin_document(call, now)
             if call.unsent:
                 self._continue_document(call, now)
         return self._h2.data_to_send()
 
+    def next_deadline(self) -> float:
+        """Return when to call `handle_timer` and `data_to_send`. An idle stream has no deadline."""
+        deadline_s = inf
+        is_used = False
+        for call in self.calls.values():
+            deadline_s = min(deadline_s, call.next_deadline_s)
+            is_used |= call.request is None
+        return deadline_s if is_used else min(deadline_s, self._unused_until_s)
+
     def handle_timer(self, now: float) -> None:
-        if any(call.request is None for call in self.calls.values()):
-            self._active_s = now
-        for call in [each for each in self.calls.values() if now >= each.deadline_s]:
+        overdue = [call for call in self.calls.values() if now >= call.deadline_s]
+        for call in overdue:
             if call.request is None and not call.document:
-                self._refuse(call, Status.UNAVAILABLE, "this node has no value from its cluster yet", "withheld")
+                self._refuse(call, Status.UNAVAILABLE, "this node has no value from its cluster yet", now, "withheld")
             else:
                 why = "the flags were not read" if call.document else "the request was not completed"
-                self._refuse(call, Status.DEADLINE_EXCEEDED, f"{why} in time", "clients_too_slow")
-        if now >= self._active_s + WAIT_TIME_MAX_S:
-            self.close()
+                self._refuse(call, Status.DEADLINE_EXCEEDED, f"{why} in time", now, "clients_too_slow")
+        is_used = any(call.request is None for call in self.calls.values())
+        if not is_used and now >= self._unused_until_s:
+            self.close(now)
 
-    def check_tokens(self) -> None:
-        for call in [each for each in self.calls.values() if not self._server.may_read(each.authorization)]:
-            self._refuse(call, Status.UNAUTHENTICATED, _TOKEN_REQUIRED)
+    def check_tokens(self, now: float) -> None:
+        for call in tuple(self.calls.values()):
+            if not self._server.may_read(call.authorization):
+                self._refuse(call, Status.UNAUTHENTICATED, _TOKEN_REQUIRED, now)
 
-    def close(self) -> None:
+    def close(self, now: float) -> None:
         """End all calls with a status that clients retry, and close the connection."""
         for call in list(self.calls.values()):
-            self._end(call, Status.UNAVAILABLE, "the node is closing this connection")
+            self._end(call, Status.UNAVAILABLE, "the node is closing this connection", now)
         self._go_away(ErrorCodes.NO_ERROR)
 
     def connection_lost(self, *, is_dropped: bool = False) -> None:
@@ -167,53 +196,80 @@ class SyncConnection:
 
     def _handle_events(self, received: Sequence[events.Event], now: float) -> None:
         # h2 has already processed all of these events, so nothing may be sent on a stream that a later one closes.
-        reset = {event.stream_id for event in received if isinstance(event, events.StreamReset)}
-        if any(isinstance(event, events.ConnectionTerminated) for event in received):
-            self._go_away(ErrorCodes.NO_ERROR)
-            return
-        for stream_id in reset & self.calls.keys():
-            self._server.programs.disconnect(self.calls.pop(stream_id))
+        reset: set[int] = set()
+        for event in received:
+            if isinstance(event, events.ConnectionTerminated):
+                self._go_away(ErrorCodes.NO_ERROR)
+                return
+            if isinstance(event, events.StreamReset):
+                reset.add(event.stream_id)
+                if event.stream_id in self.calls:
+                    self._remove(self.calls[event.stream_id], now)
         for event in received:
             match event:
+                case events.PingAckReceived() if (call := self.calls.get(int.from_bytes(event.ping_data))) is not None:
+                    self._ping_acknowledged(call, now)
                 case events.RequestReceived() if event.stream_id not in reset:
                     self._begin_call(event, now)
                 case events.DataReceived():
-                    self._h2.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
-                    if (call := self.calls.get(event.stream_id)) and call.request is not None:
-                        call.request = (call.request + event.data)[: REQUEST_SIZE_MAX + 1]
-                        if len(call.request) > REQUEST_SIZE_MAX:
-                            self._refuse(call, Status.INVALID_ARGUMENT, f"the request exceeds {REQUEST_SIZE_MAX} bytes")
+                    self._continue_request(event, now)
                 case events.StreamEnded() if event.stream_id in self.calls:
                     self._admit(self.calls[event.stream_id], now)
-                case events.PingAckReceived() if (call := self.calls.get(int.from_bytes(event.ping_data))) is not None:
-                    self._server.programs.confirm(call, call.pinged)
-                    call.pinged = None
 
     def _begin_call(self, event: events.RequestReceived, now: float) -> None:
         headers = dict(event.headers)
         method = _PATHS.get(headers.get(b":path", b""), "")
         selector = headers.get(b"flagd-selector", b"").decode(errors="replace")
         authorization = [value for name, value in event.headers if name == b"authorization"]
-        name = headers.get(b"user-agent", b"").partition(b"/")[0].decode(errors="replace")  # Node.js has no provider_id
+        user_agent = headers.get(b"user-agent", b"")
+        name = user_agent.partition(b"/")[0].decode(errors="replace")  # Node.js has no provider_id
         call = Call(event.stream_id, name, method, selector, authorization, now + WAIT_TIME_MAX_S)
+        if needs_pacing(user_agent):
+            call.pacer = Pacer()
         self.calls[call.stream_id] = call
 
+    def _continue_request(self, event: events.DataReceived, now: float) -> None:
+        self._h2.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
+        call = self.calls.get(event.stream_id)
+        if call is None or call.request is None:
+            return
+        call.request = (call.request + event.data)[: REQUEST_SIZE_MAX + 1]
+        if len(call.request) > REQUEST_SIZE_MAX:
+            self._refuse(call, Status.INVALID_ARGUMENT, f"the request exceeds {REQUEST_SIZE_MAX} bytes", now)
+
     def _admit(self, call: Call, now: float) -> None:
-        if not call.method:  # not a refusal: providers try the deprecated GetMetadata before each stream
-            self._end(call, Status.UNIMPLEMENTED, "this port serves only flagd's in-process resolver")
-        elif not self._server.may_read(call.authorization):
-            self._refuse(call, Status.UNAUTHENTICATED, _TOKEN_REQUIRED)
-        else:
-            try:
-                provider_id, selector = parse_request(call.request or b"")
-            except RemoteProtocolError as error:
-                self._refuse(call, Status.INVALID_ARGUMENT, str(error))
-                return
-            call.selector, call.request, self._active_s = call.selector or selector, None, now
-            call.name = provider_id or call.name
+        if not call.method:
+            self._end(call, Status.UNIMPLEMENTED, "this port serves only flagd's in-process resolver", now)
+            return
+        if not self._server.may_read(call.authorization):
+            self._refuse(call, Status.UNAUTHENTICATED, _TOKEN_REQUIRED, now)
+            return
+        try:
+            provider_id, selector = parse_request(call.request or b"")
+        except RemoteProtocolError as error:
+            self._refuse(call, Status.INVALID_ARGUMENT, str(error), now)
+            return
+        call.request = None
+        call.selector = call.selector or selector
+        call.name = provider_id or call.name
+        if call.method in METHODS:
             self._server.requests[call.method] += 1
 
     def _begin_document(self, call: Call, now: float) -> None:
+        """Begin the call's next response message, if one is due."""
+        if call.method == "GetMetadata":
+            self._h2.send_headers(call.stream_id, _RESPONSE_HEADERS)
+            self._queue(call, EMPTY_METADATA, now)
+            return
+        if call.needs_ping and call.pinged is None:
+            self._ping(call)
+        if call.version is not self._server.programs.version:
+            self._catch_up(call, now)
+        if call.pacer is not None and now >= call.pacer.repeat_s and not call.is_held:
+            call.pacer.repeated()
+            self._queue(call, call.document, now)
+
+    def _catch_up(self, call: Call, now: float) -> None:
         document = self._server.document(call.selector)
         if document is None:
             return
@@ -223,14 +279,26 @@ class SyncConnection:
             if call.method == "SyncFlags":
                 programs.connect(call, call.name, self._host)
                 programs.confirm(call)
-        if call.needs_ping and call.pinged is None:
-            self._ping(call)
+        is_new = document.message != call.document
+        call.is_held = is_new and call.pacer is not None and now < call.pacer.next_s
+        if call.is_held:
+            return
         call.version = programs.version
-        if document != call.document:
-            call.unsent, call.deadline_s = memoryview(document), now + READ_TIME_MAX_S
+        call.is_unmatched = document.is_unmatched
+        call.document = document.message  # even if equal, so that all streams share one copy
+        if is_new:
+            self._queue(call, document.message, now)
+            if call.pacer is not None:
+                call.pacer.sent(len(document.message), now)
         elif call.pinged is None:
             programs.confirm(call, call.version)
-        call.document = document  # even if equal, so that all streams share one copy
+        elif not call.needs_ping:  # the unacknowledged PING follows this same document
+            call.pinged = call.version
+
+    def _queue(self, call: Call, message: bytes, now: float) -> None:
+        call.document = message
+        call.unsent = memoryview(message)
+        call.deadline_s = now + READ_TIME_MAX_S
 
     def _continue_document(self, call: Call, now: float) -> None:
         size = min(self._h2.local_flow_control_window(call.stream_id), FRAME_SIZE_MAX)
@@ -242,9 +310,10 @@ class SyncConnection:
                 self._document_sent(call, now)
 
     def _document_sent(self, call: Call, now: float) -> None:
-        call.unsent, call.deadline_s, self._active_s = _NOTHING, inf, now
-        if call.method == "FetchAllFlags":
-            self._end(call, Status.OK, "")
+        call.unsent = _NOTHING
+        call.deadline_s = inf
+        if call.method != "SyncFlags":
+            self._end(call, Status.OK, "", now)
         elif call.pinged is None:
             self._ping(call)
         else:
@@ -252,20 +321,33 @@ class SyncConnection:
 
     def _ping(self, call: Call) -> None:
         self._h2.ping(call.stream_id.to_bytes(8))
-        call.pinged, call.needs_ping = call.version, False
+        call.pinged = call.version
+        call.needs_ping = False
 
-    def _refuse(self, call: Call, status: Status, why: str, event: str = "refused") -> None:
+    def _ping_acknowledged(self, call: Call, now: float) -> None:
+        self._server.programs.confirm(call, call.pinged)
+        call.pinged = None
+        if call.pacer is not None and not call.needs_ping and not call.unsent:
+            call.pacer.received(now)
+
+    def _refuse(self, call: Call, status: Status, why: str, now: float, event: str = "refused") -> None:
         self._server.report(event, self._peer, why, status)
-        self._end(call, status, why)
+        self._end(call, status, why, now)
 
-    def _end(self, call: Call, status: Status, why: str) -> None:
-        self._server.programs.disconnect(self.calls.pop(call.stream_id), is_dropped=status is Status.DEADLINE_EXCEEDED)
-        if call.unsent:  # trailers must not follow half a message
-            self._h2.reset_stream(call.stream_id, ErrorCodes.CANCEL)
+    def _end(self, call: Call, status: Status, why: str, now: float) -> None:
+        self._remove(call, now, is_dropped=status is Status.DEADLINE_EXCEEDED)
+        if call.unsent:  # Trailers must not follow half a message. After CANCEL, .NET's provider would never reconnect.
+            self._h2.reset_stream(call.stream_id, ErrorCodes.INTERNAL_ERROR)
         else:
             trailers = [("grpc-status", str(status.value)), ("grpc-message", why)]
             headers = trailers if call.document else [*_RESPONSE_HEADERS, *trailers]
             self._h2.send_headers(call.stream_id, headers, end_stream=True)
+
+    def _remove(self, call: Call, now: float, *, is_dropped: bool = False) -> None:
+        del self.calls[call.stream_id]
+        self._server.programs.disconnect(call, is_dropped=is_dropped)
+        if call.request is None:
+            self._unused_until_s = now + WAIT_TIME_MAX_S
 
     def _go_away(self, code: int) -> None:
         if not self.is_closed:

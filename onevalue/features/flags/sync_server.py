@@ -1,7 +1,7 @@
 """`--flagd`: the port, sockets and timers of flagd's sync protocol (sync_protocol.py)."""
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
-from functools import lru_cache
 from math import inf
 from typing import Final
 
@@ -12,21 +12,21 @@ from zope.interface import implementer
 
 from onevalue.common.early_ports import EarlyPorts
 from onevalue.common.host_counts import remote_host
-from onevalue.common.problems import Problem
+from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.common.scheduler import FanOut, cancel
 from onevalue.common.services import ClientConnection, ClientsService, readable_address, share_of
-from onevalue.document.flag_export import Export
+from onevalue.document.flag_rules import shown
 from onevalue.features.flags.freshness import Freshness
-from onevalue.features.flags.grpc_messages import encode_response
 from onevalue.features.flags.health import FlagHealth
+from onevalue.features.flags.sync_documents import Document, Documents
 from onevalue.features.flags.sync_protocol import METHODS, READ_TIME_MAX_S, Status, SyncConnection
 from onevalue.node.config import NodeConfig
 from onevalue.node.http_endpoint import endpoint_of
 from onevalue.node.world import World
 from onevalue.web.context import Context
 
-SELECTORS_MAX: Final = 256  # Selectors whose documents are cached. Each holds a subtree of one export.
-TICK_S: Final = 1.0
+TICK_S: Final = 0.25  # the precision of deadlines. Only connections that have one are checked
+CLOSE_TIME_MAX_S: Final = 1.0  # time for a closing connection to flush
 
 REFUSAL_SHOWN_S: Final = 120.0  # providers may wait that long before they retry
 
@@ -44,24 +44,30 @@ class SyncService(ClientsService):
         super().__init__(world.reactor, endpoint, share_of(world.connections_max) + world.spare_files, EVENTS)
         self.programs = parts.programs
         self.requests = dict.fromkeys(METHODS, 0)
-        self._address, self._health, self._freshness = config.flagd, health, gate
-        self._access, self._anonymous = world.access, config.flagd_anonymous
-        self._export: Export | None = None  # the source of `_documents`
+        self._address = config.flagd
+        self._health = health
+        self._freshness = gate
+        self._access = world.access
+        self._anonymous = config.flagd_anonymous
+        self._documents: Documents | None = None
+        self._deadlines_s: dict[Connection, float] = {}
         self._next_tick: IDelayedCall | None = None
         self._fan_out: FanOut[Connection] = FanOut(world.reactor, self.connections.values, Connection.flush)
+        self._timers: FanOut[Connection] = FanOut(world.reactor, self._due_connections, Connection.handle_timer)
         self._refused_s: dict[Status | None, float] = {}  # the last refusal with each status
         parts.health.checks.append(self._problems)
+        parts.health.checks.append(self._unmatched_selectors)
         parts.store.observe(lambda _: self._fan_out.notify() if self.connections else None)
         gate.became_fresh.connect(self._fan_out.notify)
         world.access.changed.connect(self._tokens_changed)
 
-    def document(self, selector: str) -> bytes | None:
+    def document(self, selector: str) -> Document | None:
         if not self._freshness.is_fresh:
             return None
-        if (flags := self._health.export) is not self._export:
-            self._export = flags
-            self._documents = lru_cache(SELECTORS_MAX)(lambda name: encode_response(flags.flagd_json(name)))
-        return self._documents(selector.removeprefix("flagSetId="))
+        export = self._health.export
+        if self._documents is None or self._documents.export is not export:
+            self._documents = Documents(export)
+        return self._documents.selected_by(selector)
 
     def may_read(self, authorization: Sequence[bytes]) -> bool:
         return self._anonymous or self._access.may_read(authorization)
@@ -81,6 +87,20 @@ class SyncService(ClientsService):
             remedy = "after a loss of all data, run `onevalue restore FILE` first: any other write replaces their flags"
             yield Problem("flagd clients are waiting for this cluster's first value", remedy, here=True)
 
+    def _unmatched_selectors(self) -> Iterator[Problem]:
+        """Report programs that get no flags. They confirm each write, so the receipts would look complete."""
+        unmatched = Counter(
+            call.selector for sync in self.connections for call in sync.calls.values() if call.is_unmatched
+        )
+        remedy = "correct FLAGD_SOURCE_SELECTOR, or create the flags"
+        for selector, count in unmatched.most_common(NAMED_MAX):
+            programs = "1 program reads its" if count == 1 else f"{count} programs read their"
+            yield Problem(
+                f"the flagd selector {shown(selector)} matches no flag, so {programs} defaults", remedy, here=True
+            )
+        if len(unmatched) > NAMED_MAX:
+            yield Problem(f"{len(unmatched) - NAMED_MAX} more flagd selectors match no flag", here=True)
+
     def exposure(self) -> list[str]:
         where = f"the {self.meaning} on {self._address}"
         if not self._address.open_to_others:
@@ -96,23 +116,36 @@ class SyncService(ClientsService):
 
     def buildProtocol(self, addr: IAddress | None) -> "Connection":  # noqa: ARG002  # Factory's signature
         """Return the protocol for a new client. It enforces the limits itself, since TLS cannot wrap None."""
-        if self._next_tick is None:
-            self._next_tick = self.reactor.callLater(TICK_S, self._tick)
         return Connection(self)
+
+    def set_deadline(self, connection: "Connection", deadline_s: float) -> None:
+        """Call the connection's `handle_timer` at this time, if it is finite. This replaces its last deadline."""
+        if deadline_s == inf:
+            self._deadlines_s.pop(connection, None)
+            return
+        self._deadlines_s[connection] = deadline_s
+        if self._next_tick is None and self.running:
+            self._next_tick = self.reactor.callLater(TICK_S, self._tick)
 
     async def _stop(self) -> None:
         await super()._stop()
         self._fan_out.stop()
+        self._timers.stop()
         cancel(self._next_tick)
 
     def _tick(self) -> None:
-        self._next_tick = self.reactor.callLater(TICK_S, self._tick) if self.connections else None
-        for connection in list(self.connections.values()):
-            connection.handle_timer(self.reactor.seconds())
+        self._next_tick = None
+        if self._deadlines_s:
+            self._next_tick = self.reactor.callLater(TICK_S, self._tick)
+            self._timers.notify()
+
+    def _due_connections(self) -> list["Connection"]:
+        now = self.reactor.seconds()
+        return [connection for connection, deadline_s in self._deadlines_s.items() if now >= deadline_s]
 
     def _tokens_changed(self) -> None:
         for sync in self.connections:
-            sync.check_tokens()
+            sync.check_tokens(self.reactor.seconds())
         self._fan_out.notify()
 
 
@@ -123,6 +156,7 @@ class Connection(ClientConnection):
     def __init__(self, service: SyncService) -> None:
         self._service = service
         self._blocked_s = inf  # since when the client has not read, or the connection has been closing
+        self._is_gone = False  # lost or aborted
 
     def connectionMade(self) -> None:
         service, peer = self._service, self.transport.getPeer()
@@ -140,7 +174,7 @@ class Connection(ClientConnection):
         self.flush()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:  # noqa: ARG002  # Protocol's signature
-        self._blocked_s = -inf
+        self._stop_writing()
         self._sync.connection_lost()
         self._unregister(self._service, self._sync)
 
@@ -154,15 +188,28 @@ class Connection(ClientConnection):
 
     def flush(self) -> None:
         """Write as much as the socket accepts, and close it after the protocol's last output."""
-        while self._blocked_s == inf and (data := self._sync.data_to_send(self._service.reactor.seconds())):
+        if self._is_gone:
+            return
+        now = self._service.reactor.seconds()
+        while self._blocked_s == inf and (data := self._sync.data_to_send(now)):
             self.transport.write(data)
         if self._sync.is_closed and self._blocked_s == inf:
             self.pauseProducing()
             self.transport.unregisterProducer()
             self.transport.loseConnection()
+        self._service.set_deadline(self, self._next_deadline())
 
-    def handle_timer(self, now: float) -> None:
-        """Enforce the deadlines. A closing connection has had its time to flush."""
+    def _next_deadline(self) -> float:
+        if self._is_gone:
+            return inf
+        if self._sync.is_closed:
+            return self._blocked_s + CLOSE_TIME_MAX_S
+        return min(self._blocked_s + READ_TIME_MAX_S, self._sync.next_deadline())
+
+    def handle_timer(self) -> None:
+        if self._is_gone:
+            return
+        now = self._service.reactor.seconds()
         if self._sync.is_closed:
             self.abort()
         elif now >= self._blocked_s + READ_TIME_MAX_S:
@@ -174,9 +221,13 @@ class Connection(ClientConnection):
             self.flush()
 
     def close_when_flushed(self) -> None:
-        self._sync.close()
+        self._sync.close(self._service.reactor.seconds())
         self.flush()
 
     def abort(self) -> None:
-        self._blocked_s = -inf
+        self._stop_writing()
         self.transport.abortConnection()
+
+    def _stop_writing(self) -> None:
+        self._is_gone = True
+        self._service.set_deadline(self, inf)

@@ -7,12 +7,13 @@ from h2 import events
 from h2.connection import H2Connection
 from h2.errors import ErrorCodes
 from h2.settings import SettingCodes
-from openfeature.schemas.protobuf.flagd.sync.v1.sync_pb2 import SyncFlagsRequest, SyncFlagsResponse
+from openfeature.schemas.protobuf.flagd.sync.v1.sync_pb2 import GetMetadataResponse, SyncFlagsRequest, SyncFlagsResponse
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.tokens import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.features.flags.freshness import Freshness
+from onevalue.features.flags.pacing import BURST_DOCUMENTS, INTERVAL_MAX_S, QUIET_MIN_S
 from onevalue.features.flags.sync_protocol import CALLS_MAX, READ_TIME_MAX_S, WAIT_TIME_MAX_S, Status, SyncConnection
 from onevalue.features.flags.sync_server import REFUSAL_SHOWN_S
 from onevalue.replication.sync_messages import SyncMessage
@@ -59,6 +60,7 @@ class Client:
         stream_id = self.h2.get_next_available_stream_id()
         path = f"/flagd.sync.v1.FlagSyncService/{method}"
         fixed = [(":method", "POST"), (":scheme", "http"), (":path", path), (":authority", "n1")]
+        headers.setdefault("user_agent", "grpc-go/1.80.0")
         self.h2.send_headers(stream_id, fixed + [(name.replace("_", "-"), each) for name, each in headers.items()])
         self.bodies[stream_id] = b""
         return stream_id
@@ -86,7 +88,7 @@ class Client:
                     case events.ResponseReceived() | events.TrailersReceived() if event.stream_ended:
                         self.statuses[event.stream_id] = int(dict(event.headers)[b"grpc-status"])
                     case events.StreamReset():
-                        self.statuses[event.stream_id] = "reset"
+                        self.statuses[event.stream_id] = event.error_code
                     case events.ConnectionTerminated():
                         self.goaway = event.error_code
 
@@ -160,6 +162,13 @@ class ReceiptTests(SyncTestCase):
         self.write({**VALUE, "search": False})
         assert (self.tally().have, self.tally().slowest) == (1, "search on n1")
 
+    def test_a_write_outside_the_selector_is_confirmed_by_a_late_acknowledgement(self):
+        client = self.stream(flagd_selector="shop")
+        self.write({**VALUE, "search": False})
+        assert self.tally().have == 0
+        self.acknowledge(client)
+        assert self.tally().have == 1
+
     def test_a_stream_leaves_the_count_however_it_ends(self):
         reset, lost, invalid, fetch = self.stream(), self.stream(), self.stream(), self.stream(method="FetchAllFlags")
         self.acknowledge(fetch)
@@ -187,7 +196,7 @@ class DocumentTests(SyncTestCase):
         assert self.service.figures().requests == {"SyncFlags": 0, "FetchAllFlags": 1}
 
     def test_other_methods_are_unimplemented_and_leave_the_connection_usable(self):
-        client = self.stream(method="GetMetadata")
+        client = self.stream(method="ResolveAll")
         assert (client.status(), client.documents(client.call())) == (Status.UNIMPLEMENTED, [FLAGS])
 
     def test_a_selector_limits_the_flags_and_the_changes(self):
@@ -199,6 +208,34 @@ class DocumentTests(SyncTestCase):
         self.write({**VALUE, "search": False, "shopping": True})
         for client in clients:
             assert client.documents() == [{"shop": {"checkout": False}, "shop.checkout": False}]
+
+    def test_the_metadata_is_an_empty_struct_that_is_present(self):
+        client = self.stream(method="GetMetadata")
+        assert client.status() == Status.OK
+        response = GetMetadataResponse.FromString(client.bodies[1][5:])
+        assert response.HasField("metadata")
+        assert not response.metadata.fields
+
+    def test_a_selector_that_matches_no_flag_is_a_problem_until_it_does(self):
+        for selector in ("shpo", "shpo", "shop", ""):
+            self.stream(flagd_selector=selector)
+        assert self.problems() == ["the flagd selector shpo matches no flag, so 2 programs read their defaults"]
+        self.write({**VALUE, "shpo": True})
+        assert self.problems() == []
+
+    def test_an_idle_stream_needs_no_timer(self):
+        self.stream(flagd_selector="shop")
+        self.wait(2)
+        assert self.reactor.getDelayedCalls() == []
+
+    def test_keepalive_pings_are_acknowledged_for_a_day(self):
+        client = self.stream()
+        client.receive()
+        client.send()
+        for _ in range(24 * 360):
+            self.reactor.advance(10)
+            client.send(frame(PING, b"isalive?"))
+            assert client.socket.drain() == frame(PING, b"isalive?", flags=1)
 
     def test_only_the_hosts_of_a_stage_get_its_value(self):
         client = self.stream()
@@ -223,6 +260,87 @@ class DocumentTests(SyncTestCase):
         assert self.reactor.getDelayedCalls() == []
 
 
+class PacingTests(SyncTestCase):
+    def setUp(self):
+        self.start(first=state(1, {"number": 0}))
+        self.java = self.stream(user_agent="grpc-java-netty/1.75.0")
+        self.run_for(10)
+
+    def run_for(self, time_s):
+        for _ in range(int(time_s * 8)):
+            for _ in range(2):  # an acknowledgement can cause the next PING
+                self.java.receive()
+                self.java.send()
+            self.reactor.pump([0.123, 0.001, 0.001])
+
+    def burst(self, count, **more):
+        for number in range(1, count + 1):
+            self.write({"number": number, **more})
+
+    def numbers(self, client):
+        return [document["number"] for document in client.documents()]
+
+    def test_a_short_burst_is_neither_delayed_nor_repeated(self):
+        self.burst(BURST_DOCUMENTS)
+        assert self.numbers(self.java) == [0, 1, 2, 3]
+        self.run_for(60)
+        assert self.numbers(self.java) == [0, 1, 2, 3]
+
+    def test_a_long_burst_skips_to_its_last_document_and_repeats_it_once(self):
+        self.burst(20)
+        assert self.numbers(self.java) == [0, 1, 2, 3]
+        self.run_for(1.5)
+        assert self.numbers(self.java) == [0, 1, 2, 3, 20]
+        self.run_for(60)
+        assert self.numbers(self.java) == [0, 1, 2, 3, 20, 20]
+
+    def test_a_single_write_after_a_burst_is_not_delayed(self):
+        self.burst(20)
+        self.run_for(QUIET_MIN_S + 2)
+        self.write({"number": 99})
+        assert self.numbers(self.java)[-1] == 99
+
+    def test_a_lossless_provider_gets_each_document_at_once(self):
+        clients = [self.stream(user_agent=f"grpc-{name}/1.0") for name in ("python", "node-js", "go")]
+        self.burst(20)
+        for client in clients:
+            assert self.numbers(client) == list(range(21))
+
+    def test_large_documents_are_sent_less_often(self):
+        self.java.open_windows()
+        for number in range(1, 6):
+            self.write({"number": number, "large": "x" * 120_000, "larger": "x" * 200_000})
+            self.java.receive()
+        self.run_for(2)
+        assert self.numbers(self.java)[-1] == 3
+        self.run_for(INTERVAL_MAX_S - 2)
+        assert self.numbers(self.java)[-1] == 5
+
+    def test_a_frozen_program_gets_the_repetition_after_it_has_resumed(self):
+        for number in range(1, 9):
+            self.write({"number": number})
+            self.wait(5)
+        self.wait(60)
+        self.run_for(QUIET_MIN_S - 1)
+        assert self.numbers(self.java) == list(range(9))
+        self.run_for(2)
+        assert self.numbers(self.java) == [*range(9), 8]
+
+    def test_a_document_that_is_held_back_is_not_confirmed(self):
+        self.burst(20)
+        self.run_for(0.5)
+        assert self.service.programs.tally().have == 0
+        self.run_for(1)
+        assert self.service.programs.tally().have == 1
+
+    def test_a_held_write_that_is_reverted_is_confirmed_without_a_document(self):
+        self.burst(4)
+        self.write({"number": 3})
+        self.run_for(60)
+        assert self.numbers(self.java) == [0, 1, 2, 3]
+        assert self.service.programs.tally().have == 1
+
+
 class SlowClientTests(SyncTestCase):
     def setUp(self):
         self.start()
@@ -244,11 +362,11 @@ class SlowClientTests(SyncTestCase):
         assert self.client.socket.unsent() < 100_000
         assert [each.get("number") for each in self.client.documents()] == [None, 0, 9]
 
-    def test_a_stream_without_a_window_is_reset(self):
+    def test_a_stream_without_a_window_is_reset_with_an_error_that_is_retried(self):
         self.write_large_values()
         self.client.receive()
         self.wait(READ_TIME_MAX_S + 1)
-        assert (self.client.status(), self.other.status()) == ("reset", None)
+        assert (self.client.status(), self.other.status()) == (ErrorCodes.INTERNAL_ERROR, None)
         assert self.service.programs.tally().disconnected == 0
 
     def test_a_client_that_never_reads_is_disconnected(self):
@@ -358,7 +476,7 @@ class InvalidInputTests(SyncTestCase):
                 connection.receive_data(bytes(part), 0)
                 connection.data_to_send(0)
             connection.handle_timer(READ_TIME_MAX_S)
-            connection.close()
+            connection.close(READ_TIME_MAX_S)
 
 
 class TokenTests(SyncTestCase):

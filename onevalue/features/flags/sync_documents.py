@@ -1,0 +1,33 @@
+"""The response messages of one export, by selector. Streams with the same selector share one copy."""
+
+from typing import Final, NamedTuple
+
+from onevalue.document.flag_export import Export
+from onevalue.features.flags.grpc_messages import encode_response
+
+CACHED_SIZE_MAX: Final = 64 * 1024 * 1024
+_ENTRY_SIZE: Final = 256  # bytes that a cached document takes besides its message and selector
+
+
+class Document(NamedTuple):
+    message: bytes
+    is_unmatched: bool = False  # there is a selector, and it matches no flag
+
+
+class Documents:
+    def __init__(self, export: Export) -> None:
+        self.export = export
+        self._by_selector: dict[str, Document] = {}
+        self._size = 0
+
+    def selected_by(self, selector: str) -> Document:
+        if (document := self._by_selector.get(selector)) is not None:
+            return document
+        if self._size > CACHED_SIZE_MAX:
+            self._by_selector.clear()
+            self._size = 0
+        is_unmatched = bool(selector) and not self.export.selected(selector)
+        document = Document(encode_response(self.export.flagd_json(selector)), is_unmatched)
+        self._by_selector[selector] = document
+        self._size += len(document.message) + len(selector) + _ENTRY_SIZE
+        return document
