@@ -17,7 +17,7 @@ from zipfile import ZipFile
 from check_debian import documented_blocks
 from loopback import reserve_address
 
-PREVIOUS_RELEASE = "e43d51b3"
+PREVIOUS_RELEASE = "28f46c71"
 CLONE = Path(__file__).parents[1]
 START_TIME_MAX_S = 60.0
 

@@ -10,13 +10,18 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.releases import NO_HISTORY, PREVIOUS, TWO_LEVEL
+from tests.support.releases import NO_HISTORY, PREVIOUS, TWO_LEVEL, WITHOUT_RECEIPTS
 from tests.support.skips import skip_if_missing
 from tools.build_debian import CLONE, add_scripts, output, put
 
 SETTINGS = "etc/default/onevalue"
-RELEASED = {"0.2.0": f"{TWO_LEVEL}:dist/debian", "0.3.0": f"{PREVIOUS}:deploy/debian"}
-CURRENT = "0.4.0"
+RELEASED = {
+    "0.2.0": f"{TWO_LEVEL}:dist/debian",
+    "0.3.0": f"{WITHOUT_RECEIPTS}:deploy/debian",
+    "0.4.0": f"{PREVIOUS}:deploy/debian",
+}
+WITH_CONFFILE = ("0.2.0", "0.3.0")
+CURRENT = "0.5.0"
 EDITED = "ONEVALUE_JOIN=10.0.0.1\n"
 
 
@@ -48,10 +53,14 @@ def install(root: Path, version: str) -> None:
         add_scripts(tree)
     else:
         try:
-            put(tree, SETTINGS, output("git", "show", f"{RELEASED[version]}/default"))
+            settings = output("git", "show", f"{RELEASED[version]}/default")
         except SystemExit:
             pytest.skip(NO_HISTORY)
-        put(tree, "DEBIAN/conffiles", f"/{SETTINGS}\n")
+        if version in WITH_CONFFILE:
+            put(tree, SETTINGS, settings)
+            put(tree, "DEBIAN/conffiles", f"/{SETTINGS}\n")
+        else:
+            put(tree, "usr/share/onevalue/default", settings)
         for script in ("preinst", "postinst", "prerm", "postrm"):
             put(tree, f"DEBIAN/{script}", output("git", "show", f"{RELEASED[version]}/{script}"), 0o755)
     output("dpkg-deb", "--build", tree, f"{tree}.deb")
@@ -62,7 +71,7 @@ def install(root: Path, version: str) -> None:
 def test_edited_settings_survive_upgrades_and_rollbacks_without_a_prompt(root: Path, first: str) -> None:
     install(root, first)
     (root / SETTINGS).write_text(EDITED)
-    for version in (CURRENT, "0.3.0", CURRENT, "0.2.0", CURRENT):
+    for version in (CURRENT, "0.4.0", CURRENT, "0.3.0", CURRENT, "0.2.0", CURRENT):
         install(root, version)
         assert {path.name: path.read_text() for path in (root / SETTINGS).parent.iterdir()} == {"onevalue": EDITED}
 

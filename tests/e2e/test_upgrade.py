@@ -1,4 +1,4 @@
-"""A rolling upgrade of real nodes from the previous release and the rollback, both under writes."""
+"""A rolling upgrade of real nodes from earlier releases and the rollback, both under writes."""
 
 import json
 from collections.abc import AsyncIterator
@@ -15,7 +15,7 @@ from onevalue.document.paths import Path, patched
 from onevalue.store.crdt.registers import value_at
 from tests.support.command_process import run
 from tests.support.harness import Node, Sandbox
-from tests.support.releases import PREVIOUS, TWO_LEVEL, code_of
+from tests.support.releases import PREVIOUS, TWO_LEVEL, WITHOUT_RECEIPTS, code_of
 from tests.support.waiting import POLL_S, at_once, ensure_deferred, eventually, pause, started
 
 DOCUMENT = {
@@ -28,6 +28,8 @@ DOCUMENT = {
     }
     for team in ("pay", "search", "mail")
 }
+
+DIGEST_FIELDS = {WITHOUT_RECEIPTS: "context_digest", PREVIOUS: "rules_digest"}
 
 
 class Writers:
@@ -100,10 +102,11 @@ async def overrides(node: Node) -> list[str]:
 
 
 @pytest.mark.without("key-file")  # the test exchanges states as a node does
+@pytest.mark.parametrize("release", [WITHOUT_RECEIPTS, PREVIOUS])
 @ensure_deferred
-async def test_a_rolling_upgrade_and_a_rollback_lose_nothing(sandbox: Sandbox) -> None:
+async def test_a_rolling_upgrade_and_a_rollback_lose_nothing(sandbox: Sandbox, release: str) -> None:
     """An override and a rollout are pending throughout. The host `late` is down until the others are upgraded."""
-    old = {"PYTHONPATH": code_of(PREVIOUS)}
+    old = {"PYTHONPATH": code_of(release)}
     one, two, three, late = hosts = await sandbox.cluster(4, environ=old)
     nodes, writers = hosts[:3], Writers(one, three)
     assert (await one.call("PUT", "/v1/value?ack=all", json=DOCUMENT)).status == 200
@@ -134,7 +137,7 @@ async def test_a_rolling_upgrade_and_a_rollback_lose_nothing(sandbox: Sandbox) -
     # that all have merged into another of the same generation. A newer state ends that.
     await patch(one, {"pay": {"release": "v3"}})
     await agreed(hosts)
-    await check_no_loop(late, hosts)
+    await check_no_loop(late, hosts, DIGEST_FIELDS[release])
 
     async with writers.running():
         for node in nodes:
@@ -159,7 +162,7 @@ async def test_a_host_of_release_0_2_gets_the_value_and_fails_the_health_check(s
     assert (code, "a release before 0.3 runs on forgotten" in output) == (6, True), output
 
 
-async def check_no_loop(old: Node, nodes: list[Node]) -> None:
+async def check_no_loop(old: Node, nodes: list[Node], digest_field: str) -> None:
     """Check that anti-entropy with an old node starts no fetch, and that neither side responds with the whole state."""
 
     async def counters(name: str) -> list[int]:
@@ -181,4 +184,4 @@ async def check_no_loop(old: Node, nodes: list[Node]) -> None:
     for node in (old, nodes[0], old):  # a response is also a valid request
         message = (await node.call("POST", "/notify", json=message)).json()
         assert "state" not in message, node.name
-    assert "context_digest" in message
+    assert digest_field in message

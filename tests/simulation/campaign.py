@@ -13,7 +13,7 @@ from twisted.logger import formatEvent, globalLogBeginner
 from onevalue.simulation.command import quiet
 from tests.simulation.run import Run, Verdict
 from tests.simulation.scenario import draw
-from tests.support.releases import NO_HISTORY, PREVIOUS, is_importable
+from tests.support.releases import NO_HISTORY, WITHOUT_RECEIPTS, is_importable
 
 FRESH_SEEDS = 10**9
 """A campaign begins at a random seed below this, unless the first is given."""
@@ -90,8 +90,8 @@ def again(seed: int, out: TextIO, *, rollouts: bool = False) -> Verdict:
 
 
 def _note_missing_release(seeds: Sequence[int], out: TextIO) -> None:
-    if any(draw(seed).old for seed in seeds) and not is_importable(PREVIOUS):
-        print(f"note: hosts that should start on release {PREVIOUS} run today's code: {NO_HISTORY}", file=out)
+    if any(draw(seed).old for seed in seeds) and not is_importable(WITHOUT_RECEIPTS):
+        print(f"note: hosts that should start on release {WITHOUT_RECEIPTS} run today's code: {NO_HISTORY}", file=out)
 
 
 def prepare() -> None:

@@ -14,7 +14,7 @@ from tests.simulation.run import Run
 from tests.simulation.scenario import FAULTS, draw
 from tests.simulation.upgrade import is_old
 from tests.support.campaign_seeds import SEEDS, SMOKE_SEEDS
-from tests.support.releases import NO_HISTORY, PREVIOUS, is_importable
+from tests.support.releases import NO_HISTORY, WITHOUT_RECEIPTS, is_importable
 
 EXTENDED_SEEDS = (0, 1, 3, 5, 11, 12, 15, 17)
 """Larger clusters, and more writes."""
@@ -35,7 +35,7 @@ def test_no_invariant_is_violated(seed: int) -> None:
 
 @pytest.mark.parametrize(("seed", "is_finished"), [(93, True), (295, False)])
 def test_a_rolling_upgrade_loses_nothing(seed: int, *, is_finished: bool) -> None:
-    if not is_importable(PREVIOUS):
+    if not is_importable(WITHOUT_RECEIPTS):
         pytest.skip(NO_HISTORY)
     run = Run(draw(seed))
     assert run.simulate().violation is None, f"python -m tests.simulation --seed {seed}"

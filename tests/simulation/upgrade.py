@@ -1,4 +1,4 @@
-"""A rolling upgrade during a run: some hosts start on the real code of the previous release, and restart on today's.
+"""A rolling upgrade during a run: some hosts start on the real code of release 0.3, and restart on today's.
 
 That release builds its own nodes and disks, on today's simulated clock and network. Their classes are not today's, so
 code that handles any node must rely on attributes, not on types.
@@ -16,7 +16,7 @@ from onevalue.simulation.disk import Disk
 from onevalue.store.journal.records import Contents, LamportClocks, Peer
 from onevalue.store.state import State, state_from_json, with_context
 from tests.simulation.scenario import Scenario
-from tests.support.releases import PREVIOUS, is_importable, module_of
+from tests.support.releases import WITHOUT_RECEIPTS, is_importable, module_of
 
 DOWNTIME_S = 2.0
 """The longest time between the stop of an old node and the start of the new one."""
@@ -24,7 +24,7 @@ DOWNTIME_S = 2.0
 OLD_CLASSES = {"ReplicationSettings": "SpreadSettings"}
 NEW_FIELDS = {"spread": "replication"}
 
-old_module = partial(module_of, PREVIOUS)
+old_module = partial(module_of, WITHOUT_RECEIPTS)
 
 
 def is_old(obj: object) -> bool:
@@ -47,7 +47,7 @@ class UpgradingCluster(Cluster):
         super().__init__(scenario.seed, scenario.nodes, scenario.link, scenario.settings, on_start)
         rng = Random(f"{scenario.seed} upgrade")
         count = max(scenario.seeds, round(scenario.old * scenario.nodes))
-        self.has_upgrade = scenario.old > 0 and is_importable(PREVIOUS)
+        self.has_upgrade = scenario.old > 0 and is_importable(WITHOUT_RECEIPTS)
         self._plan = [
             (host, rng.uniform(0, scenario.upgrade_s), rng.uniform(0, DOWNTIME_S))
             for host in self.hosts[:count]

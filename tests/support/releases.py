@@ -19,10 +19,13 @@ WITHOUT_ROLLOUTS = "0c9fe4b"
 TWO_LEVEL = "acaf664"
 """The release that merges only two levels of keys."""
 
-PREVIOUS = "e43d51b3"
+WITHOUT_RECEIPTS = "e43d51b3"
+"""Release 0.3. Simulations mix it with today's code, because it merges differently."""
+
+PREVIOUS = "28f46c71"
 """The release that a cluster is upgraded from and rolled back to."""
 
-RELEASES = (WITHOUT_ROLLOUTS, "992de76", TWO_LEVEL, PREVIOUS)
+RELEASES = (WITHOUT_ROLLOUTS, "992de76", TWO_LEVEL, WITHOUT_RECEIPTS, PREVIOUS)
 
 NO_HISTORY = "this is no clone with the whole history, or there is no git"
 
@@ -80,4 +83,4 @@ def _extract(release: str, directory: Path) -> bool:
     return True
 
 
-LATEST_IN_CI = [*(pytest.param(each, marks=pytest.mark.extended) for each in RELEASES[:-1]), RELEASES[-1]]
+LATEST_IN_CI = [*(pytest.param(release, marks=pytest.mark.extended) for release in RELEASES[:-2]), *RELEASES[-2:]]

@@ -1,4 +1,4 @@
-"""Clusters that mix today's merge with the real code of the previous release, and upgrade or roll back at random."""
+"""Clusters that mix today's merge with the real code of release 0.3, and upgrade or roll back at random."""
 
 import json
 from random import Random
@@ -10,14 +10,14 @@ from onevalue.store.crdt.causal import RULES
 from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.registers import leaves, value_at
 from onevalue.store.state import context_of, state_from_json, with_context
-from tests.support.releases import PREVIOUS, TWO_LEVEL, module_of
+from tests.support.releases import TWO_LEVEL, WITHOUT_RECEIPTS, module_of
 from tests.support.writes import EMPTY, write
 
 FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 
 
 def old(name):
-    return module_of(PREVIOUS, f"store.{name}")
+    return module_of(WITHOUT_RECEIPTS, f"store.{name}")
 
 
 def is_old(state):

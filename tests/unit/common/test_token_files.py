@@ -25,7 +25,7 @@ from onevalue.common.tokens import (
     token_file,
 )
 from tests.support.golden import check_wording
-from tests.support.releases import PREVIOUS, module_of
+from tests.support.releases import WITHOUT_RECEIPTS, module_of
 from tests.support.skips import takes_long
 
 WRITE, READ, OTHER = "w" * TOKEN_LENGTH_MIN, "ABCxyz019-._~+/==", "o" * TOKEN_LENGTH_MAX
@@ -145,9 +145,9 @@ class DigestTests(SynchronousTestCase):
             assert tokens.right_of(sent) is None
 
     @takes_long
-    def test_the_previous_release_refuses_a_file_with_a_digest(self):
+    def test_release_0_3_refuses_a_file_with_a_digest(self):
         with pytest.raises(ValueError, match="in line 2"):
-            module_of(PREVIOUS, "common.secret_files").parse_tokens(f"write {WRITE}\nread {hashed(READ)}")
+            module_of(WITHOUT_RECEIPTS, "common.secret_files").parse_tokens(f"write {WRITE}\nread {hashed(READ)}")
 
     def test_hexadecimal_digits_without_the_prefix_are_still_a_token(self):
         digits = hashed(WRITE)[7:]
