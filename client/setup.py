@@ -87,14 +87,11 @@ class BuildClient(build_py):
         if not self.editable_mode:  # an editable install uses the clone itself
             copy_client(Path(self.build_lib))
 
-    def get_source_files(self) -> list[str]:
-        """List nothing for the sdist, because setuptools would copy ../onevalue to a place outside the archive."""
-        return []
-
 
 class PackClient(sdist):
     def make_release_tree(self, base_dir: str | os.PathLike[str], files: list[str]) -> None:
-        super().make_release_tree(base_dir, files)
+        # setuptools would copy the files of ../onevalue to a place outside the archive, in the clone.
+        super().make_release_tree(base_dir, [file for file in files if not file.startswith(os.pardir)])
         copy_client(Path(base_dir))
 
 

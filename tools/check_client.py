@@ -132,6 +132,8 @@ def main() -> None:
         run(PYTHON, "python", "-m", "build", "--installer", "uv", "--outdir", str(directory), "client")
         (wheel,) = directory.glob("*.whl")
         (sdist,) = directory.glob("*.tar.gz")
+        if (CLONE / "client" / "onevalue").exists():
+            sys.exit("the build has created client/onevalue in the clone")
         check_contents(wheel)
         check_program(directory, wheel)
         check_installers(directory, wheel, sdist)
