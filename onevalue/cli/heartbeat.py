@@ -3,12 +3,13 @@
 import secrets
 import threading
 import time
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import PurePath
+from typing import NamedTuple
 
 from onevalue.client.nodes import Nodes, variable
 from onevalue.common.errors import UnreachableError
+from onevalue.common.stream_ids import addressed_id
 from onevalue.health.progress import INTERVAL_S, Progress
 
 TICK_S = 1.0
@@ -16,19 +17,28 @@ TICK_S = 1.0
 SIGN_OFF_TIME_MAX_S = 1.0
 
 
+class _Target(NamedTuple):
+    url: str
+    member: str  # "" if the node's release cannot take forwarded heartbeats
+
+
 class Heartbeat:
+    """Reports to the first member that responds, which is taken to be the local one, until that leaves or fails."""
+
     def __init__(self, nodes: Nodes, program: str, progress: Progress) -> None:
         self._nodes = nodes
         self.name = variable("ONEVALUE_PROGRAM") or PurePath(program).name
-        self._identity = {"id": secrets.token_hex(8), "program": self.name}
+        self._token = secrets.token_hex(8)
+        self._streaming = _Target("", "")
         self._progress = progress
         self._stopped = threading.Event()
         self._thread: threading.Thread | None = None
 
-    def connected(self, url: str) -> None:
-        """Start reporting to the first node that responds, which is taken to be the local one."""
+    def connected(self, url: str, member: str = "") -> None:
+        """Note the current stream. The first call starts the heartbeats."""
+        self._streaming = _Target(url, member)
         if self._thread is None:
-            thread = threading.Thread(target=self._beat, args=(replace(self._nodes, urls=[url]),), daemon=True)
+            thread = threading.Thread(target=self._beat, args=(self._streaming,), daemon=True)
             thread.start()
             self._thread = thread
 
@@ -37,12 +47,24 @@ class Heartbeat:
         if self._thread is not None:
             self._thread.join(SIGN_OFF_TIME_MAX_S)
 
-    def _beat(self, node: Nodes) -> None:
-        sent, sent_s = "", 0.0
+    def _beat(self, target: _Target) -> None:
+        sent = ""
+        sent_s = 0.0
         while sent != "stopped":
             state = "stopped" if self._stopped.is_set() else self._progress.state
             if state != sent or time.monotonic() - sent_s >= INTERVAL_S:
-                sent, sent_s = state, time.monotonic()
-                with suppress(UnreachableError):
-                    node.ask("/v1/heartbeat", {**self._identity, "state": state})
+                sent = state
+                sent_s = time.monotonic()
+                if self._send(target, state) == 409 and target != self._streaming:  # that member is gone
+                    target = self._streaming
+                    self._send(target, state)
             self._stopped.wait(TICK_S)
+
+    def _send(self, target: _Target, state: str) -> int | None:
+        """Return the response's status; None without one."""
+        watcher_id = addressed_id(self._token, target.member) if target.member else self._token
+        node = replace(self._nodes, urls=[target.url])
+        try:
+            return node.ask("/v1/heartbeat", {"id": watcher_id, "program": self.name, "state": state}).status
+        except UnreachableError:
+            return None

@@ -21,7 +21,7 @@ from onevalue.cli.subcommand import UsageError, json_text, shortened
 from onevalue.client.event_stream import StateFollower
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of
-from onevalue.client.subscription import Disconnected, Received, subscribe
+from onevalue.client.subscription import Disconnected, Received, Subscription
 from onevalue.common.caching import cached_property
 from onevalue.common.errors import ClientError
 from onevalue.document.paths import path_text, with_key_from
@@ -282,7 +282,7 @@ def run_for_own_writes(
     notifier = WriteNotifier(program, OwnWrites(nodes, Cursor(path), log), log, all_writes=all_writes)
     follower, lost = StateFollower(), False
     with suppress(EndedError), handling({**dict.fromkeys(stop_signals(), notifier.end), signal.SIGALRM: notifier.kill}):
-        for event in subscribe(nodes, follower, secrets.SystemRandom(), time.sleep):
+        for event in Subscription(nodes, follower, secrets.SystemRandom(), sleep=time.sleep):
             match event:
                 case Disconnected():
                     if event.refusal:

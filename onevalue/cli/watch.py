@@ -32,11 +32,12 @@ from onevalue.cli.program_runner import (
 )
 from onevalue.cli.subcommand import Exit, Subcommand, UsageError, cell, json_text, path_in, seconds, utc
 from onevalue.cli.terminal import indented
-from onevalue.client.event_stream import StateFollower
+from onevalue.client.event_stream import AFTER_FILES, EVENTS, StateFollower
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading
-from onevalue.client.subscription import AFTER_FILES, EVENTS, Disconnected, Received, subscribe
+from onevalue.client.subscription import Disconnected, Received, Subscription
 from onevalue.common.errors import UnreachableError
+from onevalue.common.stream_ids import member_of
 from onevalue.common.types import Rng
 from onevalue.health.progress import STUCK_AFTER_S, Progress
 from onevalue.store.state import State
@@ -66,8 +67,8 @@ Each outcome is reported to the node. If the program fails on a rollout's new va
 With --own-writes, the program runs for each write that this node accepted, in order, and not on the other
 hosts. It also gets the changed keys: as text in ONEVALUE_CHANGES, and as JSON on standard input.
 
-If the node stops, the command fails over to the next node, or retries. It never shows an older state after a newer
-one, but follows a rebuilt cluster from its first write."""
+If the node stops, the command fails over to the next node, or retries. No key goes back to an older value,
+but a rebuilt cluster is followed from its first write."""
     parser.add_argument(
         "--exec",
         nargs=argparse.REMAINDER,
@@ -126,11 +127,13 @@ def watch(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
                 options.command, log, inherited(), reports.ended, all_writes=options.all_writes, progress=progress
             )
 
-            def connected(url: str) -> None:
-                reports.connected(url)
-                heartbeat.connected(url)
+            def follow() -> Iterator[Reading]:
+                rng = secrets.SystemRandom()
+                return states(
+                    nodes, rng, time.sleep, log, reports.connected, AFTER_FILES, heartbeat.name, heartbeat.connected
+                )
 
-            _run_program(nodes, runner, connected, log, heartbeat.name)
+            _run_program(nodes, runner, follow)
         heartbeat.sign_off()
     return Exit.DONE
 
@@ -163,19 +166,13 @@ def paragraph(reading: Reading, before: State | None) -> str:
     return entry(reading, indented(reading.value).splitlines() if before is None else changes_by(transition))
 
 
-def _run_program(
-    nodes: Nodes,
-    runner: "Runner",
-    connected: Callable[[str], object],
-    log: Callable[[str], None],
-    name: str | None = None,
-) -> None:
+def _run_program(nodes: Nodes, runner: "Runner", follow: Callable[[], Iterator[Reading]]) -> None:
     """Run the program for each new value until a signal arrives. Then stop the current run, by SIGKILL if needed."""
     latest = Latest()
 
     def receive() -> None:
         try:
-            for reading in states(nodes, secrets.SystemRandom(), time.sleep, log, connected, AFTER_FILES, name):
+            for reading in follow():
                 latest.put(nodes.place.read(reading))
         except BaseException as error:  # noqa: BLE001  # `latest.take` raises it in the main thread
             latest.end(error)
@@ -203,19 +200,22 @@ def states(
     connected: Callable[[str], object] = lambda _: None,
     path: str = EVENTS,
     name: str | None = None,
+    streaming: Callable[[str, str], object] = lambda _url, _member: None,
 ) -> Iterator[Reading]:
     """Yield the current state and each newer one, failing over to the next node on a disconnect.
 
     Args:
         log: receives a message when the connection is lost or restored, and when a node's state stays ignored.
         connected: called with a node's URL on the first connection, and after each reconnection.
+        streaming: called with the URL and the member, or "" if that is unknown, whenever a stream sends data.
 
     Raises:
         ClientError: every node rejected the request.
     """
     refusals = ignored = 0
     lost = was_connected = False
-    for event in subscribe(nodes, StateFollower(program=name), rng, sleep, path):
+    follower = StateFollower(program=name)
+    for event in Subscription(nodes, follower, rng, path, sleep):
         match event:
             case Received():
                 refusals = 0
@@ -225,6 +225,8 @@ def states(
                     lost = False
                     log(f"{'reconnected' if was_connected else 'connected'} to {event.url}")
                 was_connected = True
+                if follower.has_state:
+                    streaming(event.url, member_of(follower.receipts.stream_id) if follower.receipts else "")
                 yield from event.readings
                 ignored = ignored + 1 if event.trouble else 0
                 if ignored == 2:  # a node that merely lagged would have caught up by its next message

@@ -8,6 +8,7 @@ A cancelled write may still be applied.
 """
 
 import asyncio
+import os
 from collections.abc import Callable, Coroutine
 from functools import wraps
 from typing import Any, Concatenate, ParamSpec, TypeVar
@@ -35,8 +36,10 @@ set = _in_thread(Nodes.set)  # noqa: A001  # as in the other clients
 patch = _in_thread(Nodes.patch)
 
 
-async def watch(default: Value = None, *, name: str | None = None) -> Watched:
+async def watch(
+    default: Value = None, *, name: str | None = None, cache_dir: str | os.PathLike[str] | None = None
+) -> Watched:
     """Like `Nodes.watch`, but wait for the first state without blocking the event loop."""
-    watched = here().watch(default, name=name)
+    watched = here().watch(default, name=name, cache_dir=cache_dir)
     await asyncio.to_thread(lambda: watched.value)
     return watched

@@ -210,12 +210,16 @@ class Client:
         )
         return sent.addTimeout(time_s, self._reactor, _classify_timeout)
 
-    async def _open_stream(self, url: str, headers: Mapping[str, str]) -> IResponse:
-        response = await self._send(url, Request("GET", "/v1/watch", headers=headers), self._timeout_s)
-        if response.code != 200:
-            content = await read_body(response, RESPONSE_SIZE_MAX).addTimeout(self._timeout_s, self._reactor)
-            raise refusal(Response(response.code, None, content))
-        return response
+    async def _open_stream(self, url: str, requests: Sequence[Request]) -> IResponse:
+        """Return the response with status 200. `requests` are those of `StateFollower.requests`."""
+        request, *fallbacks = requests
+        response = await self._send(url, request, self._timeout_s)
+        if response.code == 200:
+            return response
+        content = await read_body(response, RESPONSE_SIZE_MAX).addTimeout(self._timeout_s, self._reactor)
+        if fallbacks and response.code < 500:
+            return await self._open_stream(url, fallbacks)
+        raise refusal(Response(response.code, None, content))
 
 
 def _classify_timeout(result: IResponse | Failure, _timeout_s: float) -> IResponse | Failure:

@@ -1,193 +1,240 @@
-"""Parse a node's event stream (`GET /v1/watch`), without I/O.
+"""Turn a node's event stream (/v1/watch) into states, without I/O. All clients use this (docs/failover.md)."""
 
-`StateFollower` turns the stream's bytes into states, and `JitteredBackoff` spaces out reconnections. All clients use
-both classes. `EventParser` implements server-sent events
-(https://html.spec.whatwg.org/multipage/server-sent-events.html, "Interpreting an event stream").
-"""
-
+import json
+import math
 import re
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
 
+from onevalue.client.failover import Request
+from onevalue.client.held_state import Held, changed_cursor, kept_keys, supersedes, updated
 from onevalue.client.receipts import Receipts
 from onevalue.client.responses import Reading, decode, reading_of
-from onevalue.common.backoff import Backoff
+from onevalue.client.sse import EventParser, ServerSentEvent
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.types import Rng
+from onevalue.document.diffs import clipped
+from onevalue.document.paths import path_text
+from onevalue.document.values import Value
+from onevalue.store.crdt.registers import Patch, patch_from_json
 
-SILENCE_MAX_S = 45.0  # Idle timeout of a stream. Nodes send a heartbeat every 15 s.
-RETRY_MIN_S = 0.25  # the maximum reconnection delay after the first failure
+EVENTS = "/v1/watch"
 
-PAUSE_MAX_S = 2.0
-"""Maximum delay after repeated failures. It bounds how long a program misses a change once its node is back."""
+AFTER_FILES = "/v1/watch?files=true"
+"""The route whose events are sent only after the value files are updated. Older nodes ignore the parameter."""
 
-RETRY_MAX_S = 15.0  # the longest reconnection delay that a node can request
-EVENT_SIZE_MAX = 8 * 1024 * 1024  # maximum size of a line, and of an event's data, in bytes
-_LINE_END = re.compile(rb"\r\n|\r|\n")
-_BOM = b"\xef\xbb\xbf"
+HEARTBEAT = b":\n\n"
+SILENCE_MAX_S = 45.0  # the idle timeout of a stream that does not announce its heartbeats; they come every 15 s
+SILENT_HEARTBEATS_MAX = 2.4  # the idle timeout of any other stream, in heartbeat intervals
+CURSOR_HEADER_SIZE_MAX = 4096  # A longer cursor is sent as a request body. Proxies often limit headers to 8 KiB.
+KEPT_KEYS_NAMED_MAX = 5
+
+CATCH_UP_TIME_MAX_S = 600.0
+"""How long a program remembers writes that its member lacks, once their values agree.
+
+Agreement alone proves too little. A switch went off, on and off again; the member has only the first of these writes,
+and may receive the second without the third. But a write that is lost from all members must be forgotten in the end.
+"""
+
+_MALFORMED = (AttributeError, LookupError, TypeError, ValueError, RecursionError)
 
 
-def supersedes(new: Reading, held: Reading, *, is_rebuilt: bool = False) -> bool:
-    """Return whether a program that holds one state should move on to another.
+@dataclass
+class _Stream:
+    """What one stream has said so far.
 
-    Generations order the states of one cluster, but restart when it is rebuilt. A later write time proves nothing: a
-    lagging member may have a write by a fast clock, or a concurrent one. `founded` never decreases from a state to its
-    successors, so a state that was founded later cannot precede the held one. Strict states and those of release 0.3
-    lack that field. `is_rebuilt` says that the voters of a strict cluster have nothing as new as the held state.
+    Attributes:
+        has_cursors: whether each state is followed by a `cursor` event, which says what to take from it.
+        reading, cursor, hidden: the node's newest state.
+        is_followed: whether the program has taken a whole state. Every later state of the stream is newer.
+        agrees_since_s: since when the node has had the program's value without having all of its writes.
     """
-    if held.state.count and not new.state.count:
-        return False  # an initial value
-    founded, ours = (each if isinstance(each := r.document.get("founded"), float) else 0.0 for r in (new, held))
-    if is_rebuilt or 0 < (ours or held.state.time) < founded:
-        return True
-    is_left_over = 0 < founded < ours and new.state.time <= held.state.time  # on a host that survived the old cluster
-    return held.state < new.state and not is_left_over
+
+    parser: EventParser = field(default_factory=EventParser)
+    silence_max_s: float = SILENCE_MAX_S
+    is_rebuilt: bool = False
+    has_cursors: bool = False
+    reading: Reading | None = None
+    cursor: Mapping[str, Value] = field(default_factory=dict)
+    hidden: Patch = field(default_factory=dict)
+    is_followed: bool = False
+    agrees_since_s: float = math.inf
 
 
 class StateFollower:
-    """Tracks the newest state across successive streams, and drops the older states of a lagging node.
+    """Tracks the newest value of each key across successive streams.
 
     Attributes:
-        reading: the newest state; None before the first. Its initial value may come from before a fork.
-        trouble: why the last state of the current stream was dropped; None if it was not.
+        held: the program's state; None before the first. It may come from before a fork, or from a cache file.
+        trouble: why the program does not read the state of the current stream; None if it does.
         has_received: whether any stream has had a state.
+        has_state: whether the current stream has had one, or omits it because the program has it.
+        is_ignoring: whether the program takes nothing from the state of the current stream.
         receipts: those of the current stream; None unless there is a `program` name, and the node asks for them.
     """
 
-    def __init__(self, reading: Reading | None = None, program: str | None = None) -> None:
-        self.reading = reading
-        self.receipts: Receipts | None = None
-        self._program = {} if program is None else {"OneValue-Program": _quoted(program[:64])}
+    def __init__(self, held: Held | None = None, program: str | None = None) -> None:
+        self.held = held
         self.trouble: str | None = None
-        self.has_received = self._is_rebuilt = False
-        self._parser = EventParser()
+        self.has_received = False
+        self.has_state = False
+        self.is_ignoring = False
+        self.receipts: Receipts | None = None
+        self._program = program
+        self._stream = _Stream()
 
-    def begin(self) -> dict[str, str]:
-        """Start a new stream, and return the headers for its request."""
-        self._parser, self.trouble, self._is_rebuilt, self.receipts = EventParser(), None, False, None
-        names = ("OneValue-Held", "Last-Event-ID") if self.has_received else ("OneValue-Held",)
-        known = {} if self.reading is None else dict.fromkeys(names, self.reading.tag)
-        return {"Accept": "text/event-stream", "Cache-Control": "no-cache", **self._program, **known}
+    @property
+    def reading(self) -> Reading | None:
+        return None if self.held is None else self.held.reading
 
-    def receive(self, data: bytes) -> list[Reading]:
-        """Parse `data`, and return the states that supersede all earlier ones, in order.
-
-        Raises:
-            RemoteProtocolError: the stream is invalid. The caller must close it.
-        """
-        newer: list[Reading] = []
-        for event in self._parser.receive(data):
-            self._is_rebuilt |= event.kind == "rebuilt"
-            if event.kind == "receipts" and self.receipts is None:
-                self.receipts = Receipts(event.data)
-            if event.kind == "message":
-                reading, held = reading_of(decode(event.data), event.last_id), self.reading
-                self.has_received, self.trouble = True, None
-                if held is None or supersedes(reading, held, is_rebuilt=self._is_rebuilt):
-                    self.reading, self._is_rebuilt = reading, False
-                    newer.append(reading)
-                elif reading.state != held.state:
-                    what = f"an older state, {reading.tag}" if reading.state.count else "only its initial value"
-                    self.trouble = f"the node has {what}; keeping {held.tag}"
-            if self.receipts is not None and self.reading is not None:
-                self.receipts.hold(self.reading.tag)
-        return newer
+    @property
+    def silence_max_s(self) -> float:
+        """The idle timeout of the current stream."""
+        return self._stream.silence_max_s
 
     @property
     def retry_s(self) -> float:
         """The reconnection delay that the last stream requested, or 0."""
-        return (self._parser.retry_ms or 0) / 1000
+        return (self._stream.parser.retry_ms or 0) / 1000
+
+    def requests(self, path: str = EVENTS) -> list[Request]:
+        """Return the request for the next stream, and then the one to send if a node rejects that with status 4xx.
+
+        The second exists only for a long cursor, because release 0.4 does not accept a body.
+        """
+        headers = {"Accept": "text/event-stream", "Cache-Control": "no-cache"}
+        if self._program is not None:
+            headers["OneValue-Program"] = _quoted(self._program[:64])
+        cursor: Mapping[str, Value] = {}
+        if self.held is not None:
+            cursor = self.held.cursor
+            headers["OneValue-Held"] = self.held.reading.tag
+            if self.has_received and not self.held.is_outdated:
+                headers["Last-Event-ID"] = self.held.reading.tag
+        text = json.dumps(cursor, separators=(",", ":"))
+        if len(text) <= CURSOR_HEADER_SIZE_MAX:
+            return [Request("GET", path, headers={**headers, "OneValue-Cursor": text})]
+        body = json.dumps(cursor, separators=(",", ":"), ensure_ascii=False).encode(errors="replace")
+        return [
+            Request("POST", path, body, {**headers, "Content-Type": "application/json"}),
+            Request("GET", path, headers={**headers, "OneValue-Cursor": "{}"}),
+        ]
+
+    def begin(self) -> None:
+        """Start a new stream."""
+        self._stream = _Stream()
+        self.trouble = None
+        self.has_state = False
+        self.is_ignoring = False
+        self.receipts = None
+
+    def receive(self, data: bytes, now_s: float = 0.0) -> list[Reading]:
+        """Parse `data`, and return each reading that the program moves on to. `now_s` is from a monotonic clock.
+
+        Raises:
+            RemoteProtocolError: the stream is invalid. The caller must close it.
+        """
+        readings: list[Reading] = []
+        for event in self._stream.parser.receive(data):
+            before = self.reading
+            try:
+                self._handle(event, now_s)
+            except _MALFORMED:
+                raise RemoteProtocolError(f"invalid response: a malformed {event.kind} event") from None
+            if self.reading is not None and self.reading is not before:
+                readings.append(self.reading)
+        return readings
+
+    def _handle(self, event: ServerSentEvent, now_s: float) -> None:
+        stream = self._stream
+        match event.kind:
+            case "rebuilt":
+                stream.is_rebuilt = True
+            case "cursors":
+                stream.has_cursors = True
+                heartbeat_s = max(1.0, float(decode(event.data)["heartbeat_s"]))
+                stream.silence_max_s = SILENT_HEARTBEATS_MAX * heartbeat_s
+            case "receipts" if self.receipts is None:
+                self.receipts = Receipts(event.data)
+                if self.has_received and not stream.has_cursors:  # the node omits a state that the program has
+                    self.has_state = True
+                    self._confirm(self.reading)
+            case "message":
+                stream.reading = reading_of(decode(event.data), event.last_id)
+                if not stream.has_cursors:
+                    self._take_if_newer(Held(stream.reading))
+            case "cursor":
+                self._cursor_received(decode(event.data), now_s)
+
+    def _cursor_received(self, fields: Mapping[str, Any], now_s: float) -> None:
+        stream = self._stream
+        stream.reading = stream.reading or self.reading  # the node omits a state that the program already has
+        if stream.reading is None:
+            raise RemoteProtocolError("invalid response: a cursor without a state")
+        stream.cursor = changed_cursor(stream.cursor, fields["changes"])
+        if "hidden" in fields:
+            stream.hidden = patch_from_json(fields["hidden"])
+        member = Held(stream.reading, stream.cursor, stream.hidden)
+
+        has_waited = now_s >= stream.agrees_since_s + CATCH_UP_TIME_MAX_S
+        if self.held is None or stream.is_followed or has_waited or fields.get("has_all"):
+            self._take(member)
+        elif "update" in fields:
+            self._take_new_keys(updated(self.held, member, fields["update"]), member.reading, now_s)
+        else:
+            self._take_if_newer(member)
+
+    def _take(self, member: Held) -> None:
+        self._stream.is_followed = True
+        self._stream.is_rebuilt = False
+        self._hold(member, trouble=None)
+        self._confirm(member.reading)
+
+    def _take_new_keys(self, held: Held, member: Reading, now_s: float) -> None:
+        kept = [clipped(path_text(path)) for path in kept_keys(held.reading.state, member.state)]
+        if len(kept) > KEPT_KEYS_NAMED_MAX:
+            kept[KEPT_KEYS_NAMED_MAX:] = [f"{len(kept) - KEPT_KEYS_NAMED_MAX} more"]
+        if kept:
+            self._stream.agrees_since_s = math.inf
+            trouble = (
+                f"the node lacks newer writes; keeping {', '.join(kept)}. If they are lost, write these keys again"
+            )
+        else:
+            self._stream.agrees_since_s = min(self._stream.agrees_since_s, now_s)
+            trouble = None
+        self._hold(held, trouble)
+        self._confirm(member, ", ".join(kept))
+
+    def _take_if_newer(self, member: Held) -> None:
+        held = self.held
+        new = member.reading
+        if held is None or supersedes(new, held.reading, is_rebuilt=self._stream.is_rebuilt or held.is_outdated):
+            self._take(member)
+        elif new.state == held.reading.state:
+            self._take(member if member.cursor else held)
+        else:
+            what = f"an older state, {new.tag}" if new.state.count else "only its initial value"
+            self._hold(held, f"the node has {what}; keeping {held.reading.tag}")
+            self.is_ignoring = True
+            self._confirm(held.reading)
+
+    def _hold(self, held: Held, trouble: str | None) -> None:
+        if self.held is not None and _is_repetition(held.reading, self.held.reading):
+            held = replace(held, reading=self.held.reading)
+        self.held = held
+        self.trouble = trouble
+        self.has_received = True
+        self.has_state = True
+        self.is_ignoring = False
+
+    def _confirm(self, reading: Reading | None, kept: str = "") -> None:
+        if self.receipts is not None and reading is not None:
+            self.receipts.hold(reading.tag, kept)
+
+
+def _is_repetition(new: Reading, held: Reading) -> bool:
+    return new.tag == held.tag and new.document.get("founded") == held.document.get("founded")
 
 
 def _quoted(name: str) -> str:
     return re.sub(rb"[^\w.-]", lambda found: b"%%%02X" % found[0][0], name.encode(errors="replace")).decode()
-
-
-class JitteredBackoff(Backoff):
-    """Exponential backoff with jitter, which keeps many clients from reconnecting at once."""
-
-    def __init__(self, rng: Rng) -> None:
-        super().__init__(RETRY_MIN_S, PAUSE_MAX_S)
-        self._rng = rng
-
-    def next_s(self, asked_s: float = 0.0) -> float:
-        """Return the delay before the next attempt: at least `asked_s`, but capped at RETRY_MAX_S."""
-        longest_s = self.failed()
-        pause_s = self._rng.uniform(longest_s / 2, longest_s)
-        return min(max(pause_s, asked_s), RETRY_MAX_S)
-
-
-@dataclass(frozen=True)
-class ServerSentEvent:
-    """`kind` is the `event` field or "message", and `last_id` the stream's latest `id` field or empty."""
-
-    kind: str
-    data: str
-    last_id: str
-
-
-class EventParser:
-    """An incremental parser for one event stream. `retry_ms` is the stream's latest `retry` field."""
-
-    def __init__(self, size_max: int = EVENT_SIZE_MAX) -> None:
-        self._size_max = size_max
-        self.retry_ms: int | None = None
-        self._line = bytearray()
-        self._first = True
-        self._after_cr = False
-        self._kind = ""
-        self._data: list[str] = []
-        self._size = 0
-        self._last_id = ""
-
-    def receive(self, data: bytes) -> list[ServerSentEvent]:
-        """Return the events that `data` completes. An event ends with an empty line.
-
-        Raises:
-            RemoteProtocolError: a line or an event is too large. The parser is unusable afterwards.
-        """
-        if not data:
-            return []
-        begin = int(self._after_cr and data.startswith(b"\n"))  # the second half of a CRLF
-        self._after_cr = data.endswith(b"\r")
-        head, *more = _LINE_END.split(data[begin:])
-        self._extend(head)
-        events: list[ServerSentEvent] = []
-        for piece in more:
-            line = bytes(self._line)
-            self._line.clear()
-            event = self._end_line(line)
-            if event is not None:
-                events.append(event)
-            self._extend(piece)
-        return events
-
-    def _extend(self, piece: bytes) -> None:
-        if len(self._line) + len(piece) > self._size_max:
-            raise RemoteProtocolError(f"a line of the event stream exceeds {self._size_max} bytes")
-        self._line += piece
-
-    def _end_line(self, line: bytes) -> ServerSentEvent | None:
-        if self._first:
-            self._first, line = False, line.removeprefix(_BOM)
-        if not line:
-            return self._end_event()
-        name, _, value = line.decode("utf-8", "replace").partition(":")
-        value = value.removeprefix(" ")
-        match name:  # comments, used as heartbeats, have the name ""
-            case "event":
-                self._kind = value
-            case "data":
-                self._size += len(line)
-                if self._size > self._size_max:
-                    raise RemoteProtocolError(f"an event in the stream exceeds {self._size_max} bytes")
-                self._data.append(value)
-            case "id" if "\0" not in value:
-                self._last_id = value
-            case "retry" if value.isascii() and value.isdecimal() and len(value) <= len(str(2**63)):
-                self.retry_ms = int(value)
-        return None
-
-    def _end_event(self) -> ServerSentEvent | None:
-        kind, data = self._kind, self._data
-        self._kind, self._data, self._size = "", [], 0
-        return ServerSentEvent(kind or "message", "\n".join(data), self._last_id) if data else None

@@ -25,6 +25,10 @@ class FlagReader(ABC):
     def _document(self) -> Value:
         """Return the current document; None if there is none yet."""
 
+    def _why_no_document(self) -> str | None:
+        """Return why no node has sent a document, with its URL, if that is known."""
+        return None
+
     def enabled(self, name: str, /, user: object = None, *, default: bool = False, **attributes: object) -> bool:
         """Return whether a flag such as "shop.checkout" is on for a user with the given attributes.
 
@@ -49,6 +53,8 @@ class FlagReader(ABC):
             return check
         if (name, check) not in self._warned and len(self._warned) < NAMES_MAX:
             self._warned.add((name, check))
+            if not has_document and (reason := self._why_no_document()):
+                check += f": {reason}"
             _LOG.warning("using the default of flag %r, which %s", name, check)
         return None
 

@@ -14,12 +14,13 @@ import ssl
 import time
 import weakref
 from collections.abc import Generator, Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from http.client import BadStatusLine, HTTPConnection, HTTPException, HTTPResponse, IncompleteRead, RemoteDisconnected
 from pathlib import Path
 from typing import Any, cast
 from urllib.parse import urlsplit
 
+from onevalue.client.event_stream import SILENCE_MAX_S
 from onevalue.client.failover import TIMED_OUT, Lost, NotSent, Outcome, Request
 from onevalue.client.responses import RESPONSE_SIZE_MAX, Response
 from onevalue.common.text_files import certificates_in
@@ -30,8 +31,6 @@ ATTEMPT_PAUSE_S = 0.25  # delay before also trying a host's next address (Happy 
 
 CA_BUNDLE_SIZE_MAX = 16 << 20
 """Maximum size of a client's CA file, in bytes. A system's whole bundle has about 200 KiB."""
-
-STREAMING: weakref.WeakSet[socket.socket] = weakref.WeakSet()
 
 _CONNECTING = (errno.EINPROGRESS, errno.EWOULDBLOCK)
 TRUNCATED = "the connection was closed in the middle of the response"
@@ -48,6 +47,46 @@ class Deadline:
         if left <= 0:
             raise TimeoutError("timed out")
         return left
+
+
+class Link:
+    """The handle of a stream's connection, through which another thread can end it.
+
+    Attributes:
+        silence_max_s: the idle timeout for the next read.
+    """
+
+    def __init__(self) -> None:
+        self.silence_max_s = SILENCE_MAX_S
+        self.is_interrupted = False
+        self._pid = os.getpid()
+        self._sock: socket.socket | None = None
+
+    def attach(self, sock: socket.socket) -> None:
+        self._sock = sock
+        _LINKS.add(self)
+        if self.is_interrupted:
+            raise ConnectionAbortedError("the stream is not needed")
+
+    def interrupt(self) -> None:
+        """End the connection, which wakes its reader. A forked process leaves its parent's connection alone."""
+        self.is_interrupted = True
+        if self._sock is not None and self._pid == os.getpid():
+            with suppress(OSError):  # already closed
+                socket.socket.shutdown(self._sock, socket.SHUT_RDWR)  # an SSLSocket would discard its reader's state
+
+    def close_if_inherited(self) -> None:
+        if self._sock is not None and self._pid != os.getpid():
+            self._sock.close()
+
+
+_LINKS: weakref.WeakSet[Link] = weakref.WeakSet()
+
+
+def close_inherited_streams() -> None:
+    """Close a forked process's copies of its parent's streams. They would outlive it, and look frozen."""
+    for link in list(_LINKS):
+        link.close_if_inherited()
 
 
 def exchange(url: str, request: Request, timeout_s: float, ca_file: str | None = None) -> Outcome:
@@ -71,28 +110,28 @@ def exchange(url: str, request: Request, timeout_s: float, ca_file: str | None =
 
 @contextmanager
 def streaming(
-    url: str, request: Request, timeout_s: float, silence_max_s: float, ca_file: str | None = None
+    url: str, request: Request, timeout_s: float, link: Link, ca_file: str | None = None
 ) -> Iterator[Response | Iterator[bytes]]:
     """Send a request, and yield an iterator over the body's chunks, or a Response if the status is not 200.
 
     Raises:
-        OSError, HTTPException: the connection failed, broke, or was idle for `silence_max_s`. The iterator raises these
-            too.
+        OSError, HTTPException: the connection failed, broke, or was idle for `link.silence_max_s`. The iterator raises
+            these too.
     """
     deadline = Deadline(timeout_s)
     with connect(url, deadline, ca_file) as sock:
-        STREAMING.add(sock)
+        link.attach(sock)
         response = send_request(sock, deadline, url, request)
         if response.status == 200:
-            yield _chunks(response, silence_max_s)
+            yield _chunks(response, link)
         else:
             yield Response(response.status, None, response.read(CHUNK_SIZE))
 
 
-def _chunks(response: HTTPResponse, silence_max_s: float) -> Iterator[bytes]:
+def _chunks(response: HTTPResponse, link: Link) -> Iterator[bytes]:
     source: Any = response.fp.raw  # a _Source, see `send_request`
     while True:
-        source.deadline = Deadline(silence_max_s)
+        source.deadline = Deadline(link.silence_max_s)
         data = response.read1(CHUNK_SIZE)
         if not data:
             return

@@ -1,61 +1,69 @@
 """The result of `onevalue.watch()`: an in-memory copy of the value, kept up to date by a background thread."""
 
-import logging
+import atexit
+import copy
 import math
 import os
-import secrets
 import threading
-import time
 import weakref
 from collections.abc import AsyncIterator, Callable, Generator, Iterator
+from time import monotonic
 
-from onevalue.client.event_stream import StateFollower
+from onevalue.client.cache_file import CacheFile
 from onevalue.client.flags import FlagReader
-from onevalue.client.http import STREAMING
+from onevalue.client.http import close_inherited_streams
 from onevalue.client.responses import Reading
-from onevalue.client.subscription import Disconnected, Received, Streams, subscribe
+from onevalue.client.subscription import Streams
+from onevalue.client.threads import wait_for_threads
+from onevalue.client.updater import Copy, Setup, Updater
+from onevalue.client.uwsgi_master import is_loading_application
 from onevalue.common.errors import UnreachableError
-from onevalue.common.signals import Signal
 from onevalue.document.values import Value
 
-_LOG = logging.getLogger("onevalue")
+CHECK_INTERVAL_S = 0.01
+"""How often reads check that this process has a running thread. That takes a system call, which can cost more than a
+flag's evaluation. Python's fork hooks are not enough: uWSGI forks without calling them."""
+
+JOIN_TIME_MAX_S = 2.0
 
 
 class Watched(FlagReader):
-    """The newest state received from any node, updated until `stop` is called.
+    """The newest value of each key, updated until `stop` is called or the object has no reference and no observer.
 
     The first use starts the thread and waits for the first state. After that, reads never block, and work even while no
     node responds. The object is fork-safe: the first use in each process waits again.
 
-    Reads are monotonic, even after failover to a lagging node, but follow a rebuilt cluster from its first write.
-    During a rollout, the object holds the value meant for the host of the first node that responded.
+    No key goes back to an older value, even after failover to a lagging node. A rebuilt cluster is followed from its
+    first write. During a rollout, the object holds the value meant for the host of the first node that responded.
 
     Args:
         nodes: the nodes to subscribe to, one at a time.
         default: the value until a node first responds. If None, reading raises UnreachableError until then.
-
-    Attributes:
-        trouble: why there is no connection, or why the node's state is ignored. None during the first attempt.
+        cache_dir: a directory for the last state, which a new process reads until a node responds.
     """
 
-    def __init__(self, nodes: Streams, default: Value = None, name: str | None = None) -> None:
+    def __init__(
+        self,
+        nodes: Streams,
+        default: Value = None,
+        name: str | None = None,
+        cache_dir: str | os.PathLike[str] | None = None,
+    ) -> None:
         super().__init__()
-        self.trouble: str | None = None
-        self._nodes, self._name = nodes, name
+        cache = CacheFile(cache_dir, nodes.urls) if cache_dir else None
+        self._setup = Setup(nodes, name, cache, has_default=default is not None)
         self._default = default
-        self._whole: Reading | None = None  # including any rollout
-        self._reading: Reading | None = None  # as this host sees it
-        self._change: Reading | None = None  # the last state that changed the value
-        self._received_at = -math.inf
-        self._observers: Signal[[Reading]] = Signal(lambda _: _LOG.exception("an observer of the value failed"))
-        self._wakers: Signal[[]] = Signal(lambda _: None)  # a waker raises if its asyncio loop has closed
-        self._reset_thread_state()
+        self._default_document = copy.deepcopy(default)
+        self._updater = Updater(self._setup, Copy())  # never started; each process runs a successor
+        self._is_started = False
+        self._is_stopped = False
+        self._check_at_s = -math.inf
         _ALL.add(self)
 
     @property
     def value(self) -> Value:
-        """The value. Raises like `reading`, unless there is a default."""
-        reading = self._newest()
+        """The value, which all callers share. Raises like `reading`, unless there is a default."""
+        reading = self._copy().reading
         if reading is None and self._default is not None:
             return self._default
         return self._require(reading).value
@@ -63,18 +71,35 @@ class Watched(FlagReader):
     @property
     def reading(self) -> Reading:
         """The full state. Raises UnreachableError if no node has ever responded."""
-        return self._require(self._newest())
+        return self._require(self._copy().reading)
+
+    @property
+    def trouble(self) -> str | None:
+        """Why there is no connection, or why the value differs from the node's. None during the first attempt."""
+        self._restart()
+        return self._updater.trouble
 
     @property
     def staleness_s(self) -> float:
-        """Seconds since a node last sent anything, including its heartbeat every 15 s; infinity if none has."""
-        return time.monotonic() - self._received_at
+        """Seconds since a node last sent anything, including its heartbeats; infinity if none has."""
+        self._restart()
+        return monotonic() - self._updater.copy.received_s
 
     def observe(self, observer: Callable[[Reading], object]) -> Callable[[], None]:
-        """Call `observer` in the background thread for each new value, logging errors. Return an unsubscriber."""
-        disconnect = self._observers.connect(observer)
+        """Call `observer` in a background thread for each new value, logging errors. Return an unsubscriber."""
+        token = object()
+        observers = self._setup.observers
+
+        def unsubscribe() -> None:
+            observers.pop(token, None)
+            if not observers:
+                _OBSERVED.discard(self)
+
+        observers[token] = observer
+        if not self._is_stopped:
+            _OBSERVED.add(self)
         self._start()
-        return disconnect
+        return unsubscribe
 
     def __iter__(self) -> Iterator[Reading]:
         """Yield the current state and then each new value, until `stop`. Intermediate states may be skipped."""
@@ -90,7 +115,8 @@ class Watched(FlagReader):
         """Like `__iter__`, for asyncio."""
         import asyncio  # noqa: PLC0415  # only needed here
 
-        loop, changed = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        changed = asyncio.Event()
         changes = self._changes(lambda: loop.call_soon_threadsafe(changed.set))
         try:
             for reading in changes:
@@ -103,107 +129,116 @@ class Watched(FlagReader):
             changes.close()
 
     def stop(self) -> None:
-        """Stop watching, and keep the last value. The thread exits on the node's next message, within 15 s."""
-        self._stopping.set()
-        self._known.set()
-        self._wakers.send()
+        """Stop watching, close the connection, and keep the last value."""
+        self._is_stopped = True
+        _OBSERVED.discard(self)
+        self._updater.stop()
+        if self._updater.is_running:
+            self._updater.release_readers()
+        self._setup.wakers.send()
 
     def _document(self) -> Value:
-        reading = self._reading if self._known.is_set() else self._newest()
-        return self._default if reading is None else reading.state.value
+        if monotonic() >= self._check_at_s:
+            self._check()
+        current = self._updater.copy
+        return self._default_document if current.reading is None else current.document
+
+    def _why_no_document(self) -> str | None:
+        return self._updater.trouble
+
+    def _copy(self) -> Copy:
+        if monotonic() >= self._check_at_s:
+            self._check()
+        return self._updater.copy
+
+    def _check(self) -> None:
+        """Make sure that this process has a running thread, and wait for its first state."""
+        if self._is_for_workers():
+            self._fetch_once()
+        else:
+            self._start()
+            if not self._is_stopped:
+                self._updater.wait_for_first_state()
+        self._check_at_s = monotonic() + CHECK_INTERVAL_S
+
+    def _is_for_workers(self) -> bool:
+        """Return whether only the future workers of uWSGI need updates, and this process must not keep a thread."""
+        return is_loading_application() and not self._setup.observers and not self._setup.wakers
+
+    def _fetch_once(self) -> None:
+        if not self._is_started and not self._is_stopped:
+            self._start()
+            self._updater.wait_for_first_state()
+            self._updater.stop()
+            wait_for_threads(JOIN_TIME_MAX_S)
 
     def _changes(self, wake: Callable[[], object]) -> Generator[Reading | None, None, None]:
         """Yield each newer state, or None if there is none yet. `wake` is called when one arrives."""
-        disconnect = self._wakers.connect(wake)
+        disconnect = self._setup.wakers.connect(wake)
         shown = None
         try:
-            self._start()
-            while not self._stopping.is_set():
-                reading = self._change
+            while not self._is_stopped:
+                self._start()
+                reading = self._updater.copy.change
                 yield None if reading is shown else reading
                 shown = reading
         finally:
             disconnect()
 
-    def _newest(self) -> Reading | None:
-        """Return the newest state. The first call waits until a node responds, all fail, or the timeout expires."""
-        if self._thread is None:
-            self._start()
-        if not self._known.is_set():
-            self._known.wait(max(0.0, self._wait_until - time.monotonic()))
-        return self._reading
-
     def _require(self, reading: Reading | None) -> Reading:
         if reading is None:
-            raise UnreachableError(self.trouble or "no node has responded yet")
+            raise UnreachableError(self._updater.trouble or "no node has responded yet")
         return reading
 
-    def _reset_thread_state(self) -> None:
-        """Create the thread state. Also needed after a fork, which drops threads and can leave locks held."""
-        self._thread: threading.Thread | None = None
-        self._lock = threading.Lock()
-        self._stopping = threading.Event()
-        self._known = threading.Event()
-        self._wait_until = math.inf
-        if self._observers:
+    def _restart(self) -> None:
+        if self._is_started and not self._is_for_workers():
             self._start()
 
     def _start(self) -> None:
-        with self._lock:
-            if self._thread is None and not self._stopping.is_set():
-                self._wait_until = time.monotonic() + self._nodes.timeout_s
-                self._thread = threading.Thread(target=self._follow, name="onevalue", daemon=True)
-                self._thread.start()
-
-    def _follow(self) -> None:
-        failures, is_streaming, follower = 0, False, StateFollower(self._whole, self._name)
-        for event in subscribe(self._nodes, follower, secrets.SystemRandom(), self._stopping.wait):
-            if self._stopping.is_set():
-                return
-            match event:
-                case Received():
-                    self.trouble = event.trouble
-                    self._received_at = time.monotonic()
-                    for reading in event.readings:
-                        self._receive(reading)
-                    if follower.has_received:  # after a fork, the state may be no news
-                        self._known.set()
-                    if event.readings or is_streaming:  # response headers alone prove nothing
-                        failures = -1  # a working stream that ends is not a failure
-                    is_streaming = True
-                case Disconnected():
-                    self.trouble = f"{event.url}: {event.reason}"
-                    is_streaming = False
-                    failures += 1
-                    if failures == len(self._nodes.urls):
-                        self._continue_offline()
-
-    def _continue_offline(self) -> None:
-        """Unblock readers with whatever value is available. Warn once per outage."""
-        if self._reading is not None or self._default is not None:
-            what = "the default" if self._reading is None else "the last value"
-            _LOG.warning("no node is reachable, continuing with %s: %s", what, self.trouble)
-        self._known.set()
-
-    def _receive(self, reading: Reading) -> None:
-        self._whole, self._reading = reading, self._nodes.place.read(reading)
-        self._known.set()
-        if self._change is not None and self._change.state.text == self._reading.state.text:
+        """Start an updater unless one runs in this process. This takes no lock, which a fork could leave held."""
+        is_started = self._is_started  # read first: once it is true, `_updater` is not the one that never runs
+        previous = self._updater
+        if self._is_stopped or (is_started and previous.is_running):
             return
-        self._change = reading = self._reading
-        self._observers.send(reading)
-        self._wakers.send()
+        close_inherited_streams()
+        candidate = Updater(self._setup, previous.copy)
+        candidate.load_cache()
+        updater = previous.successors.setdefault(os.getpid(), candidate)  # atomic, so concurrent readers agree
+        self._updater = updater
+        self._is_started = True
+        self._check_at_s = -math.inf
+        if updater is candidate:
+            previous.stop()
+            weakref.finalize(self, updater.stop).atexit = False
+            updater.start()
+            if self._is_stopped:  # by another thread, which stopped the previous updater
+                updater.stop()
+
+    def _forked(self) -> None:
+        self._updater.stop()  # under gevent, its threads survive the fork
+        self._check_at_s = -math.inf
+        if self._setup.observers:
+            self._start()
+
+    def _flush(self) -> None:
+        if self._updater.is_running:
+            self._updater.flush()
 
 
 _ALL: weakref.WeakSet[Watched] = weakref.WeakSet()
+_OBSERVED: set[Watched] = set()  # keeps a watch alive for its observers
 
 
 def _after_fork() -> None:
-    for sock in list(STREAMING):  # or the parent's stream would outlive the parent, and look like a frozen program
-        sock.close()
+    close_inherited_streams()
     for watched in list(_ALL):
-        if not watched._stopping.is_set():  # noqa: SLF001  # same module
-            watched._reset_thread_state()  # noqa: SLF001  # same module
+        watched._forked()  # noqa: SLF001  # same module
+
+
+@atexit.register
+def _flush_cache_files() -> None:
+    for watched in list(_ALL):
+        watched._flush()  # noqa: SLF001  # same module
 
 
 if hasattr(os, "register_at_fork"):  # Windows does not fork

@@ -7,14 +7,15 @@ from onevalue.client.responses import Response
 
 RETRY_S = 2.0
 REFUSED_RETRY_S = 60.0
-MISDIRECTED_RETRY_S, MISDIRECTED_MAX = 0.05, 50  # a load balancer may pick another member, which responds with 409
+MISDIRECTED_MAX = 50
+MISDIRECTED_RETRY_S = 0.05  # 409 comes from a member that cannot forward the receipt
 
 
 class Receipts:
     """One sender posts `pending`, passes the outcome to `pause_s`, and waits that long. Another thread may `hold`."""
 
     def __init__(self, stream_id: str) -> None:
-        self._stream_id = stream_id
+        self.stream_id = stream_id
         self._newest: Request | None = None
         self._confirmed: Request | None = None
         self._failures = 0
@@ -23,8 +24,14 @@ class Receipts:
     def pending(self) -> Request | None:
         return None if self._newest is self._confirmed else self._newest
 
-    def hold(self, tag: str) -> None:
-        body = json.dumps({"id": self._stream_id, "tag": tag}).encode()
+    def hold(self, tag: str, kept: str = "") -> None:
+        """Confirm the node's state with this tag. `kept` names the keys in which the program has newer writes."""
+        fields = {"id": self.stream_id, "tag": tag}
+        if kept:
+            fields["kept"] = kept
+        body = json.dumps(fields).encode()
+        if self._newest is not None and self._newest.body == body:
+            return
         self._newest = Request("POST", "/v1/heartbeat", body, {"Content-Type": "application/json"})
 
     def pause_s(self, request: Request, outcome: Outcome) -> float:
@@ -36,6 +43,8 @@ class Receipts:
                 return RETRY_S
         self._failures += 1
         status = outcome.status if isinstance(outcome, Response) else 503
+        if status == 400 and b'"kept"' in (request.body or b""):
+            status = 409  # a member of release 0.4 knows neither that field nor the stream
         if status == 409 and self._failures < MISDIRECTED_MAX:
             return MISDIRECTED_RETRY_S
         return RETRY_S if status >= 500 or status in {409, 429} else REFUSED_RETRY_S

@@ -77,6 +77,11 @@ class Reading:
         seen = self.state.without_stage
         return self if seen is self.state else self._with(seen, self.tag)
 
+    def copied(self) -> "Reading":
+        """Return the same reading with a value of its own, which a caller may modify."""
+        text = self.state.text
+        return self._with(self.state.with_value(json.loads(text), text), self.tag)
+
     def _with(self, state: State, tag: str) -> "Reading":
         return Reading(state, tag, {**self.document, "value": state.whole, "tag": tag})
 

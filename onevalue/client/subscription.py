@@ -1,25 +1,26 @@
 """Subscribe to a node's event stream with blocking I/O, failing over to the next node."""
 
 import itertools
+import queue
 import threading
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, closing, suppress
+import time
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from dataclasses import dataclass
 from http.client import HTTPException
 from typing import Protocol
 
-from onevalue.client.event_stream import JitteredBackoff, StateFollower
+from onevalue.client.event_stream import EVENTS, HEARTBEAT, StateFollower
 from onevalue.client.failover import Outcome, Request
-from onevalue.client.http import reason_of
+from onevalue.client.http import Link, reason_of
 from onevalue.client.receipts import Receipts
+from onevalue.client.reconnection import JitteredBackoff, hedge_delays
 from onevalue.client.responses import HostIdentity, Reading, Response, refusal
+from onevalue.client.threads import start_thread
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.types import Rng
 
-EVENTS = "/v1/watch"
-
-AFTER_FILES = "/v1/watch?files=true"
-"""The route whose events are sent only after the value files are updated. Older nodes ignore the parameter."""
+_FAILURES = (ClientError, OSError, ValueError, HTTPException, RemoteProtocolError)
 
 
 class Streams(Protocol):
@@ -29,9 +30,7 @@ class Streams(Protocol):
     timeout_s: float
     place: HostIdentity
 
-    def stream(
-        self, url: str, path: str, headers: Mapping[str, str]
-    ) -> AbstractContextManager[Response | Iterator[bytes]]:
+    def stream(self, url: str, request: Request, link: Link) -> AbstractContextManager[Response | Iterator[bytes]]:
         """Open a stream from one node."""
 
     def send(self, url: str, request: Request) -> Outcome:
@@ -40,11 +39,12 @@ class Streams(Protocol):
 
 @dataclass(frozen=True)
 class Received:
-    """A node sent data. `readings` are the newer states in it, and `trouble` says why its state is ignored."""
+    """A node sent data. `readings` are the newer states in it, and `trouble` is as in `StateFollower`."""
 
     url: str
     readings: list[Reading]
     trouble: str | None = None
+    is_heartbeat: bool = False
 
 
 @dataclass(frozen=True)
@@ -56,45 +56,185 @@ class Disconnected:
     refusal: ClientError | None = None
 
 
-def subscribe(
-    nodes: Streams, follower: StateFollower, rng: Rng, sleep: Callable[[float], object], path: str = EVENTS
-) -> Iterator[Received | Disconnected]:
-    """Yield events from the nodes indefinitely. `rng` jitters the retries, and `path` is EVENTS or AFTER_FILES."""
-    backoff = JitteredBackoff(rng)
-    for url in itertools.cycle(nodes.urls):
-        refused = None
+class Subscription:
+    """Yields events from the nodes until `close` is called.
+
+    Args:
+        rng: jitters the retries.
+        path: EVENTS or AFTER_FILES.
+        sleep: waits between attempts; by default, until the time is up or `close` is called.
+    """
+
+    def __init__(
+        self,
+        nodes: Streams,
+        follower: StateFollower,
+        rng: Rng,
+        path: str = EVENTS,
+        sleep: Callable[[float], object] | None = None,
+    ) -> None:
+        self._nodes = nodes
+        self._follower = follower
+        self._path = path
+        self._sleep = sleep or self._next_finished
+        self._backoff = JitteredBackoff(rng)
+        self._urls = list(nodes.urls)
+        self._attempts: list[_Attempt] = []
+        self._finished: queue.SimpleQueue[_Attempt | None] = queue.SimpleQueue()  # None only wakes the reader
+        self._is_closed = False
+
+    def close(self) -> None:
+        """End the iteration and its connections. This takes no lock, so any thread or finalizer may call it."""
+        self._is_closed = True
+        self._finished.put(None)
+        for attempt in list(self._attempts):
+            attempt.link.interrupt()
+
+    def __iter__(self) -> Iterator[Received | Disconnected]:
         try:
-            with nodes.stream(url, path, follower.begin()) as stream, closing(_Sender(nodes, url)) as sender:
-                if isinstance(stream, Response):
-                    raise refusal(stream)
-                for data in stream:
-                    backoff.reset()
-                    readings = follower.receive(data)
-                    sender.wake(follower.receipts)
-                    yield Received(url, readings, follower.trouble and f"{url}: {follower.trouble}")
-            reason = "the connection was closed"
-        except ClientError as error:
-            reason = str(error)
-            refused = error if (error.status or 0) < 500 else None
-        except (OSError, ValueError, HTTPException, RemoteProtocolError) as error:
-            reason = reason_of(error)
-        yield Disconnected(url, reason, refused)
-        sleep(backoff.next_s(follower.retry_s))
+            while (attempt := (yield from self._connect())) is not None:
+                self._close_attempts(but=attempt)
+                disconnected = yield from self._read(attempt)
+                self._close_attempts()
+                if self._is_closed:
+                    return
+                yield disconnected
+                start = self._urls.index(attempt.url) + 1
+                self._urls = self._urls[start:] + self._urls[:start]
+                self._sleep(self._backoff.next_s(self._follower.retry_s))
+        finally:
+            self._close_attempts()
+
+    def _connect(self) -> "Generator[Disconnected, None, _Attempt | None]":
+        """Try the nodes in turn, and return the first attempt that gets a stream; None after `close`.
+
+        A node that does not respond may be frozen or just slow, so the next one is tried while its attempt goes on.
+        """
+        requests = self._follower.requests(self._path)
+        delays_s = hedge_delays(len(self._urls))
+        for url in itertools.cycle(self._urls):
+            if self._is_closed:
+                break
+            self._attempts.append(_Attempt(url, self._finished.put))
+            self._attempts[-1].start(self._nodes, requests)
+            next_attempt_s = time.monotonic() + next(delays_s)
+            while (attempt := self._next_finished(next_attempt_s - time.monotonic())) is not None:
+                if attempt.error is None:
+                    return attempt
+                self._attempts.remove(attempt)
+                yield _disconnected(attempt.url, attempt.error)
+                pause_s = self._backoff.next_s()
+                if not self._attempts:
+                    delays_s = hedge_delays(len(self._urls))
+                    self._sleep(pause_s)
+                    break
+                next_attempt_s = min(next_attempt_s, time.monotonic() + pause_s)
+        return None
+
+    def _next_finished(self, timeout_s: float) -> "_Attempt | None":
+        """Return the next open attempt that has a result; None after the timeout, or after `close`."""
+        end_s = time.monotonic() + timeout_s
+        with suppress(queue.Empty):
+            while not self._is_closed:
+                attempt = self._finished.get(timeout=max(0.0, end_s - time.monotonic()))
+                if attempt in self._attempts and not self._is_closed:
+                    return attempt
+        return None
+
+    def _read(self, attempt: "_Attempt") -> Generator[Received, None, Disconnected]:
+        follower = self._follower
+        follower.begin()
+        try:
+            with closing(_ReceiptSender(self._nodes, attempt.url)) as sender:
+                for data in attempt.chunks:
+                    self._backoff.reset()
+                    readings = follower.receive(data, time.monotonic())
+                    attempt.link.silence_max_s = follower.silence_max_s
+                    trouble = follower.trouble and f"{attempt.url}: {follower.trouble}"
+                    yield Received(attempt.url, readings, trouble, is_heartbeat=data == HEARTBEAT)
+                    sender.wake(follower.receipts)  # only now can the program read what the receipt confirms
+        except _FAILURES as error:
+            return _disconnected(attempt.url, error)
+        return Disconnected(attempt.url, "the connection was closed")
+
+    def _close_attempts(self, but: "_Attempt | None" = None) -> None:
+        for attempt in self._attempts:
+            if attempt is not but:
+                attempt.close()
+        self._attempts = [] if but is None else [but]
 
 
-class _Sender:
+def _disconnected(url: str, error: Exception) -> Disconnected:
+    """Describe a failed connection. Raise `error` if it is a bug instead."""
+    if not isinstance(error, _FAILURES):
+        raise error
+    if isinstance(error, ClientError):
+        return Disconnected(url, str(error), error if (error.status or 0) < 500 else None)
+    return Disconnected(url, reason_of(error))
+
+
+class _Attempt:
+    """Opens one stream in a thread of its own, and then calls `finished` with either `chunks` or `error` set."""
+
+    def __init__(self, url: str, finished: "Callable[[_Attempt], object]") -> None:
+        self.url = url
+        self.link = Link()
+        self.chunks: Iterator[bytes] = iter(())
+        self.error: Exception | None = None
+        self._finished = finished
+        self._connection = ExitStack()
+        self._lock = threading.Lock()
+        self._is_opening = True
+
+    def start(self, nodes: Streams, requests: Sequence[Request]) -> None:
+        if not start_thread(lambda: self._run(nodes, requests)):
+            self.error = OSError("cannot start a thread")
+            self._finished(self)
+
+    def close(self) -> None:
+        """Close the connection. If the thread still uses it, interrupt the thread, which then closes it."""
+        with self._lock:
+            self.link.interrupt()
+            if not self._is_opening:
+                self._connection.close()
+
+    def _run(self, nodes: Streams, requests: Sequence[Request]) -> None:
+        try:
+            self.chunks = self._open(nodes, requests)
+        except Exception as error:  # noqa: BLE001  # the subscription reports or raises it
+            self.error = error
+        with self._lock:
+            self._is_opening = False
+            if self.link.is_interrupted:
+                self._connection.close()
+                return
+        self._finished(self)
+
+    def _open(self, nodes: Streams, requests: Sequence[Request]) -> Iterator[bytes]:
+        request, *fallbacks = requests
+        stream = self._connection.enter_context(nodes.stream(self.url, request, self.link))
+        if not isinstance(stream, Response):
+            return stream
+        self._connection.close()
+        if fallbacks and stream.status < 500:
+            return self._open(nodes, fallbacks)
+        raise refusal(stream)
+
+
+class _ReceiptSender:
     """Sends the receipts of one stream from another thread, so that they never delay it."""
 
     def __init__(self, nodes: Streams, url: str) -> None:
-        self._nodes, self._url = nodes, url
-        self._is_started, self._woken, self._closed = False, threading.Event(), threading.Event()
+        self._nodes = nodes
+        self._url = url
+        self._is_started = False
+        self._woken = threading.Event()
+        self._closed = threading.Event()
 
     def wake(self, receipts: Receipts | None) -> None:
         self._woken.set()
         if receipts is not None and not self._is_started:
-            with suppress(RuntimeError):  # no more threads can be started
-                threading.Thread(target=self._send, args=[receipts], name="onevalue-receipts", daemon=True).start()
-                self._is_started = True
+            self._is_started = start_thread(lambda: self._send(receipts))
 
     def close(self) -> None:
         self._closed.set()

@@ -1,8 +1,9 @@
 """The result of `Client.watch`: an in-memory copy of the value, updated from a node's event stream."""
 
 import math
-from collections.abc import Awaitable, Callable, Sequence
-from itertools import cycle
+import typing
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from functools import partial
 from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred, succeed
@@ -14,9 +15,11 @@ from twisted.web.client import ResponseDone
 from twisted.web.http import PotentialDataLoss
 from twisted.web.iweb import IResponse
 
-from onevalue.client.event_stream import SILENCE_MAX_S, JitteredBackoff, StateFollower
+from onevalue.client.dialling import Race
+from onevalue.client.event_stream import HEARTBEAT, SILENCE_MAX_S, StateFollower
 from onevalue.client.failover import Outcome, Request
 from onevalue.client.flags import FlagReader
+from onevalue.client.reconnection import JitteredBackoff
 from onevalue.client.responses import HostIdentity, Reading
 from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import RemoteProtocolError
@@ -27,24 +30,29 @@ from onevalue.document.values import Value
 CLOSE_TIME_MAX_S = 2.0
 
 
-class Watched(FlagReader):
-    """The newest state received from any node, updated until `stop` is called.
+class OpenStream(typing.Protocol):
+    def __call__(self, url: str, requests: Sequence[Request]) -> Coroutine[Any, Any, IResponse]: ...
 
-    Reads are monotonic, even after failover to a lagging node, but follow a rebuilt cluster from its first write.
+
+class Watched(FlagReader):
+    """The newest value of each key, updated until `stop` is called.
+
+    No key goes back to an older value, even after failover to a lagging node. A rebuilt cluster is followed from its
+    first write.
 
     Args:
         urls: one or more nodes, used in turn when a connection fails.
-        open_stream: opens a URL's event stream with the given headers, and returns a 200 response.
+        open_stream: opens a URL's event stream, and returns a 200 response.
         rng: jitters the delay between attempts.
         place: the host whose view of the value the program reads.
         name: the program's name for `onevalue status`. It needs `send`, which sends a receipt to one node.
 
     Attributes:
-        value: the value; None until the first state arrives (see `ready`).
+        value: the value, which all callers share; None until the first state arrives (see `ready`).
         generation: the state's generation; None before the first state.
         tag: the state's tag, for `if_match`; None before the first state.
         reading: the full state; None before the first state.
-        trouble: why there is no connection, or why the node's state is ignored. None during the first attempt.
+        trouble: why there is no connection, or why the value differs from the node's. None during the first attempt.
     """
 
     _log = Logger(namespace="onevalue.client.api")
@@ -53,7 +61,7 @@ class Watched(FlagReader):
         self,
         reactor: Any,
         urls: Sequence[str],
-        open_stream: Callable[[str, dict[str, str]], Awaitable[IResponse]],
+        open_stream: OpenStream,
         rng: Rng,
         place: HostIdentity,
         name: str | None = None,
@@ -66,7 +74,10 @@ class Watched(FlagReader):
         self.reading: Reading | None = None
         self.trouble: str | None = None
         self._reactor = reactor
-        self._urls = urls
+        self._urls = list(urls)
+        self._flags_document: Value = None  # the value again, where no caller can modify it
+        self._failed_urls: set[str] = set()
+        self._has_warned = False
         self._open_stream = open_stream
         self._identity = place
         self._backoff = JitteredBackoff(rng)
@@ -88,7 +99,7 @@ class Watched(FlagReader):
 
     @property
     def staleness_s(self) -> float:
-        """Seconds since a node last sent anything, including its heartbeat every 15 s; infinity if none has."""
+        """Seconds since a node last sent anything, including its heartbeats; infinity if none has."""
         return float(self._reactor.seconds()) - self._received_at
 
     def ready(self) -> Deferred[Reading]:
@@ -101,7 +112,14 @@ class Watched(FlagReader):
 
     def observe(self, observer: Callable[[Reading], object]) -> Callable[[], None]:
         """Call `observer` for each new value, logging its errors. Return a function that unsubscribes."""
-        return self._observers.connect(observer)
+
+        def guarded(reading: Reading) -> None:
+            try:
+                observer(reading)
+            except (SystemExit, GeneratorExit) as error:  # `Signal` lets these through, and they would end the stream
+                raise RuntimeError("an observer tried to exit") from error
+
+        return self._observers.connect(guarded)
 
     def stop(self) -> Deferred[None]:
         """Stop watching, and keep the last value. The Deferred fires when the connection is closed."""
@@ -118,24 +136,42 @@ class Watched(FlagReader):
         return done
 
     def _document(self) -> Value:
-        return self.value
+        return self._flags_document
+
+    def _why_no_document(self) -> str | None:
+        return self.trouble
 
     def _finish(self, _: object) -> None:
         self._loop = None
         self._ended.fire(None)
 
     async def _follow(self) -> None:
-        for url in cycle(self._urls):
+        while True:
+            open_stream = partial(self._open_stream, requests=self._follower.requests())
+            url, response = await Race(self._reactor, self._urls, open_stream, self._backoff, self._failed).won
             try:
-                await self._consume(url)
+                await self._consume(url, response)
             except Exception as error:  # noqa: BLE001  # fail over on any error
-                self.trouble = f"{url}: {error or type(error).__name__}"
+                self.trouble = _described(url, error)
             if self._stopping:
                 return
+            start = self._urls.index(url) + 1
+            self._urls = self._urls[start:] + self._urls[:start]
             await deferLater(self._reactor, self._backoff.next_s(self._follower.retry_s), lambda: None)
 
-    async def _consume(self, url: str) -> None:
-        response = await self._open_stream(url, self._follower.begin())
+    def _failed(self, url: str, error: BaseException) -> None:
+        self.trouble = _described(url, error)
+        self._failed_urls.add(url)
+        if self._failed_urls.issuperset(self._urls):
+            self._warn_once(f"no node has sent its value: {self.trouble}")
+
+    def _warn_once(self, text: str) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            self._log.warn("{text}", text=text)
+
+    async def _consume(self, url: str, response: IResponse) -> None:
+        self._follower.begin()
         self._stream = _Stream(self._reactor, lambda data: self._receive(url, data))
         response.deliverBody(self._stream)
         try:
@@ -148,41 +184,68 @@ class Watched(FlagReader):
         while self._send and (receipts := self._follower.receipts) and (request := receipts.pending):
             await deferLater(self._reactor, receipts.pause_s(request, await self._send(url, request)))
 
-    def _receive(self, url: str, data: bytes) -> None:
+    def _receive(self, url: str, data: bytes) -> float:
+        """Handle data of the stream, and return its idle timeout."""
+        follower = self._follower
         self._received_at = self._reactor.seconds()
         self._backoff.reset()
-        readings = self._follower.receive(data)
-        self.trouble = self._follower.trouble and f"{url}: {self._follower.trouble}"
+        readings = follower.receive(data, self._received_at)
+        self.trouble = follower.trouble and f"{url}: {follower.trouble}"
+        if follower.has_state and self.trouble is None:
+            self._failed_urls.clear()
+            self._has_warned = False
+        elif self.trouble is not None and data == HEARTBEAT:  # a node that merely lagged has caught up by now
+            self._warn_once(self.trouble)
         for whole in readings:
-            before, reading = self.reading, self._identity.read(whole)
-            self.reading = reading
-            self.value, self.generation, self.tag = reading.value, reading.generation, reading.tag
-            if before is None or before.state.text != reading.state.text:
-                self._observers.send(reading)
-                self._waiting.fire(reading)
+            self._show(self._identity.read(whole))
         if self._confirming.called and not self._stopping:  # after an error, the next data starts another attempt
             self._confirming = Deferred.fromCoroutine(self._confirm(url)).addErrback(lambda _: None)
+        return follower.silence_max_s
+
+    def _show(self, private: Reading) -> None:
+        before = self.reading
+        reading = private.copied()
+        self._flags_document = private.value
+        self.reading = reading
+        self.value = reading.value
+        self.generation = reading.generation
+        self.tag = reading.tag
+        if before is None or before.state.text != reading.state.text:
+            self._observers.send(reading)
+            self._waiting.fire(reading)
+
+
+def _described(url: str, error: BaseException) -> str:
+    return f"{url}: {str(error) or type(error).__name__}"
 
 
 class _Stream(Protocol):
-    """The body of one streaming response. It is closed after SILENCE_MAX_S without data, or on invalid data."""
+    """The body of one streaming response. It is closed on invalid data, or when it is idle for too long.
 
-    def __init__(self, reactor: Any, receive: Callable[[bytes], None]) -> None:
+    `receive` handles data, and returns the idle timeout.
+    """
+
+    def __init__(self, reactor: Any, receive: Callable[[bytes], float]) -> None:
         self.ended: Deferred[None] = Deferred()
         self._reactor = reactor
         self._receive = receive
         self._error = Failure(ConnectionError("the connection was closed"))
         self._closing = False
-        self._timer = reactor.callLater(SILENCE_MAX_S, self.close, f"no data received for {SILENCE_MAX_S:g} s")
+        self._silence_max_s = SILENCE_MAX_S
+        self._timer = reactor.callLater(SILENCE_MAX_S, self._timed_out)
 
     def dataReceived(self, data: bytes) -> None:
         if self._closing:
             return
-        self._timer.reset(SILENCE_MAX_S)
         try:
-            self._receive(data)
+            self._silence_max_s = self._receive(data)
         except RemoteProtocolError as error:
             self.close(str(error))
+        if not self._closing:  # an observer may have stopped the watch
+            self._timer.reset(self._silence_max_s)
+
+    def _timed_out(self) -> None:
+        self.close(f"no data received for {self._silence_max_s:g} s")
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         if not self._closing and not reason.check(ResponseDone, PotentialDataLoss):

@@ -26,6 +26,7 @@ PROGRAMS_MAX = 60_000
 
 WATCHERS_MAX = TAGS_MAX = 1024
 NAME_SIZE_MAX = 48
+KEPT_SIZE_MAX = 160  # of the keys that a problem names for a program
 
 _STUCK = {
     "hung": ("hangs", "kill that run; if it is only slow, give `onevalue watch` a longer --stuck-after"),
@@ -36,6 +37,7 @@ _STUCK = {
     ),
 }
 _RESTORE_FIRST = "this node has no value: run `onevalue restore FILE`. A program that restarts first loses its flags"
+_WRITE_AGAIN = "bring back the member that accepted those writes. If they are lost, write these keys again"
 _V = TypeVar("_V")
 
 
@@ -79,6 +81,8 @@ class _Program:
     state: str = ""
     heartbeat_s: float = 0.0
     is_replaced: bool = False  # a watcher of the same name has started since
+    kept: str = ""  # the keys in which the program has writes that this node lacks
+    kept_since_s: float = inf
 
 
 class Programs:
@@ -124,6 +128,12 @@ class Programs:
         program.version = (self._versions.get(version) if isinstance(version, str) else version) or program.version
         return True
 
+    def note_kept(self, stream: object, kept: str) -> None:
+        """Record the keys in which a program keeps a newer value than this node's; "" if there are none."""
+        if (program := self._streams.get(stream)) is not None:
+            program.kept = shortened(escape_controls(kept), KEPT_SIZE_MAX)
+            program.kept_since_s = min(program.kept_since_s, self._seconds()) if kept else inf
+
     def disconnect(self, stream: object, *, is_dropped: bool = False) -> None:
         """Unlist a stream. A program that this node dropped for not reading is still running, so it stays behind."""
         if (program := self._streams.pop(stream, None)) is None:
@@ -164,14 +174,23 @@ class Programs:
         return Tally(have + len(behind), have, overdue, left, now - since_s, _label(slowest) if slowest else "")
 
     def problems(self, *, failure_is_reported: bool) -> Iterator[Problem]:
-        """Yield one problem for all overdue programs, and one for each stuck watcher."""
+        """Yield one problem for all overdue programs, one for all that are ahead, and one for each stuck watcher."""
         if (tally := self.tally()).overdue:
             others = f", and {tally.overdue - 1} more" if tally.overdue > 1 else ""
             remedy = "resume or restart that program" if self._store.current.count else _RESTORE_FIRST
             yield Problem(f"program {tally.lag}{others}", remedy, here=True)
+        yield from self._programs_ahead()
         for label, why in dict.fromkeys((_label(w, "`"), self._condition(w)) for w in self._watchers.values()):
             if why in _STUCK and not (why == "failing" and failure_is_reported):
                 yield Problem(f"`watch --exec {label} {_STUCK[why][0]}", _STUCK[why][1], here=True)
+
+    def _programs_ahead(self) -> Iterator[Problem]:
+        latest_s = self._seconds() - OVERDUE_AFTER_S
+        ahead = [program for program in self._streams.values() if program.kept_since_s <= latest_s]
+        if ahead:
+            others = f", and {len(ahead) - 1} more programs are ahead" if len(ahead) > 1 else ""
+            text = f"program {_label(ahead[0])} keeps newer values of {ahead[0].kept} than this node has{others}"
+            yield Problem(text, _WRITE_AGAIN, here=True)
 
     def _condition(self, watcher: _Program) -> str:
         silence_s = self._seconds() - watcher.heartbeat_s

@@ -14,7 +14,8 @@ from twisted.application.service import Service
 from onevalue.node.config import OPTIONS, NodeConfig
 from onevalue.web.extension import Extension
 
-EVERY_NODE = ("ttl", "rollouts", "tokens", "metrics", "page", "audit", "backup")  # the features that are always enabled
+EVERY_NODE = ("ttl", "rollouts", "tokens", "metrics", "page", "audit", "backup", "heartbeats")
+"""The features that are always enabled."""
 
 
 @dataclass(frozen=True, kw_only=True)

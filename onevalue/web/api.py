@@ -185,6 +185,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             (503,),
             parameters=("Last-Event-ID", "OneValue-Held", "files", "local"),
         ),
+        Route("POST /v1/watch", Level.READ, http.watchers.watch),  # the same, for a cursor too long for a header
         Route(
             "GET /v1/history",
             Level.READ,
@@ -213,16 +214,6 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             "Poll all hosts, and report the fleet's health",
             response("the hosts, unhealthy ones first", ref("Fleet")),
             parameters=("within", "programs"),
-        ),
-        Route(
-            "POST /v1/heartbeat",
-            Level.READ,
-            fleet.heartbeat,
-            "reportHeartbeat",
-            "Confirm the state that a stream delivered (`tag`), or report a watcher's progress (`program`, `state`)",
-            response("an object; after a receipt, `pause_s` is the time to wait before the next", OBJECT),
-            (409,),
-            body="Heartbeat",
         ),
         Route(
             "GET /v1/targets",

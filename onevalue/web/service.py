@@ -18,6 +18,7 @@ from onevalue.web.access import Access
 from onevalue.web.api import core_routes
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Served, Traffic
+from onevalue.web.cursor_events import Cursors
 from onevalue.web.extension import Extension, HttpParts, calls_of
 from onevalue.web.openapi.document import OpenApiRoutes
 from onevalue.web.responses import ErrorLog, handle_errors
@@ -92,6 +93,7 @@ def make_site(
         reactor,
         context.store,
         context.programs,
+        Cursors(context.wall_clock),
         traffic,
         lambda: gatherResults([each.written() for each in extensions], consumeErrors=True),
         lambda: context.replicator.learning or (context.expects_others and not context.store.current.count),

@@ -7,6 +7,7 @@ turn comes. A watcher therefore never sees an older state after a newer one, and
 import secrets
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, TypeVar
 from urllib.parse import unquote
 
@@ -14,25 +15,31 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.error import ConnectionAborted
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import LoopingCall
-from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.host_counts import remote_host
 from onevalue.common.scheduler import FanOut, cancel
+from onevalue.common.stream_ids import addressed_id
 from onevalue.health.programs import Programs
-from onevalue.store.state import State, context_of, generation_of
+from onevalue.store.state import State, generation_of
 from onevalue.store.store import Store
 from onevalue.web.counters import Traffic
-from onevalue.web.event_stream import EventStream, Topic, event, named_event, set_headers
+from onevalue.web.cursor_events import Cursors
+from onevalue.web.event_stream import EventStream, Topic, named_event, set_headers
 from onevalue.web.requests import is_true
-from onevalue.web.responses import ProblemError, state_text
+from onevalue.web.responses import ProblemError
 from onevalue.web.server.request import LimitedRequest
+from onevalue.web.state_events import FileStream, NewestState, WrittenState
 
 WATCHERS_PERCENT_MAX = 80
 """The share of connections that may be watchers; further ones get 503. The rest is reserved for other requests."""
 
 RETRY_AFTER_S = 5  # the Retry-After header for a rejected watcher
 HEARTBEAT_INTERVAL_S = 15.0  # the interval between comments on each stream, because proxies close idle connections
+
+PROGRAM_HEARTBEAT_INTERVAL_S = 5.0
+"""The same for a stream with cursors, whose client leaves a silent node after a few of these intervals."""
+
 PREAMBLE = b": each event is the state of the value\n"
 
 T = TypeVar("T")
@@ -50,84 +57,33 @@ class Waiter:
         if not self.ended.called and self.wanted():
             self.end()
 
-    def beat(self) -> None:
-        """Do nothing: a long poll has no heartbeat."""
-
     def end(self) -> None:
         self.ended.callback(None)
 
 
-class NewestState:
-    """The source of events for /v1/watch. If `is_local`, it sends this host's value instead of the whole document."""
+class _Heartbeats:
+    """Calls each of many functions at an interval. No timer runs while there are none."""
 
-    def __init__(self, store: Store, *, is_local: bool) -> None:
-        self._store = store
-        self._is_local = is_local
-        self._made = b"", b""
+    def __init__(self, reactor: IReactorTime, interval_s: float) -> None:
+        self._interval_s = interval_s
+        self._beats: dict[EventStream, Callable[[], None]] = {}
+        self._fan_out: FanOut[Callable[[], None]] = FanOut(reactor, self._beats.values, lambda beat: beat())
+        self._loop = LoopingCall(self._fan_out.notify)
+        self._loop.clock = reactor
 
-    @property
-    def state(self) -> State:
-        return self._store.here if self._is_local else self._store.current
+    def add(self, stream: EventStream, beat: Callable[[], None]) -> None:
+        """Call `beat` until the stream ends."""
+        self._beats[stream] = beat
+        if not self._loop.running:
+            self._loop.start(self._interval_s, now=False)
+        stream.ended.addBoth(self._remove, stream)
 
-    @property
-    def version(self) -> bytes:
-        """A merge with a restored cluster can change `founded` alone, and clients may be waiting for that."""
-        return f"{self.state.tag} {context_of(self._store.current).founded}".encode()
-
-    def known_to(self, request: LimitedRequest) -> bytes | None:
-        return self.version if request.getHeader(b"Last-Event-ID") == self.state.tag.encode() else None
-
-    @property
-    def event(self) -> bytes:
-        """The state and this node's name as JSON, encoded once for all streams."""
-        if self._made[0] != (version := self.version):
-            founded = context_of(self._store.current).founded
-            more = {"node": self._store.host, **({"founded": founded} if founded else {})}
-            self._made = version, event(self.state.tag, state_text(self.state, more))
-        return self._made[1]
-
-
-class FileStream(EventStream):
-    """A stream that announces a state only after the exported files contain it. It also acts as its own Topic.
-
-    Args:
-        written: returns a Deferred that fires when the files are up to date.
-
-    Attributes:
-        version: that of the newest exported state; initially that of the client's.
-    """
-
-    _log = Logger()
-
-    def __init__(
-        self, request: LimitedRequest, preamble: bytes, newest: NewestState, written: Callable[[], Deferred[Any]]
-    ) -> None:
-        self.version = newest.known_to(request)
-        self.event = b""
-        self._newest = newest
-        self._written = written
-        self._waits = False
-        super().__init__(request, preamble, [self], [self.version])
-
-    def notify(self) -> None:
-        """Send the newest state once the files contain it."""
-        if not self._waits:
-            self._waits = True
-            Deferred.fromCoroutine(self._notify_when_written()).addErrback(self._log_bug)
-
-    async def _notify_when_written(self) -> None:
-        version = None
-        try:
-            while version != self._newest.version and not self.ended.called:
-                version, data = self._newest.version, self._newest.event
-                await self._written()
-                self.version, self.event = version, data
-                super().notify()
-        finally:
-            self._waits = False
-
-    def _log_bug(self, failure: Failure) -> None:
-        self._log.failure("unexpected error in a /v1/watch?files=true stream", failure)
+    def _remove(self, result: T, stream: EventStream) -> T:
+        del self._beats[stream]
+        if not self._beats:
+            self._fan_out.stop()
+            self._loop.stop()
+        return result
 
 
 class Watchers:
@@ -144,13 +100,16 @@ class Watchers:
         reactor: IReactorTime,
         store: Store,
         programs: Programs,
+        cursors: Cursors,
         traffic: Traffic,
         written: Callable[[], Deferred[Any]],
         is_outdated: Callable[[], bool],
         catch_up: Callable[[], Awaitable[object]] | None = None,
     ) -> None:
         self._reactor = reactor
-        self._store, self._programs = store, programs
+        self._store = store
+        self._programs = programs
+        self._cursors = cursors
         self._traffic = traffic
         self._written = written
         self._is_outdated, self._catch_up = is_outdated, catch_up
@@ -159,11 +118,8 @@ class Watchers:
         self._notifications: FanOut[EventStream | Waiter] = FanOut(
             reactor, lambda: self._watchers, lambda each: each.notify()
         )
-        self._heartbeats: FanOut[EventStream | Waiter] = FanOut(
-            reactor, lambda: self._watchers, lambda each: each.beat()
-        )
-        self._heartbeat_loop = LoopingCall(self._heartbeats.notify)
-        self._heartbeat_loop.clock = reactor
+        self._heartbeats = _Heartbeats(reactor, HEARTBEAT_INTERVAL_S)
+        self._program_heartbeats = _Heartbeats(reactor, PROGRAM_HEARTBEAT_INTERVAL_S)
         store.observe(lambda _: self.notify())
         store.observe_explanations(lambda _: self.notify())
 
@@ -172,23 +128,44 @@ class Watchers:
         newest = self._local if is_true(request.args, "local") else self._whole
         if newest is self._local and self._is_outdated():
             return _refused(request, ProblemError(503, "this node does not have its cluster's value yet; retry"), 1)
-
-        def begin(_: object = None) -> bytes | Deferred[bytes]:
-            preamble = PREAMBLE + (named_event("rebuilt", b"{}") if self._lacks_held(request) else b"")
-            if (name := request.getHeader(b"OneValue-Program")) is not None:
-                preamble += named_event("receipts", (stream_id := secrets.token_hex(8)).encode())
-            if is_true(request.args, "files"):
-                ended = self._stream(request, lambda: FileStream(request, preamble, newest, self._written))
-            else:
-                ended = self.stream(request, preamble, [newest], [newest.known_to(request)])
-            if name is not None and isinstance(ended, Deferred):
-                self._programs.connect(stream_id, unquote(name), remote_host(request.getClientAddress()) or "")
-                request.notifyFinish().addBoth(self._disconnected, stream_id)
-            return ended
-
         if self._catch_up is not None and self._lacks_held(request):
-            return maybeDeferred(self._catch_up).addCallback(begin)
-        return begin()
+            return maybeDeferred(self._catch_up).addCallback(lambda _: self._begin_watch(request, newest))
+        return self._begin_watch(request, newest)
+
+    def _begin_watch(self, request: LimitedRequest, newest: NewestState) -> bytes | Deferred[bytes]:
+        if (response := self._response_without_stream(request)) is not None:
+            return response
+        preamble = PREAMBLE
+        if self._lacks_held(request):
+            preamble += named_event("rebuilt", b"{}")
+        known = newest.known_to(request)
+        written = WrittenState(newest, self._written) if is_true(request.args, "files") else None
+        states = written or newest
+        topics: list[Topic] = [states]
+        cursor_events = self._cursors.events_for(request, states) if newest is self._whole else None
+        if cursor_events is not None:
+            preamble += named_event("cursors", b'{"heartbeat_s": %g}' % PROGRAM_HEARTBEAT_INTERVAL_S)
+            topics.append(cursor_events)
+        if (name := request.getHeader(b"OneValue-Program")) is not None:
+            preamble += named_event("receipts", self._connect_program(request, unquote(name)).encode())
+
+        versions = [known, None][: len(topics)]
+        if written is None:
+            stream = EventStream(request, preamble, topics, versions)
+        else:
+            stream = FileStream(request, preamble, topics, versions, written)
+        if cursor_events is None:
+            self._heartbeats.add(stream, stream.beat)
+        else:
+            self._program_heartbeats.add(stream, partial(cursor_events.beat, stream))
+        return self._start(request, stream)
+
+    def _connect_program(self, request: LimitedRequest, name: str) -> str:
+        """List the program until the request ends, and return the id for its receipts."""
+        stream_id = addressed_id(secrets.token_hex(8), self._store.host)
+        self._programs.connect(stream_id, name, remote_host(request.getClientAddress()) or "")
+        request.notifyFinish().addBoth(self._disconnected, stream_id)
+        return stream_id
 
     def _lacks_held(self, request: LimitedRequest) -> bool:
         """Return whether a strict cluster's node has nothing after the client's state, nor that state itself.
@@ -210,9 +187,14 @@ class Watchers:
             ProblemError: 503 if there are too many watchers or the node is stopping. An EventSource gets an empty
                 stream instead.
         """
-        return self._stream(request, lambda: EventStream(request, preamble, topics, known))
+        if (response := self._response_without_stream(request)) is not None:
+            return response
+        stream = EventStream(request, preamble, topics, known)
+        self._heartbeats.add(stream, stream.beat)
+        return self._start(request, stream)
 
-    def _stream(self, request: LimitedRequest, begin: Callable[[], EventStream]) -> bytes | Deferred[bytes]:
+    def _response_without_stream(self, request: LimitedRequest) -> bytes | None:
+        """Return the response to HEAD or to a refused EventSource; None if a stream may begin. Raises like `stream`."""
         if request.method == b"HEAD":
             set_headers(request)
             return b""
@@ -220,9 +202,9 @@ class Watchers:
             self._require_capacity(request)
         except ProblemError as problem:
             return _refused(request, problem, RETRY_AFTER_S)
-        stream = begin()
-        if not self._heartbeat_loop.running:
-            self._heartbeat_loop.start(HEARTBEAT_INTERVAL_S, now=False)
+        return None
+
+    def _start(self, request: LimitedRequest, stream: EventStream) -> Deferred[bytes]:
         ended = self._add(request, stream, stream.ended)
         stream.notify()
         return ended
@@ -271,9 +253,6 @@ class Watchers:
                 cancel(watcher.time_up)
             if not self._watchers:
                 self._notifications.stop()
-                self._heartbeats.stop()
-                if self._heartbeat_loop.running:
-                    self._heartbeat_loop.stop()
             return result
 
         return ended.addBoth(leave)

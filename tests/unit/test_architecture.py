@@ -59,6 +59,9 @@ PURE = (
     *(f"health.{name}" for name in ("node_status", "hosts", "checks", "programs", "progress")),
     *(f"gossip.{name}" for name in ("settings", "wire", "swim", "serf")),
     *(f"client.{name}" for name in ("responses", "failover", "event_stream", "task_attempt", "receipts")),
+    *(f"client.{name}" for name in ("held_state", "reconnection", "sse")),
+    "common.stream_ids",
+    "features.heartbeats.messages",
     *(f"features.{name}" for name in ("ttl.schedule", "ttl.clock_skew", "tasks.register", "rollouts.plan")),
     "features.consensus.lineage",
     "features.apply.plan",
@@ -199,7 +202,7 @@ COMMANDS = (
 )
 """What runs without a node."""
 
-WITH_TWISTED = ("client.api", "client.tls", "client.watched_value")
+WITH_TWISTED = ("client.api", "client.tls", "client.watched_value", "client.dialling")
 """The client for Twisted programs."""
 
 

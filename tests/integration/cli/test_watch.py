@@ -5,7 +5,7 @@ import os
 import random
 import signal
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
 from http.client import IncompleteRead
 from pathlib import Path
@@ -21,9 +21,9 @@ from onevalue.cli import watch
 from onevalue.cli.program_runner import ENVIRONMENT_VALUE_MAX, handling, inherited
 from onevalue.cli.watch import Latest, Reports, Runner, line, paragraph, states
 from onevalue.client import http as wire
-from onevalue.client.event_stream import PAUSE_MAX_S, RETRY_MAX_S, RETRY_MIN_S
 from onevalue.client.failover import Lost, Outcome, Request
 from onevalue.client.nodes import Nodes
+from onevalue.client.reconnection import PAUSE_MAX_S, RETRY_MAX_S, RETRY_MIN_S
 from onevalue.client.responses import Reading, Response, reading_of
 from onevalue.common.errors import RefusedError
 from tests.support.golden import check_wording
@@ -61,9 +61,9 @@ class ScriptedNodes:
         self._streams = list(streams)
 
     @contextmanager
-    def stream(self, url: str, path: str, headers: Mapping[str, str]) -> Iterator[Response | Iterator[bytes]]:
-        assert path == "/v1/watch"
-        self.asked.append((url, headers.get("Last-Event-ID")))
+    def stream(self, url: str, request: Request, _link: object) -> Iterator[Response | Iterator[bytes]]:
+        assert request.path == "/v1/watch"
+        self.asked.append((url, request.headers.get("Last-Event-ID")))
         if not self._streams:
             raise EndError
         stream = self._streams.pop(0)

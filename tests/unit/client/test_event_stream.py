@@ -9,7 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.client.event_stream import PAUSE_MAX_S, RETRY_MAX_S, RETRY_MIN_S, JitteredBackoff, StateFollower
+from onevalue.client.event_stream import StateFollower
+from onevalue.client.reconnection import PAUSE_MAX_S, RETRY_MAX_S, RETRY_MIN_S, JitteredBackoff
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
@@ -37,9 +38,10 @@ class StateFollowerTests(SynchronousTestCase):
 
     def test_the_next_stream_resumes_from_the_last_tag(self) -> None:
         following = StateFollower()
-        assert "Last-Event-ID" not in following.begin()
+        assert "Last-Event-ID" not in following.requests()[0].headers
         following.receive(event(state(5, 1)) + b"data: {")
-        assert following.begin()["Last-Event-ID"] == state(5, 1).tag
+        assert following.requests()[0].headers["Last-Event-ID"] == state(5, 1).tag
+        following.begin()
         assert following.receive(event(state(4, 1))) == []
         assert [each.generation for each in following.receive(event(state(6, 1)))] == [6]
 

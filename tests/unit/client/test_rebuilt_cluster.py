@@ -6,7 +6,7 @@ from onevalue.client.event_stream import StateFollower
 from onevalue.common.types import Generation
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.followers import connect
+from tests.support.followers import connect, start_stream
 from tests.support.web_node import WebNode
 
 
@@ -38,13 +38,11 @@ class RebuiltClusterTests(SynchronousTestCase):
         write(old, 5)
         assert connect(follower, old) == 5
 
-    def test_a_lagging_member_is_ignored_even_with_a_later_write(self):
+    def test_a_lagging_member_is_not_taken_for_a_rebuilt_one_despite_its_fast_clock(self):
         follower, fast_clock = StateFollower(), new_node("a", 3600, 1)
         ahead = new_node("b", 0, 2, 3, state=fast_clock.store.current)
         assert connect(follower, ahead) == connect(follower, fast_clock) == 3
-        write(fast_clock, 9)  # in a partition
-        assert connect(follower, fast_clock) == 3
-        assert "older state" in follower.trouble
+        assert "lacks newer writes" in follower.trouble
         assert (connect(follower, ahead), follower.trouble) == (3, None)
 
     def test_a_cluster_of_an_earlier_release_is_followed_after_a_rebuild(self):
@@ -58,7 +56,7 @@ class RebuiltClusterTests(SynchronousTestCase):
     def test_a_forked_process_keeps_the_state_of_its_parent(self):
         parent, node = StateFollower(), new_node("a", 0, 1, 2)
         connect(parent, node)
-        child = StateFollower(parent.reading)
+        child = StateFollower(parent.held)
         assert (connect(child, node), child.has_received, child.trouble) == (2, True, None)
 
     def test_a_rebuilt_strict_cluster_is_followed_whatever_its_clock_says(self):
@@ -77,6 +75,6 @@ class RebuiltClusterTests(SynchronousTestCase):
         lagging = new_node("b", 100, state=old.store.current, voters=("n1", "n2", "n3"))
         write(old, 2)
         connect(follower, old)
-        wire = lagging.start_request("GET", "/v1/watch", headers=follower.begin() | {"User-Agent": "onevalue"})
+        wire = start_stream(follower, lagging)
         lagging.clock.pump([0.5] * 20)
         assert wire.take_responses()[0].status == 503

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.client.event_stream import EventParser, ServerSentEvent
+from onevalue.client.sse import EventParser, ServerSentEvent
 from onevalue.common.errors import RemoteProtocolError
 from tests.support.strategies import PROPERTY
 

@@ -1,7 +1,9 @@
 """`Watched`: the value in memory, its staleness, and recovery from node failures."""
 
+import json
 import math
 import random
+import sys
 from typing import Any
 
 from twisted.internet.defer import CancelledError
@@ -9,7 +11,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.client import Client, Reading
 from onevalue.client.api import TIMEOUT_S
-from onevalue.client.event_stream import RETRY_MAX_S, RETRY_MIN_S, SILENCE_MAX_S
+from onevalue.client.event_stream import SILENCE_MAX_S
+from onevalue.client.reconnection import HEDGE_AFTER_S, RETRY_MAX_S, RETRY_MIN_S
 from onevalue.client.watched_value import CLOSE_TIME_MAX_S
 from onevalue.document.values import Value
 from onevalue.store.stage import Stage, staged
@@ -132,7 +135,7 @@ class WatchedTests(SynchronousTestCase):
         assert self.net.attempts == [81, 82]
 
     def test_any_failure_moves_on_to_the_next_node(self) -> None:
-        ends = ["refused", "late", "404", "ended", "nonsense", "silent"]
+        ends = ["refused", "404", "ended", "nonsense", "silent"]
         for round_, end in enumerate([*ends, *ends]):
             assert len(self.net.attempts) == round_ + 1, end
             if end == "refused":
@@ -140,8 +143,6 @@ class WatchedTests(SynchronousTestCase):
             else:
                 peer = self.net.accept()
                 match end:
-                    case "late":
-                        self.net.advance(TIMEOUT_S)
                     case "404":
                         peer.respond(404, {"detail": "nothing there"})
                     case "ended":
@@ -155,12 +156,74 @@ class WatchedTests(SynchronousTestCase):
                 assert peer.closed or peer.lost, end
                 peer.lose()
             assert self.watched.trouble is not None, end
-            self.net.advance(RETRY_MAX_S)
+            self.advance_to_next_attempt()
+
+    def advance_to_next_attempt(self):
+        count = len(self.net.attempts)
+        for _ in range(int(RETRY_MAX_S / 0.05)):
+            if len(self.net.attempts) == count:
+                self.net.advance(0.05)
+
+    def test_the_next_node_is_tried_after_a_second_without_giving_up_on_the_first(self):
+        slow = self.net.accept()
+        self.net.advance(HEDGE_AFTER_S)
+        other = self.net.accept()
+        assert (self.net.attempts, slow.closed) == ([81, 82], False)
+        slow.stream(event(1, "slow"))
+        assert (self.watched.value, other.closed, self.watched.trouble) == ("slow", True, None)
+
+    def test_a_frozen_first_node_costs_a_second(self):
+        frozen = self.net.accept()
+        self.net.advance(HEDGE_AFTER_S)
+        self.net.accept().stream(event(1, "healthy"))
+        assert (self.watched.value, frozen.closed) == ("healthy", True)
+
+    def test_an_attempt_without_a_response_times_out(self):
+        frozen = self.net.accept()
+        self.net.pump([0.5] * int(2 * TIMEOUT_S))
+        assert frozen.closed
+        assert len(self.net.attempts) <= 7
+
+    def test_a_silent_node_is_left_within_15_s_if_it_has_announced_frequent_heartbeats(self):
+        peer = self.net.accept()
+        peer.stream(b'event: cursors\ndata: {"heartbeat_s": 5}\n\n')
+        self.net.advance(10)
+        assert not peer.closed
+        self.net.advance(2)
+        assert peer.closed
+        peer.lose()
+        self.net.advance(RETRY_MIN_S)
+        assert self.net.attempts == [81, 82]
+
+    def test_a_long_cursor_is_dropped_for_a_node_that_rejects_a_body(self):
+        cursor = json.dumps({"changes": {"@writer": "x" * 5000}}).encode()
+        peer = self.net.accept()
+        peer.stream(
+            b'event: cursors\ndata: {"heartbeat_s": 5}\n\n', event(1, 1), b"event: cursor\ndata: %b\n\n" % cursor
+        )
+        peer.lose()
+        self.net.advance(RETRY_MIN_S)
+        older = self.net.accept()
+        assert older.request.startswith(b"POST /v1/watch ")
+        older.respond(405, {})
+        self.net.accept().stream(event(2, 2))
+        assert (self.watched.value, self.net.attempts) == (2, [81, 82, 82])
+
+    def test_editing_the_value_changes_no_flag(self):
+        self.net.accept().stream(event(1, {"shop": {"checkout": False}}))
+        self.watched.value["shop"]["checkout"] = True
+        assert not self.watched.enabled("shop.checkout", default=True)
+
+    def test_an_observer_cannot_end_the_stream(self):
+        self.watched.observe(lambda _: sys.exit(1))
+        self.net.accept().stream(event(1, 1), event(2, 2))
+        assert self.watched.value == 2
+        assert len(logged_errors(self, RuntimeError)) == 2
 
     def test_heartbeats_keep_the_stream_open_and_reset_the_backoff(self) -> None:
         for _ in range(6):
             self.net.refuse()
-            self.net.advance(RETRY_MAX_S)
+            self.advance_to_next_attempt()
         peer = self.net.accept()
         peer.stream()
         for _ in range(5):

@@ -26,13 +26,14 @@ from onevalue.health.programs import (
 from onevalue.health.progress import STUCK_AFTER_S, Progress
 from onevalue.store.reports import Report
 from tests.support.fleet_node import FleetTestCase
+from tests.support.followers import start_stream
 from tests.support.web_node import WatchTestCase, WebNode, unchunked
 
 
 class ReceiptTests(WatchTestCase):
     def connect(self, name="api", peer="10.2.0.7"):
         follower = StateFollower(program=name)
-        stream = self.node.start_request("GET", "/v1/watch", headers=follower.begin(), peer=peer)
+        stream = start_stream(follower, self.node, peer=peer)
         self.settle()
         follower.receive(unchunked(stream.take_bytes().partition(b"\r\n\r\n")[2]))
         return stream, follower

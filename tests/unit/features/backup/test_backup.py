@@ -18,7 +18,7 @@ from onevalue.store.state import State, context_of
 from onevalue.store.store import Source
 from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.fakes import make_member
-from tests.support.followers import connect
+from tests.support.followers import connect, start_stream
 from tests.support.secured_node import ADMIN, READER, SecuredNode
 from tests.support.web_node import unchunked
 
@@ -135,7 +135,7 @@ class RestoreTests(BackupTestCase):
         self.node.context.access.tokens = self.old.context.access.tokens = None
         follower = StateFollower()
         connect(follower, self.node)
-        wire = self.old.start_request("GET", "/v1/watch", headers=follower.begin())
+        wire = start_stream(follower, self.old)
         assert follower.receive(unchunked(wire.take_bytes().split(b"\r\n\r\n", 1)[1])) == []
         sync(self.node, self.old)
         self.old.clock.advance(0.1)

@@ -1,0 +1,189 @@
+"""The file in which `watch(cache_dir=...)` keeps its last state, so that a program can start without a node.
+
+There is one file for each set of URLs, which any number of processes may share. It is replaced atomically. Its
+modification time says when a process last knew it to be current.
+"""
+
+import json
+import logging
+import os
+import stat
+import tempfile
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from onevalue.client.held_state import Held
+from onevalue.client.responses import decode, reading_of
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.document.values import canonical, tag_of
+from onevalue.store.crdt.registers import patch_from_json, patch_to_json
+
+FORMAT = 1
+FILE_SIZE_MAX = 16 * 1024 * 1024
+REFRESH_INTERVAL_S = 60.0  # how often a connected process marks the file as current
+
+CURRENT_FOR_S = 600.0
+"""The age up to which a new process presents the file's cursor. Any written state replaces an older file."""
+
+ABANDONED_AFTER_S = 3600.0  # the age at which the temporary file of a killed process is removed
+
+_LOG = logging.getLogger("onevalue")
+_MALFORMED = (AttributeError, LookupError, TypeError, ValueError, RecursionError, RemoteProtocolError)
+
+
+class Saved(NamedTuple):
+    """The content of a cache file.
+
+    Attributes:
+        host: the host whose view of a rollout the program read.
+        current_at: the Unix time at which a process last knew the state to be current.
+    """
+
+    held: Held
+    host: str
+    current_at: float
+
+
+class UnusableFileError(Exception):
+    """The message completes "ignoring the cache file PATH: "."""
+
+
+class CacheFile:
+    """Reads and writes the cache file of some URLs. No method raises: a program must run without its cache too."""
+
+    def __init__(self, directory: str | os.PathLike[str], urls: Sequence[str]) -> None:
+        self._urls = sorted(set(urls))
+        name = f"watch-{tag_of(json.dumps(self._urls).encode())}.json"
+        self.path = Path(os.path.abspath(os.path.expanduser(directory))) / name  # noqa: PTH100, PTH111  # these never raise
+        self._saved: Held | None = None
+        self._failure = ""
+
+    def load(self) -> Saved | None:
+        """Return the saved state. Return None if there is none, with a warning unless the directory is simply new."""
+        try:
+            return self._read()
+        except FileNotFoundError:
+            self._warn_of_other_files()
+        except OSError as error:
+            _LOG.warning("ignoring the cache file %s: %s", self.path, error.strerror)
+        except UnusableFileError as error:
+            _LOG.warning("ignoring the cache file %s: %s", self.path, error)
+        return None
+
+    def save(self, held: Held, host: str) -> None:
+        """Record that a state is current. A failure is logged once, until a save succeeds."""
+        try:
+            self._save(held, host)
+        except OSError as error:
+            failure = error.strerror or str(error)
+            if failure != self._failure:
+                remedy = "A process that starts while no node responds will use an older value, or its defaults"
+                _LOG.warning("cannot write the cache file %s: %s. %s", self.path, failure, remedy)
+            self._failure = failure
+        else:
+            self._failure = ""
+
+    def _save(self, held: Held, host: str) -> None:
+        is_news = self._saved is None or self._saved.reading is not held.reading
+        try:
+            saved = self._read()
+        except (OSError, UnusableFileError):
+            saved = None
+        if saved is not None and (saved.held.reading.tag, saved.held.cursor) == (held.reading.tag, held.cursor):
+            os.utime(self.path)
+        elif saved is None or _may_replace(saved, held, is_news=is_news):
+            self._write(held, host)
+        self._saved = held
+
+    def _read(self) -> Saved:
+        descriptor = os.open(self.path, os.O_RDONLY | getattr(os, "O_NONBLOCK", 0) | getattr(os, "O_BINARY", 0))
+        try:
+            status = os.fstat(descriptor)
+            _require_private(status)
+            with os.fdopen(descriptor, "rb", closefd=False) as file:
+                data = file.read(FILE_SIZE_MAX)
+        finally:
+            os.close(descriptor)
+        try:
+            return self._parse(data, status.st_mtime)
+        except _MALFORMED:
+            raise UnusableFileError("it is damaged") from None
+
+    def _parse(self, data: bytes, current_at: float) -> Saved:
+        fields = decode(data)
+        if fields["format"] != FORMAT:
+            raise UnusableFileError("another release of OneValue wrote it")
+        if fields.pop("checksum") != tag_of(canonical(fields)):
+            raise UnusableFileError("it is damaged")
+        if fields["urls"] != self._urls:
+            raise UnusableFileError(f"it was saved for other URLs ({', '.join(fields['urls'])})")
+        reading = reading_of(fields["state"])
+        hidden = patch_from_json(fields["hidden"])
+        if time.time() - current_at > CURRENT_FOR_S:
+            return Saved(Held(reading, is_outdated=True), fields["host"], current_at)
+        return Saved(Held(reading, fields["cursor"], hidden), fields["host"], current_at)
+
+    def _write(self, held: Held, host: str) -> None:
+        fields: dict[str, Any] = {
+            "format": FORMAT,
+            "urls": self._urls,
+            "host": host,
+            "state": dict(held.reading.document),
+            "cursor": dict(held.cursor),
+            "hidden": patch_to_json(held.hidden),
+        }
+        data = canonical({**fields, "checksum": tag_of(canonical(fields))})
+        directory = self.path.parent
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        descriptor, temporary = tempfile.mkstemp(".tmp", f".{self.path.name}.", directory)
+        try:
+            with os.fdopen(descriptor, "wb") as file:
+                file.write(data)
+                file.flush()
+                os.fsync(descriptor)
+            Path(temporary).replace(self.path)
+        finally:
+            Path(temporary).unlink(missing_ok=True)
+        if self._saved is None:
+            self._remove_abandoned_files()
+
+    def _remove_abandoned_files(self) -> None:
+        for path in self.path.parent.glob(f".{self.path.name}.*.tmp"):
+            with suppress(OSError):  # another process was faster
+                if time.time() - path.stat().st_mtime > ABANDONED_AFTER_S:
+                    path.unlink()
+
+    def _warn_of_other_files(self) -> None:
+        with suppress(OSError):
+            if any(self.path.parent.glob("watch-*.json")):
+                urls = ", ".join(self._urls)
+                _LOG.warning(
+                    "ignoring the cache files in %s: they were saved for other URLs than %s", self.path.parent, urls
+                )
+
+
+def _may_replace(saved: Saved, held: Held, *, is_news: bool) -> bool:
+    """Return whether a process may overwrite the different state that another one saved.
+
+    Processes on different members can disagree, and cursors are opaque here. So the last change wins, unless the file
+    has both a higher generation and a later write.
+    """
+    if time.time() - saved.current_at > 2 * REFRESH_INTERVAL_S:
+        return True  # no process keeps that state current
+    ours = held.reading.state
+    theirs = saved.held.reading.state
+    if ours.text == theirs.text:
+        return True
+    return is_news and not (theirs.generation > ours.generation and theirs.time > ours.time)
+
+
+def _require_private(status: os.stat_result) -> None:
+    if not stat.S_ISREG(status.st_mode):
+        raise UnusableFileError("it is not a regular file")
+    if not hasattr(os, "geteuid"):
+        return  # Windows, where Python does not expose permissions
+    if status.st_uid not in {0, os.geteuid()} or status.st_mode & stat.S_IWOTH:
+        raise UnusableFileError("another user could have changed it. Use a directory of this program's own")

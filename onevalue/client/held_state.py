@@ -1,0 +1,116 @@
+"""The state that a program holds, and how it moves to the next one, without I/O (docs/failover.md)."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from onevalue.client.responses import Reading
+from onevalue.common.errors import TooLargeError
+from onevalue.common.types import Generation
+from onevalue.document.diffs import changed_paths
+from onevalue.document.paths import Path
+from onevalue.document.values import Value, tag_of
+from onevalue.store.crdt.rebasing import overlaps, owned_registers, rebased
+from onevalue.store.crdt.registers import Patch, diff, overlay, patch_from_json
+from onevalue.store.stage import UnfitRolloutError, is_same_stage, staged
+from onevalue.store.state import State
+
+
+@dataclass(frozen=True)
+class Held:
+    """A program's state, with what a member needs to compare it with its own.
+
+    Attributes:
+        reading: the whole document, including any rollout.
+        cursor: says which writes the reading contains. It is opaque to clients, and empty if the node sent none.
+        hidden: the patch that restores the permanent values which overrides hide.
+        is_outdated: whether any written state may replace this one, because it comes from an old cache file.
+    """
+
+    reading: Reading
+    cursor: Mapping[str, Value] = field(default_factory=dict)
+    hidden: Patch = field(default_factory=dict)
+    is_outdated: bool = False
+
+
+def supersedes(new: Reading, held: Reading, *, is_rebuilt: bool = False) -> bool:
+    """Return whether a program should move on to a state that cannot be compared with its cursor.
+
+    Generations restart when a cluster is rebuilt. A later write time proves nothing: a lagging member may have a write
+    by a fast clock, or a concurrent one. `founded` never decreases from a state to its successors, so a state that was
+    founded later cannot precede the held one. Strict states and those of release 0.3 lack that field. `is_rebuilt`
+    says that the voters of a strict cluster have nothing as new as the held state.
+    """
+    if held.state.count and not new.state.count:
+        return False  # an initial value
+    theirs = _founded(new)
+    ours = _founded(held)
+    if is_rebuilt or 0 < (ours or held.state.time) < theirs:
+        return True
+    is_left_over = 0 < theirs < ours and new.state.time <= held.state.time  # on a host that survived the old cluster
+    return held.state < new.state and not is_left_over
+
+
+def _founded(reading: Reading) -> float:
+    founded = reading.document.get("founded")
+    return founded if isinstance(founded, float) else 0.0
+
+
+def changed_cursor(cursor: Mapping[str, Value], changes: Mapping[str, Value]) -> dict[str, Value]:
+    """Return a cursor with some fields replaced. Null removes a field."""
+    return {name: item for name, item in {**cursor, **changes}.items() if item is not None}
+
+
+def updated(held: Held, member: Held, update: Mapping[str, Any]) -> Held:
+    """Apply the `update` of a member that lacks some of the held writes (`store.crdt.cursor.Update`)."""
+    ours = held.reading.state
+    removed = patch_from_json(update["removed"])
+    written = patch_from_json(update["written"])
+    permanent = overlay(overlay(overlay(ours.value, held.hidden), removed), written)
+    value = overlay(permanent, patch_from_json(update["overrides"]))
+
+    theirs = member.reading.state
+    if update["takes_rollout"] or is_same_stage(ours.stage, theirs.stage):
+        whole = _with_rollout_of(theirs, value)
+    elif _ends_rollout(ours, theirs, [*removed, *written, *changed_paths(ours.value, value)]):
+        whole = value
+    else:
+        whole = _with_rollout_of(ours, value)
+
+    reading = _reading_with(whole, held.reading, member.reading)
+    return Held(reading, changed_cursor(member.cursor, update["ahead"]), diff(value, permanent))
+
+
+def _ends_rollout(ours: State, theirs: State, written: list[Path]) -> bool:
+    """Return whether the member has written a key of a rollout that only the program has. That write wins."""
+    if ours.stage is None or (theirs.stage is not None and theirs.stage.key == ours.stage.key):
+        return False
+    return overlaps(owned_registers(ours.stage, ours.value), written)
+
+
+def _with_rollout_of(state: State, value: Value) -> Value:
+    if state.stage is not None:
+        with suppress(TooLargeError, UnfitRolloutError):  # as in a merge, a rollout that does not fit ends
+            return staged(value, rebased(state.stage, state.value, value))
+    return value
+
+
+def _reading_with(whole: Value, ours: Reading, theirs: Reading) -> Reading:
+    """Return the reading for a document that may mix two states. No node has a mix, so its tag matches no state."""
+    generation = Generation(max(ours.generation, theirs.generation))
+    state = replace(theirs.state, whole=whole, generation=generation)
+    if state.text == theirs.state.text:
+        return theirs
+    if state.text == ours.state.text:
+        return ours
+    tag = f"{generation}-{tag_of(b'mixed ' + state.text)}"
+    return Reading(state, tag, {**theirs.document, "value": whole, "generation": generation, "tag": tag})
+
+
+def kept_keys(ours: State, theirs: State) -> list[Path]:
+    """Return the keys that some host reads differently in the program's state than in the member's."""
+    if ours.text == theirs.text:
+        return []
+    paths = {*changed_paths(ours.value, theirs.value), *changed_paths(ours.newest, theirs.newest)}
+    return sorted(paths or {change.path for change in ours.pending})  # or else only the stages' hosts differ

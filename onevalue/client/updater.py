@@ -1,0 +1,275 @@
+"""The background threads behind `onevalue.watch()`, in one process.
+
+They hold no reference to the `Watched`, so that it can be collected. Observers and the cache file have threads of their
+own, so that neither can delay an update.
+"""
+
+import logging
+import math
+import os
+import secrets
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from onevalue.client.cache_file import REFRESH_INTERVAL_S, CacheFile
+from onevalue.client.event_stream import StateFollower
+from onevalue.client.held_state import Held
+from onevalue.client.responses import Reading
+from onevalue.client.subscription import Disconnected, Received, Streams, Subscription
+from onevalue.client.threads import Worker, start_thread
+from onevalue.common.signals import Signal
+from onevalue.document.values import Value
+
+CACHED_WAIT_MAX_S = 3.0  # how long the first read waits for a node if the cache file has a state
+RESTART_PAUSE_S = 2.0  # the pause after an internal error
+FLUSH_TIME_MAX_S = 1.0  # how long an exiting process waits for its cache file
+
+OBSERVED_STATES_MAX = 64
+"""The states that may wait for slow observers, each with up to 128 KiB of JSON. The oldest are skipped."""
+
+_LOG = logging.getLogger("onevalue")
+
+
+@dataclass(frozen=True)
+class Setup:
+    """What all updaters of one watch share.
+
+    Attributes:
+        observers: by the token that `observe` made for each.
+        wakers: notified of each change, and of the end of the watch.
+    """
+
+    nodes: Streams
+    name: str | None
+    cache: CacheFile | None
+    has_default: bool
+    observers: dict[object, Callable[[Reading], object]] = field(default_factory=dict)
+    wakers: Signal[[]] = field(default_factory=lambda: Signal(lambda _: None))  # a waker raises if its loop has closed
+
+
+@dataclass(frozen=True)
+class Copy:
+    """All that a watch knows of the value. It is replaced whole, so other threads and forked processes can read it.
+
+    Attributes:
+        reading: the state as this host sees it. Callers get this one, and may modify its value.
+        document: the same value for evaluating flags, which no caller can reach.
+        change: the last reading that changed the value.
+        is_cached: whether the state comes from the cache file, and no node has confirmed it.
+        received_s: when a node last sent anything, by the monotonic clock.
+        current_at: the Unix time at which the state was last known to be current.
+    """
+
+    held: Held | None = None
+    reading: Reading | None = None
+    document: Value = None
+    change: Reading | None = None
+    is_cached: bool = False
+    received_s: float = -math.inf
+    current_at: float = -math.inf
+
+    def showing(self, held: Held, reading: Reading, *, is_cached: bool) -> "Copy":
+        return replace(self, held=held, reading=reading.copied(), document=reading.value, is_cached=is_cached)
+
+
+class Updater:
+    """Keeps `copy` up to date, from `start` until `stop`.
+
+    Attributes:
+        trouble: as in `Watched`.
+        successors: by process id, the updater that has replaced this one.
+    """
+
+    def __init__(self, setup: Setup, copy: Copy) -> None:
+        self.copy = copy
+        self.trouble: str | None = None
+        self.successors: dict[int, Updater] = {}
+        self._setup = setup
+        self._pid = os.getpid()
+        self._is_stopped = False
+        self._has_ended = False
+        self._subscription: Subscription | None = None
+        self._known = threading.Event()
+        self._wait_until_s = time.monotonic() + setup.nodes.timeout_s
+        self._observing = Worker(OBSERVED_STATES_MAX)
+        self._saving = Worker(waiting_max=1)
+        self._saved: Held | None = None
+        self._saved_s = -math.inf
+        self._failures: dict[str, str] = {}  # the reason for each URL that has failed since the last state
+        self._is_offline = False
+        self._logged_trouble: str | None = None
+
+    @property
+    def is_running(self) -> bool:
+        """False in a forked process, which has none of its parent's threads, and after the thread has died."""
+        return self._pid == os.getpid() and not self._has_ended
+
+    def load_cache(self) -> None:
+        """Start from the cache file, unless the state of a parent process is more recent."""
+        cache = self._setup.cache
+        saved = None if cache is None else cache.load()
+        if saved is not None and saved.current_at > self.copy.current_at:
+            copy = self.copy.showing(saved.held, saved.held.reading.on(saved.host), is_cached=True)
+            self.copy = replace(copy, current_at=saved.current_at)
+        if saved is not None:
+            self._wait_until_s = min(self._wait_until_s, time.monotonic() + CACHED_WAIT_MAX_S)
+
+    def start(self) -> None:
+        if not start_thread(self._run):
+            self._has_ended = True
+            self._continue_offline("cannot start a thread")
+
+    def stop(self) -> None:
+        """End the threads and close the connection. This takes no lock, so a finalizer may call it."""
+        self._is_stopped = True
+        if self._subscription is not None:
+            self._subscription.close()
+
+    def wait_for_first_state(self) -> None:
+        """Return when a node has responded, all have failed, or the time is up."""
+        if self._known.is_set() or self._known.wait(max(0.0, self._wait_until_s - time.monotonic())):
+            return
+        if self._saved is None:  # or else only the cache file is slow
+            self._warn_offline(self._reasons())
+        self._known.set()
+
+    def release_readers(self) -> None:
+        self._known.set()
+
+    def flush(self) -> None:
+        self._saving.wait_until_idle(FLUSH_TIME_MAX_S)
+
+    def _run(self) -> None:
+        try:
+            while not self._is_stopped:
+                try:
+                    self._follow()
+                except Exception:  # noqa: BLE001  # logged, and the program keeps getting updates
+                    if self._is_stopped:
+                        return
+                    _LOG.exception("the watch failed unexpectedly, and reconnects")
+                    self._continue_offline("an internal error")
+                    time.sleep(RESTART_PAUSE_S)
+        finally:
+            self._has_ended = True
+            self._known.set()
+            self._observing.close()
+            self._saving.close()
+
+    def _follow(self) -> None:
+        follower = StateFollower(self.copy.held, self._setup.name)
+        self._subscription = Subscription(self._setup.nodes, follower, secrets.SystemRandom())
+        if self._is_stopped:  # before there was a subscription to close
+            return
+        is_streaming = False
+        for event in self._subscription:
+            if self._is_stopped:
+                return
+            match event:
+                case Received():
+                    self._received(event, follower)
+                    is_streaming = follower.has_state
+                case Disconnected():
+                    self.trouble = f"{event.url}: {event.reason}"
+                    if not is_streaming:  # a working stream that ends is not a failure
+                        self._failed(event)
+                    is_streaming = False
+
+    def _received(self, event: Received, follower: StateFollower) -> None:
+        self.trouble = event.trouble
+        self.copy = replace(self.copy, received_s=time.monotonic())
+        held = follower.held
+        if held is None or not follower.has_state:  # response headers alone prove nothing
+            return
+        self._failures.clear()
+        if follower.is_ignoring and self.copy.is_cached:
+            self._continue_offline(str(event.trouble))
+            return
+        self._is_offline = False
+        readings = event.readings
+        if self.copy.is_cached and not readings:  # the node has confirmed the cached state
+            readings = [held.reading]
+        for reading in readings:
+            self._show(self.copy.showing(held, self._setup.nodes.place.read(reading), is_cached=False))
+        if follower.is_ignoring:
+            self._known.set()
+        else:
+            self.copy = replace(self.copy, held=held, current_at=time.time())
+            self._save(held)
+        self._log_trouble(event)
+
+    def _log_trouble(self, event: Received) -> None:
+        """Log why the program does not read the node's state, if that has lasted until a heartbeat."""
+        if event.trouble is None:
+            self._logged_trouble = None
+        elif event.is_heartbeat and self._logged_trouble is None:
+            self._logged_trouble = event.trouble
+            _LOG.warning("%s", event.trouble)
+
+    def _save(self, held: Held) -> None:
+        """Save a new state, or mark the saved one as current. The first read waits for the first save."""
+        cache = self._setup.cache
+        if cache is None or not held.reading.state.count:
+            self._known.set()
+        elif held is not self._saved or time.monotonic() >= self._saved_s + REFRESH_INTERVAL_S:
+            self._saved = held
+            self._saved_s = time.monotonic()
+            self._saving.submit(partial(self._write_cache, cache, held))
+
+    def _write_cache(self, cache: CacheFile, held: Held) -> None:
+        cache.save(held, self._setup.nodes.place.host)
+        self._known.set()
+
+    def _failed(self, event: Disconnected) -> None:
+        self._failures[event.url] = event.reason
+        if self._failures.keys() >= set(self._setup.nodes.urls):
+            self._continue_offline(self._reasons())
+
+    def _reasons(self) -> str:
+        return "; ".join(f"{url}: {self._failures.get(url, 'no response yet')}" for url in self._setup.nodes.urls)
+
+    def _continue_offline(self, reason: str) -> None:
+        """Give readers, iterators and observers whatever value is available."""
+        self._warn_offline(reason)
+        self._show(self.copy)
+        self._known.set()
+
+    def _warn_offline(self, reason: str) -> None:
+        """Say once per outage what the program reads, and why."""
+        self.trouble = reason
+        if not self._is_offline and (fallback := self._fallback()) is not None:
+            self._is_offline = True
+            _LOG.warning("no node has sent its value, continuing with %s: %s", fallback, reason)
+
+    def _fallback(self) -> str | None:
+        copy = self.copy
+        if copy.is_cached and self._setup.cache is not None:
+            age_s = max(0.0, time.time() - copy.current_at)
+            return f"the value in {self._setup.cache.path}, which was current {age_s:.0f} s ago"
+        if copy.reading is not None:
+            return "the last value"
+        return "the default" if self._setup.has_default else None
+
+    def _show(self, copy: Copy) -> None:
+        """Make a copy current, and notify observers and iterators if its value differs from the last that they got."""
+        reading = copy.reading
+        if reading is None or (copy.change is not None and copy.change.state.text == reading.state.text):
+            self.copy = copy
+            return
+        self.copy = replace(copy, change=reading)
+        self._setup.wakers.send()
+        if self._setup.observers:
+            self._observing.submit(partial(self._notify, list(self._setup.observers), reading))
+
+    def _notify(self, tokens: list[object], reading: Reading) -> None:
+        for token in tokens:
+            observer = self._setup.observers.get(token)
+            if observer is None or self._is_stopped:
+                continue
+            try:
+                observer(reading)
+            except BaseException:  # noqa: BLE001  # even `sys.exit` in an observer must not end the notifications
+                _LOG.exception("an observer of the value failed")

@@ -1,0 +1,12 @@
+"""The ids in programs' heartbeats. An id names the member that it is meant for, so any member can forward it there."""
+
+_SEPARATOR = "@member:"  # a script's own id may well contain a plain @
+
+
+def addressed_id(token: str, member: str) -> str:
+    return f"{token}{_SEPARATOR}{member}"
+
+
+def member_of(identifier: str) -> str:
+    """Return the member that an id names; "" if it names none, as in release 0.4."""
+    return identifier.partition(_SEPARATOR)[2]

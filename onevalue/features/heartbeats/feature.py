@@ -1,0 +1,30 @@
+"""The heartbeat route within a node."""
+
+from functools import partial
+
+from onevalue.features.heartbeats.forwarding import PATH, Forwarder
+from onevalue.features.heartbeats.routes import HeartbeatRoutes
+from onevalue.node.assembly import Parts
+from onevalue.node.config import NodeConfig
+from onevalue.node.feature import Feature
+from onevalue.node.world import World
+from onevalue.replication.feature_calls import MemberCalls
+from onevalue.web.openapi.builders import OBJECT
+from onevalue.web.openapi.components import response
+from onevalue.web.router import Level, Route
+
+
+def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
+    forwarder = Forwarder(world.reactor, MemberCalls(parts.replicator, partial(world.call_member, path=PATH)))
+    handlers = HeartbeatRoutes(parts.name, parts.programs, forwarder)
+    route = Route(
+        "POST /v1/heartbeat",
+        Level.READ,
+        handlers.heartbeat,
+        "reportHeartbeat",
+        "Confirm the state that a stream delivered (`tag`), or report a watcher's progress (`program`, `state`)",
+        response("an object; after a receipt, `pause_s` is the time to wait before the next", OBJECT),
+        (409,),
+        body="Heartbeat",
+    )
+    return Feature(services=[forwarder], routes=lambda *_: [route], calls={PATH: handlers.receive_batch})

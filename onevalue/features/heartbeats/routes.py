@@ -1,0 +1,63 @@
+"""Record the heartbeats that are meant for this member, and forward the others."""
+
+from typing import Final
+
+from twisted.web.iweb import IRequest
+
+from onevalue.common.host_counts import remote_host
+from onevalue.common.stream_ids import member_of
+from onevalue.features.heartbeats.forwarding import Forwarder
+from onevalue.features.heartbeats.messages import FIELD_SIZE_MAX, Heartbeat, Result, encode_results, parse_batch
+from onevalue.health.programs import Programs
+from onevalue.health.progress import STATES
+from onevalue.store.state import shortened
+from onevalue.web.requests import Body
+from onevalue.web.responses import ProblemError, respond_json
+
+RECEIPTS_PER_S: Final = 1000  # programs pause between receipts, so that frequent writes cause about this many
+
+
+class HeartbeatRoutes:
+    def __init__(self, name: str, programs: Programs, forwarder: Forwarder) -> None:
+        self._name = name
+        self._programs = programs
+        self._forwarder = forwarder
+
+    async def heartbeat(self, request: IRequest) -> bytes:
+        heartbeat = _heartbeat_in(request)
+        member = member_of(heartbeat.id)
+        if member in {"", self._name}:
+            result = self._record(heartbeat)
+        else:
+            result = await self._forwarder.forward(member, heartbeat._replace(address=heartbeat.address or self._name))
+        if heartbeat.tag and result is None:
+            raise ProblemError(409, "no reachable member has a stream with that id; retry, or reconnect")
+        if result is None and not self._forwarder.is_member(member):
+            raise ProblemError(409, "the member that this id names has left or failed; report to another")
+        return respond_json(request, {"pause_s": result} if heartbeat.tag else {})
+
+    async def receive_batch(self, body: bytes) -> bytes:
+        return encode_results([self._record(heartbeat) for heartbeat in parse_batch(body)])
+
+    def _record(self, heartbeat: Heartbeat) -> Result:
+        programs = self._programs
+        if not heartbeat.tag:
+            programs.report(heartbeat.id, heartbeat.program, heartbeat.address, heartbeat.state)
+        elif programs.confirm(heartbeat.id, heartbeat.tag):
+            programs.note_kept(heartbeat.id, heartbeat.kept)
+        else:
+            return None
+        return len(programs) / RECEIPTS_PER_S
+
+
+def _heartbeat_in(request: IRequest) -> Heartbeat:
+    """Raise ProblemError (400) if the request is malformed."""
+    body = Body(request, ("id", "program", "state", "tag", "kept"))
+    if body.has("tag"):
+        heartbeat = Heartbeat(body.text("id"), tag=body.text("tag"), kept=body.optional("kept", (str,), ""))
+    elif (state := body.text("state")) in STATES:
+        address = remote_host(request.getClientAddress()) or ""
+        heartbeat = Heartbeat(body.text("id"), program=body.text("program"), state=state, address=address)
+    else:
+        raise ProblemError(400, f"state must be one of {', '.join(STATES)}")
+    return Heartbeat(*(shortened(field, FIELD_SIZE_MAX) for field in heartbeat))

@@ -1,0 +1,157 @@
+"""The `cursor` events of /v1/watch, which tell a program what to take from each state (docs/failover.md).
+
+store/crdt/cursor.py decides that. After a failover, thousands of programs present the same cursor, so everything that
+is derived from one is shared between their streams.
+"""
+
+import json
+from collections.abc import Callable, Mapping
+from functools import lru_cache
+from typing import Final
+from weakref import WeakValueDictionary
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.document.values import Value, canonical, object_text
+from onevalue.store.crdt.cursor import Cursor, update_for
+from onevalue.store.crdt.registers import EMPTY_OBJECT, Patch, is_within, patch_to_json
+from onevalue.store.crdt.stamps import Timer
+from onevalue.store.state import context_of
+from onevalue.web.event_stream import EventStream, named_event
+from onevalue.web.responses import ProblemError
+from onevalue.web.server.request import LimitedRequest
+from onevalue.web.state_events import Snapshot, StateTopic
+
+CURSORS_SIZE_MAX: Final = 16 * 1024 * 1024
+"""Bytes of JSON for the distinct cursors that streams hold because this node lacks some of their writes."""
+
+SMALL_CURSOR_SIZE: Final = 4096  # a cursor up to this size is always accepted, so that large ones cannot block it
+RESULTS_CACHED_MAX: Final = 32
+
+
+class Cursors:
+    """Parses the cursors of requests, and encodes the events for them."""
+
+    def __init__(self, wall_clock: Callable[[], float]) -> None:
+        self.wall_clock = wall_clock
+        self.member_fields = lru_cache(RESULTS_CACHED_MAX)(_member_fields)
+        self.update = lru_cache(RESULTS_CACHED_MAX)(self._update)
+        self._parse = lru_cache(RESULTS_CACHED_MAX)(_parse)
+        self._held: WeakValueDictionary[bytes, Cursor] = WeakValueDictionary()
+
+    def events_for(self, request: LimitedRequest, states: StateTopic) -> "CursorEvents | None":
+        """Return the topic for a client that asks for cursors; None for any other.
+
+        Raises:
+            ProblemError: 503 if this node would have to hold too many large cursors.
+        """
+        text = request.content.read() if request.method == b"POST" else request.getHeader(b"OneValue-Cursor")
+        if text is None:
+            return None
+        cursor = self._parse(text)
+        member = states.snapshot.cursor
+        if cursor is not None and not (cursor.is_comparable(member) and cursor.is_covered_by(member)):
+            self._require_room(cursor)
+            cursor = self._shared(cursor)
+        return CursorEvents(self, states, cursor)
+
+    def _require_room(self, cursor: Cursor) -> None:
+        if len(cursor.text) <= SMALL_CURSOR_SIZE or cursor.text in self._held:
+            return
+        if len(cursor.text) + sum(map(len, self._held)) > CURSORS_SIZE_MAX:
+            raise ProblemError(503, "too many programs are ahead of this node; try another node, or retry later")
+
+    def _shared(self, cursor: Cursor) -> Cursor:
+        return self._held.setdefault(cursor.text, cursor)
+
+    def _update(self, cursor: Cursor, snapshot: Snapshot, expired: frozenset[Timer]) -> tuple[Cursor, bytes]:
+        """Return a program's next cursor, and the event's `update` field."""
+        update = update_for(cursor, snapshot.state, expired)
+        deepest_first = sorted(update.removed, key=len, reverse=True)
+        fields: dict[str, Value] = {
+            "removed": patch_to_json(dict.fromkeys(deepest_first, b"")),
+            "written": patch_to_json(update.written),
+            "overrides": patch_to_json(_visible_entries(update.overrides)),
+            "takes_rollout": update.takes_rollout,
+            "ahead": snapshot.cursor.changes_to(update.cursor),
+        }
+        return self._shared(update.cursor), canonical(fields)
+
+
+class CursorEvents:
+    """The topic of one stream's `cursor` events. Reading `event` counts as sending it.
+
+    Args:
+        program: the cursor that the program presented; None if it has none that this node can read.
+    """
+
+    __slots__ = ("_cursors", "_expiries", "_program", "_sent", "_states")
+
+    def __init__(self, cursors: Cursors, states: StateTopic, program: Cursor | None) -> None:
+        self._cursors = cursors
+        self._states = states
+        self._program = program  # None once this node has all of its writes
+        self._sent: Snapshot | None = None
+        self._expiries = 0
+
+    @property
+    def version(self) -> object:
+        snapshot = self._states.snapshot
+        return snapshot.version, snapshot.cursor, self._expiries
+
+    @property
+    def event(self) -> bytes:
+        snapshot = self._states.snapshot
+        fields = self._cursors.member_fields(self._sent, snapshot)
+        self._sent = snapshot
+        return named_event("cursor", object_text({**fields, **self._comparison(snapshot)}))
+
+    def beat(self, stream: EventStream) -> None:
+        """Send a heartbeat, and end the overrides that only the program has if they are due."""
+        stream.beat()
+        if self._expired(self._states.snapshot):
+            self._expiries += 1
+            stream.notify()
+
+    def _comparison(self, snapshot: Snapshot) -> Mapping[str, bytes]:
+        """Return the fields that say how the state relates to the program's value, and advance the program's cursor."""
+        program = self._program
+        if program is None or not program.is_comparable(snapshot.cursor):
+            return {}
+        if program.is_covered_by(snapshot.cursor):
+            self._program = None
+            return {"has_all": b"true"}
+        self._program, update = self._cursors.update(program, snapshot, self._expired(snapshot))
+        return {"update": update}
+
+    def _expired(self, snapshot: Snapshot) -> frozenset[Timer]:
+        # No countdown of this node knows these timers, so their deadline is read from the wall clock.
+        if self._program is None or not self._program.is_comparable(snapshot.cursor):
+            return frozenset()
+        now = self._cursors.wall_clock()
+        return frozenset(timer for timer in self._program.timers_beyond(snapshot.cursor) if timer.until <= now)
+
+
+def _parse(text: bytes) -> Cursor | None:
+    """Return None for an empty or unreadable cursor. The program then orders states by generation."""
+    try:
+        cursor = Cursor.from_json(json.loads(text))
+        cursor.text  # noqa: B018  # compute it now, so that hashing cannot fail later
+    except (ValueError, RecursionError, RemoteProtocolError):
+        return None
+    return cursor
+
+
+def _member_fields(sent: Snapshot | None, snapshot: Snapshot) -> Mapping[str, bytes]:
+    """Return the fields that describe this node's state, as far as they changed since the stream's last event."""
+    hidden = context_of(snapshot.state).hidden
+    changes = dict(snapshot.cursor.fields) if sent is None else sent.cursor.changes_to(snapshot.cursor)
+    fields = {"changes": canonical(changes)}
+    if hidden != ({} if sent is None else context_of(sent.state).hidden):
+        fields["hidden"] = canonical(patch_to_json(hidden))
+    return fields
+
+
+def _visible_entries(overrides: Patch) -> Patch:
+    """Drop the overrides below an overridden key, because the JSON of a patch has no order."""
+    replaced = {path for path, text in overrides.items() if text != EMPTY_OBJECT}
+    return {path: text for path, text in overrides.items() if not (path and is_within(path[:-1], replaced))}

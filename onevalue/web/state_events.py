@@ -1,0 +1,142 @@
+"""The events of /v1/watch that carry states. Each is encoded once, for all streams."""
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from onevalue.common.caching import cached_property
+from onevalue.store.crdt.cursor import Cursor
+from onevalue.store.state import State, context_of
+from onevalue.store.store import Store
+from onevalue.web.event_stream import EventStream, Topic, event
+from onevalue.web.responses import state_text
+from onevalue.web.server.request import LimitedRequest
+
+
+class Snapshot:
+    """One state of the node, and what streams derive from it.
+
+    Attributes:
+        version: the tag and `founded`. A merge with a restored cluster can change `founded` alone, and clients may be
+            waiting for that.
+    """
+
+    def __init__(self, state: State, founded: float, node: str) -> None:
+        self.state = state
+        self.version = f"{state.tag} {founded}"
+        self._founded = founded
+        self._node = node
+
+    @cached_property
+    def event(self) -> bytes:
+        more: dict[str, object] = {"node": self._node}
+        if self._founded:
+            more["founded"] = self._founded
+        return event(self.state.tag, state_text(self.state, more))
+
+    @cached_property
+    def cursor(self) -> Cursor:
+        return Cursor.of(self.state)
+
+
+class StateTopic:
+    """A topic whose events are states."""
+
+    @property
+    def snapshot(self) -> Snapshot:
+        raise NotImplementedError
+
+    @property
+    def version(self) -> str:
+        return self.snapshot.version
+
+    @property
+    def event(self) -> bytes:
+        return self.snapshot.event
+
+
+class NewestState(StateTopic):
+    """The store's state. If `is_local`, that is this host's value instead of the whole document."""
+
+    def __init__(self, store: Store, *, is_local: bool) -> None:
+        self._store = store
+        self._is_local = is_local
+        self._snapshot: Snapshot | None = None
+
+    @property
+    def snapshot(self) -> Snapshot:
+        store = self._store
+        state = store.here if self._is_local else store.current
+        if self._snapshot is None or self._snapshot.state is not state:
+            self._snapshot = Snapshot(state, context_of(store.current).founded, store.host)
+        return self._snapshot
+
+    def known_to(self, request: LimitedRequest) -> str | None:
+        """Return the current version if the client already has it."""
+        return self.version if request.getHeader(b"Last-Event-ID") == self.snapshot.state.tag.encode() else None
+
+
+class WrittenState(StateTopic):
+    """The newest state that the exported files are known to contain, once `advance` has returned.
+
+    Args:
+        written: returns a Deferred that fires when the files are up to date.
+    """
+
+    def __init__(self, newest: NewestState, written: Callable[[], Deferred[Any]]) -> None:
+        self._newest = newest
+        self._written = written
+        self._snapshot = newest.snapshot
+
+    @property
+    def snapshot(self) -> Snapshot:
+        return self._snapshot
+
+    @property
+    def is_newest(self) -> bool:
+        return self._snapshot is self._newest.snapshot
+
+    async def advance(self) -> None:
+        snapshot = self._newest.snapshot
+        await self._written()
+        self._snapshot = snapshot
+
+
+class FileStream(EventStream):
+    """A stream that announces a state only after the exported files contain it. `written` is one of its topics."""
+
+    _log = Logger(namespace="onevalue.web.watch")
+
+    def __init__(
+        self,
+        request: LimitedRequest,
+        preamble: bytes,
+        topics: Sequence[Topic],
+        known: Sequence[object],
+        written: WrittenState,
+    ) -> None:
+        self._written = written
+        self._is_waiting = False
+        super().__init__(request, preamble, topics, known)
+
+    def notify(self) -> None:
+        """Send the newest state once the files contain it."""
+        if not self._is_waiting:
+            self._is_waiting = True
+            Deferred.fromCoroutine(self._notify_when_written()).addErrback(self._log_bug)
+
+    async def _notify_when_written(self) -> None:
+        try:
+            while not self.ended.called:
+                await self._written.advance()
+                super().notify()
+                if self._written.is_newest:
+                    return
+        finally:
+            self._is_waiting = False
+
+    def _log_bug(self, failure: Failure) -> None:
+        self._log.failure("unexpected error in a /v1/watch?files=true stream", failure)
