@@ -55,7 +55,7 @@ class CacheFile:
     """Reads and writes the cache file of some URLs. No method raises: a program must run without its cache too."""
 
     def __init__(self, directory: str | os.PathLike[str], urls: Sequence[str]) -> None:
-        self._urls = sorted(set(urls))
+        self._urls = sorted({url.rstrip("/") for url in urls})
         name = f"watch-{tag_of(json.dumps(self._urls).encode())}.json"
         self.path = Path(os.path.abspath(os.path.expanduser(directory))) / name  # noqa: PTH100, PTH111  # these never raise
         self._saved: Held | None = None

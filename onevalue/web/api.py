@@ -185,7 +185,15 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             (503,),
             parameters=("Last-Event-ID", "OneValue-Held", "files", "local"),
         ),
-        Route("POST /v1/watch", Level.READ, http.watchers.watch),  # the same, for a cursor too long for a header
+        Route(
+            "POST /v1/watch",
+            Level.READ,
+            http.watchers.watch,
+            "watchFromCursor",
+            "Internal: the same stream, for a client whose cursor is too long for a header",
+            response("the events of GET", TEXT, "text/event-stream"),
+            (503,),
+        ),
         Route(
             "GET /v1/history",
             Level.READ,

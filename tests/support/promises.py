@@ -32,6 +32,7 @@ INTERNAL_ROUTES = (
     "/notify",
     "/strict",
     "/peer/audit",
+    "/peer/heartbeats",
     "/peer/tokens",
     "/v1/backup",
     "/page/{name}",
