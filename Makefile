@@ -13,7 +13,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # Sets iterate in the same order in every run. `make test-extended` tries other orders.
 test test-all unit: export PYTHONHASHSEED = 0
 
-.PHONY: run demo drills test test-all test-extended unit lint format promises bench figures picture pictures simulate fuzz package deb packages clean
+.PHONY: run demo drills test test-all test-extended conformance unit lint format promises bench figures picture pictures simulate fuzz package deb packages clean
 
 # Keep the data in this clone, so that an experiment cannot become the initial value of a real fleet.
 run: export XDG_STATE_HOME = $(CURDIR)/demo
@@ -41,6 +41,9 @@ test-extended: $(VENV)/installed-lint $(VENV)/installed-test ## what CI omits: n
 	$(BIN)/python -m pytest -m "extended and alone" tests/e2e $(ARGS)
 	$(BIN)/python tools/check_package.py --all
 	$(BIN)/python tools/check_client.py --all
+
+conformance: $(VENV)/installed-test ## the table of docs/providers.md; needs root, nftables, haproxy, npm, go and mvn
+	$(BIN)/python -m tests.conformance $(ARGS)
 
 unit: TESTS = tests.unit tests.integration
 unit: $(VENV)/installed-test ## run the unit and integration tests with trial

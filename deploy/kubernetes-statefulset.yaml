@@ -29,6 +29,8 @@ spec:
     - {name: gossip-udp, port: 7946, protocol: UDP}
 ---
 # The environment of a program, for `envFrom`. A copy in another namespace needs the host onevalue.NAMESPACE.
+# Give each program its team's key too, as in FLAGD_SOURCE_SELECTOR=shop, and Python programs
+# FLAGD_STREAM_DEADLINE_MS=20000. See docs/providers.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -41,6 +43,8 @@ data:
   FLAGD_DEADLINE_MS: "5000" # how long a starting program waits for its flags
   FLAGD_RETRY_BACKOFF_MS: "100"
   FLAGD_RETRY_BACKOFF_MAX_MS: "200"
+  FLAGD_KEEP_ALIVE_TIME_MS: "8000" # without it, a member that loses power goes unnoticed for ten minutes
+  no_grpc_proxy: onevalue # otherwise gRPC sends the stream to http_proxy; Go programs need the host in NO_PROXY
   ONEVALUE_URL: http://onevalue:8080
 ---
 apiVersion: policy/v1

@@ -1,0 +1,126 @@
+"""Run scenarios concurrently, and print the table of results."""
+
+import argparse
+import shlex
+import shutil
+import sys
+import tempfile
+import threading
+import time
+import traceback
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+
+from tests.conformance.programs import PROGRAMS, PROVIDERS, command_of, version_of
+from tests.conformance.scenarios import SCENARIOS
+from tests.conformance.steps import Idle, Selects
+from tests.conformance.world import World
+from tests.drills.network import why_not
+
+TITLES = {
+    "watch": "`watch()`",
+    "twisted": "Twisted",
+    "exec": "`watch --exec`",
+    "python": "Python",
+    "node": "Node.js",
+    "go": "Go",
+    "java": "Java",
+}
+STARTING = threading.Semaphore(2)
+"""Starting a world takes most of a scenario's CPU time. The rest is mostly waiting."""
+
+
+def run(scenario, programs, quick):
+    """Return the finished world. Keep its logs if anything went wrong."""
+    if quick and scenario.row == "failure":
+        programs = [name for name in programs if name not in {"go", "java"}]
+    directory = Path(tempfile.mkdtemp(prefix="conformance-"))
+    with ExitStack() as cleanup:
+        world = World(directory, cleanup, programs)
+        try:
+            with STARTING:
+                world.start(scenario.balancer)
+            for step in scenario.steps:
+                step.run(world)
+        except Exception:  # noqa: BLE001  # the other scenarios continue
+            traceback.print_exc()
+            for name in programs:
+                world.problems[name].append("the scenario did not finish")
+    problems = [f"  {name}: {problem}" for name in programs for problem in world.problems[name]]
+    if problems:
+        print(f"FAILED {scenario.name} (logs in {directory})", *problems, sep="\n", flush=True)
+    else:
+        print(f"ok {scenario.name}", flush=True)
+        shutil.rmtree(directory)
+    return world
+
+
+def cell(scenario, world, program):
+    if program not in world.program_names:
+        return ""
+    if world.problems[program]:
+        return "FAILED"
+    if program in scenario.goes_back:
+        return "goes back"
+    if any(isinstance(step, Selects) and program in step.other_users for step in scenario.steps):
+        return "other users"
+    if program not in world.seconds:
+        return "yes"
+    seconds = world.seconds[program]
+    return f"{seconds:.1f}" if seconds < 10 else f"{seconds:.0f}"
+
+
+def print_table(worlds, programs):
+    titles = [f"{TITLES[name]} {version_of(name)}" if name in PROVIDERS else TITLES[name] for name in programs]
+    print(f"\n| Scenario | {' | '.join(titles)} |")
+    print("|---" * (1 + len(programs)) + "|")
+    for scenario, world in worlds:
+        print(f"| {scenario.name} | {' | '.join(cell(scenario, world, name) for name in programs)} |")
+
+
+def parse_arguments():
+    parser = argparse.ArgumentParser(prog="python -m tests.conformance", description=__doc__)
+    parser.add_argument("words", nargs="*", help="run only scenarios with one of these in their name or row")
+    parser.add_argument("--programs", type=lambda text: text.split(","), default=PROGRAMS, help=",".join(PROGRAMS))
+    parser.add_argument("--quick", action="store_true", help="leave Go and Java out of the failure scenarios")
+    parser.add_argument("--jobs", type=int, default=8, help="scenarios at once (default: 8)")
+    parser.add_argument("--build", action="store_true", help="only build the drivers, and print their commands")
+    arguments = parser.parse_args()
+    if unknown := set(arguments.programs) - set(PROGRAMS):
+        parser.error(f"unknown programs: {', '.join(sorted(unknown))}")
+    return arguments
+
+
+def idle_s(scenario):
+    return sum(step.seconds for step in scenario.steps if isinstance(step, Idle))
+
+
+def main():
+    arguments = parse_arguments()
+    programs = arguments.programs
+    with ThreadPoolExecutor() as pool:
+        commands = list(pool.map(command_of, programs))
+    if arguments.build:
+        print(*map(shlex.join, commands), sep="\n")
+        return 0
+    if reason := why_not():
+        sys.exit(f"cannot run the conformance suite: {reason}")
+    words = arguments.words or [""]
+    chosen = [scenario for scenario in SCENARIOS if any(word in f"{scenario.row} {scenario.name}" for word in words)]
+    if not chosen:
+        sys.exit(f"no scenario matches {' or '.join(words)}")
+
+    began = time.monotonic()
+    with ThreadPoolExecutor(arguments.jobs) as pool:
+        longest_first = sorted(chosen, key=idle_s, reverse=True)
+        running = {scenario.name: pool.submit(run, scenario, programs, arguments.quick) for scenario in longest_first}
+    worlds = [(scenario, running[scenario.name].result()) for scenario in chosen]
+    print_table(worlds, programs)
+    passes = [not world.problems[name] for _, world in worlds for name in world.program_names]
+    print(f"\nfinished in {time.monotonic() - began:.0f} s")
+    print(f"conformance: {passes.count(True)} passed, {passes.count(False)} failed")
+    return int(not all(passes))
+
+
+sys.exit(main())

@@ -1,0 +1,76 @@
+// The conformance driver for flagd's Go provider. ../../programs.py describes the protocol.
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"log"
+	"os"
+	"strings"
+	"time"
+
+	flagd "github.com/open-feature/go-sdk-contrib/providers/flagd/pkg"
+	"github.com/open-feature/go-sdk/openfeature"
+)
+
+const sampleInterval = 50 * time.Millisecond
+
+type question struct {
+	Flag       string
+	User       string
+	Attributes map[string]any
+}
+
+func evaluate(client *openfeature.Client, questions []question) string {
+	var results strings.Builder
+	for _, asked := range questions {
+		user := openfeature.NewEvaluationContext(asked.User, asked.Attributes)
+		value, err := client.BooleanValue(context.Background(), asked.Flag, false, user)
+		switch {
+		case err != nil:
+			results.WriteByte('-')
+		case value:
+			results.WriteByte('1')
+		default:
+			results.WriteByte('0')
+		}
+	}
+	return results.String()
+}
+
+func follow(client *openfeature.Client, flags []string) {
+	var questions []question
+	for _, flag := range flags {
+		questions = append(questions, question{Flag: flag})
+	}
+	last := ""
+	for range time.Tick(sampleInterval) {
+		if results := evaluate(client, questions); results != last {
+			fmt.Println("reads", results)
+			last = results
+		}
+	}
+}
+
+func main() {
+	provider, err := flagd.NewProvider()
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := openfeature.SetProviderAndWait(provider); err != nil {
+		log.Print(err) // the provider retries
+	}
+	client := openfeature.NewDefaultClient()
+	go follow(client, os.Args[1:])
+
+	input := json.NewDecoder(bufio.NewReader(os.Stdin))
+	for {
+		var questions []question
+		if input.Decode(&questions) != nil {
+			return
+		}
+		fmt.Println("results", evaluate(client, questions))
+	}
+}

@@ -1,0 +1,36 @@
+// The conformance driver for flagd's Node.js provider. ../../programs.py describes the protocol.
+import { createInterface } from 'node:readline';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { FlagdProvider } from '@openfeature/flagd-provider';
+import { OpenFeature } from '@openfeature/server-sdk';
+
+const SAMPLE_INTERVAL_MS = 50;
+
+await OpenFeature.setProviderAndWait(new FlagdProvider()).catch(console.error); // the provider retries
+const client = OpenFeature.getClient();
+
+async function evaluate(questions) {
+  let results = '';
+  for (const { flag, user, attributes } of questions) {
+    const context = user ? { ...attributes, targetingKey: user } : { ...attributes };
+    const details = await client.getBooleanDetails(flag, false, context);
+    results += details.errorCode ? '-' : Number(details.value);
+  }
+  return results;
+}
+
+async function follow(flags) {
+  let last = '';
+  for (;;) {
+    const results = await evaluate(flags.map((flag) => ({ flag })));
+    if (results !== last) console.log('reads', results);
+    last = results;
+    await sleep(SAMPLE_INTERVAL_MS);
+  }
+}
+
+follow(process.argv.slice(2));
+for await (const line of createInterface({ input: process.stdin })) {
+  console.log('results', await evaluate(JSON.parse(line)));
+}
+process.exit(0);

@@ -1,0 +1,31 @@
+"""The line protocol of the Python drivers. ../../programs.py describes it."""
+
+import json
+import sys
+import threading
+import time
+
+SAMPLE_INTERVAL_S = 0.05
+CHARACTERS = {True: "1", False: "0", None: "-"}
+
+
+def say(word, results):
+    sys.stdout.write(f"{word} {''.join(CHARACTERS[result] for result in results)}\n")
+    sys.stdout.flush()
+
+
+def serve(evaluate):
+    """Run until standard input ends. `evaluate(flag, user, attributes)` returns None for the program's default."""
+    threading.Thread(target=_follow, args=(evaluate, sys.argv[1:]), daemon=True).start()
+    for line in sys.stdin:
+        say("results", [evaluate(**question) for question in json.loads(line)])
+
+
+def _follow(evaluate, flags):
+    last = None
+    while True:
+        results = [evaluate(flag, "", {}) for flag in flags]
+        if results != last:
+            say("reads", results)
+        last = results
+        time.sleep(SAMPLE_INTERVAL_S)

@@ -1,0 +1,25 @@
+"""The conformance driver for `onevalue watch --exec`. It evaluates flags in the value that the last run received."""
+
+import json
+import subprocess
+import sys
+import threading
+
+from protocol import serve
+
+import onevalue
+
+END_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"]
+PRINT_INPUT_AS_ONE_LINE = r"tr -d '\n'; echo"
+
+
+def receive():
+    for line in watcher.stdout:
+        flags.value = json.loads(line)
+
+
+flags = onevalue.FixedFlags({})
+command = [sys.executable, "-m", "onevalue.cli.main", "watch", "--exec", "sh", "-c", PRINT_INPUT_AS_ONE_LINE]
+watcher = subprocess.Popen([*END_WITH_PARENT, *command], stdout=subprocess.PIPE)
+threading.Thread(target=receive, daemon=True).start()
+serve(lambda flag, user, attributes: flags.enabled(flag, user or None, default=None, **attributes))

@@ -1,0 +1,147 @@
+"""The programs under test, and how their drivers are built.
+
+A driver takes its settings from the environment, and speaks this line protocol:
+
+- Its arguments are flags. It evaluates them every 50 ms, and prints `reads 10-` whenever a result has changed.
+- Each line of input is a JSON array of questions, such as `{"flag": "shop.nav", "user": "ann", "attributes": {}}`.
+  It responds with `results 10-`. An empty user means none.
+- A result is 1 for true, 0 for false, and - if the program would use its default.
+- It exits at the end of its input.
+
+To run one by hand, build it with `python -m tests.conformance --build --programs go`, which prints its command. Then:
+
+    FLAGD_RESOLVER=in-process FLAGD_HOST=127.0.0.1 COMMAND shop.checkout
+"""
+
+import fcntl
+import hashlib
+import json
+import re
+import shutil
+import subprocess
+import sys
+import threading
+import time
+from pathlib import Path
+
+DRIVERS = Path(__file__).parent / "drivers"
+GUIDE = Path(__file__).parents[2] / "docs" / "providers.md"
+BUILD_TIME_MAX_S = 900
+RESULTS_TIME_MAX_S = 120
+
+OUR_CLIENTS = ("watch", "twisted", "exec")
+PROVIDERS = ("python", "node", "go", "java")
+PROGRAMS = OUR_CLIENTS + PROVIDERS
+
+_OUR_DRIVERS = {"watch": "watch.py", "twisted": "twisted_client.py", "exec": "watch_exec.py"}
+_BUILDS = {
+    "python": f"{sys.executable} -m pip install --quiet --no-deps --target lib --requirement requirements.txt",
+    "node": "npm ci --ignore-scripts --no-audit --no-fund",
+    "go": "go build -mod=readonly -o driver .",
+    "java": "mvn --batch-mode --quiet dependency:copy-dependencies -DexcludeTransitive -DoutputDirectory=lib"
+    " && javac -proc:none -cp 'lib/*' Driver.java",
+}
+_VERSIONS = {
+    "python": ("requirements.txt", r"openfeature-provider-flagd==(\S+)"),
+    "node": ("package.json", r'flagd-provider": "(.+)"'),
+    "go": ("go.mod", r"providers/flagd v(\S+)"),
+    "java": ("pom.xml", r">flagd</artifactId><version>([^<]+)"),
+}
+
+
+def version_of(provider):
+    lock_file, pattern = _VERSIONS[provider]
+    return re.search(pattern, (DRIVERS / provider / lock_file).read_text("utf-8"))[1]
+
+
+def built(provider):
+    """Return the directory of a provider's driver, next to the Python environment. The first call builds it."""
+    sources = sorted(path for path in (DRIVERS / provider).iterdir() if path.is_file())
+    digest = hashlib.sha256(b"".join(path.read_bytes() for path in sources)).hexdigest()[:8]
+    directory = Path(sys.prefix) / "conformance" / f"{provider}-{digest}"
+    directory.mkdir(parents=True, exist_ok=True)
+    with (directory / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (directory / "built").exists():
+            for path in sources:
+                shutil.copy(path, directory)
+            subprocess.run(_BUILDS[provider], shell=True, cwd=directory, check=True, timeout=BUILD_TIME_MAX_S)
+            (directory / "built").touch()
+    return directory
+
+
+def example_of(provider):
+    """Return the command of the guide's example for Go or Java, built with the driver's locked packages."""
+    directory = built(provider)
+    code = re.search(rf"```{provider}\n(.*?)```", GUIDE.read_text("utf-8"), re.DOTALL)[1]
+    source = directory / "example" / f"Example.{provider}"
+    source.parent.mkdir(exist_ok=True)
+    source.write_text(code, "utf-8")
+    if provider == "java":
+        return ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{directory}/lib/*", str(source)]
+    subprocess.run(
+        ["go", "build", "-o", "example/run", "./example"], cwd=directory, check=True, timeout=BUILD_TIME_MAX_S
+    )
+    return [f"{directory}/example/run"]
+
+
+def command_of(name):
+    if name in OUR_CLIENTS:
+        return [sys.executable, str(DRIVERS / "python" / _OUR_DRIVERS[name])]
+    directory = built(name)
+    commands = {
+        # With -S, only the locked packages can be imported.
+        "python": ["env", f"PYTHONPATH={directory}/lib", sys.executable, "-S", f"{directory}/provider.py"],
+        "node": ["node", f"{directory}/driver.mjs"],
+        "go": [f"{directory}/driver"],
+        # These options halve the CPU time of the start.
+        "java": [
+            "java",
+            "-XX:TieredStopAtLevel=1",
+            "-XX:+UseSerialGC",
+            "-cp",
+            f"{directory}:{directory}/lib/*",
+            "Driver",
+        ],
+    }
+    return commands[name]
+
+
+class Program:
+    """A running driver.
+
+    Attributes:
+        history: each change of what it reads, as the monotonic time and the results by flag.
+    """
+
+    def __init__(self, name, process, flags):
+        self.name = name
+        self.process = process
+        self.history = []
+        self._flags = flags
+        self._results = None
+        self._has_results = threading.Event()
+        threading.Thread(target=self._read_output, daemon=True).start()
+
+    def reads(self, wanted):
+        return bool(self.history) and wanted.items() <= self.history[-1][1].items()
+
+    def ask(self, questions):
+        """Return one character for each question, or None if the driver does not respond."""
+        self._has_results.clear()
+        self._results = None
+        self.process.stdin.write(json.dumps(questions) + "\n")
+        self.process.stdin.flush()
+        self._has_results.wait(RESULTS_TIME_MAX_S)
+        return self._results
+
+    def _read_output(self):
+        with self.process.stdout as lines:
+            for line in lines:
+                word, _, results = line.strip().partition(" ")
+                if word == "reads":
+                    self.history.append((time.monotonic(), dict(zip(self._flags, results, strict=True))))
+                elif word == "results":
+                    self._results = results
+                    self._has_results.set()
+        self._has_results.set()

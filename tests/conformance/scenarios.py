@@ -1,0 +1,316 @@
+"""The scenarios. Each starts with all programs connected to n1, and all three switches on."""
+
+from dataclasses import dataclass, replace
+from signal import SIGKILL
+
+from tests.conformance import steps as do
+from tests.conformance.document import BANNER, CHECKOUT, SEARCH, audience, trials
+from tests.conformance.network import Haproxy, Nat
+from tests.conformance.programs import OUR_CLIENTS, PROVIDERS
+
+ALL_MEMBERS = ("n1", "n2", "n3")
+FAILOVER_S = 30
+HEALTH_CHECK_S = 5
+"""How long the Service keeps sending new connections to a member that has failed."""
+
+IDLE_S = 30
+"""Long enough for Python's gRPC to throttle its keepalive, unless the stream is renewed."""
+
+FROZEN_PEER_S = {"python": 70}
+"""Python's gRPC waits 60 s for the response to a PING, and the provider has no setting for that."""
+
+OLD_BUCKETING = ("java",)
+"""The locked version predates the bucketing of April 2026. See "Minimum versions" in docs/providers.md."""
+
+
+@dataclass(frozen=True, slots=True)
+class Scenario:
+    """A story, and what programs must read.
+
+    Attributes:
+        goes_back: a known exception. These programs read a killed switch as on again, and the steps expect that.
+    """
+
+    row: str
+    name: str
+    steps: tuple
+    balancer: type = Nat
+    goes_back: tuple = ()
+
+
+def switch_off(flag, at="n1", within_s=5, *, measured=False):
+    return do.StartClock(), do.Write({flag: False}, at), do.Reads({flag: False}, within_s, measured=measured)
+
+
+def price_changes(count, at="n1"):
+    return tuple(do.Write({"shop.price": number + 1}, at) for number in range(count))
+
+
+def percentage(percent, marker):
+    """Set a percentage. Programs have that write when they read its marker."""
+    return (
+        do.StartClock(),
+        do.Write({"shop.nav": audience(percent=percent), marker: False}),
+        do.Reads({marker: False}),
+        do.Selects("shop.nav", percent, other_users=OLD_BUCKETING),
+    )
+
+
+def failover(*failure, idle_s=0, slower=None):
+    """Kill a switch, let n1 fail, and write a later switch at n2."""
+    return (
+        *switch_off(CHECKOUT),
+        do.InSync(),
+        do.Idle(idle_s),
+        do.StartClock(),
+        *failure,
+        do.Write({SEARCH: False}, at="n2"),
+        do.Idle(HEALTH_CHECK_S),
+        do.SendTo("n2"),
+        do.Reads({SEARCH: False}, FAILOVER_S, slower=slower or {}, measured=True),
+        do.StayedOff(CHECKOUT),
+    )
+
+
+def restart(member, successor, flag):
+    return (
+        do.SendTo(successor),
+        do.StartClock(),
+        do.Stop((member,)),
+        do.Write({flag: False}, at=successor),
+        do.Reads({flag: False}, FAILOVER_S, measured=member == "n1"),
+        do.Start((member,)),
+        do.InSync(),
+        do.Idle(5),  # half of the manifest's minReadySeconds
+    )
+
+
+def only_our_clients_keep(flag):
+    """Expect our clients to keep a switch off that their member lacks. Providers accept any document."""
+    return (
+        do.Reads({flag: False}, FAILOVER_S, OUR_CLIENTS),
+        do.StayedOff(flag, OUR_CLIENTS),
+        do.Reads({flag: True}, FAILOVER_S, PROVIDERS),
+    )
+
+
+SCALAR_ATTRIBUTES = (
+    ("shop.by_plan", "ann", {"plan": "pro"}, "1"),
+    ("shop.by_plan", "ann", {"plan": "free"}, "0"),
+    ("shop.by_plan", "ann", {"plan": "pr"}, "0"),
+    ("shop.by_plan", "", {"plan": "pro"}, "1"),
+    ("shop.by_seats", "ann", {"seats": 7}, "1"),
+    ("shop.by_seats", "ann", {"seats": "7"}, "1"),
+    ("shop.by_seats", "ann", {"seats": 2.5}, "1"),
+    ("shop.by_seats", "ann", {"seats": 70}, "0"),
+    ("shop.by_plan", "ann", {}, "0"),
+    ("shop.by_plan", "", {}, "0"),
+    ("shop.by_beta", "acme", {}, "1"),
+    ("shop.trial0", "", {}, "0"),
+    ("shop.absent", "ann", {}, "-"),
+)
+BOOLEAN_AND_LIST_ATTRIBUTES = (
+    ("shop.by_beta", "ann", {"beta": True}, "1"),
+    ("shop.by_beta", "ann", {"beta": False}, "0"),
+    ("shop.by_beta", "acme", {"beta": False}, "1"),
+    ("shop.by_group", "ann", {"groups": ["beta"]}, "1"),
+    ("shop.by_group", "ann", {"groups": ["staff", "beta"]}, "1"),
+    ("shop.by_group", "ann", {"groups": ["staff"]}, "0"),
+    ("shop.by_group", "ann", {"groups": []}, "0"),
+    ("shop.by_group", "acme", {"groups": ["staff"]}, "1"),
+)
+INVALID_FLAG = {"state": "ENABLED", "variants": {"on": True}, "defaultVariant": "gone"}
+
+MEANING = (
+    Scenario(
+        "meaning",
+        "10,000 users at three percentages",
+        (*percentage(2.5, CHECKOUT), *percentage(25, SEARCH), *percentage(90, BANNER)),
+    ),
+    Scenario(
+        "meaning",
+        "string, number and missing attributes",
+        (
+            do.Evaluates(SCALAR_ATTRIBUTES),
+            do.ExamplePrints("go", "checkout: true nav: false"),
+            do.ExamplePrints("java", "checkout: true nav: false"),
+        ),
+    ),
+    Scenario("meaning", "boolean and list attributes", (do.Evaluates(BOOLEAN_AND_LIST_ATTRIBUTES),)),
+    Scenario(
+        "meaning",
+        "a selector, and another team's invalid flag",
+        (
+            do.Write({"ads.broken": INVALID_FLAG}),
+            *switch_off(CHECKOUT),
+            do.Evaluates((("ads.broken", "ann", {}, "-"), ("shop.by_plan", "ann", {"plan": "pro"}, "1"))),
+            do.Evaluates((("ads.slot0", "ann", {}, "-"),), PROVIDERS),
+            do.Evaluates((("ads.slot0", "ann", {}, "1"),), OUR_CLIENTS),  # they have no selector
+        ),
+    ),
+)
+
+CHANGE = (
+    Scenario(
+        "change", "a switch", (*switch_off(CHECKOUT, at="n2", within_s=45, measured=True), do.StayedOff(CHECKOUT))
+    ),
+    Scenario(
+        "change",
+        "an override's expiry",
+        (
+            do.StartClock(),
+            do.Write({CHECKOUT: False}, query="for=10"),
+            do.Reads({CHECKOUT: False}),
+            do.Reads({CHECKOUT: True}, 15),
+        ),
+    ),
+    Scenario(
+        "change",
+        "a rollout's stage",
+        (
+            do.StartRollout({CHECKOUT: False}, on="n2"),
+            *switch_off(SEARCH),
+            do.Reads({CHECKOUT: True}),
+            do.StartClock(),
+            do.Request("PATCH", "/v1/rollout", {"id": "r1", "on": ["n1"]}),
+            do.Reads({CHECKOUT: False}, measured=True),
+            do.StartClock(),
+            do.Request("DELETE", "/v1/rollout?id=r1"),
+            do.Reads({CHECKOUT: True, SEARCH: False}),
+        ),
+    ),
+    Scenario(
+        "change",
+        "20 writes and a switch, with 200 percentage flags",
+        (
+            do.Write({f"shop.{name}": flag for name, flag in trials(200).items()}),
+            *switch_off(SEARCH, within_s=20),
+            *price_changes(20),
+            *switch_off(CHECKOUT, within_s=40, measured=True),  # the Go provider works through every document
+            do.StayedOff(CHECKOUT),
+        ),
+    ),
+)
+
+SINGLE_FAILURES = (
+    Scenario(
+        "failure",
+        "a rolling restart",
+        (
+            *restart("n1", "n2", CHECKOUT),
+            *restart("n2", "n3", SEARCH),
+            *restart("n3", "n1", BANNER),
+            do.StayedOff(CHECKOUT),
+            do.StayedOff(SEARCH),
+        ),
+    ),
+    Scenario("failure", "a member is killed", failover(do.Stop(("n1",), SIGKILL))),
+    Scenario("failure", "a member is frozen", failover(do.Freeze("n1"), slower=FROZEN_PEER_S)),
+    Scenario("failure", "a member loses power", failover(do.LosePower("n1"), idle_s=IDLE_S)),
+)
+
+DIVERGED_MEMBERS = (
+    Scenario(
+        "failure",
+        "a member is partitioned, and returns",
+        (
+            *switch_off(CHECKOUT),
+            do.InSync(),
+            do.Partition("n1"),
+            do.Write({SEARCH: False}, at="n2"),
+            *switch_off(BANNER),
+            do.StartClock(),
+            do.Heal("n1"),
+            do.Reads({SEARCH: False}, 60, measured=True),
+            do.StayedOff(CHECKOUT),
+            do.StayedOff(BANNER),
+        ),
+    ),
+    Scenario(
+        "failure",
+        "failover to a partitioned member",
+        (
+            do.Partition("n2"),
+            *switch_off(CHECKOUT),
+            *price_changes(2, at="n2"),
+            do.SendTo("n2"),
+            do.Stop(("n1",)),
+            *switch_off(SEARCH, "n2", FAILOVER_S, measured=True),
+            *only_our_clients_keep(CHECKOUT),
+        ),
+        goes_back=PROVIDERS,
+    ),
+    Scenario(
+        "failure",
+        "a member dies with ten writes",
+        (
+            do.Partition("n1"),
+            *price_changes(9),
+            *switch_off(CHECKOUT),
+            do.SendTo("n2"),
+            do.Stop(("n1",), SIGKILL),
+            *switch_off(SEARCH, "n2", FAILOVER_S, measured=True),
+            *only_our_clients_keep(CHECKOUT),
+        ),
+        goes_back=PROVIDERS,
+    ),
+    Scenario(
+        "failure",
+        "one volume's snapshot is put back",
+        (
+            do.TakeSnapshots(("n1",)),
+            *price_changes(9),
+            *switch_off(CHECKOUT),
+            do.InSync(),
+            do.Stop(("n1",), SIGKILL),
+            do.PutBackSnapshots(("n1",)),
+            do.Start(("n1",)),
+            *switch_off(SEARCH, "n1", FAILOVER_S, measured=True),
+            do.StayedOff(CHECKOUT),
+        ),
+    ),
+    Scenario(
+        "failure",
+        "all volumes' snapshots are put back",
+        (
+            do.TakeSnapshots(ALL_MEMBERS),
+            *price_changes(9),
+            *switch_off(CHECKOUT),
+            do.Stop(ALL_MEMBERS, SIGKILL),
+            do.PutBackSnapshots(ALL_MEMBERS),
+            do.Start(ALL_MEMBERS),
+            *switch_off(SEARCH, "n1", FAILOVER_S, measured=True),
+            *only_our_clients_keep(CHECKOUT),
+        ),
+        goes_back=PROVIDERS,
+    ),
+    Scenario(
+        "failure",
+        "all disks are lost, and a restore",
+        (
+            *switch_off(CHECKOUT),
+            do.Command("backup FILE"),
+            do.Stop(ALL_MEMBERS, SIGKILL),
+            do.LoseDisks(),
+            do.Start(ALL_MEMBERS),
+            do.Idle(5),  # programs reach the empty cluster
+            do.Command("restore FILE"),
+            *switch_off(SEARCH, "n1", FAILOVER_S, measured=True),
+            do.StayedOff(CHECKOUT),
+        ),
+    ),
+)
+
+
+def behind_haproxy(scenario):
+    """Return the scenario for HAProxy. It closes the sessions of a failed member, so idle time makes no difference."""
+    steps = []
+    for step in scenario.steps:
+        if isinstance(step, do.Reads):
+            steps.append(replace(step, slower={}))
+        elif step != do.Idle(IDLE_S):
+            steps.append(step)
+    return replace(scenario, name=f"{scenario.name}, behind HAProxy", steps=tuple(steps), balancer=Haproxy)
+
+
+SCENARIOS = (*MEANING, *CHANGE, *SINGLE_FAILURES, *map(behind_haproxy, SINGLE_FAILURES), *DIVERGED_MEMBERS)

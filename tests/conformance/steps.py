@@ -1,0 +1,312 @@
+"""The vocabulary of scenarios: what happens, and what programs must then read.
+
+A step has a method `run(world)`. One that finds a program wrong adds to `world.problems`, and the scenario continues
+for the others. One that cannot do its job raises AssertionError.
+"""
+
+import shutil
+import signal
+import time
+from dataclasses import dataclass, field
+
+import onevalue
+from tests.conformance.programs import PROGRAMS, example_of
+from tests.conformance.world import MEMBERS, ONEVALUE, SETUP_TIME_MAX_S, settings_of, wait_until
+
+BUSY_MACHINE_S = 20
+"""Added to every deadline, because other work may take most of the CPU. The table shows the real times."""
+
+step = dataclass(frozen=True, slots=True)
+
+
+@step
+class Write:
+    """Set keys, given by their dotted names. `query` is for parameters such as `for=3s`."""
+
+    changes: dict
+    at: str = "n1"
+    query: str = ""
+
+    def run(self, world):
+        patch = {}
+        for name, value in self.changes.items():
+            team, key = name.split(".")
+            patch.setdefault(team, {})[key] = value
+        Request("PATCH", f"/v1/value?{self.query}", patch, self.at).run(world)
+
+
+@step
+class Request:
+    method: str
+    path: str
+    body: object = None
+    at: str = "n1"
+
+    def run(self, world):
+        response = world.members[self.at].call(self.method, self.path, self.body)
+        assert response.status == 200, f"{self}: {response.text}"
+
+
+@step
+class StartRollout:
+    """Start the rollout r1, whose first stage is one member."""
+
+    changes: dict
+    on: str
+
+    def run(self, world):
+        value = world.members["n1"].value()
+        for name, changed in self.changes.items():
+            team, key = name.split(".")
+            value[team][key] = changed
+        Request("PUT", "/v1/rollout", {"id": "r1", "on": [self.on], "next": value}).run(world)
+
+
+@step
+class Command:
+    """Run `onevalue` at n1. FILE stands for a file of the scenario."""
+
+    line: str
+
+    def run(self, world):
+        host = world.members["n1"].host
+        arguments = self.line.replace("FILE", str(world.directory / "file")).split()
+        host.run(*ONEVALUE, *arguments, "--url", host.address)
+
+
+@step
+class StartClock:
+    """Count deadlines from here."""
+
+    def run(self, world):
+        world.began = time.monotonic()
+
+
+@step
+class Idle:
+    """Let time pass, where that is part of the story."""
+
+    seconds: float
+
+    def run(self, _world):
+        time.sleep(self.seconds)
+
+
+@step
+class InSync:
+    def run(self, world):
+        world.wait_until_in_sync()
+
+
+@step
+class SendTo:
+    """Have the Service send new connections to this member."""
+
+    member: str
+
+    def run(self, world):
+        world.balancer.send_to(world.members[self.member])
+
+
+@step
+class Stop:
+    members: tuple
+    signal: int = signal.SIGTERM
+
+    def run(self, world):
+        for name in self.members:
+            world.members[name].process.send_signal(self.signal)
+        for name in self.members:
+            world.members[name].process.wait(SETUP_TIME_MAX_S)
+
+
+@step
+class Start:
+    members: tuple
+
+    def run(self, world):
+        world.start_members(self.members)
+
+
+@step
+class Freeze:
+    """Stop the process. Its kernel still acknowledges packets and accepts connections."""
+
+    member: str
+
+    def run(self, world):
+        world.members[self.member].process.send_signal(signal.SIGSTOP)
+
+
+@step
+class LosePower:
+    member: str
+
+    def run(self, world):
+        world.members[self.member].host.drop_packets(["0.0.0.0/0"])
+        Stop((self.member,), signal.SIGKILL).run(world)
+
+
+@step
+class Partition:
+    """Separate a member from the other members. Programs still reach it."""
+
+    member: str
+
+    def run(self, world):
+        others = [address for name, address in MEMBERS.items() if name != self.member]
+        world.members[self.member].host.drop_packets(others)
+
+
+@step
+class Heal:
+    member: str
+
+    def run(self, world):
+        world.members[self.member].host.drop_packets([])
+
+
+@step
+class TakeSnapshots:
+    members: tuple
+
+    def run(self, world):
+        for name in self.members:
+            member = world.members[name]
+            member.process.send_signal(signal.SIGSTOP)  # a snapshot is atomic
+            shutil.copytree(member.volume, member.volume.with_suffix(".snapshot"))
+            member.process.send_signal(signal.SIGCONT)
+
+
+@step
+class PutBackSnapshots:
+    members: tuple
+
+    def run(self, world):
+        for name in self.members:
+            volume = world.members[name].volume
+            shutil.rmtree(volume)
+            volume.with_suffix(".snapshot").rename(volume)
+
+
+@step
+class LoseDisks:
+    def run(self, world):
+        for member in world.members.values():
+            shutil.rmtree(member.volume)
+
+
+@step
+class Reads:
+    """Programs read these results, at most `within_s` after the clock was started.
+
+    Attributes:
+        slower: the deadlines of programs that no setting makes fast enough.
+        measured: whether the table shows how long this took.
+    """
+
+    results: dict
+    within_s: float = 5
+    programs: tuple = PROGRAMS
+    slower: dict = field(default_factory=dict)
+    measured: bool = False
+
+    def run(self, world):
+        wanted = {flag: str(int(value)) for flag, value in self.results.items()}
+        for program in world.programs:
+            if program.name in self.programs and not world.problems[program.name]:
+                self._check(world, program, wanted)
+
+    def _check(self, world, program, wanted):
+        within_s = self.slower.get(program.name, self.within_s) + BUSY_MACHINE_S
+        wait_until(lambda: program.reads(wanted), world.began + within_s - time.monotonic())
+        changed, results = program.history[-1]
+        seconds = max(0, changed - world.began)
+        if not wanted.items() <= results.items():
+            world.problems[program.name].append(f"reads {results} instead of {wanted} after {within_s} s")
+        elif seconds > within_s:
+            world.problems[program.name].append(f"needed {seconds:.0f} s for {wanted}, and not {within_s} s")
+        elif self.measured:
+            world.seconds[program.name] = seconds
+
+
+@step
+class StayedOff:
+    """Once a program had read this switch as off, it never read it as on again, nor used its default."""
+
+    flag: str
+    programs: tuple = PROGRAMS
+
+    def run(self, world):
+        for program in world.programs:
+            results = "".join(results[self.flag] for _, results in program.history).lstrip("-")
+            if program.name in self.programs and set(results.lstrip("1")) != {"0"}:
+                world.problems[program.name].append(f"read {self.flag} as {', '.join(results)}")
+
+
+@step
+class Evaluates:
+    """Programs get these results. A case is a flag, a user, attributes, and a result of the line protocol."""
+
+    cases: tuple
+    programs: tuple = PROGRAMS
+
+    def run(self, world):
+        questions = [{"flag": flag, "user": user, "attributes": given} for flag, user, given, _ in self.cases]
+        for program in world.programs:
+            if program.name not in self.programs:
+                continue
+            for case, result in zip(self.cases, _results(program, questions), strict=True):
+                if result != case[-1]:
+                    world.problems[program.name].append(f"gets {result} for {case}")
+
+
+@step
+class Selects:
+    """Programs select this share of 10,000 users, and the same users as `onevalue.FixedFlags`.
+
+    Attributes:
+        other_users: programs that are known to select the right share, but other users.
+    """
+
+    flag: str
+    percent: float
+    other_users: tuple = ()
+
+    def run(self, world):
+        users = [f"user-{number}" for number in range(10_000)]
+        reference = onevalue.FixedFlags(world.members["n1"].value())
+        expected = "".join(str(int(reference.enabled(self.flag, user))) for user in users)
+        questions = [{"flag": self.flag, "user": user, "attributes": {}} for user in users]
+        for program in world.programs:
+            results = _results(program, questions)
+            percent = 100 * results.count("1") / len(users)
+            different = sum(one != other for one, other in zip(results, expected, strict=True))
+            if "-" in results or abs(percent - self.percent) > 1.5:
+                world.problems[program.name].append(f"selects {percent}% of the users instead of {self.percent}%")
+            elif bool(different) != (program.name in self.other_users):
+                world.problems[program.name].append(f"differs for {different} users at {self.percent}%")
+
+
+@step
+class ExamplePrints:
+    """The example in docs/providers.md prints this line."""
+
+    provider: str
+    line: str
+
+    def run(self, world):
+        if self.provider not in world.program_names:
+            return
+        host = world.programs_host
+        name = f"{self.provider}-example"
+        example = host.spawn(name, example_of(self.provider), settings_of(self.provider))
+        if not wait_until(lambda: self.line in host.log(name), SETUP_TIME_MAX_S):
+            world.problems[self.provider].append(f"the guide's example prints {host.log(name)!r}")
+        example.kill()
+
+
+def _results(program, questions):
+    results = program.ask(questions)
+    assert results is not None, f"{program.name} does not respond"
+    return results
