@@ -37,7 +37,14 @@ class Host:
         with (self._directory / f"{name}.log").open("a") as log, self.namespace.inside():
             stdout = subprocess.PIPE if piped else log
             process = subprocess.Popen(
-                command, env=environ, cwd=self._directory, stdin=subprocess.PIPE, stdout=stdout, stderr=log, text=True
+                command,
+                env=environ,
+                cwd=self._directory,
+                stdin=subprocess.PIPE,
+                stdout=stdout,
+                stderr=log,
+                text=True,
+                start_new_session=True,  # the kernel would thaw a frozen member if our process group were orphaned
             )
         self._cleanup.callback(_kill, process)
         return process

@@ -16,7 +16,8 @@ HEALTH_CHECK_S = 5
 IDLE_S = 30
 """Long enough for Python's gRPC to throttle its keepalive, unless the stream is renewed."""
 
-FROZEN_PEER_S = {"python": 70}
+SILENT_PEER_S = dict.fromkeys(OUR_CLIENTS, 16)
+FROZEN_PEER_S = SILENT_PEER_S | {"python": 70}
 """Python's gRPC waits 60 s for the response to a PING, and the provider has no setting for that."""
 
 OLD_BUCKETING = ("java",)
@@ -56,7 +57,7 @@ def percentage(percent, marker):
     )
 
 
-def failover(*failure, idle_s=0, slower=None):
+def failover(*failure, idle_s=0, deadlines_s=None):
     """Kill a switch, let n1 fail, and write a later switch at n2."""
     return (
         *switch_off(CHECKOUT),
@@ -67,7 +68,7 @@ def failover(*failure, idle_s=0, slower=None):
         do.Write({SEARCH: False}, at="n2"),
         do.Idle(HEALTH_CHECK_S),
         do.SendTo("n2"),
-        do.Reads({SEARCH: False}, FAILOVER_S, slower=slower or {}, measured=True),
+        do.Reads({SEARCH: False}, FAILOVER_S, deadlines_s=deadlines_s or {}, measured=True),
         do.StayedOff(CHECKOUT),
     )
 
@@ -205,8 +206,8 @@ SINGLE_FAILURES = (
         ),
     ),
     Scenario("failure", "a member is killed", failover(do.Stop(("n1",), SIGKILL))),
-    Scenario("failure", "a member is frozen", failover(do.Freeze("n1"), slower=FROZEN_PEER_S)),
-    Scenario("failure", "a member loses power", failover(do.LosePower("n1"), idle_s=IDLE_S)),
+    Scenario("failure", "a member is frozen", failover(do.Freeze("n1"), deadlines_s=FROZEN_PEER_S)),
+    Scenario("failure", "a member loses power", failover(do.LosePower("n1"), idle_s=IDLE_S, deadlines_s=SILENT_PEER_S)),
 )
 
 DIVERGED_MEMBERS = (
@@ -307,7 +308,7 @@ def behind_haproxy(scenario):
     steps = []
     for step in scenario.steps:
         if isinstance(step, do.Reads):
-            steps.append(replace(step, slower={}))
+            steps.append(replace(step, deadlines_s={}))
         elif step != do.Idle(IDLE_S):
             steps.append(step)
     return replace(scenario, name=f"{scenario.name}, behind HAProxy", steps=tuple(steps), balancer=Haproxy)

@@ -201,14 +201,14 @@ class Reads:
     """Programs read these results, at most `within_s` after the clock was started.
 
     Attributes:
-        slower: the deadlines of programs that no setting makes fast enough.
+        deadlines_s: the programs that have another deadline.
         measured: whether the table shows how long this took.
     """
 
     results: dict
     within_s: float = 5
     programs: tuple = PROGRAMS
-    slower: dict = field(default_factory=dict)
+    deadlines_s: dict = field(default_factory=dict)
     measured: bool = False
 
     def run(self, world):
@@ -218,7 +218,7 @@ class Reads:
                 self._check(world, program, wanted)
 
     def _check(self, world, program, wanted):
-        within_s = self.slower.get(program.name, self.within_s) + BUSY_MACHINE_S
+        within_s = self.deadlines_s.get(program.name, self.within_s) + BUSY_MACHINE_S
         wait_until(lambda: program.reads(wanted), world.began + within_s - time.monotonic())
         changed, results = program.history[-1]
         seconds = max(0, changed - world.began)
