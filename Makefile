@@ -31,7 +31,7 @@ test: $(VENV)/installed-test ## unit, integration and smoke tests, in two to thr
 
 # These tests mostly wait, so they get more workers. Tests that need a missing program, such as a browser, are skipped.
 test-all: WORKERS = 6
-test-all: $(VENV)/installed-test ## the slow tests: simulations, failures, browsers, and finally timing measurements
+test-all: $(VENV)/installed-test $(VENV)/installed-workers ## the slow tests: simulations, failures, browsers, and finally timing measurements
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "slow and not alone and not extended" $(ARGS)
 	$(BIN)/python -m pytest -m "alone and not extended" tests/e2e $(ARGS)
 
