@@ -1,0 +1,166 @@
+"""A program moves between members that write, merge and lose writes. Its events come from real stores."""
+
+import random
+from types import SimpleNamespace
+
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.client.event_stream import CATCH_UP_TIME_MAX_S, StateFollower
+from onevalue.common.types import Generation
+from onevalue.store.crdt.local_writes import Intent, after_expiry, apply_write
+from onevalue.store.crdt.merging import merge
+from onevalue.store.crdt.stamps import Stamp
+from onevalue.store.stage import Stage, staged
+from onevalue.store.state import State, context_of
+from onevalue.store.store import Source, Store
+from onevalue.web.cursor_events import Cursors
+from onevalue.web.state_events import NewestState
+from tests.support.strategies import PROPERTY
+from tests.support.writes import EMPTY, write
+
+KEYS = [(team, f"k{number}") for team in ("shop", "ads") for number in range(6)]
+FIRST = write(EMPTY, {team: {key: 0 for owner, key in KEYS if owner == team} for team in ("shop", "ads")}, "first")
+
+
+class Program:
+    def __init__(self, state):
+        self.follower = StateFollower()
+        self.now_s = 0.0
+        self.connect(state)
+
+    @property
+    def value(self):
+        return self.follower.reading.value
+
+    def connect(self, state):
+        self.store = Store(state, "member")
+        self.states = NewestState(self.store, is_local=False)
+        request = self.follower.requests()[0]
+        cursor = request.body or request.headers["OneValue-Cursor"].encode()
+        presented = SimpleNamespace(method=b"GET", getHeader=lambda _: cursor)
+        self.events = Cursors(lambda: self.now_s).events_for(presented, self.states)
+        self.follower.begin()
+        self.follower.receive(b'event: cursors\ndata: {"heartbeat_s": 5}\n\n')
+        self.member_has(state)
+
+    def member_has(self, state):
+        self.store.merge(state, Source.EVENT)
+        self.follower.receive(self.states.event + self.events.event, self.now_s)
+
+
+def with_whole(base, whole, writer, intent, time=2.0):
+    return apply_write(base, State(Generation(base.generation + 1), whole, writer, time), writer, intent)
+
+
+def shop(**keys):
+    return {"shop": keys}
+
+
+class ExampleTests(SynchronousTestCase):
+    def test_a_switch_is_kept_while_the_other_writes_of_the_member_arrive(self):
+        program = Program(write(FIRST, shop(k0="off"), "a"))
+        member = write(write(FIRST, shop(k1=1), "b"), shop(k1=2), "b")
+        program.connect(member)
+        assert (program.value["shop"]["k0"], program.value["shop"]["k1"]) == ("off", 2)
+        assert "keeping .shop.k0" in program.follower.trouble
+        assert program.follower.reading.tag not in {member.tag, program.follower.reading.state.tag}
+        rewritten = write(member, shop(k0=0), "b")
+        program.member_has(rewritten)
+        assert (program.follower.reading.tag, program.follower.trouble) == (rewritten.tag, None)
+
+    def test_an_override_that_only_the_program_has_reverts_to_its_own_value(self):
+        program = Program(write(write(FIRST, shop(k0="off"), "a"), shop(k0="trial"), "a", for_s=60))
+        program.connect(FIRST)
+        assert program.value["shop"]["k0"] == "trial"
+        program.now_s = 62
+        program.member_has(FIRST)
+        assert program.value["shop"]["k0"] == "off"
+
+    def test_lost_writes_are_forgotten_only_after_the_values_have_agreed_for_a_while(self):
+        between = write(FIRST, shop(k0="on"), "a")
+        for waited_s, expected in ((1, 0), (CATCH_UP_TIME_MAX_S, "on")):
+            program = Program(write(between, shop(k0=0), "a"))
+            program.connect(FIRST)
+            program.now_s = waited_s
+            program.member_has(between)
+            assert program.value["shop"]["k0"] == expected
+
+    def test_a_write_of_its_key_ends_a_rollout_that_only_the_program_has(self):
+        start = Stamp(2.0, FIRST.generation + 1, "a")
+        stage = Stage(("web",), write(FIRST, shop(k0="v2")).value, "r1", start)
+        program = Program(with_whole(FIRST, staged(FIRST.value, stage), "a", Intent(sets_stage=True)))
+        member = write(FIRST, shop(k1=1), "b")
+        program.connect(member)
+        assert program.follower.reading.on("web").value["shop"] == {**member.value["shop"], "k0": "v2"}
+        program.member_has(write(member, shop(k0="off"), "b"))
+        assert program.follower.reading.on("web").value["shop"]["k0"] == "off"
+
+
+class Cluster:
+    """Three members. `contested` are the keys that have had concurrent writes."""
+
+    def __init__(self, rng):
+        self.rng = rng
+        self.states = [FIRST] * 3
+        self.snapshots = [FIRST] * 3
+        self.writers = ["a", "b", "c"]
+        self.contested = set()
+        self.last_writes = {}
+
+    def step(self, node, time):
+        action = self.rng.random()
+        state = self.states[node]
+        if action < 0.45:
+            self.write(node, time)
+        elif action < 0.55 and context_of(state).timers:
+            timer = min(context_of(state).timers)
+            value = after_expiry(state, timer)
+            self.states[node] = with_whole(state, value, self.writers[node], Intent(expires=timer), time)
+        elif action < 0.9:
+            self.states[node] = merge(state, self.rng.choice(self.states))
+        elif action < 0.95:
+            self.snapshots[node] = state
+        else:
+            self.states[node] = self.snapshots[node]
+            self.writers[node] += "+"
+            return "restarted"
+        return "running"
+
+    def write(self, node, time):
+        team, name = key = self.rng.choice(KEYS)
+        state = self.states[node]
+        generation, writer = self.last_writes.get(key, (0, ""))
+        if generation > context_of(state).versions.get(writer, 0):
+            self.contested.add(key)
+        choices = [0, 1, time, None] if name in state.value[team] else [0, 1, time]
+        patch = {team: {name: self.rng.choice(choices)}}
+        self.states[node] = write(state, patch, self.writers[node], time, self.rng.choice([0, 0, 0, 600]))
+        self.last_writes[key] = self.states[node].generation, self.writers[node]
+
+
+def check_schedule(seed):
+    rng = random.Random(seed)
+    cluster = Cluster(rng)
+    program = Program(FIRST)
+    reference = FIRST
+    member = 0
+    for step in range(2, 80):
+        node = rng.randrange(3)
+        has_restarted = cluster.step(node, float(step)) == "restarted"
+        if (has_restarted and node == member) or rng.random() < 0.2:
+            member = node
+            program.connect(cluster.states[member])
+        else:
+            program.member_has(cluster.states[member])
+        reference = merge(reference, cluster.states[member])
+        for team, name in set(KEYS) - cluster.contested:
+            assert program.value[team].get(name) == reference.value[team].get(name), (step, team, name)
+
+
+class PropertyTests(SynchronousTestCase):
+    @settings(PROPERTY, max_examples=60)
+    @given(st.integers(0, 2**32))
+    def test_a_key_without_concurrent_writes_reads_as_in_a_merge_of_all_received_states(self, seed):
+        check_schedule(seed)

@@ -1,0 +1,58 @@
+"""Heartbeats that reach another member than the one with their stream."""
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.features.heartbeats.forwarding import Forwarder
+from onevalue.features.heartbeats.messages import Heartbeat, parse_batch
+from onevalue.features.heartbeats.routes import HeartbeatRoutes
+from onevalue.health.programs import OVERDUE_AFTER_S
+from onevalue.replication.feature_calls import CALL_TIME_MAX_S
+from tests.support.web_node import WebNode
+
+
+class ForwardingTests(SynchronousTestCase):
+    def setUp(self):
+        self.clock = Clock()
+        self.calls = []
+        self.forwarder = Forwarder(self.clock, self)
+        self.forwarder.startService()
+        self.owner = WebNode(serves=False)
+        self.programs = self.owner.context.programs
+        self.programs.connect("s1", "api", "10.2.0.7")
+
+    def is_present(self, name):
+        return name == "n1"
+
+    def call(self, _name, body):
+        self.calls.append((body, Deferred()))
+        return self.calls[-1][1]
+
+    def forward(self, stream_id, member="n1", kept=""):
+        return self.forwarder.forward(member, Heartbeat(stream_id, self.owner.store.current.tag, kept))
+
+    def deliver(self):
+        body, response = self.calls.pop()
+        routes = HeartbeatRoutes("n1", self.programs, self.forwarder)
+        Deferred.fromCoroutine(routes.receive_batch(body)).chainDeferred(response)
+        return len(parse_batch(body))
+
+    def test_receipts_that_arrive_during_a_call_form_the_next_batch(self):
+        results = [self.forward(stream_id) for stream_id in ("s1", "unknown", "s1")]
+        assert [self.deliver(), self.deliver()] == [1, 2]
+        assert [self.successResultOf(result) is not None for result in results] == [True, False, True]
+        assert self.programs.tally().have == 1
+
+    def test_no_receipt_is_accepted_for_a_silent_or_unknown_member(self):
+        results = [self.forward("s1"), self.forward("s1"), self.forward("s1", "gone")]
+        self.clock.advance(CALL_TIME_MAX_S)
+        assert [self.successResultOf(result) for result in results] == [None] * 3
+
+    def test_kept_keys_are_named_until_the_program_agrees(self):
+        for kept, count in ((".shop.checkout", 1), ("", 0)):
+            self.forward("s1", kept=kept)
+            self.deliver()
+            self.owner.clock.advance(OVERDUE_AFTER_S)
+            problems = self.programs.problems(failure_is_reported=False)
+            assert [".shop.checkout" in problem.text for problem in problems] == [True] * count
