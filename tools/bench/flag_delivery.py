@@ -14,18 +14,15 @@ from contextlib import ExitStack, contextmanager
 from importlib.metadata import packages_distributions
 from pathlib import Path
 
-from h2.connection import H2Connection
-from h2.settings import SettingCodes
-
 from onevalue.document.flag_export import export
 from tools.bench.documents import SMALL
 from tools.bench.latency import NODES, WRITE_INTERVAL_S, fan_out_ms, streams, watchers
-from tools.bench.processes import TIMEOUT_S, Server, cluster
+from tools.bench.processes import TIMEOUT_S, cluster
+from tools.bench.sync_clients import sync_request
 from tools.bench.tables import table
 
 FLAGD_PORT = 8015
 STREAMS = 1000
-WINDOW_SIZE = 2**30
 NPM_PACKAGES = ("@openfeature/server-sdk@1.23.0", "@openfeature/flagd-provider@0.16.1")
 
 PYTHON = """
@@ -63,16 +60,16 @@ def programs(directory: Path, *, quick: bool) -> str:
         node.wait_for("/v1/value", b'"counter"')
         selector = stack.enter_context(selectors.DefaultSelector())
         for name, command in commands.items():
-            output = stack.enter_context(_program(command, node, directory))
+            output = stack.enter_context(program(command, node.host, FLAGD_PORT, directory))
             selector.register(output, selectors.EVENT_READ, (name, b"%d\n"))
-        _arrivals_s(selector, 0)
+        arrivals_s(selector, 0)
         [watcher] = stack.enter_context(watchers(node, 1)).get_map()
         selector.register(watcher, selectors.EVENT_READ, ("the node (`/v1/watch`)", b'"counter":%d,'))
         for value in range(1, 6 if quick else 61):
             time.sleep(WRITE_INTERVAL_S)
             start_s = time.monotonic()
             random.choice(writers).request("PATCH", "/v1/value", b'{"counter": %d}' % value)
-            for name, arrival_s in _arrivals_s(selector, value).items():
+            for name, arrival_s in arrivals_s(selector, value).items():
                 times_ms.setdefault(name, []).append(1000 * (arrival_s - start_s))
     [node_ms] = [statistics.median(each) for name, each in times_ms.items() if name not in commands]
     medians = {name: statistics.median(each) for name, each in times_ms.items()}
@@ -108,9 +105,10 @@ def _installed_programs(directory: Path) -> Iterator[tuple[str, list[str]]]:
 
 
 @contextmanager
-def _program(command: Sequence[str], node: Server, directory: Path) -> Iterator[int]:
-    """Run a program with its provider connected to a node, and yield the descriptor of its output."""
-    environ = {**os.environ, "FLAGD_RESOLVER": "in-process", "FLAGD_HOST": node.host, "FLAGD_DEADLINE_MS": "30000"}
+def program(command: Sequence[str], host: str, port: int, directory: Path) -> Iterator[int]:
+    """Run a program with its provider connected to a server, and yield the descriptor of its output."""
+    environ = {**os.environ, "FLAGD_RESOLVER": "in-process", "FLAGD_DEADLINE_MS": "30000"}
+    environ |= {"FLAGD_HOST": host, "FLAGD_PORT": str(port)}
     with subprocess.Popen(command, stdout=subprocess.PIPE, cwd=directory, env=environ) as process:
         assert process.stdout is not None
         try:
@@ -119,29 +117,17 @@ def _program(command: Sequence[str], node: Server, directory: Path) -> Iterator[
             process.kill()
 
 
-def _arrivals_s(selector: selectors.BaseSelector, value: int) -> dict[str, float]:
+def arrivals_s(selector: selectors.BaseSelector, value: int) -> dict[str, float]:
     """Return when each receiver showed this value of the counter."""
-    arrivals_s: dict[str, float] = {}
+    arrived_s: dict[str, float] = {}
     received = dict.fromkeys(selector.get_map(), b"")
     deadline_s = time.monotonic() + TIMEOUT_S
-    while len(arrivals_s) < len(received):
+    while len(arrived_s) < len(received):
         if time.monotonic() > deadline_s:
-            raise TimeoutError(f"the write {value} reached only {list(arrivals_s)}")
+            raise TimeoutError(f"the write {value} reached only {list(arrived_s)}")
         for ready, _ in selector.select(1):
             name, pattern = ready.data
             received[ready.fd] += os.read(ready.fd, 1 << 16)
             if pattern % value in received[ready.fd]:
-                arrivals_s.setdefault(name, time.monotonic())
-    return arrivals_s
-
-
-def sync_request() -> bytes:
-    """Return a SyncFlags call whose flow control windows never need an update."""
-    client = H2Connection()
-    client.initiate_connection()
-    client.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: WINDOW_SIZE})
-    client.increment_flow_control_window(WINDOW_SIZE)
-    path = "/flagd.sync.v1.FlagSyncService/SyncFlags"
-    client.send_headers(1, [(":method", "POST"), (":scheme", "http"), (":path", path), (":authority", "localhost")])
-    client.send_data(1, bytes(5), end_stream=True)
-    return client.data_to_send()
+                arrived_s.setdefault(name, time.monotonic())
+    return arrived_s

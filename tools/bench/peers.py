@@ -42,6 +42,7 @@ func main() {
 VERSION_COMMANDS = {
     "Consul": ("consul", "version"),
     "etcd": ("etcd", "--version"),
+    "flagd": ("flagd", "version"),
     "Go": ("go", "version"),
     "Serf": ("serf", "version"),
 }

@@ -11,9 +11,9 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from tools.bench.documents import SMALL
-from tools.bench.flag_delivery import FLAGD_PORT, sync_request
-from tools.bench.latency import streams
+from tools.bench.flag_delivery import FLAGD_PORT
 from tools.bench.processes import TIMEOUT_S, Server, cluster
+from tools.bench.sync_clients import read_for, sync_request, sync_streams
 from tools.bench.tables import table
 
 HEADER = (
@@ -21,7 +21,6 @@ HEADER = (
     *("Memory per stream, KiB", "CPU per stream and write, µs", "Idle CPU per 1,000 streams, %"),
 )
 IDLE_S = 3.0
-FRAME_HEADER_SIZE, PING, ACK = 9, 6, 1
 
 
 def receipts(directory: Path, *, quick: bool) -> str:
@@ -35,7 +34,7 @@ def _row(directory: Path, members: int, streams_each: int, *, writes: int) -> Se
         nodes[0].request("PUT", "/v1/value?ack=all", SMALL)
         empty_mib, empty_s = sum(node.rss_mib() for node in nodes), _idle_cpu_s(nodes)
         for node in nodes:
-            selector = stack.enter_context(streams(node, FLAGD_PORT, sync_request(), streams_each, 0))
+            selector = stack.enter_context(sync_streams(node.host, FLAGD_PORT, [sync_request()] * streams_each))
             stack.enter_context(_answering(selector))
         _wait_for_status(nodes[0], count)
         idle_s = _idle_cpu_s(nodes) - empty_s
@@ -76,18 +75,12 @@ def _wait_for_status(node: Server, count: int) -> None:
 
 @contextmanager
 def _answering(selector: selectors.BaseSelector) -> Iterator[None]:
-    """Read the streams in a thread, and acknowledge each PING. A full HTTP/2 client would cost more than the node."""
-    stopped, buffers = threading.Event(), dict.fromkeys(selector.get_map(), b"")
+    """Read the streams in a thread."""
+    stopped = threading.Event()
 
     def respond() -> None:
         while not stopped.is_set():
-            for ready, _ in selector.select(0.2):
-                data = buffers[ready.fd] + ready.data.recv(1 << 16)
-                while len(data) >= (end := FRAME_HEADER_SIZE + int.from_bytes(data[:3])):
-                    if data[3] == PING:
-                        ready.data.sendall(data[:4] + bytes([ACK]) + data[5:end])
-                    data = data[end:]
-                buffers[ready.fd] = data
+            read_for(selector, 0.2)
 
     thread = threading.Thread(target=respond)
     thread.start()
