@@ -16,7 +16,7 @@ from io import BytesIO
 from typing import Any, TypeVar
 
 from treq.client import HTTPClient
-from twisted.internet.defer import CancelledError, Deferred, DeferredList, TimeoutError, fail  # noqa: A004  # Twisted's own
+from twisted.internet.defer import Deferred, DeferredList, TimeoutError, fail  # noqa: A004  # Twisted's own
 from twisted.internet.error import ConnectError, ConnectingCancelledError, DNSLookupError
 from twisted.internet.task import Cooperator
 from twisted.python.failure import Failure
@@ -186,11 +186,7 @@ class Client:
             content = await read_body(response, RESPONSE_SIZE_MAX).addTimeout(left_s, self._reactor)
         except (ConnectError, DNSLookupError) as error:
             return NotSent(str(error))
-        except ConnectingCancelledError:
-            raise CancelledError from None  # by the caller; a connect timeout would be a ConnectError
         except _LOST as error:
-            if any(each.check(CancelledError) for each in getattr(error, "reasons", ())):
-                raise CancelledError from None  # by the caller
             return Lost(_reason(error))
         etags = response.headers.getRawHeaders("ETag")
         return Response(response.code, etags[0] if etags else None, content)
@@ -208,7 +204,7 @@ class Client:
             unbuffered=True,
             reactor=self._reactor,
         )
-        return sent.addTimeout(time_s, self._reactor, _classify_timeout)
+        return _cancellable(sent.addTimeout(time_s, self._reactor, _classify_timeout))
 
     async def _open_stream(self, url: str, requests: Sequence[Request]) -> IResponse:
         """Return the response with status 200. `requests` are those of `StateFollower.requests`."""
@@ -220,6 +216,27 @@ class Client:
         if fallbacks and response.code < 500:
             return await self._open_stream(url, fallbacks)
         raise refusal(Response(response.code, None, content))
+
+
+def _cancellable(sent: Deferred[_T]) -> Deferred[_T]:
+    """Return a Deferred for the same request that fails with CancelledError if it is cancelled.
+
+    Twisted reports a cancellation as a failure of the current step, such as DNSLookupError, which would be retried.
+    """
+    is_cancelled = False
+
+    def cancel(_: object) -> None:
+        nonlocal is_cancelled
+        is_cancelled = True
+        sent.cancel()
+
+    def finish(outcome: _T | Failure) -> None:
+        if not is_cancelled:
+            result.callback(outcome)
+
+    result: Deferred[_T] = Deferred(cancel)
+    sent.addBoth(finish)
+    return result
 
 
 def _classify_timeout(result: IResponse | Failure, _timeout_s: float) -> IResponse | Failure:

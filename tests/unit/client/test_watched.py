@@ -66,6 +66,15 @@ class WatchedTests(SynchronousTestCase):
             self.net.advance(pause_s)
         assert (len(self.net.tcpClients), self.watched.trouble) == (6, None)
 
+    def test_stop_ends_a_receipt_whose_host_name_is_being_resolved(self) -> None:
+        stream = self.net.accept()
+        lookups = []
+        self.net.nameResolver.resolveHostName = lambda receiver, *_, **__: lookups.append(receiver)
+        stream.stream(b"event: receipts\ndata: s1\n\n", event(5, 1))
+        self.watched.stop()
+        self.net.pump([1] * 30)
+        assert len(lookups) == 1
+
     def test_receipts_are_sent_only_if_the_node_requests_them(self) -> None:
         self.net.accept().stream(event(5, 1))
         self.net.advance(1)
