@@ -6,6 +6,7 @@ is derived from one is shared between their streams.
 
 import json
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final
 from weakref import WeakValueDictionary
@@ -28,6 +29,13 @@ SMALL_CURSOR_SIZE: Final = 4096  # a cursor up to this size is always accepted, 
 RESULTS_CACHED_MAX: Final = 32
 
 
+@dataclass(frozen=True)
+class _Lease:
+    """A cursor that streams hold. Only they refer to this object, whereas caches keep the cursor after they end."""
+
+    cursor: Cursor
+
+
 class Cursors:
     """Parses the cursors of requests, and encodes the events for them."""
 
@@ -36,7 +44,7 @@ class Cursors:
         self.member_fields = lru_cache(RESULTS_CACHED_MAX)(_member_fields)
         self.update = lru_cache(RESULTS_CACHED_MAX)(self._update)
         self._parse = lru_cache(RESULTS_CACHED_MAX)(_parse)
-        self._held: WeakValueDictionary[bytes, Cursor] = WeakValueDictionary()
+        self._held: WeakValueDictionary[bytes, _Lease] = WeakValueDictionary()
 
     def events_for(self, request: LimitedRequest, states: StateTopic) -> "CursorEvents | None":
         """Return the topic for a client that asks for cursors; None for any other.
@@ -48,20 +56,24 @@ class Cursors:
         if text is None:
             return None
         cursor = self._parse(text)
+        if cursor is None:
+            return CursorEvents(self, states, None)
         member = states.snapshot.cursor
-        if cursor is not None and not (cursor.is_comparable(member) and cursor.is_covered_by(member)):
+        if not (cursor.is_comparable(member) and cursor.is_covered_by(member)):
             self._require_room(cursor)
-            cursor = self._shared(cursor)
-        return CursorEvents(self, states, cursor)
+        events = CursorEvents(self, states, self.lease(cursor))
+        request.notifyFinish().addBoth(events.release)
+        return events
+
+    def lease(self, cursor: Cursor) -> _Lease:
+        """Count a cursor towards CURSORS_SIZE_MAX while the result is referenced. Equal cursors share one."""
+        return self._held.setdefault(cursor.text, _Lease(cursor))
 
     def _require_room(self, cursor: Cursor) -> None:
         if len(cursor.text) <= SMALL_CURSOR_SIZE or cursor.text in self._held:
             return
         if len(cursor.text) + sum(map(len, self._held)) > CURSORS_SIZE_MAX:
             raise ProblemError(503, "too many programs are ahead of this node; try another node, or retry later")
-
-    def _shared(self, cursor: Cursor) -> Cursor:
-        return self._held.setdefault(cursor.text, cursor)
 
     def _update(self, cursor: Cursor, snapshot: Snapshot, expired: frozenset[Timer]) -> tuple[Cursor, bytes]:
         """Return a program's next cursor, and the event's `update` field."""
@@ -74,7 +86,7 @@ class Cursors:
             "takes_rollout": update.takes_rollout,
             "ahead": snapshot.cursor.changes_to(update.cursor),
         }
-        return self._shared(update.cursor), canonical(fields)
+        return update.cursor, canonical(fields)
 
 
 class CursorEvents:
@@ -86,7 +98,7 @@ class CursorEvents:
 
     __slots__ = ("_cursors", "_expiries", "_program", "_sent", "_states")
 
-    def __init__(self, cursors: Cursors, states: StateTopic, program: Cursor | None) -> None:
+    def __init__(self, cursors: Cursors, states: StateTopic, program: _Lease | None) -> None:
         self._cursors = cursors
         self._states = states
         self._program = program  # None once this node has all of its writes
@@ -112,23 +124,34 @@ class CursorEvents:
             self._expiries += 1
             stream.notify()
 
+    def release(self, _reason: object) -> None:
+        """Give up the cursor when the stream ends. The stream itself may wait long for the garbage collector."""
+        self._program = None
+
     def _comparison(self, snapshot: Snapshot) -> Mapping[str, bytes]:
         """Return the fields that say how the state relates to the program's value, and advance the program's cursor."""
-        program = self._program
-        if program is None or not program.is_comparable(snapshot.cursor):
+        program = self._comparable_cursor(snapshot)
+        if program is None:
             return {}
         if program.is_covered_by(snapshot.cursor):
             self._program = None
             return {"has_all": b"true"}
-        self._program, update = self._cursors.update(program, snapshot, self._expired(snapshot))
+        advanced, update = self._cursors.update(program, snapshot, self._expired(snapshot))
+        self._program = self._cursors.lease(advanced)
         return {"update": update}
+
+    def _comparable_cursor(self, snapshot: Snapshot) -> Cursor | None:
+        if self._program is None or not self._program.cursor.is_comparable(snapshot.cursor):
+            return None
+        return self._program.cursor
 
     def _expired(self, snapshot: Snapshot) -> frozenset[Timer]:
         # No countdown of this node knows these timers, so their deadline is read from the wall clock.
-        if self._program is None or not self._program.is_comparable(snapshot.cursor):
+        program = self._comparable_cursor(snapshot)
+        if program is None:
             return frozenset()
         now = self._cursors.wall_clock()
-        return frozenset(timer for timer in self._program.timers_beyond(snapshot.cursor) if timer.until <= now)
+        return frozenset(timer for timer in program.timers_beyond(snapshot.cursor) if timer.until <= now)
 
 
 def _parse(text: bytes) -> Cursor | None:

@@ -3,11 +3,14 @@
 import random
 from types import SimpleNamespace
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.client.event_stream import CATCH_UP_TIME_MAX_S, StateFollower
+from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.store.crdt.local_writes import Intent, after_expiry, apply_write
 from onevalue.store.crdt.merging import merge
@@ -34,12 +37,15 @@ class Program:
     def value(self):
         return self.follower.reading.value
 
+    def value_on(self, host):
+        return self.follower.reading.on(host).value
+
     def connect(self, state):
         self.store = Store(state, "member")
         self.states = NewestState(self.store, is_local=False)
         request = self.follower.requests()[0]
         cursor = request.body or request.headers["OneValue-Cursor"].encode()
-        presented = SimpleNamespace(method=b"GET", getHeader=lambda _: cursor)
+        presented = SimpleNamespace(method=b"GET", getHeader=lambda _: cursor, notifyFinish=Deferred)
         self.events = Cursors(lambda: self.now_s).events_for(presented, self.states)
         self.follower.begin()
         self.follower.receive(b'event: cursors\ndata: {"heartbeat_s": 5}\n\n')
@@ -56,6 +62,13 @@ def with_whole(base, whole, writer, intent, time=2.0):
 
 def shop(**keys):
     return {"shop": keys}
+
+
+def with_rollout(base, writer):
+    """Return a state in which the host `web` reads "v2" for .shop.k0."""
+    start = Stamp(2.0, base.generation + 1, writer)
+    stage = Stage(("web",), write(base, shop(k0="v2")).value, "r1", start)
+    return with_whole(base, staged(base.value, stage), writer, Intent(sets_stage=True))
 
 
 class ExampleTests(SynchronousTestCase):
@@ -88,14 +101,50 @@ class ExampleTests(SynchronousTestCase):
             assert program.value["shop"]["k0"] == expected
 
     def test_a_write_of_its_key_ends_a_rollout_that_only_the_program_has(self):
-        start = Stamp(2.0, FIRST.generation + 1, "a")
-        stage = Stage(("web",), write(FIRST, shop(k0="v2")).value, "r1", start)
-        program = Program(with_whole(FIRST, staged(FIRST.value, stage), "a", Intent(sets_stage=True)))
+        program = Program(with_rollout(FIRST, "a"))
         member = write(FIRST, shop(k1=1), "b")
         program.connect(member)
         assert program.follower.reading.on("web").value["shop"] == {**member.value["shop"], "k0": "v2"}
         program.member_has(write(member, shop(k0="off"), "b"))
         assert program.follower.reading.on("web").value["shop"]["k0"] == "off"
+
+    def test_a_new_object_arrives_whole_while_another_key_is_kept(self):
+        program = Program(write(FIRST, shop(k0="off"), "a"))
+        value = {**FIRST.value, "search": {"limits": {"rps": 5, "burst": 9}}}
+        program.connect(with_whole(FIRST, value, "b", Intent()))
+        assert (program.value["shop"]["k0"], program.value["search"]) == ("off", value["search"])
+
+    def test_a_rollout_of_the_member_arrives_while_another_key_is_kept(self):
+        program = Program(write(FIRST, shop(k1="off"), "a"))
+        program.connect(with_rollout(FIRST, "b"))
+        assert [program.value_on(host)["shop"]["k0"] for host in ("web", "db")] == ["v2", 0]
+        assert program.value_on("web")["shop"]["k1"] == "off"
+
+    def test_a_rollout_that_the_program_has_seen_end_does_not_return(self):
+        running = with_rollout(FIRST, "a")
+        program = Program(with_whole(running, FIRST.value, "a", Intent(sets_stage=True), 3.0))
+        program.connect(write(running, shop(k1=1), "b"))
+        assert program.value_on("web") == write(FIRST, shop(k1=1)).value
+
+    def test_a_rollout_that_the_member_has_ended_ends_while_another_key_is_kept(self):
+        running = with_rollout(FIRST, "a")
+        program = Program(write(running, shop(k1="off"), "a"))
+        program.connect(with_whole(running, FIRST.value, "b", Intent(sets_stage=True), 3.0))
+        assert program.value_on("web") == write(FIRST, shop(k1="off")).value
+
+    def test_only_a_few_kept_keys_are_named(self):
+        program = Program(write(FIRST, {"shop": {name: "off" for _, name in KEYS}, "ads": {"k0": "off"}}, "a"))
+        program.connect(FIRST)
+        assert ".shop.k3, 2 more." in program.follower.trouble
+
+    def test_a_malformed_cursor_event_is_a_protocol_error(self):
+        for data in (b"[]", b"{}", b'{"changes": 1}', b'{"changes": {}, "update": {}}'):
+            program = Program(FIRST)
+            program.follower.begin()
+            with pytest.raises(RemoteProtocolError, match="malformed cursor"):
+                program.follower.receive(b"event: cursor\ndata: %s\n\n" % data)
+        with pytest.raises(RemoteProtocolError, match="without a state"):
+            StateFollower().receive(b'event: cursor\ndata: {"changes": {}}\n\n')
 
 
 class Cluster:
