@@ -16,6 +16,7 @@ from onevalue.gossip.service import GossipService
 from onevalue.node.config import NodeConfig
 from onevalue.node.options import Options
 from onevalue.tap import makeService
+from onevalue.web.service import WebService
 from tests.support.open_journal import Steps
 from tools.loopback import reserve_port
 
@@ -65,6 +66,9 @@ class WholeNodeTestCase(TestCase):
             m for m in self.part(node, GossipService).members() if m.name == self.part(node, GossipService).local_name
         ]
         return f"[{me.address}]:{me.port}" if ":" in me.address else f"{me.address}:{me.port}"
+
+    def url(self, node: Any) -> str:
+        return str(self.part(node, WebService).url)
 
     @inlineCallbacks
     def until(self, check: Any, what: str) -> Steps:

@@ -5,13 +5,14 @@ import stat
 import tempfile
 import time
 from pathlib import Path
-
-from twisted.trial.unittest import SynchronousTestCase
+from unittest import mock
 
 import onevalue
-from onevalue.client.cache_file import CURRENT_FOR_S, CacheFile
+from onevalue.client import in_memory, updater
+from onevalue.client.cache_file import ABANDONED_AFTER_S, CURRENT_FOR_S, CacheFile
 from onevalue.client.held_state import Held
 from onevalue.client.responses import reading_of
+from tests.support.blocking_client import FROZEN, PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
 from tests.support.command_process import NOBODY
 from tests.support.scripted_node import STREAM_HEAD, event, scripted_node, state_json
 
@@ -20,16 +21,22 @@ def held(generation, value, time_s=1.0):
     return Held(reading_of({**state_json(generation, value), "time": time_s}), {"@a": generation})
 
 
-class CacheTests(SynchronousTestCase):
+def make_older(path, age_s):
+    then = time.time() - age_s
+    os.utime(path, (then, then))
+
+
+class CacheTests(BlockingClientTestCase):
     def setUp(self):
+        super().setUp()
         self.directory = Path(self.enterContext(tempfile.TemporaryDirectory())) / "cache"
 
     def file(self, url=NOBODY):
         return CacheFile(self.directory, onevalue.Nodes([url]).urls)
 
     def watch(self, url):
-        watched = onevalue.Nodes([url]).watch(cache_dir=self.directory)
-        self.addCleanup(watched.stop)
+        watched = super().watch(url, cache_dir=self.directory)
+        self.addCleanup(watched._flush)  # before the directory is removed
         return watched
 
     def test_the_first_state_is_saved_privately_before_the_first_read_returns(self):
@@ -51,8 +58,7 @@ class CacheTests(SynchronousTestCase):
         file = self.file()
         file.save(held(4, 1), "n1")
         assert file.load().held.cursor == {"@a": 4}
-        long_ago = time.time() - CURRENT_FOR_S - 60
-        os.utime(file.path, (long_ago, long_ago))
+        make_older(file.path, CURRENT_FOR_S + 60)
         assert (file.load().held.cursor, file.load().held.is_outdated) == ({}, True)
         file.save(held(4, 1), "n1")
         assert not file.load().held.is_outdated
@@ -76,3 +82,87 @@ class CacheTests(SynchronousTestCase):
         self.file("http://a:1").save(held(4, 1), "n1")
         assert self.file("http://b:1").load() is None
         assert self.file("http://a:1/").load() is not None
+
+    def test_a_frozen_member_delays_the_first_read_only_briefly(self):
+        self.patch(updater, "CACHED_WAIT_MAX_S", 0.05)
+        frozen = self.member(FROZEN)
+        self.file(frozen.url).save(held(4, "cached"), "n1")
+        watched = self.watch(frozen.url)
+        assert (watched.value, watched.staleness_s) == ("cached", float("inf"))
+        [warning] = self.take_log()
+        assert str(self.file(frozen.url).path) in warning
+        assert f"{frozen.url}: no response yet" in warning
+
+    def test_the_file_is_used_until_a_node_has_a_written_value(self):
+        empty = self.member(stream_of(0, {}))
+        self.file(empty.url).save(held(4, "cached"), "n1")
+        watched = self.watch(empty.url)
+        assert watched.value == "cached"
+        assert "only its initial value" in self.logged.get(timeout=PATIENCE_S)
+        empty.send(event(5, "written"))
+        wait_until(lambda: watched.value == "written")
+
+    def test_observers_get_a_cached_state_that_a_node_confirms(self):
+        member = self.member(stream_of(4, "same"))
+        self.file(member.url).save(held(4, "same"), "n1")
+        seen = []
+        self.watch(member.url).observe(lambda reading: seen.append(reading.value))
+        wait_until(lambda: seen == ["same"])
+        assert self.take_log() == []
+
+    def test_an_exiting_process_saves_its_last_state(self):
+        self.patch(updater, "FLUSH_TIME_MAX_S", PATIENCE_S)
+        member = self.member(stream_of(4, "first"))
+        watched = self.watch(member.url)
+        assert watched.value == "first"
+        member.send(event(5, "last"))
+        wait_until(lambda: watched.value == "last")
+        member.send(event(6, "last"))  # once this is read, the save of generation 5 is queued
+        wait_until(lambda: watched.reading.generation == 6)
+        in_memory._flush_cache_files()
+        assert self.file(member.url).load().held.reading.value == "last"
+
+    def test_a_file_that_no_process_keeps_current_is_replaced(self):
+        self.file().save(held(5, "abandoned", 2.0), "n1")
+        make_older(self.file().path, CURRENT_FOR_S)
+        self.file().save(held(4, "current", 1.0), "n1")
+        assert self.file().load().held.reading.value == "current"
+
+    def test_an_unusable_directory_is_logged_once_for_reading_and_once_for_writing(self):
+        self.directory.write_text("not a directory")
+        file = self.file()
+        assert file.load() is None
+        file.save(held(4, 1), "n1")
+        file.save(held(5, 2), "n1")
+        assert [message.partition(" the cache file ")[0] for message in self.take_log()] == ["ignoring", "cannot write"]
+
+    def test_a_file_that_cannot_be_trusted_is_ignored_with_the_reason(self):
+        file = self.file()
+        other = self.file("http://a:1")
+        other.save(held(4, 1), "n1")
+        with mock.patch("onevalue.client.cache_file.FORMAT", 2):
+            file.save(held(4, 1), "n1")
+        self.check_ignored(file, "another release")
+        other.path.replace(file.path)
+        self.check_ignored(file, "other URLs (http://a:1)")
+        file.path.chmod(0o666)
+        self.check_ignored(file, "another user")
+        file.path.unlink()
+        os.mkfifo(file.path)
+        self.check_ignored(file, "not a regular file")
+
+    def check_ignored(self, file, reason):
+        assert file.load() is None
+        [warning] = self.take_log()
+        assert reason in warning
+
+    def test_only_old_temporary_files_are_removed(self):
+        file = self.file()
+        self.directory.mkdir()
+        abandoned = self.directory / f".{file.path.name}.abandoned.tmp"
+        in_use = self.directory / f".{file.path.name}.in-use.tmp"
+        abandoned.touch()
+        in_use.touch()
+        make_older(abandoned, ABANDONED_AFTER_S + 60)
+        file.save(held(4, 1), "n1")
+        assert set(self.directory.iterdir()) == {file.path, in_use}

@@ -1,11 +1,13 @@
 """Heartbeats that reach another member than the one with their stream."""
 
+import pytest
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.features.heartbeats.forwarding import Forwarder
-from onevalue.features.heartbeats.messages import Heartbeat, parse_batch
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.features.heartbeats.forwarding import WAITING_MAX, Forwarder
+from onevalue.features.heartbeats.messages import BATCH_LENGTH_MAX, Heartbeat, encode_batch, parse_batch
 from onevalue.features.heartbeats.routes import HeartbeatRoutes
 from onevalue.health.programs import OVERDUE_AFTER_S
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
@@ -48,6 +50,36 @@ class ForwardingTests(SynchronousTestCase):
         results = [self.forward("s1"), self.forward("s1"), self.forward("s1", "gone")]
         self.clock.advance(CALL_TIME_MAX_S)
         assert [self.successResultOf(result) for result in results] == [None] * 3
+
+    def test_batches_and_waiting_heartbeats_are_bounded(self):
+        results = [self.forward("s1") for _ in range(WAITING_MAX + 1)]
+        assert self.successResultOf(results[-1]) is None
+        assert [self.deliver(), self.deliver()] == [1, BATCH_LENGTH_MAX]
+
+    def test_a_program_that_disconnects_does_not_affect_its_batch(self):
+        gone = self.forward("s1")
+        waiting = self.forward("s1")
+        gone.cancel()
+        self.failureResultOf(gone)
+        assert [self.deliver(), self.deliver()] == [1, 1]
+        assert self.successResultOf(waiting) is not None
+
+    def test_stopping_refuses_the_waiting_heartbeats(self):
+        waiting = self.forward("s1")
+        self.successResultOf(self.forwarder.stopService())
+        assert [self.successResultOf(waiting), self.successResultOf(self.forward("s1"))] == [None, None]
+
+    def test_a_response_with_too_few_results_confirms_nothing(self):
+        result = self.forward("s1")
+        self.calls.pop()[1].callback(b'{"results": []}')
+        assert self.successResultOf(result) is None
+
+    def test_a_malformed_batch_is_rejected(self):
+        receipt = Heartbeat("s1", "tag")
+        batches = [[receipt] * (BATCH_LENGTH_MAX + 1), [Heartbeat("s1", state="asleep")], [Heartbeat("x" * 999, "tag")]]
+        for body in (b"[]", b'{"heartbeats": [1]}', b'{"heartbeats": [{"tag": 1}]}', *map(encode_batch, batches)):
+            with pytest.raises(RemoteProtocolError):
+                parse_batch(body)
 
     def test_kept_keys_are_named_until_the_program_agrees(self):
         for kept, count in ((".shop.checkout", 1), ("", 0)):

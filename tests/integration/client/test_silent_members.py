@@ -1,0 +1,92 @@
+"""The blocking client with members that accept a connection, and then send nothing."""
+
+import asyncio
+import os
+from unittest import mock
+
+from onevalue import aio
+from onevalue.client.reconnection import HEDGE_AFTER_S
+from tests.support.blocking_client import FROZEN, PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
+from tests.support.command_process import NOBODY
+from tests.support.scripted_node import event, raw_response
+
+
+class WatchTests(BlockingClientTestCase):
+    hedge_after_s = HEDGE_AFTER_S
+
+    def test_the_next_member_is_tried_and_the_frozen_one_is_then_closed(self):
+        frozen = self.member(FROZEN)
+        healthy = self.member(stream_of(1, "healthy"))
+        assert self.watch(frozen.url, healthy.url, default="default").value == "healthy"
+        assert frozen.connection().closed.wait(PATIENCE_S / 2)
+        assert self.take_log() == []
+
+    def test_a_slow_member_can_still_win(self):
+        slow = self.member(FROZEN)
+        frozen = self.member(FROZEN)
+        watched = self.watch(slow.url, NOBODY, frozen.url)
+        watched.observe(lambda _: None)
+        attempt = frozen.connection()
+        slow.send(stream_of(1, "slow"))
+        assert watched.value == "slow"
+        assert attempt.closed.wait(PATIENCE_S / 2)
+
+    def test_a_single_address_is_tried_again(self):
+        balancer = self.member(FROZEN, stream_of(1, "healthy"))
+        assert self.watch(balancer.url, default="default").value == "healthy"
+
+    def test_asyncio_tries_the_next_member_too(self):
+        urls = f"{self.member(FROZEN).url},{self.member(stream_of(1, 'healthy')).url}"
+        with mock.patch.dict(os.environ, {"ONEVALUE_URL": urls}):
+            watched = asyncio.run(aio.watch("default"))
+        self.addCleanup(watched.stop)
+        assert watched.value == "healthy"
+
+    def test_stop_closes_an_attempt_without_a_response(self):
+        frozen = self.member(FROZEN)
+        watched = self.watch(frozen.url, default="default")
+        watched.observe(lambda _: None)
+        attempt = frozen.connection()
+        watched.stop()
+        assert attempt.closed.wait(PATIENCE_S / 2)
+        assert watched.value == "default"
+
+
+class FallbackLogTests(BlockingClientTestCase):
+    def test_a_timeout_is_logged_once(self):
+        frozen = self.member(FROZEN)
+        watched = self.watch(frozen.url, timeout_s=0.05, default="default")
+        assert watched.value == "default"
+        frozen.connection(2)
+        [warning] = self.take_log()
+        assert f"continuing with the default: {frozen.url}: " in warning
+
+    def test_a_refused_token_is_logged_once_with_each_url(self):
+        refusing = self.member(raw_response(401, {"detail": "unknown token"}))
+        watched = self.watch(refusing.url, NOBODY, default={})
+        assert watched.value == {}
+        refusing.connection(1)
+        [warning] = self.take_log()
+        assert f"{refusing.url}: 401 unknown token" in warning
+        assert f"{NOBODY}: Connection refused" in warning
+
+    def test_without_a_default_each_flag_logs_the_reason_once(self):
+        refusing = self.member(raw_response(401, {"detail": "unknown token"}))
+        watched = self.watch(refusing.url)
+        assert [watched.enabled("sale", default=True) for _ in range(3)] == [True] * 3
+        [warning] = self.take_log()
+        assert f"{refusing.url}: 401 unknown token" in warning
+
+    def test_a_member_with_an_older_state_is_logged_once(self):
+        ahead = self.member(stream_of(5, "new"))
+        behind = self.member(stream_of(4, "old"))
+        watched = self.watch(ahead.url, behind.url)
+        assert watched.value == "new"
+        ahead.send(b"data: not JSON\n\n")
+        wait_until(lambda: "older state" in str(watched.trouble))
+        behind.send(b":\n\n")
+        assert self.logged.get(timeout=PATIENCE_S).startswith(f"{behind.url}: the node has an older state")
+        behind.send(b":\n\n")
+        behind.send(event(6, "newest"))
+        wait_until(lambda: watched.value == "newest")
+        assert self.take_log() == []
