@@ -214,7 +214,7 @@ def states(
     """
     refusals = ignored = 0
     lost = was_connected = False
-    follower = StateFollower(program=name)
+    follower = StateFollower(program=name, process=secrets.token_hex(8), place=nodes.place)
     for event in Subscription(nodes, follower, rng, path, sleep):
         match event:
             case Received():

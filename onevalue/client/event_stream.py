@@ -10,7 +10,7 @@ from typing import Any
 from onevalue.client.failover import Request
 from onevalue.client.held_state import Held, changed_cursor, kept_keys, supersedes, updated
 from onevalue.client.receipts import Receipts
-from onevalue.client.responses import Reading, decode, reading_of
+from onevalue.client.responses import HostIdentity, Reading, decode, reading_of
 from onevalue.client.sse import EventParser, ServerSentEvent
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.diffs import clipped
@@ -64,6 +64,11 @@ class _Stream:
 class StateFollower:
     """Tracks the newest value of each key across successive streams.
 
+    Args:
+        program: the name under which nodes count the program.
+        process: a random id, by which members recognize the program when it reconnects. A fork needs a new one.
+        place: says whose rollout stage the program reads, which it reports to each node.
+
     Attributes:
         held: the program's state; None before the first. It may come from before a fork, or from a cache file.
         trouble: why the program does not read the state of the current stream; None if it does.
@@ -73,7 +78,9 @@ class StateFollower:
         receipts: those of the current stream; None unless there is a `program` name, and the node asks for them.
     """
 
-    def __init__(self, held: Held | None = None, program: str | None = None) -> None:
+    def __init__(
+        self, held: Held | None = None, program: str | None = None, process: str = "", place: HostIdentity | None = None
+    ) -> None:
         self.held = held
         self.trouble: str | None = None
         self.has_received = False
@@ -81,6 +88,8 @@ class StateFollower:
         self.is_ignoring = False
         self.receipts: Receipts | None = None
         self._program = program
+        self._process = process
+        self._place = place
         self._stream = _Stream()
 
     @property
@@ -105,6 +114,10 @@ class StateFollower:
         headers = {"Accept": "text/event-stream", "Cache-Control": "no-cache"}
         if self._program is not None:
             headers["OneValue-Program"] = _quoted(self._program[:64])
+            if self._process:
+                headers["OneValue-Process"] = self._process
+            if self._place is not None and self._place.host:
+                headers["OneValue-Host"] = _quoted(self._place.host)
         cursor: Mapping[str, Value] = {}
         if self.held is not None:
             cursor = self.held.cursor
@@ -159,6 +172,8 @@ class StateFollower:
                 if self.has_received and not stream.has_cursors:  # the node omits a state that the program has
                     self.has_state = True
                     self._confirm(self.reading)
+            case "probe" if self.receipts is not None:
+                self.receipts.repeat()
             case "message":
                 stream.reading = reading_of(decode(event.data), event.last_id)
                 if not stream.has_cursors:

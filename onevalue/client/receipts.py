@@ -1,6 +1,7 @@
 """Confirm the states of one stream to its node, without I/O. A node asks for that by giving the stream an id."""
 
 import json
+from dataclasses import replace
 
 from onevalue.client.failover import Outcome, Request
 from onevalue.client.responses import Response
@@ -33,6 +34,11 @@ class Receipts:
         if self._newest is not None and self._newest.body == body:
             return
         self._newest = Request("POST", "/v1/heartbeat", body, {"Content-Type": "application/json"})
+
+    def repeat(self) -> None:
+        """Send the last receipt again, to show that the program still responds."""
+        if self._newest is not None:
+            self._newest = replace(self._newest)
 
     def pause_s(self, request: Request, outcome: Outcome) -> float:
         if isinstance(outcome, Response) and outcome.status == 200:

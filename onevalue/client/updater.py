@@ -160,7 +160,7 @@ class Updater:
             self._saving.close()
 
     def _follow(self) -> None:
-        follower = StateFollower(self.copy.held, self._setup.name)
+        follower = StateFollower(self.copy.held, self._setup.name, secrets.token_hex(8), self._setup.nodes.place)
         self._subscription = Subscription(self._setup.nodes, follower, secrets.SystemRandom())
         if self._is_stopped:  # before there was a subscription to close
             return

@@ -1,6 +1,7 @@
 """The result of `Client.watch`: an in-memory copy of the value, updated from a node's event stream."""
 
 import math
+import secrets
 import typing
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
@@ -81,7 +82,7 @@ class Watched(FlagReader):
         self._open_stream = open_stream
         self._identity = place
         self._backoff = JitteredBackoff(rng)
-        self._follower = StateFollower(program=name)
+        self._follower = StateFollower(program=name, process=secrets.token_hex(8), place=place)
         self._send = send
         self._confirming: Deferred[None] = succeed(None)
         self._observers: Signal[[Reading]] = Signal(lambda _: self._log.failure("an observer of the value failed"))

@@ -1,5 +1,6 @@
 """Plain records of members, user events, queries and their results, shared by all layers."""
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
@@ -99,6 +100,12 @@ NOT_FOUND = "cannot be found: its name does not resolve"
 def reported_version(tags: Mapping[str, str]) -> str | None:
     """Return the version of OneValue that a member with these tags runs; None if it runs another program."""
     return tags.get(VERSION_TAG, "before 0.2.0" if HTTP_TAG in tags else None)
+
+
+def runs_at_least(member: Member, release: tuple[int, int]) -> bool:
+    """Return whether a member runs this release of OneValue, such as (0, 5), or a later one."""
+    found = re.match(r"([0-9]{1,9})\.([0-9]{1,9})", member.tags.get(VERSION_TAG, ""))
+    return found is not None and (int(found[1]), int(found[2])) >= release
 
 
 def all_merge_by_key(members: Iterable[Member], lost: Iterable[Member]) -> bool:

@@ -218,7 +218,7 @@ def _headline(here: LocalHealth, hosts: Hosts, faults: Sequence[Problem], mismat
         return here.isolated, " ".join(
             [*mismatches[:NAMED_MAX], f"The value may be stale. {write} until it reconnects."]
         )
-    started = [] if here.up_s is None else [f"This host restarted {_duration(here.up_s) or 'a few seconds'} ago."]
+    started = [] if here.up_s is None else [f"This host restarted {coarse_duration(here.up_s) or 'a few seconds'} ago."]
     away = [name for name in here.voters if name in hosts.down]
     first = [_sentence(problem.text, [here.name, *hosts.warnings]) for problem in faults]
     if away and 2 * len(away) >= len(here.voters):
@@ -264,7 +264,7 @@ def _down(down: Mapping[str, float | None]) -> str:
     last = _latest_first(down)
     if len(last) == 1:
         return f"{_is_down(last[0], down[last[0]])}. {back}"
-    named = [name + (f" for {span}" if (span := _duration(down[name])) else "") for name in last[:NAMED_MAX]]
+    named = [name + (f" for {span}" if (span := coarse_duration(down[name])) else "") for name in last[:NAMED_MAX]]
     more = [f"{len(last) - NAMED_MAX} more"] if len(last) > NAMED_MAX else []
     return f"{len(last)} hosts are down: {_listed([*named, *more])}. {back}"
 
@@ -286,14 +286,14 @@ def _are_ahead(names: Sequence[str]) -> str:
 
 
 def _is_down(name: str, for_s: float | None) -> str:
-    return f"{name} has been down for {span}" if (span := _duration(for_s)) else f"{name} is down"
+    return f"{name} has been down for {span}" if (span := coarse_duration(for_s)) else f"{name} is down"
 
 
 def _has_left(name: str, for_s: float | None) -> str:
-    return f"{name} left {span} ago" if (span := _duration(for_s)) else f"{name} has left"
+    return f"{name} left {span} ago" if (span := coarse_duration(for_s)) else f"{name} has left"
 
 
-def _duration(seconds: float | None) -> str:
+def coarse_duration(seconds: float | None) -> str:
     """Format a duration, such as "5 min"; "" if it is short.
 
     The result is coarse, because every change of the text is pushed to all open web pages.

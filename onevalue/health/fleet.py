@@ -5,18 +5,18 @@ program, such as a Serf agent, have no value and do not count as hosts.
 """
 
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from math import inf
 from typing import TYPE_CHECKING
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import HTTP_TAG, Member, Status
+from onevalue.common.signals import Signal
 from onevalue.common.types import Generation
 from onevalue.health.hosts import Absences, Hosts, is_ours
 from onevalue.health.node_status import HostStatus
-from onevalue.health.programs import Tally
 from onevalue.store.reports import Report, fails_on
-from onevalue.store.state import State, generation_of
+from onevalue.store.state import generation_of
 from onevalue.store.store import Change, Store
 
 if TYPE_CHECKING:
@@ -47,15 +47,13 @@ class LastResponse:
     at: float
     since: float | None
 
-    def holds(self, state: State) -> bool:
-        return self.status.tag == state.tag or self.generation > state.generation
-
 
 class Fleet:
     """Tracks the state and condition of each host.
 
     Attributes:
         sample: the subset of hosts that is queried in a large fleet.
+        responded: sent for each response that is recorded, with the host's name.
     """
 
     def __init__(
@@ -66,16 +64,16 @@ class Fleet:
         replicator: "Replicator",
         membership: "IMembership",
         report: Callable[[], Report | None],
-        programs: Callable[[], Tally] = Tally,
         cluster_size: int | None = None,
     ) -> None:
         self.cluster_size = cluster_size
         self.sample: Collection[str] = ()
+        self.responded: Signal[[str, LastResponse]] = Signal(store.on_error)
         self._seconds = seconds
         self._store = store
         self._replicator = replicator
         self._membership = membership
-        self._report, self.local_programs = report, programs
+        self._report = report
         self._absences = Absences()
         self._responses: dict[str, LastResponse] = {}
         self._since_s = -inf  # when the current state arrived
@@ -110,6 +108,7 @@ class Fleet:
             since = before.since if since is None else min(since, before.since)
         if before is not None or len(self._responses) < RESPONSES_KEPT_MAX:
             self._responses[name] = LastResponse(status, generation, at, since)
+            self.responded.send(name, self._responses[name])
 
     def last_response(self, name: str) -> LastResponse | None:
         return self._responses.get(name)
@@ -191,16 +190,20 @@ class Fleet:
             unasked=len(up) - len(asked),
         )
 
-    def programs(self) -> Tally:
-        """Count the programs of all hosts that are up, or of the sample. Those of a lagging host lack the value."""
-        now, up, total = self._seconds(), self.up(), self.local_programs()
-        for name in {member.name for member in up} & self._responses.keys() - {self._membership.local_name}:
-            response = self._responses[name]
-            is_asked = len(up) <= ALL_POLLED_MAX or name in self.sample or response.status.programs.overdue
+    def program_responses(self) -> dict[str, LastResponse]:
+        """Return the recent responses of the other hosts that are up; of a large fleet, the sample and any overdue."""
+        now = self._seconds()
+        up = self.up()
+        responses = {}
+        for member in up:
+            response = self._responses.get(member.name)
+            if response is None or member.name == self._membership.local_name:
+                continue
+            programs = response.status.programs
+            is_asked = len(up) <= ALL_POLLED_MAX or member.name in self.sample or programs.overdue or programs.missing
             if is_asked and now - response.at < RESPONSE_AGE_MAX_S:
-                tally = response.status.programs
-                total += tally if response.holds(self._store.current) else replace(tally, have=0)
-        return total
+                responses[member.name] = response
+        return responses
 
     def _is_ahead(self, name: str, now: float) -> bool:
         """Return whether a host reported a newer state than this node's, unless its writes are still arriving."""

@@ -5,13 +5,14 @@ the query's. That scales to thousands of nodes.
 """
 
 import json
-from collections.abc import Mapping
-from dataclasses import astuple, dataclass, field
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 from math import inf
+from typing import NamedTuple
 
 from onevalue.common.escaping import escape_controls
 from onevalue.document.values import Value, canonical
-from onevalue.health.programs import Tally
+from onevalue.health.tally import Tally
 from onevalue.store.reports import Report, report_from_json
 from onevalue.store.state import State, shortened
 
@@ -21,6 +22,14 @@ RESPONSE_SIZE_MAX = 768
 """The maximum size of a status response, in bytes. With its envelope, it must fit in one packet even when relayed."""
 
 PROBLEM_SIZE_MAX = 120
+CLAUSE_SIZE_MAX = 200  # for what a response says about its programs, if there is room
+
+
+class SharedTable(NamedTuple):
+    """How recent a copy of a node's streams must be to have all of its missing programs (stream_changes.py)."""
+
+    run: str
+    loss_revision: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +43,7 @@ class HostStatus:
         rollout: the id of the rollout whose new value this host serves, or that has failed here; "" if there is none.
         works: whether a program on the host applied the rollout's value successfully; None if no program has reported.
         digests: digests of configuration that should be the same on all hosts, by name.
+        table: None if the node shares no streams.
     """
 
     tag: str
@@ -45,6 +55,7 @@ class HostStatus:
     works: bool | None = None
     digests: Mapping[str, str] = field(default_factory=dict)
     programs: Tally = field(default_factory=Tally)
+    table: SharedTable | None = None
 
 
 def encode_host_status(  # noqa: PLR0913  # the fields of the response
@@ -59,6 +70,7 @@ def encode_host_status(  # noqa: PLR0913  # the fields of the response
     works: bool | None = None,
     digests: Mapping[str, str] | None = None,
     programs: Tally | None = None,
+    table: SharedTable | None = None,
 ) -> bytes:
     """Return this node's status as JSON of at most RESPONSE_SIZE_MAX bytes.
 
@@ -76,20 +88,27 @@ def encode_host_status(  # noqa: PLR0913  # the fields of the response
         response |= {"rollout": rollout, "works": works}
     if digests:
         response["digests"] = dict(digests)
+    if table is not None:
+        response["table"] = [*table]
+    if programs is not None and programs != Tally():
+        response["programs"] = _counts(programs)
     for name, text in (("trouble", problem), ("worry", warning)):
         if text:
             response[name] = shortened(text, PROBLEM_SIZE_MAX)
-    extras: list[dict[str, Value]] = []
-    if programs is not None and programs != Tally():
-        *counts, behind_s, slowest = astuple(programs)
-        extras += [{"programs": [*counts, round(1000 * behind_s)]}, {"slowest": slowest}]
-    extras.append({"origin": state.origin, "time": state.time})
-    if len(state.text) <= RESPONSE_SIZE_MAX:
-        extras.append({"value": state.whole})
-    for more in extras:
+    for more in _optional_fields(state, programs or Tally()):
         if len(canonical({**response, **more})) <= RESPONSE_SIZE_MAX:
             response |= more
     return canonical(response)
+
+
+def _optional_fields(state: State, programs: Tally) -> Iterator[dict[str, Value]]:
+    """Yield the groups of fields that a response has if there is room, the most important first."""
+    for name, text in (("gap", programs.gap), ("slowest", programs.slowest), ("unseen", programs.unseen)):
+        if text:
+            yield {name: shortened(text, CLAUSE_SIZE_MAX)}
+    yield {"origin": state.origin, "time": state.time}
+    if len(state.text) <= RESPONSE_SIZE_MAX:
+        yield {"value": state.whole}
 
 
 def decode_host_status(payload: bytes | str) -> HostStatus | None:
@@ -112,14 +131,50 @@ def decode_host_status(payload: bytes | str) -> HostStatus | None:
         _short_string(obj.get("rollout")),
         works if isinstance(works := obj.get("works"), bool) else None,
         {name: _short_string(each) for name, each in digests.items()} if isinstance(digests, dict) else {},
-        _tally(obj.get("programs"), escape_controls(_short_string(obj.get("slowest")))),
+        _tally(obj),
+        _table(obj.get("table")),
     )
 
 
-def _tally(counts: object, slowest: str) -> Tally:
-    if not isinstance(counts, list) or [type(n) is int and 0 <= n < 2**53 for n in counts[:5]] != [True] * 5:
+def _counts(tally: Tally) -> list[Value]:
+    counts: list[Value] = [tally.connected, tally.have, tally.overdue, tally.disconnected, round(1000 * tally.behind_s)]
+    if tally.missing:
+        counts += [tally.missing, tally.missing_have]
+    return counts
+
+
+def _tally(response: Mapping[str, object]) -> Tally:
+    counts = response.get("programs")
+    if not isinstance(counts, list) or len(counts) < 5 or not all(map(_is_count, counts[:7])):
         return Tally()
-    return Tally(counts[0], counts[1], counts[2], counts[3], counts[4] / 1000, slowest)
+    connected, have, overdue, disconnected, behind_ms, missing, missing_have = [*counts, 0, 0][:7]
+    return Tally(
+        connected=connected,
+        have=have,
+        overdue=overdue,
+        disconnected=disconnected,
+        behind_s=behind_ms / 1000,
+        slowest=_clause(response.get("slowest")),
+        missing=missing,
+        missing_have=missing_have,
+        unseen=_clause(response.get("unseen")),
+        gap=_clause(response.get("gap")),
+    )
+
+
+def _table(obj: object) -> SharedTable | None:
+    match obj:
+        case [str(run), int(loss_revision)]:
+            return SharedTable(run, loss_revision)
+    return None
+
+
+def _is_count(obj: object) -> bool:
+    return type(obj) is int and 0 <= obj < 2**53
+
+
+def _clause(obj: object) -> str:
+    return escape_controls(shortened(obj, CLAUSE_SIZE_MAX)) if isinstance(obj, str) else ""
 
 
 def _short_string(obj: object) -> str:

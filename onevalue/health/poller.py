@@ -17,6 +17,7 @@ from onevalue.common.membership import IMembership
 from onevalue.common.types import Rng
 from onevalue.health.fleet import ALL_POLLED_MAX, Fleet
 from onevalue.health.node_status import PROBLEM_QUERY_NAME, decode_host_status
+from onevalue.health.program_count import ProgramCount
 from onevalue.store.store import Store
 
 RESPONSE_TIME_MAX_S = 1.0
@@ -32,7 +33,10 @@ class FleetPoller:
 
     _log = Logger(namespace="onevalue")
 
-    def __init__(self, *, clock: IReactorTime, membership: IMembership, fleet: Fleet, store: Store, rng: Rng) -> None:
+    def __init__(
+        self, *, clock: IReactorTime, membership: IMembership, fleet: Fleet, count: ProgramCount, store: Store, rng: Rng
+    ) -> None:
+        self._count = count
         self._clock = clock
         self._membership = membership
         self._fleet = fleet
@@ -56,7 +60,7 @@ class FleetPoller:
         while True:
             await self.ask(min(RESPONSE_TIME_MAX_S, until - self._clock.seconds()))
             hosts, pause_s = self._fleet.hosts(), backoff.failed()
-            waits = hosts.behind or hosts.silent or hosts.ahead or (programs and not self._fleet.programs().is_settled)
+            waits = hosts.behind or hosts.silent or hosts.ahead or (programs and not self._count.total().is_settled)
             if not waits or self._clock.seconds() + pause_s >= until:
                 return
             await deferLater(self._clock, pause_s)

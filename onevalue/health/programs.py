@@ -1,215 +1,268 @@
 """The programs that this node serves, and whether each has the value.
 
-A program is listed while its stream is open, so one that exits leaves, and one that is frozen falls behind. It confirms
-by acknowledging an HTTP/2 PING, or by a heartbeat. The heartbeats of `watch --exec` also report its `Progress`.
+A program confirms by acknowledging an HTTP/2 PING, or by a heartbeat. Only the program takes itself out of the count,
+by closing its stream. After any other ending it is missing, until it returns to some member (succession.py).
 """
 
-from collections import Counter
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from collections import Counter, deque
+from collections.abc import Callable, Collection, Iterator
 from math import inf
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from onevalue.common.escaping import escape_controls
 from onevalue.common.problems import Problem
-from onevalue.health.progress import INTERVAL_S
+from onevalue.common.signals import Signal
+from onevalue.document.values import tag_of
+from onevalue.health.exec_watchers import ExecWatchers, Watcher
+from onevalue.health.stream_table import StreamTable
+from onevalue.health.streams import NAME_SIZE_MAX, REMEMBERED_S, Ending, Label, OwnStream, Stream, Version
+from onevalue.health.tally import OVERDUE_AFTER_S, Tally
 from onevalue.store.state import shortened
 from onevalue.store.store import Store
 
-OVERDUE_AFTER_S = 5.0
-DISCONNECTED_SHOWN_S = 300.0
-SILENT_AFTER_S = 3 * INTERVAL_S
-FORGOTTEN_AFTER_S = 900.0  # a silent watcher or a dropped program may have been killed on purpose
-
-PROGRAMS_MAX = 60_000
+PROGRAMS_MAX: Final = 60_000
 """Twice a node's connections. One address may have half. Further streams are served, but not counted."""
 
-WATCHERS_MAX = TAGS_MAX = 1024
-NAME_SIZE_MAX = 48
-KEPT_SIZE_MAX = 160  # of the keys that a problem names for a program
+RUN_LENGTH: Final = 8
+ENDED_MAX: Final = 20_000  # the length of `Programs.ended`
+TAGS_MAX: Final = 1024
+KEPT_SIZE_MAX: Final = 160  # of the keys that a problem names for a program
+REFUSAL_SHOWN_S: Final = 120.0  # providers may wait that long before they retry
 
-_STUCK = {
-    "hung": ("hangs", "kill that run; if it is only slow, give `onevalue watch` a longer --stuck-after"),
-    "failing": ("keeps failing", "see the log of `onevalue watch` there"),
-    "silent": (
-        "is frozen or was killed",
-        f"restart `onevalue watch` there, or this clears {FORGOTTEN_AFTER_S / 60:g} min after its last heartbeat",
-    ),
-}
 _RESTORE_FIRST = "this node has no value: run `onevalue restore FILE`. A program that restarts first loses its flags"
 _WRITE_AGAIN = "bring back the member that accepted those writes. If they are lost, write these keys again"
+_MAKE_ROOM = "add members, or raise the node's limit of open files (docs/limits.md)"
 _V = TypeVar("_V")
 
 
-@dataclass(slots=True, eq=False)
-class Version:
-    """One value of this host. A program that confirmed it has been behind since it was superseded."""
-
-    superseded_s: float = inf
-
-
-@dataclass(frozen=True, slots=True)
-class Tally:
-    """Program counts. `overdue` have been behind for OVERDUE_AFTER_S, and `slowest` for `behind_s`."""
-
-    connected: int = 0
-    have: int = 0
-    overdue: int = 0
-    disconnected: int = 0
-    behind_s: float = 0.0
-    slowest: str = ""
-
-    def __add__(self, other: "Tally") -> "Tally":
-        counts = self.connected + other.connected, self.have + other.have, self.overdue + other.overdue
-        lag = max((self.behind_s, self.slowest), (other.behind_s, other.slowest))
-        return Tally(*counts, self.disconnected + other.disconnected, *lag)
-
-    @property
-    def is_settled(self) -> bool:
-        return self.have + self.overdue >= self.connected
-
-    @property
-    def lag(self) -> str:
-        return f"{self.slowest or 'one'} is {self.behind_s:.{int(self.behind_s < OVERDUE_AFTER_S)}f} s behind"
-
-
-@dataclass(slots=True)
-class _Program:
-    name: str
-    address: str
-    version: Version | None = None  # None until the program is known to send receipts
-    state: str = ""
-    heartbeat_s: float = 0.0
-    is_replaced: bool = False  # a watcher of the same name has started since
-    kept: str = ""  # the keys in which the program has writes that this node lacks
-    kept_since_s: float = inf
-
-
 class Programs:
+    """The streams of this node. A server names each of its streams by a key of its own choice.
+
+    Attributes:
+        run: an id for this run of the node.
+        version: the value that programs on this host should have.
+        table: the streams that count, of this node and of others.
+        ended: this run's recently ended streams, oldest first. It includes those of programs that never confirmed.
+        changed: sent when a stream of this node enters the table, or ends.
+    """
+
     def __init__(self, seconds: Callable[[], float], store: Store) -> None:
+        self.run = tag_of(store.writer.encode())[:RUN_LENGTH]
         self.version = Version()
-        self._seconds, self._store = seconds, store
+        self.table = StreamTable()
+        self.ended: deque[OwnStream] = deque(maxlen=ENDED_MAX)
+        self.changed: Signal[[Stream]] = Signal(store.on_error)
+        self._seconds = seconds
+        self._store = store
         self._value_tag = store.here.value_tag
+        self._state_tag = store.current.tag
         self._versions: dict[str, Version] = {}  # by state tag
-        self._streams: dict[object, _Program] = {}
+        self._superseded_s: dict[str, float] = {}  # by state tag
+        self._open: dict[object, OwnStream] = {}
         self._addresses: Counter[str] = Counter()
-        self._watchers: dict[str, _Program] = {}
-        self._departed: dict[str, tuple[int, float]] = {}  # by name and address: how many, and when the last left
-        self._dropped: dict[str, tuple[_Program, float]] = {}  # by name and address
-        self._changed()
-        store.observe(self._changed)
+        self._uncounted: set[object] = set()
+        self._streams_begun = 0
+        self._refused_s = -inf
+        self._rebuilt_s = -inf
+        self._watchers = ExecWatchers(store.host, lambda label: bool(self.table.namesakes(label)))
+        self._state_changed()
+        store.observe(self._state_changed)
 
     def __len__(self) -> int:
-        return len(self._streams)
+        return len(self._open)
 
-    def _changed(self, _: object = None) -> None:
+    @property
+    def open(self) -> Collection[OwnStream]:
+        return self._open.values()
+
+    def _state_changed(self, _: object = None) -> None:
+        current = self._store.current
         if self._value_tag != self._store.here.value_tag:
             self.version.superseded_s = self._seconds()
-            self.version, self._value_tag = Version(), self._store.here.value_tag
-        for state in (self._store.current, self._store.here):
-            _put_last(self._versions, state.tag, self.version, TAGS_MAX)
+            self.version = Version()
+            self._value_tag = self._store.here.value_tag
+        self.version.tag = current.tag
+        for state in (current, self._store.here):
+            _put_last(self._versions, state.tag, self.version)
+        if self._state_tag != current.tag:
+            _put_last(self._superseded_s, self._state_tag, self._seconds())
+            self._state_tag = current.tag
 
-    def connect(self, stream: object, name: str, address: str) -> None:
-        """List a stream. It counts from its first `confirm`, because a proxy may block the client's heartbeats."""
-        program = self._program(name, address)
-        if len(self._streams) < PROGRAMS_MAX and self._addresses[program.address] < PROGRAMS_MAX // 2:
-            self._streams[stream] = program
-            self._addresses[program.address] += 1
+    def superseded_s(self, tag: str) -> float | None:
+        """Return when this node moved on from the state with this tag; None if it never had it, or long ago."""
+        return self._superseded_s.get(tag)
 
-    def confirm(self, stream: object, version: Version | str | None = None) -> bool:
+    # Streams ----------------------------------------------------------------------------------------------------------
+
+    def connect(
+        self,
+        key: object,
+        name: str,
+        address: str,
+        *,
+        process: str = "",
+        selector: str | None = None,
+        stage_host: str | None = None,
+        probe: Callable[[], object] | None = None,
+    ) -> None:
+        """List a stream. It counts from its first `confirm`, because a proxy may block the client's heartbeats.
+
+        The arguments are those of `OwnStream`. `stage_host` is this host by default.
+        """
+        if len(self._open) >= PROGRAMS_MAX or self._addresses[address] >= PROGRAMS_MAX // 2:
+            self._uncounted.add(key)
+            return
+        self._streams_begun += 1
+        self._addresses[address] += 1
+        self._open[key] = OwnStream(
+            id=f"{self.run}-{self._streams_begun}",
+            member=self._store.host,
+            name=program_name(name),
+            address=address,
+            process=shortened(escape_controls(process), NAME_SIZE_MAX),
+            began_s=self._seconds(),
+            selector=selector,
+            stage_host=self._store.host if stage_host is None else stage_host,
+            probe=probe,
+        )
+
+    def confirm(self, key: object, version: Version | str | None = None) -> bool:
         """Record that a program has this version, or the state with this tag. Return whether the stream is listed."""
-        if (program := self._streams.get(stream)) is None:
+        stream = self._open.get(key)
+        if stream is None:
             return False
-        if program.version is None:
-            program.version = Version(self._seconds())
-            self._dropped.pop(label := _label(program), None)
-            if (departed := self._departed.pop(label, None)) and departed[0] > 1:
-                self._departed[label] = departed[0] - 1, departed[1]
-        program.version = (self._versions.get(version) if isinstance(version, str) else version) or program.version
+        if isinstance(version, str):
+            version = self._versions.get(version)
+        if version is not None:
+            stream.responded_s = self._seconds()
+        if stream.version is not None:
+            stream.version = version or stream.version
+            return True
+        stream.version = version or Version(self._seconds())
+        self.table.add(stream)
+        self.changed.send(stream)
         return True
 
-    def note_kept(self, stream: object, kept: str) -> None:
+    def note_kept(self, key: object, kept: str) -> None:
         """Record the keys in which a program keeps a newer value than this node's; "" if there are none."""
-        if (program := self._streams.get(stream)) is not None:
-            program.kept = shortened(escape_controls(kept), KEPT_SIZE_MAX)
-            program.kept_since_s = min(program.kept_since_s, self._seconds()) if kept else inf
+        if (stream := self._open.get(key)) is not None:
+            stream.kept = shortened(escape_controls(kept), KEPT_SIZE_MAX)
+            stream.kept_since_s = min(stream.kept_since_s, self._seconds()) if kept else inf
 
-    def disconnect(self, stream: object, *, is_dropped: bool = False) -> None:
-        """Unlist a stream. A program that this node dropped for not reading is still running, so it stays behind."""
-        if (program := self._streams.pop(stream, None)) is None:
+    def disconnect(self, key: object, ending: Ending, silence_s: float = 0.0) -> None:
+        """End a stream, unless it has ended. `silence_s` is the time since the last packet from a silent host."""
+        self._uncounted.discard(key)
+        stream = self._open.pop(key, None)
+        if stream is None:
             return
-        self._addresses[program.address] -= 1
-        if not self._addresses[program.address]:
-            del self._addresses[program.address]
-        if is_dropped and program.version not in (None, self.version):
-            _put_last(self._dropped, _label(program), (program, self._seconds()), PROGRAMS_MAX)
-        elif program.version is not None:
-            now, (count, left_s) = self._seconds(), self._departed.get(label := _label(program), (0, -inf))
-            _put_last(self._departed, label, (count * (now - left_s < DISCONNECTED_SHOWN_S) + 1, now), PROGRAMS_MAX)
+        self._addresses[stream.address] -= 1
+        if not self._addresses[stream.address]:
+            del self._addresses[stream.address]
+        now = self._seconds()
+        ended_s = max(stream.began_s, now - silence_s)
+        stream.probe = None
+        if stream.version is None:
+            stream.ending = ending
+            stream.ended_s = ended_s
+        else:
+            self.table.set_ending(stream, ending, ended_s, stream.version.tag)
+            self.table.prune(now)
+            self.changed.send(stream)
+        self.ended.append(stream)
+        while self.ended and now - self.ended[0].ended_s >= REMEMBERED_S:
+            self.ended.popleft()
 
-    def report(self, watcher_id: str, name: str, address: str, state: str) -> None:
-        """Record a watcher's progress. A full table drops the newest of the address and name with the most entries."""
-        new, watchers = self._program(name, address), self._watchers
-        new.version, new.state, new.heartbeat_s = self.version, state, self._seconds()
-        if (key := shortened(watcher_id, NAME_SIZE_MAX)) not in watchers:
-            watchers = {k: w for k, w in watchers.items() if new.heartbeat_s - w.heartbeat_s < FORGOTTEN_AFTER_S}
-            for each in watchers.values():
-                each.is_replaced |= (each.name, each.address) == (new.name, new.address)
-        self._watchers, watchers[key] = watchers, new
-        if state == "stopped":
-            del watchers[key]
-        elif len(watchers) > WATCHERS_MAX:
-            uses = Counter(part for each in watchers.values() for part in (each.address, _label(each)))
-            del watchers[max(reversed(watchers), key=lambda k: (uses[watchers[k].address], uses[_label(watchers[k])]))]
+    def restore(self, stream: Stream) -> None:
+        """Add an ended stream of an earlier run of this node."""
+        self.table.add(stream)
+        self.changed.send(stream)
+
+    def note_refusal(self) -> None:
+        """Record that a server had no room for a program."""
+        self._refused_s = self._seconds()
+
+    def note_rebuild(self) -> None:
+        """Record that the cluster has lost its data, and with it the programs that were connected."""
+        self._rebuilt_s = self._seconds()
+
+    def report(
+        self, watcher_id: str, label: Label, state: str, *, is_anonymous: bool = False, is_roaming: bool = False
+    ) -> None:
+        """Record the progress of a `watch --exec`. A remote client without a token must have an open stream."""
+        name, address = label
+        if is_anonymous and address and state != "stopped" and not self.table.has_open_stream(address):
+            return
+        watcher = Watcher(
+            label=(program_name(name), address),
+            state=state,
+            heartbeat_s=self._seconds(),
+            version=self.version,
+            is_roaming=is_roaming,
+        )
+        self._watchers.report(shortened(watcher_id, NAME_SIZE_MAX), watcher)
+
+    # Results ----------------------------------------------------------------------------------------------------------
+
+    def behind(self) -> list[tuple[float, OwnStream]]:
+        """Return each connected program that lacks the value, after the time since which it has."""
+        current = self.version
+        return [
+            (stream.version.superseded_s, stream)
+            for stream in self._open.values()
+            if stream.version is not current and stream.version is not None
+        ]
 
     def tally(self) -> Tally:
-        now, current = self._seconds(), self.version
-        have = [each.version for each in self._streams.values()].count(current)
-        dropped = [program for program, at_s in self._dropped.values() if now - at_s < FORGOTTEN_AFTER_S]
-        listed = [*self._streams.values(), *dropped]
-        behind = [(v.superseded_s, p) for p in listed if (v := p.version) and v is not current]
-        overdue = sum(now - since_s >= OVERDUE_AFTER_S for since_s, _ in behind)
-        left = sum(count for count, left_s in self._departed.values() if now - left_s < DISCONNECTED_SHOWN_S)
-        since_s, slowest = min(behind, key=lambda each: each[0], default=(now, None))
-        return Tally(have + len(behind), have, overdue, left, now - since_s, _label(slowest) if slowest else "")
+        """Count the connected programs."""
+        now = self._seconds()
+        have = [stream.version for stream in self._open.values()].count(self.version)
+        behind = self.behind()
+        since_s, slowest = min(behind, key=lambda entry: entry[0], default=(now, None))
+        return Tally(
+            connected=have + len(behind),
+            have=have,
+            overdue=sum(now - superseded_s >= OVERDUE_AFTER_S for superseded_s, _ in behind),
+            behind_s=now - since_s,
+            slowest="" if slowest is None else slowest.program,
+            gap=self._gap(now),
+        )
+
+    def _gap(self, now: float) -> str:
+        if now - self._refused_s < REFUSAL_SHOWN_S:
+            return f"{self._store.host} has refused programs"
+        if self._uncounted or now - self.table.overflowed_s < REMEMBERED_S:
+            return f"{self._store.host} has too many programs to count"
+        if now - self._rebuilt_s < REMEMBERED_S:
+            return "the cluster was rebuilt"
+        return ""
 
     def problems(self, *, failure_is_reported: bool) -> Iterator[Problem]:
-        """Yield one problem for all overdue programs, one for all that are ahead, and one for each stuck watcher."""
+        """Yield the problems of connected and refused programs."""
+        now = self._seconds()
         if (tally := self.tally()).overdue:
             others = f", and {tally.overdue - 1} more" if tally.overdue > 1 else ""
             remedy = "resume or restart that program" if self._store.current.count else _RESTORE_FIRST
             yield Problem(f"program {tally.lag}{others}", remedy, here=True)
-        yield from self._programs_ahead()
-        for label, why in dict.fromkeys((_label(w, "`"), self._condition(w)) for w in self._watchers.values()):
-            if why in _STUCK and not (why == "failing" and failure_is_reported):
-                yield Problem(f"`watch --exec {label} {_STUCK[why][0]}", _STUCK[why][1], here=True)
+        if now - self._refused_s < REFUSAL_SHOWN_S:
+            yield Problem(f"{self._store.host} refuses programs: it is at its connection limit", _MAKE_ROOM, here=True)
+        yield from self._programs_ahead(now)
+        yield from self._watchers.problems(self.version, now, failure_is_reported=failure_is_reported)
 
-    def _programs_ahead(self) -> Iterator[Problem]:
-        latest_s = self._seconds() - OVERDUE_AFTER_S
-        ahead = [program for program in self._streams.values() if program.kept_since_s <= latest_s]
+    def _programs_ahead(self, now: float) -> Iterator[Problem]:
+        ahead = [stream for stream in self._open.values() if now - stream.kept_since_s >= OVERDUE_AFTER_S]
         if ahead:
             others = f", and {len(ahead) - 1} more programs are ahead" if len(ahead) > 1 else ""
-            text = f"program {_label(ahead[0])} keeps newer values of {ahead[0].kept} than this node has{others}"
+            text = f"program {ahead[0].program} keeps newer values of {ahead[0].kept} than this node has{others}"
             yield Problem(text, _WRITE_AGAIN, here=True)
 
-    def _condition(self, watcher: _Program) -> str:
-        silence_s = self._seconds() - watcher.heartbeat_s
-        if silence_s <= SILENT_AFTER_S:
-            return watcher.state
-        is_current = watcher.state == "idle" and watcher.version is self.version
-        return "" if is_current or watcher.is_replaced or silence_s >= FORGOTTEN_AFTER_S else "silent"
 
-    def _program(self, name: str, address: str) -> _Program:
-        """`address` is "" for a local client, which is shown with this host's name."""
-        return _Program(shortened(escape_controls(name), NAME_SIZE_MAX) or "unnamed", address or self._store.host)
+def program_name(name: str) -> str:
+    """Return the name under which a client's program is listed."""
+    return shortened(escape_controls(name), NAME_SIZE_MAX) or "unnamed"
 
 
-def _label(program: _Program, quote: str = "") -> str:
-    return f"{program.name}{quote} on {program.address}"
-
-
-def _put_last(table: dict[str, _V], key: str, value: _V, length_max: int) -> None:
-    table.pop(key, None)
-    table[key] = value
-    if len(table) > length_max:
-        del table[next(iter(table))]
+def _put_last(by_tag: dict[str, _V], tag: str, value: _V) -> None:
+    by_tag.pop(tag, None)
+    by_tag[tag] = value
+    if len(by_tag) > TAGS_MAX:
+        del by_tag[next(iter(by_tag))]

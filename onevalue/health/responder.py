@@ -9,6 +9,7 @@ from onevalue.common.membership import IMembership
 from onevalue.health.applied import Applied
 from onevalue.health.fleet import FOLLOWING_S
 from onevalue.health.node_status import PROBLEM_QUERY_NAME, encode_host_status
+from onevalue.health.program_count import ProgramCount
 from onevalue.health.report import HealthReport
 from onevalue.replication.core import Replicator
 from onevalue.store.journal.journal import Journal
@@ -26,6 +27,7 @@ class StatusResponder:
     applied: Applied
     journal: Journal
     health: HealthReport
+    program_count: ProgramCount
 
     def __post_init__(self) -> None:
         self._since_s = self.seconds()
@@ -47,14 +49,17 @@ class StatusResponder:
             rollout=self.applied.rollout_id,
             works=None if self.applied.verdict is None else self.applied.verdict.ok,
             digests={name: digest for each in self.health.digests for name, digest in each().items()},
-            programs=self.health.fleet.local_programs(),
+            programs=self.program_count.own(),
+            table=self.program_count.shared_table,
         )
 
     def serve_problem_query(self, payload: bytes) -> bytes:
         """Return this node's status if it has a problem or its state's tag differs from `payload`; otherwise b""."""
         current, report = self.store.current, self.applied.report
         has_problem = self.journal.problem or self.health.warning() or fails_on(current, self.store.host, report)
-        return self.respond(payload) if has_problem or self._differs(payload.decode("ascii", "replace")) else b""
+        if has_problem or self.program_count.own().missing_lack or self._differs(payload.decode("ascii", "replace")):
+            return self.respond(payload)
+        return b""
 
     def _differs(self, tag: str) -> bool:
         current = self.store.current

@@ -12,6 +12,7 @@ from onevalue.document.values import VALUE_SIZE_DEFAULT
 from onevalue.health.applied import Applied
 from onevalue.health.fleet import Fleet
 from onevalue.health.poller import FleetPoller
+from onevalue.health.program_count import ProgramCount
 from onevalue.health.programs import Programs
 from onevalue.health.report import HealthReport
 from onevalue.replication import Replicator
@@ -49,6 +50,7 @@ class Context:
     undo: Undo
     applied: Applied
     programs: Programs
+    program_count: ProgramCount
     signer: Signer
     clock: IReactorTime
     wall_clock: Callable[[], float]

@@ -21,6 +21,7 @@ from onevalue.common.host_counts import remote_host
 from onevalue.common.scheduler import FanOut, cancel
 from onevalue.common.stream_ids import addressed_id
 from onevalue.health.programs import Programs
+from onevalue.health.streams import Ending
 from onevalue.store.state import State, generation_of
 from onevalue.store.store import Store
 from onevalue.web.counters import Traffic
@@ -176,7 +177,13 @@ class Watchers:
         return isinstance(held, str) and held != current.tag and generation_of(held) >= current.generation
 
     def _disconnected(self, why: Failure | None, stream_id: str) -> None:
-        self._programs.disconnect(stream_id, is_dropped=bool(why and why.check(ConnectionAborted)))
+        if why is None:
+            ending = Ending.ENDED
+        elif why.check(ConnectionAborted):
+            ending = Ending.DROPPED
+        else:
+            ending = Ending.CLOSED
+        self._programs.disconnect(stream_id, ending)
 
     def stream(
         self, request: LimitedRequest, preamble: bytes, topics: Sequence[Topic], known: Sequence[object]

@@ -57,6 +57,8 @@ PURE = (
     "replication.dissemination",
     "replication.unrelated",
     *(f"health.{name}" for name in ("node_status", "hosts", "checks", "programs", "progress")),
+    *(f"health.{name}" for name in ("streams", "succession", "stream_table", "stream_changes", "stream_copies")),
+    *(f"health.{name}" for name in ("tally", "exec_watchers", "missing_programs")),
     *(f"gossip.{name}" for name in ("settings", "wire", "swim", "serf")),
     *(f"client.{name}" for name in ("responses", "failover", "event_stream", "task_attempt", "receipts")),
     *(f"client.{name}" for name in ("held_state", "reconnection", "sse")),

@@ -80,6 +80,8 @@ class BackupRoutes:
         if plan.writes:
             options = WriteOptions(Condition.of(base.tag), client.author, client.message, force=True)
             result = await writer.derive(lambda _: plan.draft, options, plan.intent)
+        if not dry_run and not base.count:
+            parts.programs.note_rebuild()
         if not dry_run:  # a new timer starts at its full TTL. Peers adopt the shorter time when they sync
             known = {*map(timer_id, context_of(base).timers)}
             parts.countdown.shorten({name: each for name, each in left_s.items() if name not in known})

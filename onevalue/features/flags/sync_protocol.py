@@ -24,7 +24,8 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.features.flags.grpc_messages import EMPTY_METADATA, parse_request
 from onevalue.features.flags.pacing import Pacer, needs_pacing
 from onevalue.features.flags.sync_documents import Document
-from onevalue.health.programs import Programs, Version
+from onevalue.health.programs import Programs
+from onevalue.health.streams import Ending, Version
 
 METHODS: Final = ("SyncFlags", "FetchAllFlags")  # those that return flags, and are counted
 
@@ -189,22 +190,22 @@ class SyncConnection:
             self._end(call, Status.UNAVAILABLE, "the node is closing this connection", now)
         self._go_away(ErrorCodes.NO_ERROR)
 
-    def connection_lost(self, *, is_dropped: bool = False) -> None:
+    def connection_lost(self, ending: Ending) -> None:
         self.is_closed = True
         while self.calls:
-            self._server.programs.disconnect(self.calls.popitem()[1], is_dropped=is_dropped)
+            self._server.programs.disconnect(self.calls.popitem()[1], ending)
 
     def _handle_events(self, received: Sequence[events.Event], now: float) -> None:
         # h2 has already processed all of these events, so nothing may be sent on a stream that a later one closes.
         reset: set[int] = set()
         for event in received:
             if isinstance(event, events.ConnectionTerminated):
-                self._go_away(ErrorCodes.NO_ERROR)
+                self._go_away(ErrorCodes.NO_ERROR, Ending.CLOSED)
                 return
             if isinstance(event, events.StreamReset):
                 reset.add(event.stream_id)
                 if event.stream_id in self.calls:
-                    self._remove(self.calls[event.stream_id], now)
+                    self._remove(self.calls[event.stream_id], Ending.CLOSED, now)
         for event in received:
             match event:
                 case events.PingAckReceived() if (call := self.calls.get(int.from_bytes(event.ping_data))) is not None:
@@ -277,7 +278,7 @@ class SyncConnection:
         if not call.document:
             self._h2.send_headers(call.stream_id, _RESPONSE_HEADERS)
             if call.method == "SyncFlags":
-                programs.connect(call, call.name, self._host)
+                programs.connect(call, call.name, self._host, selector=call.selector)
                 programs.confirm(call)
         is_new = document.message != call.document
         call.is_held = is_new and call.pacer is not None and now < call.pacer.next_s
@@ -335,7 +336,7 @@ class SyncConnection:
         self._end(call, status, why, now)
 
     def _end(self, call: Call, status: Status, why: str, now: float) -> None:
-        self._remove(call, now, is_dropped=status is Status.DEADLINE_EXCEEDED)
+        self._remove(call, Ending.DROPPED if status is Status.DEADLINE_EXCEEDED else Ending.ENDED, now)
         if call.unsent:  # Trailers must not follow half a message. After CANCEL, .NET's provider would never reconnect.
             self._h2.reset_stream(call.stream_id, ErrorCodes.INTERNAL_ERROR)
         else:
@@ -343,13 +344,13 @@ class SyncConnection:
             headers = trailers if call.document else [*_RESPONSE_HEADERS, *trailers]
             self._h2.send_headers(call.stream_id, headers, end_stream=True)
 
-    def _remove(self, call: Call, now: float, *, is_dropped: bool = False) -> None:
+    def _remove(self, call: Call, ending: Ending, now: float) -> None:
         del self.calls[call.stream_id]
-        self._server.programs.disconnect(call, is_dropped=is_dropped)
+        self._server.programs.disconnect(call, ending)
         if call.request is None:
             self._unused_until_s = now + WAIT_TIME_MAX_S
 
-    def _go_away(self, code: int) -> None:
+    def _go_away(self, code: int, ending: Ending = Ending.ENDED) -> None:
         if not self.is_closed:
-            self.connection_lost()
+            self.connection_lost(ending)
             self._h2.close_connection(code)

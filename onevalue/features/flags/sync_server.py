@@ -20,6 +20,7 @@ from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.health import FlagHealth
 from onevalue.features.flags.sync_documents import Document, Documents
 from onevalue.features.flags.sync_protocol import METHODS, READ_TIME_MAX_S, Status, SyncConnection
+from onevalue.health.streams import Ending
 from onevalue.node.config import NodeConfig
 from onevalue.node.http_endpoint import endpoint_of
 from onevalue.node.world import World
@@ -175,7 +176,7 @@ class Connection(ClientConnection):
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:  # noqa: ARG002  # Protocol's signature
         self._stop_writing()
-        self._sync.connection_lost()
+        self._sync.connection_lost(Ending.CLOSED)
         self._unregister(self._service, self._sync)
 
     def pauseProducing(self) -> None:
@@ -214,7 +215,7 @@ class Connection(ClientConnection):
             self.abort()
         elif now >= self._blocked_s + READ_TIME_MAX_S:
             self._service.events["clients_too_slow"] += 1
-            self._sync.connection_lost(is_dropped=True)
+            self._sync.connection_lost(Ending.DROPPED)
             self.abort()
         else:
             self._sync.handle_timer(now)

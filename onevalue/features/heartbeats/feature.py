@@ -18,7 +18,7 @@ from onevalue.web.router import Level, Route
 
 def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
     forwarder = Forwarder(world.reactor, MemberCalls(parts.replicator, partial(world.call_member, path=PATH)))
-    handlers = HeartbeatRoutes(parts.name, parts.programs, forwarder)
+    handlers = HeartbeatRoutes(parts.name, parts.programs, forwarder, parts.access)
     return Feature(
         services=[forwarder], routes=lambda _, http: _routes(handlers, http), calls={PATH: handlers.receive_batch}
     )

@@ -9,6 +9,7 @@ from onevalue.health.progress import STATES
 from onevalue.replication.sync_messages import load_json
 
 BATCH_LENGTH_MAX: Final = 100
+ANONYMOUS: Final = "anonymous"
 
 FIELD_SIZE_MAX: Final = 320
 """Bytes to which each field is shortened. An id has room for the longest member name."""
@@ -20,6 +21,7 @@ class Heartbeat(NamedTuple):
     Attributes:
         kept: the keys in which the program has newer writes than the state with that tag.
         address: the watcher's host; "" if it is the host of the member that records the heartbeat.
+        sender: ANONYMOUS if the node that received it has tokens, and the request had no valid one.
     """
 
     id: str
@@ -28,6 +30,7 @@ class Heartbeat(NamedTuple):
     program: str = ""
     state: str = ""
     address: str = ""
+    sender: str = ""
 
 
 Result = float | None

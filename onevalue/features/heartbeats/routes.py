@@ -7,10 +7,18 @@ from twisted.web.iweb import IRequest
 from onevalue.common.host_counts import remote_host
 from onevalue.common.stream_ids import member_of
 from onevalue.features.heartbeats.forwarding import Forwarder
-from onevalue.features.heartbeats.messages import FIELD_SIZE_MAX, Heartbeat, Result, encode_results, parse_batch
+from onevalue.features.heartbeats.messages import (
+    ANONYMOUS,
+    FIELD_SIZE_MAX,
+    Heartbeat,
+    Result,
+    encode_results,
+    parse_batch,
+)
 from onevalue.health.programs import Programs
 from onevalue.health.progress import STATES
 from onevalue.store.state import shortened
+from onevalue.web.access import Access
 from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, respond_json
 
@@ -18,13 +26,16 @@ RECEIPTS_PER_S: Final = 1000  # programs pause between receipts, so that frequen
 
 
 class HeartbeatRoutes:
-    def __init__(self, name: str, programs: Programs, forwarder: Forwarder) -> None:
+    def __init__(self, name: str, programs: Programs, forwarder: Forwarder, access: Access) -> None:
+        self._access = access
         self._name = name
         self._programs = programs
         self._forwarder = forwarder
 
     async def heartbeat(self, request: IRequest) -> bytes:
         heartbeat = _heartbeat_in(request)
+        if heartbeat.address and self._access.is_anonymous(request):
+            heartbeat = heartbeat._replace(sender=ANONYMOUS)
         member = member_of(heartbeat.id)
         if member in {"", self._name}:
             result = self._record(heartbeat)
@@ -42,7 +53,13 @@ class HeartbeatRoutes:
     def _record(self, heartbeat: Heartbeat) -> Result:
         programs = self._programs
         if not heartbeat.tag:
-            programs.report(heartbeat.id, heartbeat.program, heartbeat.address, heartbeat.state)
+            programs.report(
+                heartbeat.id,
+                (heartbeat.program, heartbeat.address),
+                heartbeat.state,
+                is_anonymous=heartbeat.sender == ANONYMOUS,
+                is_roaming=bool(heartbeat.address) and not member_of(heartbeat.id),
+            )
         elif programs.confirm(heartbeat.id, heartbeat.tag):
             programs.note_kept(heartbeat.id, heartbeat.kept)
         else:

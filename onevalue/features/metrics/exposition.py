@@ -141,10 +141,17 @@ def _members(context: Context, figures: EngineFigures) -> Iterator[Metric]:
     )
     here = sum(problem.here for problem in health.problems)
     yield _rows(problems, [(["here"], here), (["elsewhere"], len(health.problems) - here)])
-    tally = context.programs.tally()
+    tally = context.program_count.own()
     yield _gauge("onevalue_programs", "Programs that confirm the values that this node streams.", tally.connected)
     yield _gauge("onevalue_programs_overdue", "Programs that have not confirmed a change for 5 s.", tally.overdue)
     yield _gauge("onevalue_programs_disconnected", "Programs that left in the last 5 minutes.", tally.disconnected)
+    missing = context.program_count.missing()
+    yield _gauge("onevalue_programs_missing", "Programs that lost their streams, and have not returned.", len(missing))
+    yield _gauge(
+        "onevalue_programs_missing_overdue",
+        "Programs that have lacked a write for 30 s since their member failed.",
+        sum(program.is_alarming for program in missing),
+    )
     suspects = sum(m.suspect for m in members)
     yield _gauge("onevalue_members_suspect", "Members that are alive, but suspected to have failed.", suspects)
     lost = len(membership.lost())

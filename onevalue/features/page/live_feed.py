@@ -247,14 +247,14 @@ class LiveFeed:
 
     async def _ask(self) -> None:
         await self._context.poller.ask()
-        if not self._context.fleet.programs().is_settled:
+        if not self._context.program_count.total().is_settled:
             self._touch(self._hosts)
             await self._context.poller.settle(RESPONSE_TIME_MAX_S, programs=True)
 
     def _poll_ended(self, _: object) -> None:
         self._polling = None
         self._settle()
-        is_settled = not self._recent.pending and self._context.fleet.programs().is_settled
+        is_settled = not self._recent.pending and self._context.program_count.total().is_settled
         self._schedule.ended(self._context.now, all_in_sync=is_settled)
         if self._pages:
             self._arm()

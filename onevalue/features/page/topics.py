@@ -13,7 +13,7 @@ from twisted.internet.task import deferLater
 
 from onevalue.document.paths import Path
 from onevalue.features.page.changes import serialize_change, serialize_stage
-from onevalue.health.fleet import Fleet
+from onevalue.health.fleet import Fleet, LastResponse
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State
 from onevalue.store.transition import Transition, shared_transition
@@ -103,11 +103,14 @@ class RecentStates:
         if len(since) == len(others):
             seen.spread_s = round(max(start_s, *since) - min(start_s, *since), 4)
             self._spreads = dict([*self._spreads.items(), (seen.state.tag, seen.spread_s)][-HISTORY_SENT_MAX:])
-        elif now >= start_s + RESPONSE_TIME_MAX_S and all(
-            each.at < start_s or each.holds(seen.state) for each in reports
-        ):
+        elif now >= start_s + RESPONSE_TIME_MAX_S and not any(self._is_behind(report) for report in reports):
             self._give_up()
         return not self.pending
+
+    def _is_behind(self, report: LastResponse) -> bool:
+        """Return whether a host has said that it lacks the newest state, and may still receive it."""
+        newest = self._seen[-1].state
+        return report.at >= self._since_s and report.status.tag != newest.tag and report.generation <= newest.generation
 
     @property
     def pending(self) -> bool:

@@ -432,7 +432,15 @@ def hosts() -> Part:
         "expected": {**COUNT, "description": "the expected number of hosts"},
         "asked": {**COUNT, "description": "hosts that are up; in a fleet of more than 100 only some of them"},
         "have": {**COUNT, "description": "those of them that are in sync with this node, or ahead of it"},
-        "programs": record({**dict.fromkeys(("connected", "have", "overdue", "disconnected"), COUNT), "text": TEXT}),
+        "programs": _program_count(),
         "count": {**COUNT, "description": "the number of members; the list may be shorter"},
         "members": listed(record(member, few), description="unhealthy members first, then this node"),
     }
+
+
+def _program_count() -> Part:
+    counts = ("connected", "have", "overdue", "disconnected", "missing", "missing_have")
+    lacking = record(dict.fromkeys(("name", "address", "member", "why"), TEXT))
+    return record(
+        {**dict.fromkeys(counts, COUNT), "incomplete": listed(TEXT), "lacking": listed(lacking), "text": TEXT}
+    )

@@ -15,9 +15,9 @@ from onevalue.common.members import (
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, host_port
 from onevalue.health.checks import Health
 from onevalue.health.hosts import Hosts
-from onevalue.health.programs import Tally
 from onevalue.replication.peers import http_url
 from onevalue.web.context import Context
+from onevalue.web.views.programs import serialize_programs
 
 MEMBERS_LISTED_MAX = 400
 
@@ -58,7 +58,7 @@ async def serialize_hosts(context: Context) -> dict[str, object]:
         "expected": hosts.count,
         "have": hosts.have,
         "asked": hosts.asked,
-        "programs": _programs(fleet.programs(), is_sample=bool(hosts.unasked)),
+        "programs": serialize_programs(context.program_count, hosts),
         "count": len(members) + len(absent),
         "members": [*urgent, *here, *others][:MEMBERS_LISTED_MAX],
     }
@@ -69,16 +69,6 @@ def serialize_health(health: Health) -> dict[str, object]:
         {"text": each.text, "mend": each.remedy, "here": each.here, "waits": each.waits} for each in health.problems
     ]
     return {"level": health.level, "troubles": problems}
-
-
-def _programs(tally: Tally, *, is_sample: bool) -> dict[str, object]:
-    clauses = (
-        f"{tally.have} of {tally.connected}{' sampled' * is_sample} have the value",
-        tally.lag if tally.behind_s >= 0.5 else "",  # a shorter lag is normal
-        f"{tally.disconnected} recently disconnected" if tally.disconnected else "",
-    )
-    counts = {name: getattr(tally, name) for name in ("connected", "have", "overdue", "disconnected")}
-    return {**counts, "text": "; ".join(filter(None, clauses)) if any(counts.values()) else ""}
 
 
 def _problem(context: Context, hosts: Hosts, name: str) -> str | None:

@@ -14,16 +14,13 @@ from onevalue.client.event_stream import StateFollower
 from onevalue.client.failover import Request
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Response
-from onevalue.health import programs
+from onevalue.health import exec_watchers, programs
+from onevalue.health.exec_watchers import SILENT_AFTER_S
 from onevalue.health.node_status import RESPONSE_SIZE_MAX, decode_host_status, encode_host_status
-from onevalue.health.programs import (
-    DISCONNECTED_SHOWN_S,
-    FORGOTTEN_AFTER_S,
-    OVERDUE_AFTER_S,
-    SILENT_AFTER_S,
-    Tally,
-)
+from onevalue.health.program_count import DISCONNECTED_SHOWN_S
 from onevalue.health.progress import STUCK_AFTER_S, Progress
+from onevalue.health.streams import REMEMBERED_S
+from onevalue.health.tally import OVERDUE_AFTER_S, Tally
 from onevalue.store.reports import Report
 from tests.support.fleet_node import FleetTestCase
 from tests.support.followers import start_stream
@@ -47,7 +44,7 @@ class ReceiptTests(WatchTestCase):
         return sent.take_responses()[0].status
 
     def tally(self):
-        return self.node.context.programs.tally()
+        return self.node.context.program_count.total()
 
     def problems(self):
         return [each.text for each in self.node.health.here().problems]
@@ -82,8 +79,12 @@ class ReceiptTests(WatchTestCase):
         self.change(1)
         stream.channel.connectionLost(Failure(ConnectionAborted()))
         self.clock.advance(48)
-        assert self.problems() == ["program api on 10.2.0.7 is 48 s behind"]
-        self.clock.advance(FORGOTTEN_AFTER_S)
+        [problem] = self.problems()
+        assert problem == (
+            "program api on 10.2.0.7 lacks the value, and has not been seen since n1 disconnected it for not reading,"
+            " 40 s ago"
+        )
+        self.clock.advance(REMEMBERED_S)
         assert self.problems() == []
 
     def test_a_program_that_is_always_one_write_behind_is_not_overdue(self):
@@ -145,9 +146,9 @@ class FleetCountTests(FleetTestCase):
         self.receive("n2", new, programs=Tally(5, 4, 1, 2, 48.0, "api on 10.2.0.7"))
         self.receive("n3", old, programs=Tally(3, 3))
         self.receive("n4", new)  # release 0.3
-        assert self.fleet.programs() == Tally(8, 4, 1, 2, 48.0, "api on 10.2.0.7")
+        assert self.node.context.program_count.total() == Tally(8, 4, 1, 2, 48.0, "api on 10.2.0.7")
         self.set_peers("n1", "n3")
-        assert self.fleet.programs() == Tally(3)
+        assert self.node.context.program_count.total() == Tally(3)
 
     def test_the_counts_fit_in_a_response_that_is_otherwise_full(self):
         tally, long = Tally(60_000, 59_999, 1, 60_000, 99_999.5, "p" * 48 + " on " + "h" * 64), "x" * 999
@@ -169,23 +170,23 @@ class WatcherTableTests(FleetTestCase):
 
     def test_a_silent_watcher_is_stuck_once_it_misses_a_value_until_it_is_restarted_or_forgotten(self):
         report = self.node.context.programs.report
-        report("1", "a", "", "idle")
-        report("2", "b", "", "idle")
+        report("1", ("a", ""), "idle")
+        report("2", ("b", ""), "idle")
         self.clock.advance(SILENT_AFTER_S + 1)
         assert not self.stuck()
         self.write()
-        report("3", "b", "", "idle")
+        report("3", ("b", ""), "idle")
         assert self.stuck() == ["`watch --exec a` on n1 is frozen or was killed"]
-        self.clock.advance(FORGOTTEN_AFTER_S)
+        self.clock.advance(REMEMBERED_S)
         assert not self.stuck()
 
     def test_a_noisy_client_evicts_no_other_watcher(self):
-        self.patch(programs, "WATCHERS_MAX", 8)
+        self.patch(exec_watchers, "WATCHERS_MAX", 8)
         report = self.node.context.programs.report
-        report("1", "a", "", "hung")
+        report("1", ("a", ""), "hung")
         for number in range(20):
-            report(f"x{number}", f"random-{number}", "", "idle")
-        report("2", "b", "10.0.0.5", "hung")
+            report(f"x{number}", (f"random-{number}", ""), "idle")
+        report("2", ("b", "10.0.0.5"), "hung")
         assert self.stuck() == ["`watch --exec a` on n1 hangs", "`watch --exec b` on 10.0.0.5 hangs"]
 
 

@@ -27,6 +27,7 @@ class ResponderTests(SynchronousTestCase):
             applied=self.node.applied,
             journal=self.journal,
             health=self.node.health,
+            program_count=self.node.context.program_count,
         )
 
     def test_reports_the_age_of_the_state(self) -> None:

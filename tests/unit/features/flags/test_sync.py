@@ -140,7 +140,7 @@ class SyncTestCase(SynchronousTestCase):
 class ReceiptTests(SyncTestCase):
     def setUp(self):
         self.start()
-        self.tally = self.service.programs.tally
+        self.tally = self.node.context.program_count.total
 
     def acknowledge(self, client):
         client.receive()
@@ -169,7 +169,7 @@ class ReceiptTests(SyncTestCase):
         self.acknowledge(client)
         assert self.tally().have == 1
 
-    def test_a_stream_leaves_the_count_however_it_ends(self):
+    def test_only_the_program_takes_itself_out_of_the_count(self):
         reset, lost, invalid, fetch = self.stream(), self.stream(), self.stream(), self.stream(method="FetchAllFlags")
         self.acknowledge(fetch)
         assert self.tally().connected == 3
@@ -177,7 +177,7 @@ class ReceiptTests(SyncTestCase):
         reset.send()
         lost.socket.lose()
         invalid.send(frame(CONTINUATION))
-        assert (self.tally().connected, self.tally().disconnected) == (0, 3)
+        assert (self.tally().connected, self.tally().disconnected, self.tally().missing) == (0, 2, 1)
 
 
 class DocumentTests(SyncTestCase):
@@ -380,9 +380,9 @@ class SlowClientTests(SyncTestCase):
         self.write_large_values()
         self.other.socket.lose()
         self.wait(READ_TIME_MAX_S + 60)
-        assert (self.client.socket.lost, self.service.programs.tally().overdue) == (True, 1)
+        assert (self.client.socket.lost, self.node.context.program_count.total().missing_lack) == (True, 1)
         self.stream()
-        assert self.service.programs.tally().overdue == 0
+        assert self.node.context.program_count.total().missing == 0
 
 
 class InvalidInputTests(SyncTestCase):

@@ -9,7 +9,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.features.heartbeats.forwarding import WAITING_MAX, Forwarder
 from onevalue.features.heartbeats.messages import BATCH_LENGTH_MAX, Heartbeat, encode_batch, parse_batch
 from onevalue.features.heartbeats.routes import HeartbeatRoutes
-from onevalue.health.programs import OVERDUE_AFTER_S
+from onevalue.health.tally import OVERDUE_AFTER_S
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
 from tests.support.web_node import WebNode
 
@@ -36,7 +36,7 @@ class ForwardingTests(SynchronousTestCase):
 
     def deliver(self):
         body, response = self.calls.pop()
-        routes = HeartbeatRoutes("n1", self.programs, self.forwarder)
+        routes = HeartbeatRoutes("n1", self.programs, self.forwarder, self.owner.context.access)
         Deferred.fromCoroutine(routes.receive_batch(body)).chainDeferred(response)
         return len(parse_batch(body))
 

@@ -1,0 +1,171 @@
+"""Save this node's streams in its data directory, so that it knows after a restart which programs have not returned.
+
+The file has one batch of changes per line, with the time at which it was written. Lines are appended off the write
+path, and without fsync: after a power loss, the other members have the more recent copy. A file that has grown is
+replaced by a short one.
+"""
+
+import json
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final
+
+from twisted.internet.defer import Deferred, succeed
+from twisted.internet.threads import deferToThreadPool
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.logs import LimitedLog
+from onevalue.common.services import RepeatingService
+from onevalue.common.types import Reactor
+from onevalue.features.receipts.messages import encode_changes, parse_changes
+from onevalue.features.receipts.progress import HEARTBEAT_INTERVAL_S, TICK_S, Progress
+from onevalue.health.program_count import ProgramCount
+from onevalue.health.programs import Programs
+from onevalue.health.stream_changes import ChangeLog
+from onevalue.health.stream_copies import Copies
+from onevalue.health.stream_table import StreamTable
+from onevalue.health.streams import REMEMBERED_S, Ending, Stream
+from onevalue.store.journal.storage import daemon_thread_pool
+
+FILE_NAME: Final = "programs.jsonl"
+FILE_MODE: Final = 0o600
+
+APPENDED_SIZE_MAX: Final = 1024 * 1024
+"""Bytes that may be appended before the file is replaced, besides as many as it began with."""
+
+FILE_SIZE_MAX: Final = 128 * 1024 * 1024  # more than twice the size of the largest table
+LOCAL_HEARTBEAT_INTERVAL_S: Final = 60.0
+STOP_TIME_MAX_S: Final = 1.0
+
+_log = Logger(namespace="onevalue.features.receipts")
+
+
+def load_streams(path: Path, member: str, now: float, wall_time: float) -> list[Stream]:
+    """Return the streams of the last run, all ended. A damaged file counts up to its first bad line."""
+    table = StreamTable()
+    copies = Copies(table)
+    try:
+        with path.open("rb") as file:
+            lines = file.read(FILE_SIZE_MAX).splitlines()
+        for line in lines:
+            fields = json.loads(line)
+            written_s = now - max(0.0, wall_time - float(fields["time"]))
+            changes = parse_changes(fields, written_s)
+            if changes.member == member:  # or else the directory was copied from another node
+                copies.apply(changes, written_s)
+    except FileNotFoundError:
+        return []
+    except (OSError, ValueError, LookupError, TypeError, OverflowError, RecursionError, RemoteProtocolError) as error:
+        _log.warn("cannot read all of {path}, so some programs may be uncounted: {why}", path=path, why=repr(error))
+    copies.lose(member, Ending.FAILED)
+    return list(table)
+
+
+class Saving(RepeatingService):
+    _reactor: Reactor
+
+    name = "saving of streams"
+    stop_time_s = STOP_TIME_MAX_S
+
+    def __init__(
+        self,
+        reactor: Reactor,
+        wall_clock: Callable[[], float],
+        path: Path,
+        member: str,
+        programs: Programs,
+        count: ProgramCount,
+    ) -> None:
+        super().__init__(reactor, TICK_S)
+        self._wall_clock = wall_clock
+        self._path = path
+        self._member = member
+        self._programs = programs
+        self._count = count
+        self._changes = ChangeLog(member, programs, lambda _: True)
+        self._progress = Progress()
+        self._room_size = 0  # for appending; 0 until the file has been replaced
+        self._threads = daemon_thread_pool(self.name)
+        self._writes_pending = 0
+        self._failures = LimitedLog(_log, reactor.seconds)
+
+    def startService(self) -> None:
+        super().startService()
+        now = self._reactor.seconds()
+        for stream in load_streams(self._path, self._member, now, self._wall_clock()):
+            if now - stream.ended_s < REMEMBERED_S:
+                self._programs.restore(stream)
+
+    def stopService(self) -> Deferred[Any]:  # type: ignore[override]
+        """Record that the streams end gracefully. Call this before the servers close them."""
+        super().stopService()
+        if not self._changes:
+            return self._stop_thread(succeed(None))
+        return self._stop_thread(self._save(is_last=True))
+
+    def _stop_thread(self, saved: Deferred[None]) -> Deferred[None]:
+        """Join the thread once it is idle. One whose disk hangs is abandoned."""
+        return saved.addCallback(lambda _: self._threads.stop() if not self._writes_pending else None)
+
+    def _tick(self) -> None:
+        now = self._reactor.seconds()
+        self._changes.drop_expired(now)
+        if self._writes_pending or not self._changes:
+            return
+        # A shared stream needs an exact end, because its program returns to another member meanwhile.
+        interval_s = HEARTBEAT_INTERVAL_S if self._count.shared else LOCAL_HEARTBEAT_INTERVAL_S
+        if self._progress.is_due(self._changes.revision, self._changes.versions(), now, interval_s):
+            self._save(is_last=False)
+
+    def _save(self, *, is_last: bool) -> Deferred[None]:
+        is_replacing = self._room_size <= 0
+        if is_replacing:
+            self._changes.prune()
+            self._progress = Progress()
+        text = self._unsaved_lines(is_last=is_last)
+        if is_replacing:
+            self._room_size = APPENDED_SIZE_MAX + len(text)
+        else:
+            self._room_size -= len(text)
+        if not self._threads.started:  # only now, because twistd may fork after the services are made
+            self._threads.start()
+        self._writes_pending += 1
+        writing = deferToThreadPool(
+            self._reactor, self._threads, _replace if is_replacing else _append, self._path, text
+        )
+        return writing.addBoth(self._written)
+
+    def _unsaved_lines(self, *, is_last: bool) -> bytes:
+        now = self._reactor.seconds()
+        lines = []
+        while True:
+            changes = self._changes.changes_since(self._progress.revision, is_last=is_last)
+            lines.append(encode_changes(changes, now, time=self._wall_clock()) + b"\n")
+            self._progress.received(changes, now)
+            if changes.revision == self._changes.revision:
+                return b"".join(lines)
+
+    def _written(self, result: Failure | None) -> None:
+        self._writes_pending -= 1
+        if result is not None:
+            self._room_size = 0  # the file may end in half a line, so replace it
+            self._progress = Progress()
+            self._failures.warn("cannot save {path}: {why}", path=self._path, why=result.getErrorMessage())
+
+
+def _append(path: Path, text: bytes) -> None:
+    # Without O_CREAT: if the file was removed, these lines alone would be useless.
+    with os.fdopen(os.open(path, os.O_WRONLY | os.O_APPEND), "wb") as file:
+        file.write(text)
+
+
+def _replace(path: Path, text: bytes) -> None:
+    temporary = path.with_suffix(".new")
+    with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE), "wb") as file:
+        file.write(text)
+        file.flush()
+        os.fsync(file.fileno())
+    temporary.replace(path)

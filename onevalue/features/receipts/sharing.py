@@ -1,0 +1,95 @@
+"""Send the changes to this node's streams to the other members, about once a second and before the node stops."""
+
+from typing import Any, Final
+
+from twisted.internet.defer import Deferred, DeferredList
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+
+from onevalue.common.deferreds import InFlight
+from onevalue.common.logs import LimitedLog, shown
+from onevalue.common.services import RepeatingService
+from onevalue.features.receipts.messages import encode_changes, encode_revision, parse_changes, parse_revision
+from onevalue.features.receipts.progress import HEARTBEAT_INTERVAL_S, TICK_S, Progress
+from onevalue.health.program_count import ProgramCount
+from onevalue.health.stream_changes import Changes
+from onevalue.replication.feature_calls import MemberCalls
+from onevalue.replication.sync_messages import load_json
+
+PATH: Final = "/peer/streams"
+
+CALL_TIME_MAX_S: Final = 5.0  # a member that serves thousands of programs is busy for seconds after a write
+STOP_TIME_MAX_S: Final = 1.0
+
+
+class Sharing(RepeatingService):
+    name = "sharing of streams"
+    stop_time_s = STOP_TIME_MAX_S
+    _log = Logger(namespace="onevalue.features.receipts")
+
+    def __init__(self, reactor: IReactorTime, count: ProgramCount, calls: MemberCalls) -> None:
+        super().__init__(reactor, TICK_S)
+        self._count = count
+        self._calls = calls
+        self._progress: dict[str, Progress] = {}
+        self._sending: set[str] = set()
+        self._in_flight = InFlight()
+        self._failures = LimitedLog(self._log, reactor.seconds)
+
+    async def receive(self, body: bytes) -> bytes:
+        changes = parse_changes(load_json(body, "the changes to a table of streams"), self._reactor.seconds())
+        return encode_revision(self._count.receive(changes))
+
+    def stopService(self) -> Deferred[Any]:  # type: ignore[override]
+        """Tell the members that the streams end gracefully. Call this before the servers close them."""
+        super().stopService()
+        self._in_flight.cancel()
+        peers = self._count.peers if self._count.shared else []
+        farewells = [self._start_sending(name, is_last=True) for name in peers]
+        return DeferredList([farewell.addTimeout(STOP_TIME_MAX_S, self._reactor) for farewell in farewells])
+
+    def _tick(self) -> None:
+        log = self._count.shared
+        log.drop_expired(self._reactor.seconds())
+        if not log:
+            return
+        versions = log.versions()
+        self._progress = {name: self._progress.get(name) or Progress() for name in self._count.peers}
+        for name, progress in self._progress.items():
+            is_due = progress.is_due(log.revision, versions, self._reactor.seconds(), HEARTBEAT_INTERVAL_S)
+            if is_due and name not in self._sending:
+                self._start_sending(name, is_last=False)
+
+    def _start_sending(self, name: str, *, is_last: bool) -> Deferred[None]:
+        return self._in_flight.add(Deferred.fromCoroutine(self._send_all(name, is_last=is_last)))
+
+    async def _send_all(self, name: str, *, is_last: bool) -> None:
+        """Send batches until the member has all changes up to now."""
+        log = self._count.shared
+        progress = self._progress.setdefault(name, Progress())
+        wanted = log.revision
+        restarts_left = 1  # a member that keeps rejecting batches must wait for the next tick
+        self._sending.add(name)
+        try:
+            while True:
+                changes = log.changes_since(progress.revision, is_last=is_last)
+                revision = await self._send(name, changes)
+                if revision == changes.revision:
+                    progress.received(changes, self._reactor.seconds())
+                    if revision >= wanted:
+                        return
+                elif revision is None or not restarts_left:
+                    return
+                else:
+                    progress.revision = revision
+                    restarts_left -= 1
+        except Exception as error:  # noqa: BLE001  # whatever failed, the next tick retries
+            if self.running:
+                self._failures.info("cannot send the streams to {member}: {why}", member=shown(name), why=repr(error))
+        finally:
+            self._sending.discard(name)
+
+    async def _send(self, name: str, changes: Changes) -> int | None:
+        calling = self._calls.call(name, encode_changes(changes, self._reactor.seconds()))
+        response = await calling.addTimeout(CALL_TIME_MAX_S, self._reactor)
+        return parse_revision(load_json(response, "the response to changes"))

@@ -1,0 +1,106 @@
+"""The progress that each `onevalue watch --exec` reports in its heartbeats (progress.py)."""
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from onevalue.common.problems import NAMED_MAX, Problem
+from onevalue.health.progress import INTERVAL_S
+from onevalue.health.streams import REMEMBERED_S, Label, Version
+
+SILENT_AFTER_S: Final = 3 * INTERVAL_S
+WATCHERS_MAX: Final = 1024
+
+_STUCK: Final = {
+    "hung": ("hangs", "kill that run; if it is only slow, give `onevalue watch` a longer --stuck-after"),
+    "failing": ("keeps failing", "see the log of `onevalue watch` there"),
+    "silent": (
+        "is frozen or was killed",
+        f"restart `onevalue watch` there, or this clears {REMEMBERED_S / 60:g} min after its last heartbeat",
+    ),
+}
+
+
+@dataclass(slots=True, kw_only=True)
+class Watcher:
+    """A watcher's last heartbeat.
+
+    Attributes:
+        version: this host's value at that time.
+        is_roaming: whether its next heartbeats may go to other members, as those of release 0.4 do behind a balancer.
+        is_replaced: whether a namesake has started since.
+    """
+
+    label: Label
+    state: str
+    heartbeat_s: float
+    version: Version
+    is_roaming: bool = False
+    is_replaced: bool = False
+
+
+class ExecWatchers:
+    """Tracks watchers by the ids in their heartbeats.
+
+    Args:
+        has_stream: returns whether a program with this label has, or recently had, a stream at any member.
+    """
+
+    def __init__(self, host: str, has_stream: Callable[[Label], bool]) -> None:
+        self._host = host
+        self._has_stream = has_stream
+        self._watchers: dict[str, Watcher] = {}
+
+    def report(self, watcher_id: str, watcher: Watcher) -> None:
+        if watcher.state == "stopped":
+            self._watchers.pop(watcher_id, None)
+            return
+        if watcher_id not in self._watchers:
+            self._note_start(watcher)
+        self._watchers[watcher_id] = watcher
+        if len(self._watchers) > WATCHERS_MAX:
+            self._evict()
+
+    def _note_start(self, new: Watcher) -> None:
+        for watcher_id, watcher in list(self._watchers.items()):
+            if new.heartbeat_s - watcher.heartbeat_s >= REMEMBERED_S:
+                del self._watchers[watcher_id]
+            elif watcher.label == new.label:
+                watcher.is_replaced = True
+
+    def _evict(self) -> None:
+        """Drop the newest watcher of the address and name with the most entries."""
+        labels = Counter(watcher.label for watcher in self._watchers.values())
+        addresses = Counter(watcher.label[1] for watcher in self._watchers.values())
+
+        def crowding(watcher_id: str) -> tuple[int, int]:
+            label = self._watchers[watcher_id].label
+            return addresses[label[1]], labels[label]
+
+        del self._watchers[max(reversed(self._watchers), key=crowding)]
+
+    def problems(self, current: Version, now: float, *, failure_is_reported: bool) -> Iterator[Problem]:
+        """Yield a problem for each of the first few stuck watchers, and one for all others."""
+        stuck: dict[tuple[Label, str], None] = {}
+        for watcher in self._watchers.values():
+            condition = self._condition(watcher, current, now)
+            if condition in _STUCK and not (condition == "failing" and failure_is_reported):
+                stuck[watcher.label, condition] = None
+        for (name, address), condition in list(stuck)[:NAMED_MAX]:
+            symptom, remedy = _STUCK[condition]
+            yield Problem(f"`watch --exec {name}` on {address or self._host} {symptom}", remedy, here=True)
+        if len(stuck) > NAMED_MAX:
+            yield Problem(f"{len(stuck) - NAMED_MAX} more `watch --exec` programs are stuck", here=True)
+
+    def _condition(self, watcher: Watcher, current: Version, now: float) -> str:
+        silence_s = now - watcher.heartbeat_s
+        if silence_s <= SILENT_AFTER_S:
+            return watcher.state
+        if watcher.state == "idle" and watcher.version is current:
+            return ""
+        if watcher.is_replaced or silence_s >= REMEMBERED_S:
+            return ""
+        if watcher.is_roaming and self._has_stream(watcher.label):
+            return ""  # the receipts of its stream show whether it is frozen
+        return "silent"

@@ -1,0 +1,58 @@
+"""Keep returning providers away from a member that may be partitioned, unless they have nowhere else to go.
+
+A provider accepts any document, so a partitioned member would turn a killed switch on again. But that member may also
+be the last survivor, which must serve. So it refuses a returning program only briefly, while the load balancer chooses
+again. It never refuses a new program, which would start on its defaults.
+"""
+
+from collections.abc import Callable, Collection
+from math import inf
+from typing import Final
+
+from onevalue.health.fleet import Fleet
+from onevalue.health.programs import program_name
+from onevalue.health.stream_table import StreamTable
+from onevalue.health.streams import Ending, Stream
+from onevalue.health.succession import CLOCK_ERROR_MAX_S
+
+REFUSAL_TIME_S: Final = 3.0
+
+HISTORY_LENGTH_MAX: Final = 200
+"""A name and address with more streams than this in the table do not stand for one program."""
+
+
+class MinorityGate:
+    def __init__(self, seconds: Callable[[], float], name: str, table: StreamTable, fleet: Fleet) -> None:
+        self._seconds = seconds
+        self._name = name
+        self._table = table
+        self._fleet = fleet
+
+    def sends_away(self, name: str, address: str) -> bool:
+        """Return whether to refuse a provider's new stream now. A program's first refusal starts its REFUSAL_TIME_S."""
+        last = _last_of_one_program(self._table.namesakes((program_name(name), address)))
+        if last is None or last.member == self._name or last.ending is Ending.CLOSED:
+            return False
+        # The stream may still seem open: until its member is declared down, this one has no news of it.
+        if not self._is_in_minority():
+            return False
+        last.refused_s = min(last.refused_s, self._seconds())
+        return self._seconds() - last.refused_s < REFUSAL_TIME_S
+
+    def _is_in_minority(self) -> bool:
+        size = self._fleet.cluster_size
+        return size is not None and 2 * sum(not member.suspect for member in self._fleet.up()) <= size
+
+
+def _last_of_one_program(namesakes: Collection[Stream]) -> Stream | None:
+    """Return the newest stream; None if two were ever open together, as behind a proxy or with workers."""
+    if len(namesakes) > HISTORY_LENGTH_MAX:
+        return None
+    last = None
+    ended_s = -inf
+    for stream in sorted(namesakes, key=lambda stream: stream.began_s):
+        if stream.began_s < ended_s - CLOCK_ERROR_MAX_S:
+            return None
+        last = stream
+        ended_s = max(ended_s, stream.ended_s)
+    return last

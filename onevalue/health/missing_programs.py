@@ -1,0 +1,72 @@
+"""Describe the programs that have lost their streams, and decide which of them fail `status --check`."""
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from onevalue.common.problems import Problem
+from onevalue.health.checks import coarse_duration
+from onevalue.health.streams import REMEMBERED_S, Ending, Stream
+from onevalue.health.tally import Tally
+
+ALARM_AFTER_S: Final = 30.0
+"""How long a missing program may lack a write. That gives it time to notice a silent member, and to find another."""
+
+_EVENTS: Final = {
+    Ending.FAILED: "{member} went down",
+    Ending.ENDED: "{member} disconnected it",
+    Ending.DROPPED: "{member} disconnected it for not reading",
+    Ending.SILENT: "its host went silent",
+}
+_REMEDY: Final = (
+    "restart it, or check that it can reach a member; `onevalue status --all` lists such programs."
+    f" If it is gone, this clears {REMEMBERED_S / 60:g} min after it was last seen"
+)
+
+
+class Missing(NamedTuple):
+    """A missing program.
+
+    Attributes:
+        lacking_s: how long it has lacked a write; None if it has the value.
+        is_certain: False if it may have returned without this node being able to see that.
+    """
+
+    stream: Stream
+    lacking_s: float | None
+    is_certain: bool
+
+    @property
+    def is_alarming(self) -> bool:
+        """After a graceful stop, or if its own host went silent, the program may just have been drained."""
+        has_failed = self.stream.ending in {Ending.FAILED, Ending.DROPPED}
+        return has_failed and self.is_certain and self.lacking_s is not None and self.lacking_s >= ALARM_AFTER_S
+
+    def reason(self, now: float) -> str:
+        """Such as "has not been seen since m1 went down, 40 s ago"."""
+        stream = self.stream
+        event = _EVENTS[stream.ending or Ending.FAILED].format(member=stream.member)
+        ago = coarse_duration(now - stream.ended_s) or "a few seconds"
+        doubt = "" if self.is_certain else " (it may have returned)"
+        return f"has not been seen since {event}, {ago} ago{doubt}"
+
+
+def tally_of(missing: Sequence[Missing], now: float) -> Tally:
+    if not missing:
+        return Tally()
+    worst = max(missing, key=_urgency)
+    have = sum(program.lacking_s is None for program in missing)
+    return Tally(missing=len(missing), missing_have=have, unseen=f"{worst.stream.program} {worst.reason(now)}")
+
+
+def problems_of(missing: Sequence[Missing], now: float, *, here: bool) -> list[Problem]:
+    """Return one problem for all alarming programs, if there are any."""
+    alarming = [program for program in missing if program.is_alarming]
+    if not alarming:
+        return []
+    worst = max(alarming, key=_urgency)
+    others = f"; {len(alarming) - 1} more are missing" if len(alarming) > 1 else ""
+    return [Problem(f"program {worst.stream.program} lacks the value, and {worst.reason(now)}{others}", _REMEDY, here)]
+
+
+def _urgency(program: Missing) -> tuple[bool, bool, float]:
+    return program.is_alarming, program.lacking_s is not None, -program.stream.ended_s

@@ -1,0 +1,273 @@
+"""The one count of the fleet's programs, which `status`, `set`, `flag`, the page and the metrics show.
+
+Each member counts its connected programs, and reports them when it is polled. A missing program may return to any
+member, so members share the streams of such programs, and each node counts the missing ones in its own table. A program
+on a member's own host is not shared: that member reports it, also while it is missing.
+"""
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from itertools import islice
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from onevalue.common.members import Status, runs_at_least
+from onevalue.common.problems import NAMED_MAX, Problem
+from onevalue.health.fleet import Fleet, LastResponse
+from onevalue.health.hosts import Hosts, is_ours
+from onevalue.health.missing_programs import Missing, problems_of, tally_of
+from onevalue.health.node_status import SharedTable
+from onevalue.health.programs import Programs
+from onevalue.health.stream_changes import ChangeLog, Changes
+from onevalue.health.stream_copies import Copies, Copy
+from onevalue.health.streams import REMEMBERED_S, Ending, Stream
+from onevalue.health.tally import Tally
+from onevalue.store.store import Store
+
+if TYPE_CHECKING:
+    from onevalue.common.membership import IMembership
+
+SHARING_MEMBERS_MAX: Final = 16
+"""Each member sends its changes to every other, so larger clusters share nothing."""
+
+SHARING_RELEASE: Final = (0, 5)
+DISCONNECTED_SHOWN_S: Final = 300.0
+LISTED_MAX: Final = 100
+
+SAMPLED: Final = "only a sample of the hosts is counted"
+_UNCONFIRMED: Final = "is connected, but has not confirmed the value"
+
+
+class Lacking(NamedTuple):
+    """A program that lacks the value. `address` is the member's name for a program on the member's host."""
+
+    name: str
+    address: str
+    member: str
+    why: str
+
+
+class ProgramCount:
+    """Combines this node's programs, the responses of other members, and the copies of their streams.
+
+    Args:
+        is_on_loopback: whether this node advertises a loopback address. All members then run on this host, so even a
+            local program may move between them.
+
+    Attributes:
+        shared: the changes that other members need.
+        peers: the members that get them now.
+    """
+
+    def __init__(
+        self,
+        seconds: Callable[[], float],
+        store: Store,
+        programs: Programs,
+        membership: "IMembership",
+        fleet: Fleet,
+        *,
+        is_on_loopback: bool,
+    ) -> None:
+        self.shared = ChangeLog(store.host, programs, self._can_move)
+        self.peers: list[str] = []
+        self._seconds = seconds
+        self._store = store
+        self._programs = programs
+        self._membership = membership
+        self._fleet = fleet
+        self._copies = Copies(programs.table)
+        self._started_s = seconds()
+        self._is_sharing = True
+        self._is_on_loopback = is_on_loopback
+        self._older: list[str] = []  # the members that are up, and run a release that does not share
+        self._members_changed()
+        membership.observe_members(self._members_changed)
+        fleet.responded.connect(self._responded)
+
+    # Sharing ----------------------------------------------------------------------------------------------------------
+
+    def _can_move(self, stream: Stream) -> bool:
+        return bool(stream.address) or self._is_on_loopback
+
+    def _is_shared(self, stream: Stream) -> bool:
+        return self._is_sharing and self._can_move(stream)
+
+    def _members_changed(self) -> None:
+        members = self._membership.members()
+        ours = (member for member in members if is_ours(member) and member.status is not Status.LEFT)
+        few = list(islice(ours, SHARING_MEMBERS_MAX + 1))
+        self._is_sharing = len(few) <= SHARING_MEMBERS_MAX
+        if not self._is_sharing:
+            self.peers = []
+            if self._copies.by_member:
+                self._copies.clear(but=self._store.host)
+            return
+        others = [member for member in few if member.is_present and member.name != self._store.host]
+        self.peers = [member.name for member in others if runs_at_least(member, SHARING_RELEASE)]
+        self._older = [member.name for member in others if member.name not in self.peers]
+        for name in self._copies.by_member.keys() - set(self.peers):
+            self._lose(name)
+
+    def _lose(self, name: str) -> None:
+        has_left = any(member.name == name and member.status is Status.LEFT for member in self._membership.members())
+        self._copies.lose(name, Ending.ENDED if has_left else Ending.FAILED)
+
+    def _responded(self, name: str, response: LastResponse) -> None:
+        """Notice a member that restarted too quickly to be declared down, and has no streams to share."""
+        copy = self._copies.by_member.get(name)
+        table = response.status.table
+        if copy is not None and response.at > copy.seen_s and (table is None or table.run != copy.run):
+            self._copies.lose(name, Ending.FAILED)
+
+    def receive(self, changes: Changes) -> int | None:
+        """Apply another member's changes. Return the revision from which it must continue, or None to refuse them."""
+        if changes.member in self.peers:
+            return self._copies.apply(changes, self._seconds())
+        copy = self._copies.by_member.get(changes.member)
+        if copy is None or copy.run != changes.run or not changes.is_last:
+            return None
+        return self._copies.apply_farewell(changes, self._seconds())
+
+    @property
+    def shared_table(self) -> SharedTable | None:
+        if not self._is_sharing or not self.shared:
+            return None
+        return SharedTable(self._programs.run, self.shared.loss_revision)
+
+    # Counts -----------------------------------------------------------------------------------------------------------
+
+    def missing(self) -> list[Missing]:
+        """Return the missing programs that this node knows of."""
+        now = self._seconds()
+        self._copies.expire(now)
+        sees_all_returns = (
+            self._is_sharing and not self._older and now - self._programs.table.overflowed_s > REMEMBERED_S
+        )
+        missing = []
+        for stream, is_ambiguous in self._programs.table.unreplaced(now):
+            if stream.ending is not Ending.CLOSED:
+                is_certain = not is_ambiguous and (sees_all_returns or not self._can_move(stream))
+                missing.append(Missing(stream, self._lacking_s(stream, now), is_certain))
+        return missing
+
+    def _lacking_s(self, stream: Stream, now: float) -> float | None:
+        # Equal values would prove nothing: the program may have received another value in between.
+        if stream.tag == self._store.current.tag:
+            return None
+        since_s = self._programs.superseded_s(stream.tag)
+        if since_s is None:
+            since_s = max(stream.ended_s, self._started_s)
+        return now - since_s
+
+    def own(self) -> Tally:
+        """Count the programs that this node reports when it is polled."""
+        now = self._seconds()
+        closed = (stream for stream, _ in self._programs.table.unreplaced(now) if stream.ending is Ending.CLOSED)
+        disconnected = sum(
+            stream.member == self._store.host and now - stream.ended_s < DISCONNECTED_SHOWN_S for stream in closed
+        )
+        unshared = [program for program in self.missing() if not self._is_shared(program.stream)]
+        return replace(self._programs.tally(), disconnected=disconnected) + tally_of(unshared, now)
+
+    def total(self) -> Tally:
+        """Count the programs of the whole fleet, or of its sample."""
+        shared = [program for program in self.missing() if self._is_shared(program.stream)]
+        return sum(self._by_member().values(), tally_of(shared, self._seconds()) + self.own())
+
+    def _by_member(self) -> dict[str, Tally]:
+        """Count the programs of the other members that are up."""
+        responses = self._fleet.program_responses()
+        tallies = {}
+        for name, response in responses.items():
+            tallies[name] = response.status.programs
+            # Only an equal tag proves that a member has this node's writes. A higher generation may lack them.
+            if response.status.tag != self._store.current.tag:
+                tallies[name] = replace(tallies[name], have=0, missing_have=0)
+        for name, copy in self._copies.by_member.items():
+            is_more_recent = name not in responses or responses[name].at < copy.seen_s
+            if is_more_recent and len(copy.open) > tallies.get(name, Tally()).connected:
+                tallies[name] = Tally(connected=len(copy.open), have=len(copy.open) - len(self._behind_in(copy)))
+        return tallies
+
+    def _behind_in(self, copy: Copy) -> list[Stream]:
+        current = self._store.current.tag
+        return [stream for stream in copy.open.values() if copy.tag_of(stream) != current]
+
+    def gaps(self, hosts: Hosts) -> list[str]:
+        """Return a clause for each reason why programs may be uncounted. Poll the hosts first."""
+        gaps = [tally.gap for tally in (self._programs.tally(), *self._by_member().values()) if tally.gap]
+        recently_left = [name for name, for_s in hosts.left.items() if for_s is not None and for_s < REMEMBERED_S]
+        down = {*hosts.down, *hosts.absent, *recently_left}
+        gaps += _clause(down, "{} is down", "{} are down")
+        if hosts.never_seen:
+            gaps.append("not all hosts have joined")
+        older = {member.name for member in self._fleet.up() if not runs_at_least(member, SHARING_RELEASE)}
+        gaps += _clause(older - {self._store.host}, "{} runs an older release", "{} run an older release")
+        gaps += _clause(self._unreported(hosts), "{} has not reported its programs", "{} have not reported theirs")
+        if hosts.unasked:
+            gaps.append(SAMPLED)
+        return list(dict.fromkeys(gaps))[: 2 * NAMED_MAX]
+
+    def _unreported(self, hosts: Hosts) -> set[str]:
+        responses = self._fleet.program_responses()
+        names = {*hosts.silent, *hosts.suspect} - {*hosts.ahead}
+        if not hosts.unasked:
+            names |= {member.name for member in self._fleet.up()} - responses.keys()
+        for name, response in responses.items():
+            if name in self.peers and not self._has_losses_of(name, response.status.table):
+                names.add(name)
+        return names - {self._store.host}
+
+    def _has_losses_of(self, name: str, table: SharedTable | None) -> bool:
+        copy = self._copies.by_member.get(name)
+        return table is None or (copy is not None and copy.run == table.run and copy.revision >= table.loss_revision)
+
+    def lacking(self) -> list[Lacking]:
+        """Return up to LISTED_MAX programs that lack the value, the missing ones first."""
+        return list(islice(self._all_lacking(), LISTED_MAX))
+
+    def _all_lacking(self) -> Iterator[Lacking]:
+        now = self._seconds()
+        for program in self.missing():
+            if program.lacking_s is not None:
+                yield _lacking(program.stream, program.reason(now))
+        for _, own in self._programs.behind():
+            yield _lacking(own, _UNCONFIRMED)
+        for name, tally in self._by_member().items():
+            if tally.total_have < tally.total:
+                yield from self._lacking_at(name, tally)
+
+    def _lacking_at(self, member: str, tally: Tally) -> Iterator[Lacking]:
+        """Yield another member's programs. Its response names only one of those that it does not share."""
+        copy = self._copies.by_member.get(member)
+        behind = [] if copy is None or tally.have == tally.connected else self._behind_in(copy)
+        for stream in behind:
+            yield _lacking(stream, _UNCONFIRMED)
+        if len(behind) < tally.total - tally.total_have:
+            count = tally.total - tally.total_have - len(behind)
+            yield Lacking("", member, member, f"{count} there; to list them, run on {member}: onevalue status --all")
+
+    def problems(self) -> list[Problem]:
+        """Return the problems of missing programs. One that is `here` is also reported to the other hosts."""
+        seen_by_all = []
+        only_here = []
+        for program in self.missing():
+            is_alone = not self.peers and program.stream.member == self._store.host
+            if is_alone or not self._is_shared(program.stream):
+                only_here.append(program)
+            else:
+                seen_by_all.append(program)
+        now = self._seconds()
+        return [*problems_of(seen_by_all, now, here=False), *problems_of(only_here, now, here=True)]
+
+
+def _lacking(stream: Stream, why: str) -> Lacking:
+    return Lacking(stream.name, stream.host, stream.member, why)
+
+
+def _clause(names: set[str], one: str, many: str) -> list[str]:
+    if not names:
+        return []
+    if len(names) == 1:
+        return [one.format(*names)]
+    return [many.format(", ".join(sorted(names)) if len(names) <= NAMED_MAX else f"{len(names)} hosts")]

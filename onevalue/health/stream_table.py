@@ -1,0 +1,140 @@
+"""The table of streams: those of this node, and copies of those that other members share."""
+
+from collections import Counter, OrderedDict
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from math import inf
+from typing import Final
+
+from onevalue.health.streams import REMEMBERED_S, Ending, Label, Stream
+from onevalue.health.succession import Unreplaced, unreplaced
+
+CLOSED_MAX: Final = 60_000
+LOST_MAX: Final = 120_000
+"""Bounds for ended streams, of about 500 bytes each. They are separate, so that exits cannot evict missing programs."""
+
+
+@dataclass(slots=True)
+class _Process:
+    """The first and the last stream with one process id."""
+
+    first: Stream
+    last: Stream
+
+
+class StreamTable:
+    """Indexes streams by name and address, and remembers which are unreplaced until one of their namesakes changes.
+
+    Attributes:
+        overflowed_s: when a bound last evicted a stream before its time.
+    """
+
+    def __init__(self) -> None:
+        self.overflowed_s = -inf
+        self._by_id: dict[str, Stream] = {}
+        self._by_label: dict[Label, dict[str, Stream]] = {}
+        self._processes: dict[tuple[str, str], _Process] = {}  # by name and process id
+        self._open_by_address: Counter[str] = Counter()
+        self._closed: OrderedDict[str, Stream] = OrderedDict()  # these two are roughly in the order of ending
+        self._lost: OrderedDict[str, Stream] = OrderedDict()
+        self._unreplaced: dict[Label, list[Unreplaced]] = {}
+        self._outdated: set[Label] = set()
+
+    def __iter__(self) -> Iterator[Stream]:
+        return iter(self._by_id.values())
+
+    def get(self, stream_id: str) -> Stream | None:
+        return self._by_id.get(stream_id)
+
+    def namesakes(self, label: Label) -> Collection[Stream]:
+        return self._by_label.get(label, {}).values()
+
+    def has_open_stream(self, address: str) -> bool:
+        return address in self._open_by_address
+
+    def add(self, stream: Stream) -> None:
+        """Add a stream with a new id."""
+        self._by_id[stream.id] = stream
+        self._by_label.setdefault(stream.label, {})[stream.id] = stream
+        if stream.process:
+            self._add_to_process(stream)
+        self._index(stream)
+
+    def set_ending(self, stream: Stream, ending: Ending | None, ended_s: float, tag: str) -> None:
+        """End a stream of this table. With None and infinity, reopen one whose member has come back."""
+        self._unindex(stream)
+        stream.ending = ending
+        stream.ended_s = ended_s
+        stream.tag = tag
+        self._index(stream)
+
+    def remove(self, stream: Stream) -> None:
+        self._unindex(stream)
+        del self._by_id[stream.id]
+        del self._by_label[stream.label][stream.id]
+        if not self._by_label[stream.label]:
+            del self._by_label[stream.label]
+            self._outdated.discard(stream.label)
+            self._unreplaced.pop(stream.label, None)
+        process = self._processes.get((stream.name, stream.process))
+        if process is not None and process.last is stream:
+            del self._processes[stream.name, stream.process]
+
+    def prune(self, now: float) -> None:
+        for ended, length_max in ((self._closed, CLOSED_MAX), (self._lost, LOST_MAX)):
+            while ended:
+                oldest = next(iter(ended.values()))
+                if now - oldest.ended_s < REMEMBERED_S:
+                    if len(ended) <= length_max:
+                        break
+                    self.overflowed_s = now
+                self.remove(oldest)
+
+    def unreplaced(self, now: float) -> list[Unreplaced]:
+        """Return the ended streams whose programs have not returned to any member."""
+        self.prune(now)
+        for label in list(self._outdated):
+            self._replay(label)
+        results = (result for group in self._unreplaced.values() for result in group)
+        return [result for result in results if now - result.stream.ended_s < REMEMBERED_S]
+
+    def _replay(self, label: Label) -> None:
+        self._outdated.discard(label)
+        begun = []
+        ended = []
+        for stream in self.namesakes(label):
+            # The streams of one process replace each other, so only its first and its last concern namesakes.
+            process = self._processes.get((stream.name, stream.process))
+            if process is None or process.first is stream:
+                begun.append(stream)
+            if stream.ending is not None and (process is None or process.last is stream):
+                ended.append(stream)
+        self._unreplaced.pop(label, None)
+        if results := unreplaced(begun, ended):
+            self._unreplaced[label] = results
+
+    def _add_to_process(self, stream: Stream) -> None:
+        process = self._processes.setdefault((stream.name, stream.process), _Process(stream, stream))
+        self._outdated |= {process.first.label, process.last.label}
+        if stream.began_s < process.first.began_s:
+            process.first = stream
+        if stream.began_s >= process.last.began_s:
+            process.last = stream
+
+    def _index(self, stream: Stream) -> None:
+        self._outdated.add(stream.label)
+        if stream.ending is None:
+            self._open_by_address[stream.address] += 1
+        elif stream.ending is Ending.CLOSED:
+            self._closed[stream.id] = stream
+        else:
+            self._lost[stream.id] = stream
+
+    def _unindex(self, stream: Stream) -> None:
+        self._outdated.add(stream.label)
+        self._closed.pop(stream.id, None)
+        self._lost.pop(stream.id, None)
+        if stream.ending is None:
+            self._open_by_address[stream.address] -= 1
+            if not self._open_by_address[stream.address]:
+                del self._open_by_address[stream.address]

@@ -1,0 +1,51 @@
+"""Serialize the count of programs, for GET /v1/fleet and the `hosts` event of /v1/live."""
+
+from collections.abc import Sequence
+from typing import Final
+
+from onevalue.health.hosts import Hosts
+from onevalue.health.program_count import SAMPLED, ProgramCount
+from onevalue.health.tally import Tally
+
+LAG_SHOWN_MIN_S: Final = 0.5  # a shorter lag is normal
+
+
+def serialize_programs(count: ProgramCount, hosts: Hosts) -> dict[str, object]:
+    tally = count.total()
+    gaps = count.gaps(hosts)
+    return {
+        "connected": tally.connected,
+        "have": tally.have,
+        "overdue": tally.overdue,
+        "disconnected": tally.disconnected,
+        "missing": tally.missing,
+        "missing_have": tally.missing_have,
+        "incomplete": gaps,
+        "lacking": [program._asdict() for program in count.lacking()],
+        "text": _text(tally, gaps),
+    }
+
+
+def _text(tally: Tally, gaps: Sequence[str]) -> str:
+    """Return the summary; "" while no program is known, as in a cluster whose programs all read files."""
+    if not (tally.total or tally.disconnected or tally.gap):
+        return ""
+    sampled = " sampled" if SAMPLED in gaps else ""
+    clauses = [f"{tally.total_have} of {tally.total}{sampled} have the value"]
+    if tally.behind_s >= LAG_SHOWN_MIN_S:
+        clauses.append(tally.lag)
+    if tally.missing:
+        clauses.append(_missing(tally))
+    if tally.disconnected:
+        clauses.append(f"{tally.disconnected} recently disconnected")
+    if reasons := [gap for gap in gaps if gap != SAMPLED]:
+        clauses.append(f"there may be more, because {' and '.join(reasons)}")
+    return "; ".join(clauses)
+
+
+def _missing(tally: Tally) -> str:
+    if not tally.unseen:  # the response had no room for a name
+        return f"{tally.missing} missing"
+    if tally.missing == 1:
+        return tally.unseen
+    return f"{tally.unseen}; {tally.missing - 1} more missing"
