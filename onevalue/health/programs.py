@@ -25,6 +25,10 @@ PROGRAMS_MAX: Final = 60_000
 
 RUN_LENGTH: Final = 8
 ENDED_MAX: Final = 20_000  # the length of `Programs.ended`
+
+STALLED_MAX: Final = 256
+"""Programs that do not read, and keep their connections. Each holds up to one document in this node's memory."""
+
 TAGS_MAX: Final = 1024
 KEPT_SIZE_MAX: Final = 160  # of the keys that a problem names for a program
 REFUSAL_SHOWN_S: Final = 120.0  # providers may wait that long before they retry
@@ -61,6 +65,7 @@ class Programs:
         self._open: dict[object, OwnStream] = {}
         self._addresses: Counter[str] = Counter()
         self._uncounted: set[object] = set()
+        self._stalled: set[object] = set()
         self._streams_begun = 0
         self._refused_s = -inf
         self._rebuilt_s = -inf
@@ -135,6 +140,7 @@ class Programs:
             version = self._versions.get(version)
         if version is not None:
             stream.responded_s = self._seconds()
+            self._stalled.discard(key)
         if stream.version is not None:
             stream.version = version or stream.version
             return True
@@ -149,9 +155,20 @@ class Programs:
             stream.kept = shortened(escape_controls(kept), KEPT_SIZE_MAX)
             stream.kept_since_s = min(stream.kept_since_s, self._seconds()) if kept else inf
 
+    def keeps_stalled(self, key: object) -> bool:
+        """Return whether a server should keep a stream whose program does not read. It must ask again periodically.
+
+        While the connection is open, the program's exit can be seen, and no namesake can be taken for its return.
+        """
+        stream = self._open.get(key)
+        if stream is not None and stream.version is not None and len(self._stalled) < STALLED_MAX:
+            self._stalled.add(key)
+        return key in self._stalled
+
     def disconnect(self, key: object, ending: Ending, silence_s: float = 0.0) -> None:
         """End a stream, unless it has ended. `silence_s` is the time since the last packet from a silent host."""
         self._uncounted.discard(key)
+        self._stalled.discard(key)
         stream = self._open.pop(key, None)
         if stream is None:
             return

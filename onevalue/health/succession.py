@@ -72,7 +72,7 @@ class _Replay:
     def end(self, stream: Stream) -> None:
         if stream.ending is Ending.CLOSED:
             self.closed.append(stream)
-        elif not self._has_returned_early(stream):
+        elif stream.process or not self._has_returned_early(stream):
             self.missing.append(stream)
 
     def begin(self, stream: Stream) -> None:

@@ -99,10 +99,10 @@ class EventStream:
         if events:
             self._send(b"".join(events))
 
-    def beat(self) -> None:
-        """Send a comment, so that proxies and the client see that the stream is alive."""
+    def beat(self, data: bytes = HEARTBEAT) -> None:
+        """Send a comment or a small event, so that proxies and the client see that the stream is alive."""
         if not self._full and not self.ended.called:
-            self._send(HEARTBEAT)
+            self._send(data)
 
     def _send(self, data: bytes) -> None:
         self._request.write(data)

@@ -4,29 +4,23 @@ Notifications fan out over several turns of the reactor, and each watcher receiv
 turn comes. A watcher therefore never sees an older state after a newer one, and rapid changes may be coalesced.
 """
 
-import secrets
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, TypeVar
-from urllib.parse import unquote
 
 from twisted.internet.defer import Deferred, maybeDeferred
-from twisted.internet.error import ConnectionAborted
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import LoopingCall
-from twisted.python.failure import Failure
 
-from onevalue.common.host_counts import remote_host
 from onevalue.common.scheduler import FanOut, cancel
-from onevalue.common.stream_ids import addressed_id
 from onevalue.health.programs import Programs
-from onevalue.health.streams import Ending
 from onevalue.store.state import State, generation_of
 from onevalue.store.store import Store
 from onevalue.web.counters import Traffic
 from onevalue.web.cursor_events import Cursors
 from onevalue.web.event_stream import EventStream, Topic, named_event, set_headers
+from onevalue.web.program_streams import PROGRAM_HEADER, ProgramStream
 from onevalue.web.requests import is_true
 from onevalue.web.responses import ProblemError
 from onevalue.web.server.request import LimitedRequest
@@ -147,26 +141,24 @@ class Watchers:
         if cursor_events is not None:
             preamble += named_event("cursors", b'{"heartbeat_s": %g}' % PROGRAM_HEARTBEAT_INTERVAL_S)
             topics.append(cursor_events)
-        if (name := request.getHeader(b"OneValue-Program")) is not None:
-            preamble += named_event("receipts", self._connect_program(request, unquote(name)).encode())
+        program = None
+        if request.getHeader(PROGRAM_HEADER) is not None:
+            program = ProgramStream(self._programs, self._store.host, request)
+            preamble += named_event("receipts", program.id.encode())
 
         versions = [known, None][: len(topics)]
         if written is None:
             stream = EventStream(request, preamble, topics, versions)
         else:
             stream = FileStream(request, preamble, topics, versions, written)
-        if cursor_events is None:
-            self._heartbeats.add(stream, stream.beat)
+        beat = stream.beat if cursor_events is None else partial(cursor_events.beat, stream)
+        heartbeats = self._heartbeats if cursor_events is None else self._program_heartbeats
+        if program is None:
+            heartbeats.add(stream, beat)
         else:
-            self._program_heartbeats.add(stream, partial(cursor_events.beat, stream))
+            program.begin(stream)
+            heartbeats.add(stream, program.checking(beat))
         return self._start(request, stream)
-
-    def _connect_program(self, request: LimitedRequest, name: str) -> str:
-        """List the program until the request ends, and return the id for its receipts."""
-        stream_id = addressed_id(secrets.token_hex(8), self._store.host)
-        self._programs.connect(stream_id, name, remote_host(request.getClientAddress()) or "")
-        request.notifyFinish().addBoth(self._disconnected, stream_id)
-        return stream_id
 
     def _lacks_held(self, request: LimitedRequest) -> bool:
         """Return whether a strict cluster's node has nothing after the client's state, nor that state itself.
@@ -175,15 +167,6 @@ class Watchers:
         """
         held, current = self._catch_up and request.getHeader("OneValue-Held"), self._store.current
         return isinstance(held, str) and held != current.tag and generation_of(held) >= current.generation
-
-    def _disconnected(self, why: Failure | None, stream_id: str) -> None:
-        if why is None:
-            ending = Ending.ENDED
-        elif why.check(ConnectionAborted):
-            ending = Ending.DROPPED
-        else:
-            ending = Ending.CLOSED
-        self._programs.disconnect(stream_id, ending)
 
     def stream(
         self, request: LimitedRequest, preamble: bytes, topics: Sequence[Topic], known: Sequence[object]
@@ -245,6 +228,8 @@ class Watchers:
             raise ProblemError(503, "this node is stopping; try another node")
         if self._traffic.watchers >= self._traffic.watchers_max:
             self._traffic.watchers_refused += 1
+            if request.getHeader(PROGRAM_HEADER) is not None:
+                self._programs.note_refusal()
             detail = f"too many watchers (limit {self._traffic.watchers_max}); try another node, or retry later"
             raise ProblemError(503, detail, {"Retry-After": str(RETRY_AFTER_S)})
 

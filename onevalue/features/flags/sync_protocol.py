@@ -7,7 +7,7 @@ A PING follows each document. Clients process frames in order, so its acknowledg
 While pacing holds a newer document back, nothing confirms it.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 from math import inf
@@ -24,6 +24,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.features.flags.grpc_messages import EMPTY_METADATA, parse_request
 from onevalue.features.flags.pacing import Pacer, needs_pacing
 from onevalue.features.flags.sync_documents import Document
+from onevalue.features.flags.sync_listings import Listing, Listings
 from onevalue.health.programs import Programs
 from onevalue.health.streams import Ending, Version
 
@@ -43,10 +44,12 @@ WAIT_TIME_MAX_S: Final = 5.0
 """Time for a call to send its request and get flags, and for a connection without an authorized call to make one."""
 
 READ_TIME_MAX_S: Final = 30.0
+"""The time after which a client that does not read is dropped, unless `Programs.keeps_stalled` has room for it."""
 
 _NOTHING: Final = memoryview(b"")
 _PATHS: Final = {f"/flagd.sync.v1.FlagSyncService/{method}".encode(): method for method in (*METHODS, "GetMetadata")}
 _RESPONSE_HEADERS: Final = ((":status", "200"), ("content-type", "application/grpc"))
+_IN_MINORITY: Final = "this node cannot reach most members, so another may have newer flags"
 _TOKEN_REQUIRED: Final = "a valid read token is required. For providers that cannot send one, use --flagd-anonymous"  # noqa: S105  # a message
 
 
@@ -68,6 +71,8 @@ class Call:
         document: the response message that was begun last, of which `unsent` is the rest.
         version: the newest version whose export is `document`.
         pinged: the version that the call's only unacknowledged PING confirms.
+        is_probed: whether that PING is a probe, which follows no new document.
+        listing: None until a `SyncFlags` call gets its first document.
         pacer: None if the client needs no pacing.
         is_held: whether the pacer holds back a newer document.
         is_unmatched: whether the selector matches no flag.
@@ -85,6 +90,8 @@ class Call:
     version: Version | None = None
     pinged: Version | None = None
     needs_ping: bool = False
+    is_probed: bool = False
+    listing: Listing | None = None
     pacer: Pacer | None = None
     is_held: bool = False
     is_unmatched: bool = False
@@ -106,6 +113,9 @@ class Server(Protocol):
     def may_read(self, authorization: Sequence[bytes]) -> bool:
         """Return whether a call with these `authorization` headers may read the flags."""
 
+    def sends_away(self, name: str, address: str) -> bool:
+        """Return whether a program should try another member first."""
+
     def report(self, event: str, peer: str, why: str, status: Status | None = None) -> None:
         """Count and log a refusal."""
 
@@ -115,14 +125,23 @@ class _H2Connection(H2Connection):
 
 
 class SyncConnection:
-    """The caller passes in data and the time, and calls `data_to_send` only while the socket accepts more."""
+    """The caller passes in data and the time, and calls `data_to_send` only while the socket accepts more.
 
-    def __init__(self, server: Server, peer: str, now: float, host: str = "") -> None:
+    Args:
+        host: the client's address; "" if it is local.
+        wake: called when a probe has produced output.
+    """
+
+    def __init__(
+        self, server: Server, peer: str, now: float, host: str = "", wake: Callable[[], None] = lambda: None
+    ) -> None:
         self.calls: dict[int, Call] = {}
         self.is_closed = False
         self._server = server
         self._peer = peer
         self._host = host
+        self._wake = wake
+        self._listings = Listings(server.programs, host, self._probe)
         self._allowance_size = float(INPUT_BURST_SIZE)
         self._received_s = now
         self._unused_until_s = now + WAIT_TIME_MAX_S  # when to close the connection, if it has no authorized call
@@ -160,18 +179,30 @@ class SyncConnection:
 
     def next_deadline(self) -> float:
         """Return when to call `handle_timer` and `data_to_send`. An idle stream has no deadline."""
-        deadline_s = inf
+        deadline_s = self._listings.next_deadline_s
         is_used = False
         for call in self.calls.values():
             deadline_s = min(deadline_s, call.next_deadline_s)
             is_used |= call.request is None
         return deadline_s if is_used else min(deadline_s, self._unused_until_s)
 
+    @property
+    def awaits_client(self) -> bool:
+        """Whether the client has yet to confirm, or to read, something that was sent."""
+        return any(call.pinged is not None or call.unsent for call in self.calls.values())
+
+    def keeps_stalled(self) -> bool:
+        """Return whether to keep this connection although its client does not read."""
+        return any(self._server.programs.keeps_stalled(call.listing) for call in self.calls.values())
+
     def handle_timer(self, now: float) -> None:
+        self._listings.expire(now)
         overdue = [call for call in self.calls.values() if now >= call.deadline_s]
         for call in overdue:
             if call.request is None and not call.document:
                 self._refuse(call, Status.UNAVAILABLE, "this node has no value from its cluster yet", now, "withheld")
+            elif self._server.programs.keeps_stalled(call.listing):
+                call.deadline_s = now + READ_TIME_MAX_S
             else:
                 why = "the flags were not read" if call.document else "the request was not completed"
                 self._refuse(call, Status.DEADLINE_EXCEEDED, f"{why} in time", now, "clients_too_slow")
@@ -190,10 +221,11 @@ class SyncConnection:
             self._end(call, Status.UNAVAILABLE, "the node is closing this connection", now)
         self._go_away(ErrorCodes.NO_ERROR)
 
-    def connection_lost(self, ending: Ending) -> None:
+    def connection_lost(self, ending: Ending, silence_s: float = 0.0) -> None:
         self.is_closed = True
-        while self.calls:
-            self._server.programs.disconnect(self.calls.popitem()[1], ending)
+        listings = [call.listing for call in self.calls.values() if call.listing is not None]
+        self.calls.clear()
+        self._listings.end_all(listings, ending, silence_s)
 
     def _handle_events(self, received: Sequence[events.Event], now: float) -> None:
         # h2 has already processed all of these events, so nothing may be sent on a stream that a later one closes.
@@ -207,15 +239,19 @@ class SyncConnection:
                 if event.stream_id in self.calls:
                     self._remove(self.calls[event.stream_id], Ending.CLOSED, now)
         for event in received:
-            match event:
-                case events.PingAckReceived() if (call := self.calls.get(int.from_bytes(event.ping_data))) is not None:
-                    self._ping_acknowledged(call, now)
-                case events.RequestReceived() if event.stream_id not in reset:
-                    self._begin_call(event, now)
-                case events.DataReceived():
-                    self._continue_request(event, now)
-                case events.StreamEnded() if event.stream_id in self.calls:
-                    self._admit(self.calls[event.stream_id], now)
+            if not self.is_closed:
+                self._handle_event(event, reset, now)
+
+    def _handle_event(self, event: events.Event, reset: set[int], now: float) -> None:
+        match event:
+            case events.PingAckReceived() if (call := self.calls.get(int.from_bytes(event.ping_data))) is not None:
+                self._ping_acknowledged(call, now)
+            case events.RequestReceived() if event.stream_id not in reset:
+                self._begin_call(event, now)
+            case events.DataReceived():
+                self._continue_request(event, now)
+            case events.StreamEnded() if event.stream_id in self.calls:
+                self._admit(self.calls[event.stream_id], now)
 
     def _begin_call(self, event: events.RequestReceived, now: float) -> None:
         headers = dict(event.headers)
@@ -253,7 +289,10 @@ class SyncConnection:
         call.request = None
         call.selector = call.selector or selector
         call.name = provider_id or call.name
-        if call.method in METHODS:
+        if call.method == "SyncFlags" and len(self.calls) == 1 and self._server.sends_away(call.name, self._host):
+            self._refuse(call, Status.UNAVAILABLE, _IN_MINORITY, now, "withheld")
+            self._go_away(ErrorCodes.NO_ERROR)  # so that the load balancer chooses again
+        elif call.method in METHODS:
             self._server.requests[call.method] += 1
 
     def _begin_document(self, call: Call, now: float) -> None:
@@ -278,8 +317,7 @@ class SyncConnection:
         if not call.document:
             self._h2.send_headers(call.stream_id, _RESPONSE_HEADERS)
             if call.method == "SyncFlags":
-                programs.connect(call, call.name, self._host, selector=call.selector)
-                programs.confirm(call)
+                call.listing = self._listings.begin(call.name, call.selector)
         is_new = document.message != call.document
         call.is_held = is_new and call.pacer is not None and now < call.pacer.next_s
         if call.is_held:
@@ -292,7 +330,7 @@ class SyncConnection:
             if call.pacer is not None:
                 call.pacer.sent(len(document.message), now)
         elif call.pinged is None:
-            programs.confirm(call, call.version)
+            programs.confirm(call.listing, call.version)
         elif not call.needs_ping:  # the unacknowledged PING follows this same document
             call.pinged = call.version
 
@@ -326,10 +364,21 @@ class SyncConnection:
         call.needs_ping = False
 
     def _ping_acknowledged(self, call: Call, now: float) -> None:
-        self._server.programs.confirm(call, call.pinged)
+        self._server.programs.confirm(call.listing, call.pinged)
+        has_all_documents = not (call.is_probed or call.needs_ping or call.unsent)
         call.pinged = None
-        if call.pacer is not None and not call.needs_ping and not call.unsent:
+        call.is_probed = False
+        if call.pacer is not None and has_all_documents:
             call.pacer.received(now)
+
+    def _probe(self, listing: Listing) -> None:
+        """Send a PING, unless the program already owes an acknowledgement."""
+        for call in self.calls.values():
+            if call.listing is listing and call.pinged is None and not call.unsent:
+                self._ping(call)
+                call.is_probed = True
+                self._wake()
+                return
 
     def _refuse(self, call: Call, status: Status, why: str, now: float, event: str = "refused") -> None:
         self._server.report(event, self._peer, why, status)
@@ -346,7 +395,8 @@ class SyncConnection:
 
     def _remove(self, call: Call, ending: Ending, now: float) -> None:
         del self.calls[call.stream_id]
-        self._server.programs.disconnect(call, ending)
+        if call.listing is not None:
+            self._listings.end(call.listing, ending, now)
         if call.request is None:
             self._unused_until_s = now + WAIT_TIME_MAX_S
 

@@ -15,11 +15,14 @@ from onevalue.common.host_counts import remote_host
 from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.common.scheduler import FanOut, cancel
 from onevalue.common.services import ClientConnection, ClientsService, readable_address, share_of
+from onevalue.common.silent_hosts import shorten_keepalive, silence_s
 from onevalue.document.flag_rules import shown
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.health import FlagHealth
 from onevalue.features.flags.sync_documents import Document, Documents
 from onevalue.features.flags.sync_protocol import METHODS, READ_TIME_MAX_S, Status, SyncConnection
+from onevalue.health.minority import MinorityGate
+from onevalue.health.programs import REFUSAL_SHOWN_S
 from onevalue.health.streams import Ending
 from onevalue.node.config import NodeConfig
 from onevalue.node.http_endpoint import endpoint_of
@@ -29,7 +32,7 @@ from onevalue.web.context import Context
 TICK_S: Final = 0.25  # the precision of deadlines. Only connections that have one are checked
 CLOSE_TIME_MAX_S: Final = 1.0  # time for a closing connection to flush
 
-REFUSAL_SHOWN_S: Final = 120.0  # providers may wait that long before they retry
+HOST_CHECK_INTERVAL_S: Final = 5.0  # TCP keepalive does not work while data is unacknowledged
 
 EVENTS: Final = ("refused", "withheld", "malformed", "clients_refused", "clients_too_slow")
 
@@ -45,6 +48,7 @@ class SyncService(ClientsService):
         super().__init__(world.reactor, endpoint, share_of(world.connections_max) + world.spare_files, EVENTS)
         self.programs = parts.programs
         self.requests = dict.fromkeys(METHODS, 0)
+        self.sends_away = MinorityGate(world.reactor.seconds, parts.name, parts.programs.table, parts.fleet).sends_away
         self._address = config.flagd
         self._health = health
         self._freshness = gate
@@ -161,11 +165,15 @@ class Connection(ClientConnection):
 
     def connectionMade(self) -> None:
         service, peer = self._service, self.transport.getPeer()
-        self._sync = SyncConnection(service, readable_address(peer), service.reactor.seconds(), remote_host(peer) or "")
+        host = remote_host(peer) or ""
+        self._sync = SyncConnection(service, readable_address(peer), service.reactor.seconds(), host, self.flush)
         if service.admits(peer):
             self._register(service, self._sync)
+            shorten_keepalive(self.transport)
             self.flush()
         else:
+            if service.running:
+                service.programs.note_refusal()
             self.abort()
 
     def dataReceived(self, data: bytes) -> None:
@@ -175,9 +183,20 @@ class Connection(ClientConnection):
         self.flush()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:  # noqa: ARG002  # Protocol's signature
+        # The node aborts a connection only after recording why, except when it stops.
+        self._sync.connection_lost(Ending.ENDED if self._is_gone else Ending.CLOSED)
         self._stop_writing()
-        self._sync.connection_lost(Ending.CLOSED)
         self._unregister(self._service, self._sync)
+
+    def stopProducing(self) -> None:
+        """Find out why the connection was lost, while its socket still exists."""
+        self._end_if_silent()
+
+    def _end_if_silent(self) -> bool:
+        silent_for_s = silence_s(self.transport)
+        if silent_for_s:
+            self._sync.connection_lost(Ending.SILENT, silent_for_s)
+        return bool(silent_for_s)
 
     def pauseProducing(self) -> None:
         """Stop taking output, so that the client gets only the newest document once it reads again."""
@@ -198,20 +217,26 @@ class Connection(ClientConnection):
             self.pauseProducing()
             self.transport.unregisterProducer()
             self.transport.loseConnection()
-        self._service.set_deadline(self, self._next_deadline())
+        self._service.set_deadline(self, self._next_deadline(now))
 
-    def _next_deadline(self) -> float:
+    def _next_deadline(self, now: float) -> float:
         if self._is_gone:
             return inf
         if self._sync.is_closed:
             return self._blocked_s + CLOSE_TIME_MAX_S
-        return min(self._blocked_s + READ_TIME_MAX_S, self._sync.next_deadline())
+        deadline_s = min(self._blocked_s + READ_TIME_MAX_S, self._sync.next_deadline())
+        if self._sync.awaits_client:
+            # A fixed grid, so that frequent writes cannot postpone the check.
+            return min(deadline_s, (now // HOST_CHECK_INTERVAL_S + 1) * HOST_CHECK_INTERVAL_S)
+        return deadline_s
 
     def handle_timer(self) -> None:
         if self._is_gone:
             return
         now = self._service.reactor.seconds()
-        if self._sync.is_closed:
+        if now >= self._blocked_s + READ_TIME_MAX_S and self._sync.keeps_stalled():
+            self._blocked_s = now
+        if self._sync.is_closed or self._end_if_silent():
             self.abort()
         elif now >= self._blocked_s + READ_TIME_MAX_S:
             self._service.events["clients_too_slow"] += 1

@@ -101,14 +101,15 @@ class Saving(RepeatingService):
 
     def stopService(self) -> Deferred[Any]:  # type: ignore[override]
         """Record that the streams end gracefully. Call this before the servers close them."""
+        was_running = self.running
         super().stopService()
-        if not self._changes:
-            return self._stop_thread(succeed(None))
-        return self._stop_thread(self._save(is_last=True))
+        saved = self._save(is_last=True) if self._changes and was_running else succeed(None)
+        return saved.addCallback(self._stop_thread)
 
-    def _stop_thread(self, saved: Deferred[None]) -> Deferred[None]:
-        """Join the thread once it is idle. One whose disk hangs is abandoned."""
-        return saved.addCallback(lambda _: self._threads.stop() if not self._writes_pending else None)
+    def _stop_thread(self, _: object) -> None:
+        """Join the thread if it is idle. One whose disk hangs is abandoned."""
+        if self._threads.started and not self._writes_pending:
+            self._threads.stop()
 
     def _tick(self) -> None:
         now = self._reactor.seconds()

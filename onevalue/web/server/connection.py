@@ -10,7 +10,7 @@ them.
 
 import math
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from enum import Enum
 from functools import lru_cache
 from typing import Any
@@ -76,6 +76,8 @@ class LimitedChannel(HTTPChannel):
     Attributes:
         site: the server that accepted this connection. The server sets this attribute.
         deadline: when the site calls `expire`, in reactor time.
+        extension_s: returns how much more time a response gets at its deadline; 0 for none.
+        is_half_closed: whether the client has closed its side of the connection.
     """
 
     site: LimitedSite
@@ -87,9 +89,10 @@ class LimitedChannel(HTTPChannel):
 
     phase = Phase.IDLE
     deadline = math.inf
+    extension_s: Callable[[], float] | None = None
+    is_half_closed = False
     _waits = False  # buffered requests are queued for a later turn of the reactor
     _is_watching = False  # the current request is a stream or a long poll
-    _is_half_closed = False  # the client has half-closed the connection
     _is_backlogged = False  # the transport's write buffer is full
 
     # Lifecycle ------------------------------------------------------------------------------------------------------
@@ -159,7 +162,7 @@ class LimitedChannel(HTTPChannel):
 
     def readConnectionLost(self) -> None:
         """Handle a half-close: the client may still read the responses to its requests."""
-        self._is_half_closed = True
+        self.is_half_closed = True
         if self.phase is Phase.CLOSING:
             self.transport.loseConnection()
         if self._is_watching:  # a watcher half-closes only when it goes away
@@ -172,7 +175,7 @@ class LimitedChannel(HTTPChannel):
 
     def _close_if_done(self) -> None:
         """Close the connection if the client has half-closed it and all requests are answered."""
-        if self._is_half_closed and self.phase in {Phase.IDLE, Phase.RECEIVING} and not (self.paused and self._buffer):
+        if self.is_half_closed and self.phase in {Phase.IDLE, Phase.RECEIVING} and not (self.paused and self._buffer):
             self.loseConnection()
 
     def loseConnection(self) -> None:
@@ -187,6 +190,8 @@ class LimitedChannel(HTTPChannel):
             self.refuse(408, f"a request must be complete within {REQUEST_TIME_MAX_S:g} seconds")
         elif self.phase is Phase.IDLE:
             self.loseConnection()
+        elif self.phase is Phase.HANDLING and self.extension_s is not None and (more_s := self.extension_s()):
+            self.respond_within(more_s)
         else:
             self.abort()
 

@@ -5,7 +5,7 @@ would grow without bound.
 """
 
 from collections.abc import Callable, Mapping
-from typing import Protocol, cast
+from typing import Any, Protocol, cast
 
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IAddress, IDelayedCall, IReactorTime
@@ -38,7 +38,10 @@ class Channel(Protocol):
     """The interface of a connection, as the site and requests use it. See `connection.LimitedChannel` for details."""
 
     site: "LimitedSite"
+    transport: Any
     deadline: float
+    extension_s: Callable[[], float] | None
+    is_half_closed: bool
 
     def getPeer(self) -> IAddress: ...
     def refuse(self, status: int, detail: str) -> None: ...

@@ -4,8 +4,6 @@ import json
 from queue import SimpleQueue
 from unittest.mock import patch
 
-from twisted.internet.error import ConnectionAborted
-from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.cli.heartbeat import Heartbeat
@@ -13,15 +11,16 @@ from onevalue.client import http as wire
 from onevalue.client.event_stream import StateFollower
 from onevalue.client.failover import Request
 from onevalue.client.nodes import Nodes
-from onevalue.client.responses import Response
+from onevalue.client.responses import HostIdentity, Response
 from onevalue.health import exec_watchers, programs
 from onevalue.health.exec_watchers import SILENT_AFTER_S
 from onevalue.health.node_status import RESPONSE_SIZE_MAX, decode_host_status, encode_host_status
 from onevalue.health.program_count import DISCONNECTED_SHOWN_S
 from onevalue.health.progress import STUCK_AFTER_S, Progress
-from onevalue.health.streams import REMEMBERED_S
+from onevalue.health.streams import REMEMBERED_S, Ending
 from onevalue.health.tally import OVERDUE_AFTER_S, Tally
 from onevalue.store.reports import Report
+from onevalue.web import program_streams
 from tests.support.fleet_node import FleetTestCase
 from tests.support.followers import start_stream
 from tests.support.web_node import WatchTestCase, WebNode, unchunked
@@ -73,19 +72,72 @@ class ReceiptTests(WatchTestCase):
         [problem] = self.node.health.here().problems
         assert problem.remedy == "resume or restart that program"
 
-    def test_a_program_that_the_node_drops_stays_behind_until_it_is_forgotten(self):
+    def stall(self, stream):
+        stream.channel.pauseProducing()
+        self.change(1)
+        self.clock.pump([1] * 48)
+
+    def test_a_program_that_does_not_read_keeps_its_stream_until_it_exits(self):
         stream, follower = self.connect()
         self.confirm(stream, follower)
-        self.change(1)
-        stream.channel.connectionLost(Failure(ConnectionAborted()))
-        self.clock.advance(48)
+        self.stall(stream)
+        self.confirm(*self.connect())
+        assert self.problems() == ["program api on 10.2.0.7 is 48 s behind"]
+        stream.channel.readConnectionLost()
+        stream.lose()
+        assert self.tally() == Tally(1, 1, disconnected=1)
+
+    def test_one_for_which_there_is_no_room_is_missing_until_it_is_forgotten(self):
+        self.patch(programs, "STALLED_MAX", 0)
+        stream, follower = self.connect()
+        self.confirm(stream, follower)
+        self.stall(stream)
         [problem] = self.problems()
-        assert problem == (
-            "program api on 10.2.0.7 lacks the value, and has not been seen since n1 disconnected it for not reading,"
-            " 40 s ago"
-        )
+        assert "lacks the value, and has not been seen since n1 disconnected it for not reading" in problem
         self.clock.advance(REMEMBERED_S)
         assert self.problems() == []
+
+    def test_a_stream_that_the_node_ends_or_whose_host_is_silent_is_missing(self):
+        self.confirm(*self.connect("revoked"))
+        self.node.site.end_waiting()
+        self.confirm(*self.connect("vanished"))
+        self.patch(program_streams, "silence_s", lambda _: 50.0)
+        self.clock.pump([1] * 6)
+        missing = self.node.context.program_count.missing()
+        endings = {program.stream.name: program.stream.ending for program in missing}
+        assert endings == {"revoked": Ending.ENDED, "vanished": Ending.SILENT}
+
+    def test_a_probe_gets_another_receipt(self):
+        program = self.connect()
+        self.confirm(*program)
+        [stream] = self.node.context.programs.open
+        self.clock.advance(3)
+        receipts = program[1].receipts
+        receipts.pause_s(receipts.pending, Response(200, None, b"{}"))
+        assert receipts.pending is None
+        probed_s = self.clock.seconds()
+        stream.probe()
+        assert self.confirm(*program) == 200
+        assert stream.responded_s >= probed_s
+
+    def test_a_client_says_whose_stage_it_reads_unless_it_is_a_reconnected_one_of_release_0_4(self):
+        place = HostIdentity()
+        place.host = "web é"
+        start_stream(StateFollower(program="api", process="p1", place=place), self.node)
+        for held in ({}, {"OneValue-Held": "1-0123456789abcdef"}):
+            self.node.start_request("GET", "/v1/watch", b"", {"OneValue-Program": "api", **held})
+        self.settle()
+        listed = [(stream.process, stream.stage_host) for stream in self.node.context.programs.open]
+        assert listed == [("p1", "web é"), ("", "n1"), ("", "")]
+
+    def test_a_refused_program_is_a_problem_and_makes_the_count_incomplete(self):
+        self.node.site.traffic.watchers_max = 0
+        self.node.start_request("GET", "/v1/watch")
+        assert self.problems() == []
+        start_stream(StateFollower(program="api"), self.node)
+        self.settle()
+        assert self.problems() == ["n1 refuses programs: it is at its connection limit"]
+        assert self.tally().gap == "n1 has refused programs"
 
     def test_a_program_that_is_always_one_write_behind_is_not_overdue(self):
         stream, follower = self.connect()
@@ -188,6 +240,28 @@ class WatcherTableTests(FleetTestCase):
             report(f"x{number}", (f"random-{number}", ""), "idle")
         report("2", ("b", "10.0.0.5"), "hung")
         assert self.stuck() == ["`watch --exec a` on n1 hangs", "`watch --exec b` on 10.0.0.5 hangs"]
+
+    def test_many_stuck_watchers_are_summarized(self):
+        for number in range(100):
+            self.node.context.programs.report(str(number), (f"p{number}", ""), "hung")
+        assert self.stuck()[2:] == ["`watch --exec p2` on n1 hangs", "97 more `watch --exec` programs are stuck"]
+
+    def test_a_remote_client_without_a_token_counts_only_with_an_open_stream(self):
+        programs = self.node.context.programs
+        programs.report("1", ("a", "10.0.0.5"), "hung", is_anonymous=True)
+        assert not self.stuck()
+        programs.connect("stream", "a", "10.0.0.5")
+        programs.confirm("stream")
+        programs.report("1", ("a", "10.0.0.5"), "hung", is_anonymous=True)
+        assert self.stuck() == ["`watch --exec a` on 10.0.0.5 hangs"]
+
+    def test_a_watcher_of_release_0_4_may_send_its_heartbeats_to_other_members(self):
+        programs = self.node.context.programs
+        programs.connect("stream", "a", "10.0.0.5")
+        programs.confirm("stream")
+        programs.report("1", ("a", "10.0.0.5"), "busy", is_roaming=True)
+        self.clock.advance(SILENT_AFTER_S + 1)
+        assert not self.stuck()
 
 
 class HeartbeatTests(SynchronousTestCase):

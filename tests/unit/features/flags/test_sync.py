@@ -12,10 +12,15 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.tokens import parse_tokens
 from onevalue.common.types import Generation
+from onevalue.features.flags import sync_server
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.pacing import BURST_DOCUMENTS, INTERVAL_MAX_S, QUIET_MIN_S
+from onevalue.features.flags.sync_listings import RENEWAL_TIME_MAX_S
 from onevalue.features.flags.sync_protocol import CALLS_MAX, READ_TIME_MAX_S, WAIT_TIME_MAX_S, Status, SyncConnection
-from onevalue.features.flags.sync_server import REFUSAL_SHOWN_S
+from onevalue.features.flags.sync_server import HOST_CHECK_INTERVAL_S
+from onevalue.health import programs
+from onevalue.health.programs import REFUSAL_SHOWN_S
+from onevalue.health.tally import Tally
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
@@ -173,11 +178,54 @@ class ReceiptTests(SyncTestCase):
         reset, lost, invalid, fetch = self.stream(), self.stream(), self.stream(), self.stream(method="FetchAllFlags")
         self.acknowledge(fetch)
         assert self.tally().connected == 3
+        self.wait(1)
         reset.h2.reset_stream(1)
         reset.send()
         lost.socket.lose()
         invalid.send(frame(CONTINUATION))
+        self.wait(RENEWAL_TIME_MAX_S + 1)
         assert (self.tally().connected, self.tally().disconnected, self.tally().missing) == (0, 2, 1)
+
+    def test_a_program_stays_listed_while_it_renews_its_call(self):
+        client = self.stream()
+        self.acknowledge(client)
+        [stream] = self.service.programs.open
+        client.h2.reset_stream(1)
+        client.send()
+        self.write({"search": False})
+        assert (self.tally().have, self.tally().connected) == (0, 1)
+        client.call()
+        self.acknowledge(client)
+        self.wait(RENEWAL_TIME_MAX_S + 1)
+        assert (self.tally().have, list(self.service.programs.open)) == (1, [stream])
+
+    def test_a_probe_gets_another_receipt(self):
+        client = self.stream()
+        self.acknowledge(client)
+        [stream] = self.service.programs.open
+        self.wait(3)
+        stream.probe()
+        stream.probe()
+        self.acknowledge(client)
+        assert (stream.responded_s, len(client.documents())) == (self.reactor.seconds(), 1)
+
+    def test_a_program_whose_host_ignores_a_document_is_missing(self):
+        client = self.stream()
+        self.patch(sync_server, "silence_s", lambda _: 50.0)
+        self.wait(HOST_CHECK_INTERVAL_S + 1)
+        assert client.socket.lost
+        assert "since its host went silent" in self.tally().unseen
+
+    def test_a_program_that_is_sent_away_gets_an_error_that_it_retries_on_a_new_connection(self):
+        self.service.sends_away = lambda name, _: name == "grpc-go"
+        client = self.stream()
+        assert (client.status(), client.goaway, client.documents()) == (Status.UNAVAILABLE, ErrorCodes.NO_ERROR, [])
+        assert self.tally() == Tally()
+
+    def test_a_refused_connection_is_a_problem(self):
+        self.service.connections_max = 0
+        Client(self.service)
+        assert self.tally().gap == "n1 has refused programs"
 
 
 class DocumentTests(SyncTestCase):
@@ -224,7 +272,9 @@ class DocumentTests(SyncTestCase):
         assert self.problems() == []
 
     def test_an_idle_stream_needs_no_timer(self):
-        self.stream(flagd_selector="shop")
+        client = self.stream(flagd_selector="shop")
+        client.receive()
+        client.send()
         self.wait(2)
         assert self.reactor.getDelayedCalls() == []
 
@@ -362,20 +412,32 @@ class SlowClientTests(SyncTestCase):
         assert self.client.socket.unsent() < 100_000
         assert [each.get("number") for each in self.client.documents()] == [None, 0, 9]
 
+    def test_frozen_programs_keep_their_connections_and_get_the_newest_document_when_they_thaw(self):
+        without_window = self.stream()
+        self.client.open_windows()
+        self.write_large_values()
+        self.wait(4 * READ_TIME_MAX_S)
+        assert self.service.programs.tally().overdue == 3
+        without_window.open_windows()
+        assert [client.documents()[-1]["number"] for client in (self.client, without_window)] == [9, 9]
+
     def test_a_stream_without_a_window_is_reset_with_an_error_that_is_retried(self):
+        self.patch(programs, "STALLED_MAX", 0)
         self.write_large_values()
         self.client.receive()
         self.wait(READ_TIME_MAX_S + 1)
         assert (self.client.status(), self.other.status()) == (ErrorCodes.INTERNAL_ERROR, None)
         assert self.service.programs.tally().disconnected == 0
 
-    def test_a_client_that_never_reads_is_disconnected(self):
+    def test_a_client_that_never_reads_is_disconnected_if_there_is_no_room_for_it(self):
+        self.patch(programs, "STALLED_MAX", 0)
         self.client.open_windows()
         self.write_large_values()
         self.wait(READ_TIME_MAX_S + 1)
         assert (self.client.socket.lost, self.other.socket.lost) == (True, False)
 
-    def test_a_dropped_client_stays_overdue_until_it_reconnects(self):
+    def test_a_dropped_client_is_missing_until_it_reconnects(self):
+        self.patch(programs, "STALLED_MAX", 0)
         self.client.open_windows()
         self.write_large_values()
         self.other.socket.lose()

@@ -1,0 +1,269 @@
+"""The count of programs while members stop, fail and return, in virtual time."""
+
+from random import Random
+
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.health import stream_changes
+from onevalue.health.minority import REFUSAL_TIME_S
+from onevalue.health.missing_programs import ALARM_AFTER_S
+from onevalue.health.node_status import HostStatus
+from onevalue.health.program_count import SHARING_MEMBERS_MAX
+from onevalue.health.streams import REMEMBERED_S, Ending
+from tests.support.program_cluster import ProgramCluster
+from tests.support.strategies import PROPERTY
+
+
+class ClusterTestCase(SynchronousTestCase):
+    def setUp(self):
+        self.cluster = ProgramCluster()
+        self.cluster.start_all()
+        self.first = self.cluster.hosts[0]
+
+    def text(self, index=1):
+        return self.cluster.status(index)["text"]
+
+    def partition(self, index):
+        alone = self.cluster.hosts[index].address
+        for host in self.cluster.hosts:
+            self.cluster.network.cuts |= {(alone, host.address): None, (host.address, alone): None}
+
+
+class FailureTests(ClusterTestCase):
+    def setUp(self):
+        super().setUp()
+        self.lost = self.cluster.connect(0, "grpc-node-js")
+        self.cluster.connect(1, "api", "10.2.0.8")
+        self.cluster.run_for(5)
+
+    def test_the_programs_of_a_failed_member_stay_in_the_total_until_they_return(self):
+        self.cluster.crash(self.first, power=True)
+        self.cluster.write(1, "off")
+        before_detection = self.cluster.status(2)
+        assert before_detection["text"].startswith("1 of 2 have the value")
+        self.cluster.run_for(ALARM_AFTER_S + 8)
+        unseen = "has not been seen since n00000 went down, 40 s ago"
+        for member in (1, 2):
+            status = self.cluster.status(member)
+            assert status["text"] == (
+                f"1 of 2 have the value; grpc-node-js on 10.2.0.7 {unseen}; there may be more, because n00000 is down"
+            )
+            assert status["problems"] == [f"program grpc-node-js on 10.2.0.7 lacks the value, and {unseen}"]
+            assert status["lacking"] == [
+                {"name": "grpc-node-js", "address": "10.2.0.7", "member": "n00000", "why": unseen}
+            ]
+            assert (status["connected"], status["have"], status["missing"]) == (1, 1, 1)
+        self.cluster.move(self.lost, 2)
+        self.cluster.run_for(1)
+        status = self.cluster.status(1)
+        assert (status["text"], status["problems"]) == (
+            "2 of 2 have the value; there may be more, because n00000 is down",
+            [],
+        )
+
+    def test_a_missing_program_that_has_the_value_is_no_problem(self):
+        self.cluster.crash(self.first)
+        self.cluster.run_for(2 * ALARM_AFTER_S)
+        status = self.cluster.status(1)
+        assert (status["text"][:22], status["problems"]) == ("2 of 2 have the value;", [])
+
+    def test_writing_the_old_value_again_proves_nothing_about_a_missing_program(self):
+        self.partition(0)
+        self.cluster.write(0, "on")
+        self.cluster.write(1, 0)
+        self.cluster.run_for(15)
+        assert self.text().startswith("1 of 2 ")
+
+    def test_a_missing_program_is_forgotten_in_the_end(self):
+        self.cluster.crash(self.first)
+        self.cluster.write(1, "off")
+        self.cluster.run_for(REMEMBERED_S)
+        assert self.text().startswith("1 of 1 ")
+
+    def test_pruning_the_member_does_not_hide_its_programs(self):
+        self.cluster.crash(self.first)
+        self.cluster.write(1, "off")
+        self.cluster.run_for(ALARM_AFTER_S)
+        self.cluster.parts(1).membership.force_leave(self.first.name, prune=True)
+        self.cluster.run_for(10)
+        assert len(self.cluster.status(1)["problems"]) == 1
+
+    def test_a_member_that_restarts_at_once_without_its_table_hides_nothing(self):
+        self.cluster.crash(self.first)
+        self.cluster.start_member(0)
+        self.cluster.run_for(3)
+        self.cluster.write(1, "off")
+        assert self.text().startswith("1 of 2 have the value; grpc-node-js on 10.2.0.7 has not been seen")
+
+    def test_after_a_graceful_stop_a_missing_program_is_only_a_warning(self):
+        self.cluster.stop(self.first)
+        self.cluster.run_for(5)
+        self.cluster.write(1, "off")
+        self.cluster.run_for(2 * ALARM_AFTER_S)
+        status = self.cluster.status(1)
+        assert "1 of 2 have the value; grpc-node-js on 10.2.0.7 has not been seen since n00000 disc" in status["text"]
+        assert status["problems"] == []
+
+    def test_a_program_whose_host_went_silent_is_only_a_warning(self):
+        self.cluster.exit(self.lost, Ending.SILENT)
+        self.cluster.write(1, "off")
+        self.cluster.run_for(2 * ALARM_AFTER_S)
+        status = self.cluster.status(1)
+        assert (status["missing"], status["problems"]) == (1, [])
+        assert "since its host went silent" in status["text"]
+
+    def test_a_loss_that_has_not_been_shared_yet_makes_the_count_incomplete(self):
+        self.cluster.hosts[0].node.service.getServiceNamed("sharing of streams")._call.cancel()
+        self.cluster.exit(self.lost, Ending.SILENT)
+        assert self.cluster.status(1)["incomplete"] == ["n00000 has not reported its programs"]
+
+    def test_the_programs_of_a_partitioned_member_count_again_when_it_returns(self):
+        self.partition(0)
+        self.cluster.run_for(20)
+        assert self.cluster.status(1)["missing"] == 1
+        self.cluster.network.cuts.clear()
+        self.cluster.run_for(40)
+        assert self.text() == self.text(0) == "2 of 2 have the value"
+
+    def test_a_higher_generation_does_not_prove_that_a_member_has_the_write(self):
+        self.cluster.write(1, "off")
+        self.partition(0)
+        for price in range(3):
+            self.cluster.write(0, price)
+        ahead = self.cluster.parts(0)
+        count = ahead.program_count
+        response = HostStatus(ahead.store.current.tag, programs=count.own(), table=count.shared_table)
+        self.cluster.parts(1).fleet.record(ahead.name, response, self.cluster.clock.now)
+        total = self.cluster.parts(1).program_count.total()
+        assert (total.total_have, total.total) == (1, 2)
+
+    def test_a_return_to_an_older_release_cannot_be_seen_and_raises_no_alarm(self):
+        self.cluster.releases[2] = "0.4.0"
+        self.cluster.crash(self.cluster.hosts[2])
+        self.cluster.start_member(2)
+        self.cluster.run_for(10)
+        self.cluster.crash(self.first)
+        self.cluster.write(1, "off")
+        self.cluster.run_for(2 * ALARM_AFTER_S)
+        status = self.cluster.status(1)
+        assert status["problems"] == []
+        assert "(it may have returned)" in status["text"]
+        assert "n00002 runs an older release" in status["incomplete"]
+
+
+class OrdinaryOperationTests(ClusterTestCase):
+    def test_a_rolling_restart_ends_with_the_right_total_on_all_members(self):
+        self.patch(stream_changes, "BATCH_LENGTH_MAX", 4)
+        programs = [self.cluster.connect(number % 3) for number in range(30)]
+        for index, host in enumerate(self.cluster.hosts):
+            node = host.node
+            self.cluster.stop(host)
+            self.cluster.run_for(5)
+            for program in programs:
+                if program.node is node:
+                    self.cluster.move(program, (index + 1) % 3)
+            self.cluster.start_member(index)
+            self.cluster.run_for(10)
+        self.cluster.write(0, "off")
+        assert [self.text(index) for index in range(3)] == ["30 of 30 have the value"] * 3
+
+    def test_a_program_that_moves_to_another_member_is_not_disconnected(self):
+        self.cluster.exit(self.cluster.connect(0))
+        self.cluster.run_for(1)
+        self.cluster.connect(1)
+        self.cluster.run_for(2)
+        assert self.text(2) == "1 of 1 have the value"
+
+    def test_a_host_with_only_local_programs_sends_nothing_and_reports_its_missing_ones(self):
+        sent = [node.endpoint.http_bytes for node in self.cluster.nodes]
+        self.cluster.connect(0, address="")
+        self.cluster.exit(self.cluster.connect(0, "worker", ""), Ending.ENDED)
+        self.cluster.run_for(10)
+        assert not self.cluster.parts(0).program_count.shared
+        assert not list(self.cluster.parts(1).programs.table)
+        assert [node.endpoint.http_bytes for node in self.cluster.nodes] == sent
+        self.cluster.write(1, "off")
+        assert self.text().startswith("1 of 2 have the value; worker on n00000 has not been seen")
+
+    def test_a_member_stops_sending_once_its_streams_are_forgotten(self):
+        self.cluster.exit(self.cluster.connect(0))
+        self.cluster.run_for(REMEMBERED_S + 2)
+        assert not self.cluster.parts(0).program_count.shared
+
+    def test_a_large_cluster_shares_nothing_and_never_alarms_about_a_program_that_can_move(self):
+        cluster = ProgramCluster(SHARING_MEMBERS_MAX + 1)
+        cluster.start_all()
+        cluster.exit(cluster.connect(0), Ending.DROPPED)
+        cluster.write(1, "off")
+        cluster.run_for(ALARM_AFTER_S)
+        status = cluster.status(1)
+        assert (status["missing"], status["problems"], list(cluster.parts(1).programs.table)) == (1, [], [])
+
+
+class MinorityTests(ClusterTestCase):
+    def setUp(self):
+        super().setUp()
+        self.cluster.connect(0, "pod")
+        self.cluster.connect(0, "worker")
+        self.cluster.connect(0, "worker")
+        self.cluster.connect(1, "own")
+        self.cluster.run_for(5)
+        self.gate = self.cluster.gate(1)
+
+    def test_only_the_sole_program_of_another_member_is_sent_away_and_only_briefly(self):
+        self.partition(1)
+        self.cluster.run_for(15)
+        names = ("pod", "worker", "own", "new")
+        assert [name for name in names if self.gate.sends_away(name, "10.2.0.7")] == ["pod"]
+        self.cluster.run_for(REFUSAL_TIME_S - 0.1)
+        assert self.gate.sends_away("pod", "10.2.0.7")
+        self.cluster.run_for(0.2)
+        assert not self.gate.sends_away("pod", "10.2.0.7")
+
+    def test_a_member_of_the_majority_sends_nobody_away(self):
+        self.cluster.crash(self.first)
+        self.cluster.run_for(15)
+        assert not self.gate.sends_away("pod", "10.2.0.7")
+
+
+def check_history(seed):
+    """Let one member fail, while its programs return late or never, and the other members' programs are recycled."""
+    rng = Random(seed)
+    cluster = ProgramCluster(seed=seed)
+    cluster.start_all()
+    has_ids = rng.random() < 0.5
+    for number in range(8):
+        cluster.connect(number % 3, process=f"p{number}" if has_ids else "")
+    cluster.run_for(rng.uniform(6, 10))
+    failed = cluster.hosts[0].node
+    cluster.crash(cluster.hosts[0], power=rng.random() < 0.5)
+    cluster.write(1, "off")
+    lost = [program for program in cluster.programs if program.node is failed]
+    stuck = rng.sample(lost, rng.choice([0, 0, 1, 2]))
+    events = [program for program in cluster.programs if program not in stuck]
+    for number, program in enumerate(rng.sample(events, len(events))):
+        cluster.run_for(rng.uniform(0, 6))
+        if program in lost:
+            cluster.move(program, rng.choice([1, 2]))
+        else:
+            cluster.exit(program)
+            cluster.run_for(rng.uniform(0.1, 4))
+            cluster.connect(rng.choice([1, 2]), process=f"q{number}" if has_ids else "")
+        is_anyone_stale = any(program.value != "off" for program in cluster.programs)
+        status = cluster.status(rng.choice([1, 2]))
+        assert not is_anyone_stale or not status["text"].startswith("8 of 8"), status
+    cluster.run_for(ALARM_AFTER_S)
+    for member in (1, 2):
+        status = cluster.status(member)
+        assert status["text"].startswith(f"{8 - len(stuck)} of 8 have the value"), status
+        assert not status["problems"] or stuck
+        assert status["problems"] or not (stuck and has_ids)
+
+
+class PropertyTests(SynchronousTestCase):
+    @settings(PROPERTY, max_examples=15)
+    @given(st.integers(0, 2**32))
+    def test_recycled_namesakes_neither_hide_a_missing_program_nor_invent_one(self, seed):
+        check_history(seed)
