@@ -1,5 +1,6 @@
-"""The response messages of one export, by selector. Streams with the same selector share one copy."""
+"""What streams share: the response message for each selector, and the frames that carry it."""
 
+from collections import deque
 from typing import Final, NamedTuple
 
 from onevalue.document.flag_export import Export
@@ -8,6 +9,8 @@ from onevalue.features.flags.grpc_messages import encode_response
 CACHED_SIZE_MAX: Final = 64 * 1024 * 1024
 _ENTRY_SIZE: Final = 256  # bytes that a cached document takes besides its message and selector
 
+RECENT_WRITES_MAX: Final = 16
+
 
 class Document(NamedTuple):
     message: bytes
@@ -15,6 +18,8 @@ class Document(NamedTuple):
 
 
 class Documents:
+    """The response messages of one export, by selector."""
+
     def __init__(self, export: Export) -> None:
         self.export = export
         self._by_selector: dict[str, Document] = {}
@@ -31,3 +36,22 @@ class Documents:
         self._by_selector[selector] = document
         self._size += len(document.message) + len(selector) + _ENTRY_SIZE
         return document
+
+
+class RecentWrites:
+    """Lets the send buffers of connections share one copy of equal output.
+
+    h2 copies a document for each stream, and a transport holds that copy until the next reactor turn. A turn's copies
+    add up to megabytes, which the allocator would take from the kernel and return in every turn.
+    """
+
+    def __init__(self) -> None:
+        self._writes: deque[bytes] = deque(maxlen=RECENT_WRITES_MAX)  # not a dict: comparing is faster than hashing
+
+    def shared(self, data: bytes) -> bytes:
+        """Return a recent write that equals `data`, or else `data`."""
+        for write in self._writes:
+            if write == data:
+                return write
+        self._writes.appendleft(data)
+        return data

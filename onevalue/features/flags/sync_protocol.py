@@ -32,6 +32,8 @@ CALLS_MAX: Final = 32  # Concurrent calls per connection. The providers of one p
 HEADERS_SIZE_MAX: Final = 8192
 REQUEST_SIZE_MAX: Final = 1024
 FRAME_SIZE_MAX: Final = 16384
+WRITE_SIZE: Final = 2 * FRAME_SIZE_MAX
+"""Bytes of documents per write. The calls of a connection share them, but each may send at least one frame."""
 
 INPUT_BURST_SIZE: Final = 16384
 INPUT_SIZE_PER_S: Final = 4096
@@ -149,7 +151,7 @@ class SyncConnection:
             self._go_away(error.error_code)
 
     def data_to_send(self, now: float) -> bytes:
-        """Return the pending output, with at most one more frame of each call's document."""
+        """Return the pending output, with the next part of each call's document."""
         for call in tuple(self.calls.values()):
             if call.request is None and not call.unsent:
                 self._begin_document(call, now)
@@ -301,13 +303,17 @@ class SyncConnection:
         call.deadline_s = now + READ_TIME_MAX_S
 
     def _continue_document(self, call: Call, now: float) -> None:
-        size = min(self._h2.local_flow_control_window(call.stream_id), FRAME_SIZE_MAX)
-        if size > 0:
-            self._h2.send_data(call.stream_id, call.unsent[:size])
-            call.unsent = call.unsent[size:]
+        share_size = max(WRITE_SIZE // len(self.calls), FRAME_SIZE_MAX)
+        size = min(self._h2.local_flow_control_window(call.stream_id), share_size)
+        if size <= 0:  # a client that lowers its initial window can make it negative
+            return
+        part = call.unsent[:size]
+        for start in range(0, len(part), FRAME_SIZE_MAX):
+            self._h2.send_data(call.stream_id, part[start : start + FRAME_SIZE_MAX])
             self._allowance_size += INPUT_SIZE_PER_FRAME
-            if not call.unsent:
-                self._document_sent(call, now)
+        call.unsent = call.unsent[size:]
+        if not call.unsent:
+            self._document_sent(call, now)
 
     def _document_sent(self, call: Call, now: float) -> None:
         call.unsent = _NOTHING

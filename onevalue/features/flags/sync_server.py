@@ -18,7 +18,7 @@ from onevalue.common.services import ClientConnection, ClientsService, readable_
 from onevalue.document.flag_rules import shown
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.health import FlagHealth
-from onevalue.features.flags.sync_documents import Document, Documents
+from onevalue.features.flags.sync_documents import Document, Documents, RecentWrites
 from onevalue.features.flags.sync_protocol import METHODS, READ_TIME_MAX_S, Status, SyncConnection
 from onevalue.node.config import NodeConfig
 from onevalue.node.http_endpoint import endpoint_of
@@ -44,6 +44,7 @@ class SyncService(ClientsService):
         super().__init__(world.reactor, endpoint, share_of(world.connections_max) + world.spare_files, EVENTS)
         self.programs = parts.programs
         self.requests = dict.fromkeys(METHODS, 0)
+        self.recent_writes = RecentWrites()
         self._address = config.flagd
         self._health = health
         self._freshness = gate
@@ -192,7 +193,7 @@ class Connection(ClientConnection):
             return
         now = self._service.reactor.seconds()
         while self._blocked_s == inf and (data := self._sync.data_to_send(now)):
-            self.transport.write(data)
+            self.transport.write(self._service.recent_writes.shared(data))
         if self._sync.is_closed and self._blocked_s == inf:
             self.pauseProducing()
             self.transport.unregisterProducer()

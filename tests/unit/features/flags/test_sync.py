@@ -14,7 +14,14 @@ from onevalue.common.tokens import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.pacing import BURST_DOCUMENTS, INTERVAL_MAX_S, QUIET_MIN_S
-from onevalue.features.flags.sync_protocol import CALLS_MAX, READ_TIME_MAX_S, WAIT_TIME_MAX_S, Status, SyncConnection
+from onevalue.features.flags.sync_protocol import (
+    CALLS_MAX,
+    FRAME_SIZE_MAX,
+    READ_TIME_MAX_S,
+    WAIT_TIME_MAX_S,
+    Status,
+    SyncConnection,
+)
 from onevalue.features.flags.sync_server import REFUSAL_SHOWN_S
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.stage import Stage, staged
@@ -189,6 +196,28 @@ class DocumentTests(SyncTestCase):
         self.write({"search": False})
         self.wait(2 * READ_TIME_MAX_S)
         assert (client.documents(), client.status()) == ([FLAGS, {"search": False}], None)
+
+    def test_connections_share_one_write_of_a_document_in_two_frames(self):
+        clients = [self.stream(), self.stream()]
+        writes = []
+        for client in clients:
+            client.receive()
+            client.send()
+            client.socket.write = writes.append
+        self.write({"large": "x" * FRAME_SIZE_MAX})
+        first, second = writes
+        assert len(first) > FRAME_SIZE_MAX
+        assert first is second
+
+    def test_a_negative_window_holds_a_document_back(self):
+        client = self.stream()
+        client.receive()
+        client.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 0})
+        client.send()
+        self.write({"search": False})
+        assert client.documents() == [FLAGS]
+        client.open_windows()
+        assert client.documents() == [FLAGS, {"search": False}]
 
     def test_fetching_ends_after_one_document(self):
         client = self.stream(method="FetchAllFlags")
