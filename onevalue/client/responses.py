@@ -25,6 +25,7 @@ RESPONSE_SIZE_MAX = 32 * 1024 * 1024
 TAG_LENGTH_MAX = 64
 
 DETAIL_SHOWN_MAX = 500
+TOKEN_ADVICE = "Set ONEVALUE_TOKEN, or pass token= if the program creates its own Nodes or Client"  # noqa: S105  # no secret
 
 Document: TypeAlias = Mapping[str, Any]
 
@@ -153,6 +154,10 @@ def refusal(response: Response) -> ClientError:
     document = problem_of(response)
     detail = explanation(response)
     match response.status:
+        case 401:
+            error = RefusedError(detail, 401, document)
+            error.add_note(TOKEN_ADVICE)  # for tracebacks; the command prints the message with advice of its own
+            return error
         case 412:
             return ConditionFailedError(detail, 412, document)
         case 409 if "winner" in document:

@@ -17,7 +17,7 @@ from functools import partial
 from onevalue.client.cache_file import REFRESH_INTERVAL_S, CacheFile
 from onevalue.client.event_stream import StateFollower
 from onevalue.client.held_state import Held
-from onevalue.client.responses import Reading
+from onevalue.client.responses import TOKEN_ADVICE, Reading
 from onevalue.client.subscription import Disconnected, Received, Streams, Subscription
 from onevalue.client.threads import Worker, start_thread
 from onevalue.common.signals import Signal
@@ -173,7 +173,7 @@ class Updater:
                     self._received(event, follower)
                     is_streaming = follower.has_state
                 case Disconnected():
-                    self.trouble = f"{event.url}: {event.reason}"
+                    self.trouble = f"{event.url}: {_reason_with_advice(event)}"
                     if not is_streaming:  # a working stream that ends is not a failure
                         self._failed(event)
                     is_streaming = False
@@ -224,7 +224,7 @@ class Updater:
         self._known.set()
 
     def _failed(self, event: Disconnected) -> None:
-        self._failures[event.url] = event.reason
+        self._failures[event.url] = _reason_with_advice(event)
         if self._failures.keys() >= set(self._setup.nodes.urls):
             self._continue_offline(self._reasons())
 
@@ -273,3 +273,9 @@ class Updater:
                 observer(reading)
             except BaseException:  # noqa: BLE001  # even `sys.exit` in an observer must not end the notifications
                 _LOG.exception("an observer of the value failed")
+
+
+def _reason_with_advice(event: Disconnected) -> str:
+    if event.refusal is not None and event.refusal.status == 401:
+        return f"{event.reason}. {TOKEN_ADVICE}"
+    return event.reason

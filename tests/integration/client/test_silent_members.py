@@ -2,13 +2,18 @@
 
 import asyncio
 import os
+import time
+import traceback
 from unittest import mock
 
-from onevalue import aio
+import pytest
+
+from onevalue import Nodes, RefusedError, UnreachableError, aio
+from onevalue.client import nodes
 from onevalue.client.reconnection import HEDGE_AFTER_S
 from tests.support.blocking_client import FROZEN, PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
 from tests.support.command_process import NOBODY
-from tests.support.scripted_node import event, raw_response
+from tests.support.scripted_node import event, raw_response, scripted_node, state_json
 
 
 class WatchTests(BlockingClientTestCase):
@@ -52,6 +57,39 @@ class WatchTests(BlockingClientTestCase):
         assert watched.value == "default"
 
 
+class GetTests(BlockingClientTestCase):
+    def test_a_frozen_member_is_passed_over_long_before_its_timeout(self):
+        frozen = self.member(FROZEN, raw_response(503, {}))
+        healthy = self.member(raw_response(200, state_json(1, "healthy")))
+        client = Nodes([frozen.url, healthy.url], timeout_s=PATIENCE_S)
+        started_s = time.monotonic()
+        assert client.get().value == "healthy"
+        assert time.monotonic() - started_s < PATIENCE_S
+        assert client.urls[0] == healthy.url
+
+    def test_a_slow_member_gets_the_full_timeout_if_no_other_responds(self):
+        self.patch(nodes, "HEDGE_AFTER_S", 0.05)
+
+        def respond_slowly(link, _request):
+            time.sleep(0.2)
+            link.sendall(raw_response(200, state_json(1, "slow")))
+
+        slow = self.enterContext(scripted_node(respond_slowly))
+        assert Nodes([slow.url, NOBODY], timeout_s=PATIENCE_S).get().value == "slow"
+
+    def test_members_that_fail_promptly_are_tried_once(self):
+        self.patch(nodes, "HEDGE_AFTER_S", PATIENCE_S / 2)
+        failing = self.member(raw_response(503, {}))
+        with pytest.raises(UnreachableError):
+            Nodes([failing.url, NOBODY], timeout_s=PATIENCE_S).get()
+        assert len(failing.connections) == 1
+
+    def test_the_traceback_of_a_401_names_the_variable(self):
+        with pytest.raises(RefusedError) as raised:
+            Nodes([self.member(raw_response(401, {})).url]).get()
+        assert "ONEVALUE_TOKEN" in "".join(traceback.format_exception_only(raised.value))
+
+
 class FallbackLogTests(BlockingClientTestCase):
     def test_a_timeout_is_logged_once(self):
         frozen = self.member(FROZEN)
@@ -68,6 +106,7 @@ class FallbackLogTests(BlockingClientTestCase):
         refusing.connection(1)
         [warning] = self.take_log()
         assert f"{refusing.url}: 401 unknown token" in warning
+        assert "ONEVALUE_TOKEN" in warning
         assert f"{NOBODY}: Connection refused" in warning
 
     def test_without_a_default_each_flag_logs_the_reason_once(self):
