@@ -110,14 +110,14 @@ class CacheFile:
         try:
             return self._parse(data, status.st_mtime)
         except _MALFORMED:
-            raise UnusableFileError("it is damaged") from None
+            raise UnusableFileError("it is damaged: it is not valid JSON, or a field is missing or invalid") from None
 
     def _parse(self, data: bytes, current_at: float) -> Saved:
         fields = decode(data)
         if fields["format"] != FORMAT:
             raise UnusableFileError("another release of OneValue wrote it")
         if fields.pop("checksum") != tag_of(canonical(fields)):
-            raise UnusableFileError("it is damaged")
+            raise UnusableFileError("it was edited or damaged: its checksum does not match")
         if fields["urls"] != self._urls:
             raise UnusableFileError(f"it was saved for other URLs ({', '.join(fields['urls'])})")
         reading = reading_of(fields["state"])

@@ -85,6 +85,9 @@ class EventParser:
         return None
 
     def _end_event(self) -> ServerSentEvent | None:
-        kind, data = self._kind, self._data
-        self._kind, self._data, self._size = "", [], 0
+        kind = self._kind
+        data = self._data
+        self._kind = ""
+        self._data = []
+        self._size = 0
         return ServerSentEvent(kind or "message", "\n".join(data), self._last_id) if data else None

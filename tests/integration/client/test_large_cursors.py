@@ -8,16 +8,16 @@ from twisted.internet.defer import inlineCallbacks
 from twisted.internet.threads import deferToThread
 
 import onevalue
-from onevalue.client import reconnection, updater
+from onevalue.client import reconnection, updater, watched_value
 from onevalue.client.api import Client
 from onevalue.client.cache_file import CacheFile
-from onevalue.client.event_stream import CURSOR_HEADER_SIZE_MAX
+from onevalue.client.event_stream import CURSOR_HEADER_SIZE_MAX, StateFollower
 from onevalue.client.held_state import Held
 from onevalue.client.responses import reading_of
 from onevalue.replication.broadcaster import Broadcaster
 from onevalue.store.crdt.causal import OVERRIDES_SIZE_MAX, WRITERS_MAX
 from onevalue.store.crdt.cursor import Cursor
-from onevalue.store.crdt.overrides import TIMERS_MAX
+from onevalue.store.crdt.overrides import MERGED_SIZE_MAX, TIMERS_MAX
 from onevalue.store.state import context_of
 from onevalue.store.store import Source
 from tests.support.blocking_client import BlockingClientTestCase, stream_of
@@ -81,6 +81,31 @@ class FailoverTests(WholeNodeTestCase):
         watched = client.watch()
         yield watched.ready()
         yield self.check_failover(watched)
+
+
+class OversizedCursorTests(WholeNodeTestCase):
+    """Overrides of switches can make a cursor larger than a request body may be."""
+
+    def setUp(self):
+        super().setUp()
+        self.node_url = self.url(self.start("node", host="127.0.0.1"))
+        self.held = Held(reading_of(state_json(0, "held")), {"overrides": "x" * MERGED_SIZE_MAX})
+        self.patch(updater, "StateFollower", lambda *_: StateFollower(self.held))
+        self.patch(watched_value, "StateFollower", lambda **_: StateFollower(self.held))
+        return deferToThread(onevalue.Nodes([self.node_url]).set, "written")
+
+    @inlineCallbacks
+    def test_the_blocking_client_connects_without_it(self):
+        watched = onevalue.Nodes([self.node_url]).watch()
+        self.addCleanup(watched.stop)
+        assert (yield deferToThread(lambda: watched.value)) == "written"
+
+    @inlineCallbacks
+    def test_the_twisted_client_connects_without_it(self):
+        client = Client(reactor, [self.node_url])
+        self.addCleanup(client.stop)
+        watched = client.watch()
+        yield self.until(lambda: watched.value == "written", "the first state")
 
 
 class FallbackTests(BlockingClientTestCase):
