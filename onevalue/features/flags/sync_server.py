@@ -19,7 +19,7 @@ from onevalue.common.silent_hosts import shorten_keepalive, silence_s
 from onevalue.document.flag_rules import shown
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.health import FlagHealth
-from onevalue.features.flags.sync_documents import Document, Documents
+from onevalue.features.flags.sync_documents import Document, Documents, RecentWrites
 from onevalue.features.flags.sync_protocol import METHODS, READ_TIME_MAX_S, Status, SyncConnection
 from onevalue.health.minority import MinorityGate
 from onevalue.health.programs import REFUSAL_SHOWN_S
@@ -49,6 +49,7 @@ class SyncService(ClientsService):
         self.programs = parts.programs
         self.requests = dict.fromkeys(METHODS, 0)
         self.sends_away = MinorityGate(world.reactor.seconds, parts.name, parts.programs.table, parts.fleet).sends_away
+        self.recent_writes = RecentWrites()
         self._address = config.flagd
         self._health = health
         self._freshness = gate
@@ -212,7 +213,7 @@ class Connection(ClientConnection):
             return
         now = self._service.reactor.seconds()
         while self._blocked_s == inf and (data := self._sync.data_to_send(now)):
-            self.transport.write(data)
+            self.transport.write(self._service.recent_writes.shared(data))
         if self._sync.is_closed and self._blocked_s == inf:
             self.pauseProducing()
             self.transport.unregisterProducer()
