@@ -79,6 +79,14 @@ groups:
           summary: "A program of {{ $labels.instance }} has not confirmed a change"
           description: "It is connected, but may be using a stale value. `onevalue status` on any host names it."
 
+      - alert: OneValueProgramMissing
+        expr: onevalue_programs_missing_overdue > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} knows of a program that has not returned since its member failed"
+          description: "It may be using a stale value. `onevalue status --all` lists such programs."
+
       - alert: OneValueHostUnhealthy
         # Whatever makes `onevalue status --check` exit with 1, unless a more specific alert pages for this host.
         expr: |

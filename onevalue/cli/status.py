@@ -40,7 +40,9 @@ Show the cluster's health, the value and its author, which hosts are in sync, an
 
 With --check, the exit status is 0 if healthy, 1 if this host has a problem or its node does not respond, and 6 if
 only other hosts have problems, or a conflict is unresolved (see `onevalue dismiss --help`)."""
-    parser.add_argument("--all", action="store_true", help="show every detail: disk, traffic, gossip, ...")
+    parser.add_argument(
+        "--all", action="store_true", help="show every detail: programs that lack the value, disk, traffic, gossip, ..."
+    )
     parser.add_argument("--check", action="store_true", help="print one line, and report health in the exit status")
     add_node_options(parser)
 
@@ -53,7 +55,7 @@ def status(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     if options.json:
         write_json({**document, "programs": fleet.document.get("programs")}, out)
     elif options.all:
-        out.write(_details(document))
+        out.write(_details({**document, **_program_details(fleet)}))
     elif options.check:
         out.write(f"{_health(fleet, out)}\n")
     else:
@@ -70,6 +72,13 @@ def _details(document: Document) -> str:
     if isinstance(state, dict) and isinstance(when := state.get("time"), int | float):
         shown["state"] = f"{_value(state)}, tag {cell(state.get('tag'))}, by {cell(state.get('origin'))} at {utc(when)}"
     return pairs(shown)
+
+
+def _program_details(fleet: FleetReport) -> dict[str, object]:
+    """Return the rows for the count of programs, and for those that lack the value."""
+    if not fleet.programs:
+        return {}
+    return {"programs": [*fleet.programs.split("; "), *fleet.lacking_programs]}
 
 
 def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, str]:

@@ -32,6 +32,7 @@ SHARING_MEMBERS_MAX: Final = 16
 SHARING_RELEASE: Final = (0, 5)
 DISCONNECTED_SHOWN_S: Final = 300.0
 LISTED_MAX: Final = 100
+JUST_RESPONDED_S: Final = 2.0  # while others write, even a host that responds is seldom known to be in sync
 
 SAMPLED: Final = "only a sample of the hosts is counted"
 _UNCONFIRMED: Final = "is connected, but has not confirmed the value"
@@ -210,7 +211,9 @@ class ProgramCount:
 
     def _unreported(self, hosts: Hosts) -> set[str]:
         responses = self._fleet.program_responses()
-        names = {*hosts.silent, *hosts.suspect} - {*hosts.ahead}
+        now = self._seconds()
+        just_responded = {name for name, response in responses.items() if now - response.at < JUST_RESPONDED_S}
+        names = {*hosts.silent, *hosts.suspect} - just_responded
         if not hosts.unasked:
             names |= {member.name for member in self._fleet.up()} - responses.keys()
         for name, response in responses.items():

@@ -84,6 +84,31 @@ async def test_the_receipt_of_a_switch_ignores_later_writes(sandbox, browser):
 
 
 @ensure_deferred
+async def test_the_programs_of_a_failed_member_are_listed(sandbox, browser):
+    nodes, page = await shop(sandbox, 3), Switchboard(browser)
+    command = [sys.executable, "-c", "import onevalue\nfor _ in onevalue.watch(name='<b>api</b>'): pass"]
+    program = Process("program", command, {"ONEVALUE_URL": nodes[2].url}, sandbox.directory)
+
+    async def is_shared():
+        fleet = (await nodes[0].call("GET", "/v1/fleet")).json()["programs"]
+        return (fleet["have"], fleet["incomplete"]) == (1, [])
+
+    try:
+        await eventually(is_shared, 20, "the first node has a copy of the stream")
+        await nodes[2].kill()
+        browser.open(nodes[0].url)
+        await page.click(switch(".shop.checkout"))
+        await page.confirm()
+        await page.shows(
+            "#programs-lacking", f"<b>api</b> on {nodes[2].name} (member {nodes[2].name}) has not been", 30
+        )
+        await page.shows("#programs", "0 of 1 have the value")
+        assert browser.console_errors() == []
+    finally:
+        await program.kill()
+
+
+@ensure_deferred
 async def test_receipts_are_pending_until_the_hosts_are_polled(sandbox, browser):
     nodes, page, numbers = await shop(sandbox, 2), Switchboard(browser), count()
     command = [sys.executable, "-c", "import onevalue\nfor _ in onevalue.watch(): pass"]

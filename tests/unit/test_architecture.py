@@ -68,7 +68,10 @@ PURE = (
     "features.consensus.lineage",
     "features.apply.plan",
     "features.backup.plan",
-    *(f"features.flags.{name}" for name in ("freshness", "grpc_messages", "pacing", "sync_documents", "sync_protocol")),
+    *(
+        f"features.flags.{name}"
+        for name in ("freshness", "grpc_messages", "pacing", "sync_documents", "sync_protocol", "sync_listings")
+    ),
     *(f"features.tokens.{name}" for name in ("grants", "ledger", "scopes")),
     "store.authorization",
     "store.flag_guards",

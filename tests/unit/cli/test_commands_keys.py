@@ -5,6 +5,7 @@ import json
 from onevalue.common.members import Status
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
+from onevalue.health.streams import Ending
 from onevalue.store.state import MESSAGE_SIZE_MAX, State
 from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.fakes import make_member
@@ -140,6 +141,10 @@ class SummaryTests(KeysTestCase):
         assert "\nprograms 0 of 1 have the value; api on 10.2.0.7 is " in self.run_("status")[1]
         self.node.clock.advance(5)
         assert self.run_("status", "--check")[0] == 1
+        assert " api on 10.2.0.7 (member n1): is connected, but has not confirmed" in self.run_("status", "--all")[1]
+        programs.disconnect("stream", Ending.SILENT)
+        assert " api on 10.2.0.7 (member n1): has not been seen since its host went" in self.run_("status", "--all")[1]
+        assert self.run_("status", "--check")[0] == 0
 
     def test_an_object_shows_its_changed_keys(self) -> None:
         assert self.at_terminal("set", ".percent=25", ".name=null") == (

@@ -2,6 +2,7 @@
 
 import { arrange, byId, element, enable, enabled, refresh, setIfChanged, setText } from "./dom.js";
 import { FlagView } from "./flag.js";
+import { totalsOf } from "./programs.js";
 import { fetchBody } from "./requests.js";
 import { inView, linkTo, navigate, overlap, route } from "./route.js";
 import { Row } from "./row.js";
@@ -116,10 +117,11 @@ export class Board {
       if (hosts.generation < receipt.generation) continue;
       receipt.have = Math.max(receipt.have, hosts.have);
       // The report is about the newest state. A program that had any state since this change has the change.
-      const [now, before] = [hosts.programs ?? {}, receipt.programs ?? {}];
-      const { connected = 0, have = 0 } = now;
-      const gone = Math.max(0, (before.connected ?? 0) - connected);
-      receipt.programs = { connected, have: Math.max(have, (before.have ?? 0) - gone) };
+      const { total, have } = totalsOf(hosts.programs);
+      const before = receipt.programs ?? { total: 0, have: 0 };
+      const gone = Math.max(0, before.total - total);
+      const isIncomplete = hosts.programs?.incomplete.length > 0;
+      receipt.programs = { total, have: Math.max(have, before.have - gone), isIncomplete };
     }
   }
 

@@ -1,6 +1,7 @@
 // The host list: unhealthy hosts first, each linking to its own page. In a large fleet, healthy hosts are dots.
 
 import { button, byId, element, refresh, setText } from "./dom.js";
+import { renderPrograms } from "./programs.js";
 import { fetchBody } from "./requests.js";
 import { clock, duration } from "./words.js";
 
@@ -42,8 +43,7 @@ export class HostsView {
     if (page.hosts === null || page.hosts === this.rendered) return;
     this.rendered = page.hosts;
     const { members, name, count, programs } = this.rendered;
-    setText("programs", programs?.text ? `Programs: ${programsOf(programs, members)}` : "");
-    byId("programs").classList.toggle("fault", programs?.overdue > 0);
+    renderPrograms(programs, members);
     const urgent = (host) => URGENT.includes(markOf(host));
     const rank = (host) =>
       urgent(host) ? URGENT.indexOf(markOf(host)) : host.name === name ? URGENT.length : OTHERS;
@@ -132,12 +132,6 @@ export class HostsView {
       if (name === this.name) setText("forgetting-problem", `The host was not removed: ${error.message}.`);
     }
   }
-}
-
-/** The node counts no receipts from a host that it has not polled since the last write. That is no fault. */
-function programsOf({ connected, have, overdue, text }, members) {
-  const isPending = have < connected && overdue === 0 && members.every(({ condition }) => condition !== "behind");
-  return isPending ? `${connected} connected, checking receipts…` : text;
 }
 
 /** A host's CSS class: "failed" if it has a problem and no more urgent condition. */

@@ -186,10 +186,11 @@ export class Row {
     const { have, expected, isSample, programs } = receipt;
     const spread =
       expected === 1 ? "Saved" : `Saved on ${have} of ${counted(expected, isSample ? "sampled host" : "host")}`;
-    const { connected = 0, have: confirmed = 0 } = programs ?? {};
-    const noun = isSample ? "sampled program" : "program";
-    const reach = connected > 0 ? `, received by ${confirmed} of ${counted(connected, noun)}` : "";
-    setIfChanged(mark, "class", have >= expected && confirmed >= connected ? "mark has-it" : "mark suspect");
+    const { total = 0, have: confirmed = 0, isIncomplete = false } = programs ?? {};
+    let noun = isIncomplete ? "known program" : "program";
+    if (isSample) noun = "sampled program";
+    const reach = total > 0 ? `, received by ${confirmed} of ${counted(total, noun)}` : "";
+    setIfChanged(mark, "class", have >= expected && confirmed >= total ? "mark has-it" : "mark suspect");
     setIfChanged(words, "text", receipt.note || spread + reach);
     enable(undo, page.writable);
   }
