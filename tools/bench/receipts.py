@@ -18,7 +18,7 @@ from tools.bench.tables import table
 
 HEADER = (
     *("Streams that confirm, with 60 flags", "`/v1/fleet` counts all, ms", "`status` has printed it, ms"),
-    *("Memory per stream, KiB", "CPU per stream and write, µs", "Idle CPU per 1,000 streams, %"),
+    *("Memory per stream, KiB", "Idle CPU per 1,000 streams, %"),
 )
 IDLE_S = 3.0
 
@@ -39,20 +39,18 @@ def _row(directory: Path, members: int, streams_each: int, *, writes: int) -> Se
         _wait_for_status(nodes[0], count)
         idle_s = _idle_cpu_s(nodes) - empty_s
         times_ms: list[float] = []
-        busy_s = 0.0
         for value in range(1, writes + 1):
             time.sleep(0.5)  # the node pauses after each fan-out
-            start_s, cpu_s = time.monotonic(), _cpu_s(nodes)
+            start_s = time.monotonic()
             nodes[0].request("PATCH", "/v1/value", b'{"counter": %d}' % value)
             if value % 2:
                 nodes[0].wait_for("/v1/fleet?programs=true", b"%d of %d have the value" % (count, count))
             else:
                 _wait_for_status(nodes[0], count)
             times_ms.append(1000 * (time.monotonic() - start_s))
-            busy_s += _cpu_s(nodes) - cpu_s
         size_kib = 1024 * (sum(node.rss_mib() for node in nodes) - empty_mib) / count
     name = f"{count:,} on {members} member{'s' * (members > 1)}"
-    costs = size_kib, 1e6 * busy_s / writes / count, 100 * idle_s / IDLE_S * 1000 / count
+    costs = size_kib, 100 * idle_s / IDLE_S * 1000 / count
     return name, statistics.median(times_ms[::2]), statistics.median(times_ms[1::2]), *costs
 
 
