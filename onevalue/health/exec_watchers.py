@@ -45,11 +45,15 @@ class ExecWatchers:
 
     Args:
         has_stream: returns whether a program with this label has, or recently had, a stream at any member.
+        has_moved: returns whether such a program had a stream at another member after this time.
     """
 
-    def __init__(self, host: str, has_stream: Callable[[Label], bool]) -> None:
+    def __init__(
+        self, host: str, has_stream: Callable[[Label], bool], has_moved: Callable[[Label, float], bool]
+    ) -> None:
         self._host = host
         self._has_stream = has_stream
+        self._has_moved = has_moved
         self._watchers: dict[str, Watcher] = {}
 
     def report(self, watcher_id: str, watcher: Watcher) -> None:
@@ -103,4 +107,6 @@ class ExecWatchers:
             return ""
         if watcher.is_roaming and self._has_stream(watcher.label):
             return ""  # the receipts of its stream show whether it is frozen
+        if self._has_moved(watcher.label, watcher.heartbeat_s + 1.5 * INTERVAL_S):
+            return ""  # it has outlived its heartbeats here, and has reported to that member since this one stalled
         return "silent"

@@ -3,6 +3,9 @@
 A provider accepts any document, so a partitioned member would turn a killed switch on again. But that member may also
 be the last survivor, which must serve. So it refuses a returning program only briefly, while the load balancer chooses
 again. It never refuses a new program, which would start on its defaults.
+
+With one of three members partitioned, a failure of the second leaves both others alone. The one that stayed with the
+program's member for longer has the newer flags, and must not refuse too.
 """
 
 from collections.abc import Callable, Collection
@@ -10,6 +13,7 @@ from math import inf
 from typing import Final
 
 from onevalue.health.fleet import Fleet
+from onevalue.health.program_count import ProgramCount
 from onevalue.health.programs import program_name
 from onevalue.health.stream_table import StreamTable
 from onevalue.health.streams import Ending, Stream
@@ -22,11 +26,14 @@ HISTORY_LENGTH_MAX: Final = 200
 
 
 class MinorityGate:
-    def __init__(self, seconds: Callable[[], float], name: str, table: StreamTable, fleet: Fleet) -> None:
+    def __init__(
+        self, seconds: Callable[[], float], name: str, table: StreamTable, fleet: Fleet, count: ProgramCount
+    ) -> None:
         self._seconds = seconds
         self._name = name
         self._table = table
         self._fleet = fleet
+        self._count = count
 
     def sends_away(self, name: str, address: str) -> bool:
         """Return whether to refuse a provider's new stream now. A program's first refusal starts its REFUSAL_TIME_S."""
@@ -34,7 +41,7 @@ class MinorityGate:
         if last is None or last.member == self._name or last.ending is Ending.CLOSED:
             return False
         # The stream may still seem open: until its member is declared down, this one has no news of it.
-        if not self._is_in_minority():
+        if not self._is_in_minority() or self._has_latest_news_of(last.member):
             return False
         last.refused_s = min(last.refused_s, self._seconds())
         return self._seconds() - last.refused_s < REFUSAL_TIME_S
@@ -42,6 +49,18 @@ class MinorityGate:
     def _is_in_minority(self) -> bool:
         size = self._fleet.cluster_size
         return size is not None and 2 * sum(not member.suspect for member in self._fleet.up()) <= size
+
+    def _has_latest_news_of(self, member: str) -> bool:
+        """Return whether all other unreachable members were already down at the last contact with this one."""
+        hosts = self._fleet.hosts()
+        silence_s = self._seconds() - self._count.last_seen_s(member)
+        if hosts.never_seen:
+            return False
+        for name in {*hosts.suspect, *hosts.down, *hosts.absent} - {member}:
+            downtime_s = self._fleet.downtime_s(name)
+            if downtime_s is None or downtime_s <= silence_s:
+                return False
+        return True
 
 
 def _last_of_one_program(namesakes: Collection[Stream]) -> Stream | None:

@@ -8,6 +8,7 @@ on a member's own host is not shared: that member reports it, also while it is m
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from itertools import islice
+from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from onevalue.common.members import Status, runs_at_least
@@ -128,6 +129,11 @@ class ProgramCount:
         if copy is None or copy.run != changes.run or not changes.is_last:
             return None
         return self._copies.apply_farewell(changes, self._seconds())
+
+    def last_seen_s(self, member: str) -> float:
+        """Return when the member last sent its changes."""
+        copy = self._copies.by_member.get(member)
+        return -inf if copy is None else copy.seen_s
 
     @property
     def shared_table(self) -> SharedTable | None:

@@ -69,7 +69,7 @@ class Programs:
         self._streams_begun = 0
         self._refused_s = -inf
         self._rebuilt_s = -inf
-        self._watchers = ExecWatchers(store.host, lambda label: bool(self.table.namesakes(label)))
+        self._watchers = ExecWatchers(store.host, lambda label: bool(self.table.namesakes(label)), self._has_moved)
         self._state_changed()
         store.observe(self._state_changed)
 
@@ -217,6 +217,10 @@ class Programs:
             is_roaming=is_roaming,
         )
         self._watchers.report(shortened(watcher_id, NAME_SIZE_MAX), watcher)
+
+    def _has_moved(self, label: Label, after_s: float) -> bool:
+        elsewhere = (stream for stream in self.table.namesakes(label) if stream.member != self._store.host)
+        return any(stream.ended_s > after_s for stream in elsewhere)
 
     # Results ----------------------------------------------------------------------------------------------------------
 

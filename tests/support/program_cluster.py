@@ -96,4 +96,4 @@ class ProgramCluster(Cluster):
 
     def gate(self, index):
         parts = self.parts(index)
-        return MinorityGate(parts.clock.seconds, parts.name, parts.programs.table, parts.fleet)
+        return MinorityGate(parts.clock.seconds, parts.name, parts.programs.table, parts.fleet, parts.program_count)

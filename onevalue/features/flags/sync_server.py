@@ -48,7 +48,10 @@ class SyncService(ClientsService):
         super().__init__(world.reactor, endpoint, share_of(world.connections_max) + world.spare_files, EVENTS)
         self.programs = parts.programs
         self.requests = dict.fromkeys(METHODS, 0)
-        self.sends_away = MinorityGate(world.reactor.seconds, parts.name, parts.programs.table, parts.fleet).sends_away
+        minority = MinorityGate(
+            world.reactor.seconds, parts.name, parts.programs.table, parts.fleet, parts.program_count
+        )
+        self.sends_away = minority.sends_away
         self.recent_writes = RecentWrites()
         self._address = config.flagd
         self._health = health

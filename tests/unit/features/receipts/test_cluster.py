@@ -202,6 +202,28 @@ class OrdinaryOperationTests(ClusterTestCase):
         assert (status["missing"], status["problems"], list(cluster.parts(1).programs.table)) == (1, [], [])
 
 
+class ExecWatcherTests(ClusterTestCase):
+    def setUp(self):
+        super().setUp()
+        self.watcher = self.cluster.connect(1, "reload")
+        self.cluster.parts(0).programs.report("id", ("reload", "10.2.0.7"), "idle")
+
+    def problems_after_a_write(self):
+        self.cluster.run_for(60)
+        self.cluster.write(1, "off")
+        return [problem.text for problem in self.cluster.parts(0).programs.problems(failure_is_reported=False)]
+
+    def test_a_member_does_not_miss_the_heartbeats_of_a_watcher_that_has_moved(self):
+        assert self.problems_after_a_write() == []
+        self.cluster.exit(self.watcher)
+        assert self.problems_after_a_write() == []
+
+    def test_a_watcher_whose_stream_ended_with_its_heartbeats_was_killed(self):
+        self.cluster.run_for(9)
+        self.cluster.exit(self.watcher)
+        assert self.problems_after_a_write() == ["`watch --exec reload` on 10.2.0.7 is frozen or was killed"]
+
+
 class MinorityTests(ClusterTestCase):
     def setUp(self):
         super().setUp()
@@ -221,6 +243,22 @@ class MinorityTests(ClusterTestCase):
         assert self.gate.sends_away("pod", "10.2.0.7")
         self.cluster.run_for(0.2)
         assert not self.gate.sends_away("pod", "10.2.0.7")
+
+    def test_of_two_lone_members_only_the_partitioned_one_sends_programs_away(self):
+        self.partition(1)
+        self.cluster.run_for(15)
+        self.cluster.crash(self.first)
+        self.cluster.run_for(15)
+        assert self.gate.sends_away("pod", "10.2.0.7")
+        assert not self.cluster.gate(2).sends_away("pod", "10.2.0.7")
+
+    def test_the_same_holds_after_a_graceful_stop(self):
+        self.partition(1)
+        self.cluster.run_for(15)
+        self.cluster.stop(self.first)
+        self.cluster.run_for(5)
+        assert self.gate.sends_away("pod", "10.2.0.7")
+        assert not self.cluster.gate(2).sends_away("pod", "10.2.0.7")
 
     def test_a_member_of_the_majority_sends_nobody_away(self):
         self.cluster.crash(self.first)
