@@ -14,6 +14,7 @@ from tests.drills.scenes.folder import folder
 from tests.drills.scenes.full import full
 from tests.drills.scenes.partition import partition
 from tests.drills.scenes.ports import ports
+from tests.drills.scenes.power import power
 from tests.drills.scenes.readonly import readonly
 from tests.drills.scenes.restore import restore
 from tests.drills.scenes.stop import stop
@@ -52,6 +53,7 @@ DRILLS = (
     Drill("clock", "a node's clock jumps forward and back by hours", clock, clock_skip_reason),
     Drill("port", "a node starts while its port is in use", ports),
     Drill("partition", "the network is partitioned, then heals", partition, network.why_not),
+    Drill("power", "a member loses power during a kill switch", power, network.why_not),
     Drill("folder", "a running node's data directory is removed", folder),
     Drill("restore", "every disk of a secured cluster is lost, then a backup is restored", restore),
 )

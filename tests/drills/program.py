@@ -13,7 +13,7 @@ Failure drills. Each starts three nodes on this machine, writes and reads contin
 whether the guarantees held. Your own nodes and data are not touched.
 """
 NOTE = """
-Power loss cannot be tested here. kill -9 approximates it, but data in the page cache survives.
+No drill tests what a power loss does to a disk: after kill -9, data in the page cache survives.
 """
 INTERRUPTED = 130
 

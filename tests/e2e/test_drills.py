@@ -62,6 +62,11 @@ def test_after_a_partition_the_later_write_wins() -> None:
     assert broken_by("partition") == []
 
 
+@pytest.mark.extended
+def test_status_names_the_program_that_a_power_loss_keeps_from_a_kill_switch() -> None:
+    assert broken_by("power") == []
+
+
 def test_a_node_whose_data_directory_was_removed_acknowledges_nothing() -> None:
     assert broken_by("folder") == []
 
