@@ -9,7 +9,9 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from typing import NamedTuple
 
+from onevalue.common.silent_hosts import KEEPALIVE_IDLE_S
 from tools.bench.documents import SMALL
 from tools.bench.flag_delivery import FLAGD_PORT
 from tools.bench.processes import TIMEOUT_S, Server, cluster
@@ -18,50 +20,84 @@ from tools.bench.tables import table
 
 HEADER = (
     *("Streams that confirm, with 60 flags", "`/v1/fleet` counts all, ms", "`status` has printed it, ms"),
-    *("Memory per stream, KiB", "Idle CPU per 1,000 streams, %"),
+    *("Memory per stream, KiB", "CPU per write, ms", "Idle CPU per 1,000 streams, %", "Idle traffic, KB/s"),
 )
-IDLE_S = 3.0
+LAYOUTS = (
+    ("3,000 on 3 members", (1000, 1000, 1000)),
+    ("10,000 on a single node", (10_000,)),
+    ("10,000 on 1 of 3 members", (10_000, 0, 0)),
+)
 
 
 def receipts(directory: Path, *, quick: bool) -> str:
     """Receipts of 3,000 sync streams on three members, and of 10,000 on one."""
-    return table(HEADER, [_row(directory, *each, writes=2 if quick else 14) for each in ((3, 1000), (1, 10_000))])
+    writes = 2 if quick else 14
+    idle_s = 3 if quick else KEEPALIVE_IDLE_S
+    return table(HEADER, [(name, *_row(directory, streams, writes, idle_s)) for name, streams in LAYOUTS])
 
 
-def _row(directory: Path, members: int, streams_each: int, *, writes: int) -> Sequence[object]:
-    count = members * streams_each
-    with cluster(members, directory, flagd_port=FLAGD_PORT) as nodes, ExitStack() as stack:
+def _row(directory: Path, streams: Sequence[int], writes: int, idle_s: float) -> Sequence[float]:
+    """Measure a cluster whose members have these numbers of streams."""
+    count = sum(streams)
+    with cluster(len(streams), directory, flagd_port=FLAGD_PORT) as nodes, ExitStack() as stack:
         nodes[0].request("PUT", "/v1/value?ack=all", SMALL)
-        empty_mib, empty_s = sum(node.rss_mib() for node in nodes), _idle_cpu_s(nodes)
-        for node in nodes:
-            selector = stack.enter_context(sync_streams(node.host, FLAGD_PORT, [sync_request()] * streams_each))
-            stack.enter_context(_answering(selector))
+        empty_mib = sum(node.rss_mib() for node in nodes)
+        empty = _idle(nodes, idle_s / 3)
+        for node, length in zip(nodes, streams, strict=True):
+            if length:
+                selector = stack.enter_context(sync_streams(node.host, FLAGD_PORT, [sync_request()] * length))
+                stack.enter_context(_answering(selector))
         _wait_for_status(nodes[0], count)
-        idle_s = _idle_cpu_s(nodes) - empty_s
-        times_ms: list[float] = []
+        times_ms = []
+        busy_ms = []
         for value in range(1, writes + 1):
-            time.sleep(0.5)  # the node pauses after each fan-out
-            start_s = time.monotonic()
-            nodes[0].request("PATCH", "/v1/value", b'{"counter": %d}' % value)
-            if value % 2:
-                nodes[0].wait_for("/v1/fleet?programs=true", b"%d of %d have the value" % (count, count))
-            else:
-                _wait_for_status(nodes[0], count)
-            times_ms.append(1000 * (time.monotonic() - start_s))
+            cpu_s = _cpu_s(nodes)
+            times_ms.append(_write_time_ms(nodes[0], value, count))
+            time.sleep(1.5)  # the node pauses after each fan-out, and shares the receipts within a second
+            busy_ms.append(1000 * (_cpu_s(nodes) - cpu_s))
+        full = _idle(nodes, idle_s)
         size_kib = 1024 * (sum(node.rss_mib() for node in nodes) - empty_mib) / count
-    name = f"{count:,} on {members} member{'s' * (members > 1)}"
-    costs = size_kib, 100 * idle_s / IDLE_S * 1000 / count
-    return name, statistics.median(times_ms[::2]), statistics.median(times_ms[1::2]), *costs
+    return (
+        statistics.median(times_ms[::2]),
+        statistics.median(times_ms[1::2]),
+        size_kib,
+        statistics.median(busy_ms),
+        (full.cpu_percent - empty.cpu_percent) * 1000 / count,
+        (full.size_per_s - empty.size_per_s) / 1000,
+    )
+
+
+def _write_time_ms(node: Server, value: int, count: int) -> float:
+    """Write, and wait for the count: by /v1/fleet after an odd value, and by the command after an even one."""
+    start_s = time.monotonic()
+    node.request("PATCH", "/v1/value", b'{"counter": %d}' % value)
+    if value % 2:
+        node.wait_for("/v1/fleet?programs=true", b"%d of %d have the value" % (count, count))
+    else:
+        _wait_for_status(node, count)
+    return 1000 * (time.monotonic() - start_s)
 
 
 def _cpu_s(nodes: Sequence[Server]) -> float:
     return sum(node.cpu_s() for node in nodes)
 
 
-def _idle_cpu_s(nodes: Sequence[Server]) -> float:
-    before_s = _cpu_s(nodes)
-    time.sleep(IDLE_S)
-    return _cpu_s(nodes) - before_s
+class Idle(NamedTuple):
+    cpu_percent: float
+    size_per_s: float
+
+
+def _idle(nodes: Sequence[Server], time_s: float) -> Idle:
+    cpu_s = _cpu_s(nodes)
+    size = _loopback_size()
+    time.sleep(time_s)
+    return Idle(100 * (_cpu_s(nodes) - cpu_s) / time_s, (_loopback_size() - size) / time_s)
+
+
+def _loopback_size() -> int:
+    """Return the bytes that have crossed the loopback interface, with their IP headers."""
+    interfaces = dict(line.split(":") for line in Path("/proc/net/dev").read_text("ascii").splitlines()[2:])
+    return next(int(counters.split()[0]) for name, counters in interfaces.items() if name.strip() == "lo")
 
 
 def _wait_for_status(node: Server, count: int) -> None:

@@ -2,6 +2,7 @@
 
 from random import Random
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
@@ -12,6 +13,7 @@ from onevalue.health.missing_programs import ALARM_AFTER_S
 from onevalue.health.node_status import HostStatus
 from onevalue.health.program_count import SHARING_MEMBERS_MAX
 from onevalue.health.streams import REMEMBERED_S, Ending
+from onevalue.simulation.cluster import known_to_all
 from tests.support.program_cluster import ProgramCluster
 from tests.support.strategies import PROPERTY
 
@@ -264,6 +266,26 @@ class MinorityTests(ClusterTestCase):
         self.cluster.crash(self.first)
         self.cluster.run_for(15)
         assert not self.gate.sends_away("pod", "10.2.0.7")
+
+
+def idle_traffic_size(hosts, programs_each):
+    cluster = ProgramCluster(hosts)
+    known = known_to_all(cluster.hosts)
+    for index in range(hosts):
+        cluster.start_member(index, known)
+        for _ in range(programs_each):
+            cluster.connect(index, address="")
+    cluster.run_for(10)
+    return sum(node.endpoint.bytes_sent for node in cluster.nodes)
+
+
+class TrafficTests(SynchronousTestCase):
+    def test_local_programs_add_no_traffic(self):
+        assert idle_traffic_size(8, programs_each=3) == idle_traffic_size(8, programs_each=0) > 0
+
+    @pytest.mark.extended
+    def test_local_programs_add_no_traffic_on_1000_hosts(self):
+        assert idle_traffic_size(1000, programs_each=3) == idle_traffic_size(1000, programs_each=0) > 0
 
 
 def check_history(seed):
