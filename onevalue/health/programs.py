@@ -198,6 +198,15 @@ class Programs:
         """Record that a server had no room for a program."""
         self._refused_s = self._seconds()
 
+    def note_refused_connection(self, address: str | None) -> None:
+        """Record a connection that was closed unread, at the limit of this address or, with None, at the node's.
+
+        It counts as a program if others are connected from there, as behind a proxy.
+        """
+        has_programs = bool(self._open) if address is None else address in self._addresses
+        if has_programs:
+            self.note_refusal()
+
     def note_rebuild(self) -> None:
         """Record that the cluster has lost its data, and with it the programs that were connected."""
         self._rebuilt_s = self._seconds()

@@ -141,6 +141,7 @@ def make_site(
         response_cache=response_cache,
         end_waiting=watchers.end_all,
         headers_for_sites=sites.headers_for,
+        on_refusal=context.programs.note_refused_connection,
     )
     _follow_tokens(site, context.access)
     return site

@@ -13,7 +13,7 @@ from twisted.web.http import HTTPChannel
 from twisted.web.resource import IResource
 from twisted.web.server import Site
 
-from onevalue.common.host_counts import HostCounts
+from onevalue.common.host_counts import HostCounts, remote_host
 from onevalue.common.scheduler import RequestTime, Scheduler
 from onevalue.web.counters import Served, Traffic
 from onevalue.web.responses import ErrorLog
@@ -57,6 +57,7 @@ class LimitedSite(Site):
     Args:
         wall_clock: seconds since the epoch, for the Date header.
         end_waiting: ends streams and long polls on shutdown (`Watchers.end_all`).
+        on_refusal: called for a connection over a limit, with its address; with None if the limit is the node's.
 
     Attributes:
         stopping: if true, new connections are refused, and each open connection is closed after its current request.
@@ -84,6 +85,7 @@ class LimitedSite(Site):
         response_cache: ResponseCache,
         end_waiting: Callable[..., None],
         headers_for_sites: Callable[[bytes | None], Mapping[bytes, bytes]],
+        on_refusal: Callable[[str | None], None] = lambda _: None,
     ) -> None:
         super().__init__(resource, timeout=None, reactor=reactor)
         self.protocol = protocol
@@ -101,14 +103,18 @@ class LimitedSite(Site):
         self.headers_for_sites = headers_for_sites
         self._channels: dict[Channel, str | None] = {}  # each with its key in `_hosts`
         self._hosts = HostCounts()
+        self._on_refusal = on_refusal
         self._sweep_call: IDelayedCall | None = None
         self._stops: list[Deferred[None]] = []
 
     def buildProtocol(self, addr: IAddress | None) -> HTTPChannel | None:  # type: ignore[override]  # see `protocol`
         """Return a channel, or None to make Twisted close a connection that exceeds the limits."""
         limit = self.traffic.connections_max
-        if len(self._channels) >= limit or not self._hosts.admit(addr, limit) or self.stopping:
+        is_full = len(self._channels) >= limit
+        if is_full or not self._hosts.admit(addr, limit) or self.stopping:
             self.traffic.connections_refused += 1
+            if not self.stopping:
+                self._on_refusal(None if is_full else remote_host(addr))
             return None
         channel = self.protocol()
         channel.site = self  # but not `factory`, to which requests would write an access log

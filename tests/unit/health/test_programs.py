@@ -139,6 +139,21 @@ class ReceiptTests(WatchTestCase):
         assert self.problems() == ["n1 refuses programs: it is at its connection limit"]
         assert self.tally().gap == "n1 has refused programs"
 
+    def test_a_connection_over_the_share_of_a_proxy_counts_as_a_refused_program(self):
+        self.node.site.traffic.connections_max = 3
+        self.connect(peer="10.2.0.7")
+        self.node.dial(peer="10.2.0.8")
+        assert self.node.connect("10.2.0.8") is None
+        assert self.problems() == []
+        assert self.node.connect("10.2.0.7") is None
+        assert self.problems() == ["n1 refuses programs: it is at its connection limit"]
+
+    def test_a_connection_over_the_limit_of_a_node_with_programs_counts_as_a_refused_program(self):
+        self.connect()
+        self.node.site.traffic.connections_max = 1
+        assert self.node.connect("10.2.0.8") is None
+        assert self.tally().gap == "n1 has refused programs"
+
     def test_a_program_that_is_always_one_write_behind_is_not_overdue(self):
         stream, follower = self.connect()
         for value in range(10):
