@@ -8,6 +8,7 @@ from pathlib import Path
 from tests.drills import disks, network
 from tests.drills.exercise import Exercise, Pace
 from tests.drills.report import Report
+from tests.drills.scenes.canary import canary
 from tests.drills.scenes.clock import clock, clock_skip_reason
 from tests.drills.scenes.crash import crash
 from tests.drills.scenes.folder import folder
@@ -56,6 +57,7 @@ DRILLS = (
     Drill("power", "a member loses power during a kill switch", power, network.why_not),
     Drill("folder", "a running node's data directory is removed", folder),
     Drill("restore", "every disk of a secured cluster is lost, then a backup is restored", restore),
+    Drill("canary", "a staged value crashes its readers", canary),
 )
 
 

@@ -75,6 +75,11 @@ def test_programs_keep_running_while_a_destroyed_cluster_is_restored() -> None:
     assert broken_by("restore") == []
 
 
+@pytest.mark.extended
+def test_a_staged_value_that_crashes_its_readers_stays_on_the_canary() -> None:
+    assert broken_by("canary") == []
+
+
 def test_an_interrupted_drill_leaves_nothing_behind(tmp_path: Path) -> None:
     environ = {**os.environ, "TMPDIR": str(tmp_path)}
     command = [sys.executable, "-u", "-m", "tests.drills", "--quick", "stop"]

@@ -19,7 +19,7 @@ NODES = ("n1", "n2", "n3", "n4")
 
 class RolloutTestCase(SynchronousTestCase):
     def setUp(self) -> None:
-        self.node = WebNode(state=State(Generation(5), dict(OLD), "n2", 12.5)).start_features()
+        self.node = WebNode(state=State(Generation(5), dict(OLD), "n2", 12.5), data_dir=None).start_features()
         nodes = [make_member(name, http="http:8080") for name in NODES]
         self.node.membership.set_members(make_member("agent"), make_member("new", http="http:8080", ov="0.2.0"), *nodes)
 

@@ -65,6 +65,7 @@ PURE = (
     "common.stream_ids",
     "features.heartbeats.messages",
     *(f"features.{name}" for name in ("ttl.schedule", "ttl.clock_skew", "tasks.register", "rollouts.plan")),
+    *(f"features.rollouts.{name}" for name in ("runs", "probes", "evidence", "judge", "crash_loops")),
     "features.consensus.lineage",
     "features.apply.plan",
     "features.backup.plan",
@@ -84,6 +85,7 @@ STANDARD = (
     *("hmac", "ipaddress", "itertools", "json", "math", "operator", "re", "struct", "types", "typing", "zlib"),
     "bisect",
     *("array", "base64", "binascii", "codecs", "difflib", "marshal", "shlex", "string", "unicodedata", "weakref"),
+    "statistics",
 )
 """Modules of the standard library that pure code may import."""
 

@@ -82,7 +82,7 @@ def require_contact(nodes: Nodes, *, queries: bool = False) -> int:
     up = {each["name"] for each in members if "http" in each["tags"] and each["status"] in {"alive", "leaving"}}
     reached = set() if queries else up
     for _ in range(QUERIES_MAX if queries and expected > 1 else 0):
-        reached |= query_hosts(nodes).keys()
+        reached |= query_hosts(nodes).statuses.keys()
         if 2 * len(reached) > expected:
             break
     if expected > 1 and 2 * len(reached) <= expected:

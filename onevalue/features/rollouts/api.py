@@ -1,7 +1,19 @@
 """The rollout routes, with their access levels and OpenAPI description."""
 
 from onevalue.features.rollouts.routes import ETAG, ID, RolloutRoutes
-from onevalue.web.openapi.builders import FLAG, GENERATION, NAME, OBJECT, TEXT, Description, fields, listed, record, ref
+from onevalue.web.openapi.builders import (
+    FLAG,
+    GENERATION,
+    NAME,
+    OBJECT,
+    SECONDS,
+    TEXT,
+    Description,
+    fields,
+    listed,
+    record,
+    ref,
+)
 from onevalue.web.openapi.components import CREDIT, response
 from onevalue.web.router import Level, Route
 
@@ -9,6 +21,7 @@ from onevalue.web.router import Level, Route
 def routes(handlers: RolloutRoutes) -> list[Route]:
     written = response("the state that was written", ref("WrittenState"))
     write_parameters = ("If-Match", "If-None-Match", "ack", "timeout", *CREDIT)
+    replies = listed(record({"from": TEXT, "payload": TEXT}))
     return [
         Route(
             "PUT /v1/rollout",
@@ -60,8 +73,9 @@ def routes(handlers: RolloutRoutes) -> list[Route]:
             handlers.query_hosts,
             "queryRolloutHosts",
             "Query each member for its state and its programs' reports, as the query `onevalue` does",
-            response("the replies", record({"answers": listed(record({"from": TEXT, "payload": TEXT}))})),
+            response("the replies", record({"answers": replies}, {"programs": replies})),
             (503,),
+            body="RolloutQuery",
         ),
         Route(
             "DELETE /v1/rollout",
@@ -98,6 +112,13 @@ def description() -> Description:
             ),
             "RolloutHosts": fields({"id": rollout_id, "on": hosts}, {}),
             "RolloutId": fields({"id": rollout_id}, {}),
+            "RolloutQuery": fields(
+                {},
+                {
+                    "id": rollout_id,
+                    "every_s": {**SECONDS, "description": "also count the programs that have run the value this long"},
+                },
+            ),
             "Report": fields(
                 {
                     "etag": {"type": "string", "pattern": ETAG, "description": "the ETag of /v1/value.json"},

@@ -45,11 +45,13 @@ roll the change back.
   onevalue rollout --back            roll back an abandoned rollout
 
 Here the first stage is the hosts whose nodes run with `--tag canary=yes`, the second is a tenth of all hosts, and the
-third is all of them. Programs run by `onevalue watch --exec` report whether they work with the new value. --check is
-your own health check: it gets the stage's host names in ONEVALUE_HOSTS, and must exit with status 0.
+third is all of them. The nodes watch the programs that use a OneValue client or a flagd provider, and those run by
+`onevalue watch --exec` report their results. --check is your own health check, for failures that nodes cannot see: it
+gets the stage's host names in ONEVALUE_HOSTS, and must exit with status 0.
 
-If a host fails, stops responding or does not report in time, or if you press Ctrl-C, the change is rolled back. Writes
-to other keys reach all hosts at once and leave the rollout running. A write to one of its own keys ends it."""
+The change is rolled back if programs crash in a loop or freeze, if a host fails or does not report in time, or if you
+press Ctrl-C. Writes to other keys reach all hosts at once and leave the rollout running. A write to one of its own keys
+ends it."""
     parser.add_argument(
         "value", nargs="*", default=(), metavar="VALUE", help="an object as JSON, @FILE or -; or keys as .PATH=VALUE"
     )

@@ -3,8 +3,12 @@
 from functools import partial
 
 from onevalue.features.rollouts.api import description, routes
+from onevalue.features.rollouts.crash_loops import CrashLoops
+from onevalue.features.rollouts.evidence import QUERY_NAME
+from onevalue.features.rollouts.judge import Judge
 from onevalue.features.rollouts.routes import RolloutRoutes
 from onevalue.features.rollouts.service import AutoRollback
+from onevalue.features.rollouts.watching import ProgramWatch
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
@@ -16,10 +20,17 @@ HOSTS = "Number of hosts with a rollout's new value; 0 if there is no rollout."
 
 
 def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
-    """Return the rollout routes, and the service that rolls back a rollout that fails on this host."""
-    rollback = AutoRollback(reactor=world.reactor, store=parts.store, writer=parts.writer, applied=parts.applied)
+    """Return the rollout routes, and the services that roll back a rollout that fails on this host."""
+    reactor = world.reactor
+    store = parts.store
+    judge = Judge(reactor.seconds, store, parts.programs)
+    loops = CrashLoops(reactor.seconds, store, parts.programs)
+    rollback = AutoRollback(reactor=reactor, store=store, writer=parts.writer, applied=parts.applied, judge=judge)
+    watch = ProgramWatch(reactor=reactor, store=store, judge=judge, loops=loops, on_harm=rollback.check_soon)
+    parts.membership.serve_query(QUERY_NAME, watch.serve_query)
+    parts.health.checks.append(loops.problems)
     return Feature(
-        services=[rollback],
+        services=[rollback, watch],
         routes=lambda context, http: routes(RolloutRoutes(context, http.writes, world.wall_clock)),
         reserved={rb"/v1/rollout/[^/]+": Level.SCOPED_WRITE},
         status=partial(status, parts.store),

@@ -8,11 +8,12 @@ current one has confirmed.
 import re
 from collections.abc import Collection, Generator, Mapping, Sequence
 from dataclasses import dataclass, field
-from math import ceil
-from typing import Any, TypeAlias
+from math import ceil, inf
+from typing import Any, TypeAlias, TypeVar
 
 from onevalue.common.errors import OneValueError
 from onevalue.document.values import tag_of
+from onevalue.features.rollouts.evidence import Evidence, missing_proof
 from onevalue.health.node_status import HostStatus
 
 ROLLBACK_PREFIX = "rollout taken back: "
@@ -26,9 +27,13 @@ RESPONSE_TIME_MAX_S = 10.0  # time that a stage's hosts get to confirm that they
 RESPONSE_AGE_MAX_S = 6.0
 """How long a response stays valid. With packet loss, hundreds of hosts rarely all respond to the same query."""
 
+PATIENCE_FACTOR = 2
+"""A stage without proof is prolonged by this many times --every, so that a deployment can finish."""
+
 QUERY_TIME_S = 2.0  # timeout of each query
 QUERY_PAUSE_S = 0.5  # delay before each query
 _PERCENT = re.compile(r"([1-9][0-9]?|100)%")
+_T = TypeVar("_T")
 
 
 class EmptyStageError(OneValueError):
@@ -47,9 +52,22 @@ class Observe:
 
 @dataclass(frozen=True, slots=True)
 class QueryMembers:
-    """Step: query all members. The outcome is `MemberResponses`. `silent` lists the hosts that are still awaited."""
+    """Step: query all members. The outcome is `MemberResponses`.
+
+    Attributes:
+        silent: the hosts that are still awaited.
+        missing_proof: what the programs have yet to prove, if only that is awaited.
+    """
 
     silent: tuple[str, ...] = ()
+    missing_proof: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Note:
+    """Step: print this for the user."""
+
+    text: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +80,7 @@ class RollBack:
     why: str
 
 
-Step: TypeAlias = Begin | Observe | QueryMembers | Finish | RollBack
+Step: TypeAlias = Begin | Observe | QueryMembers | Note | Finish | RollBack
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +90,7 @@ class MemberResponses:
     now: float
     answers: Mapping[str, HostStatus]
     left: Collection[str] = field(default=())
+    evidence: Mapping[str, Evidence] = field(default_factory=dict)
 
 
 def stages_of(wanted: Sequence[str], hosts: Mapping[str, Mapping[str, str]], value: bytes) -> list[tuple[str, ...]]:
@@ -124,7 +143,11 @@ def _matching(text: str, hosts: Mapping[str, Mapping[str, str]]) -> set[str]:
 
 
 def plan(
-    stages: Sequence[Sequence[str]], hosts: Collection[str], reporting: Collection[str], rollout_id: str
+    stages: Sequence[Sequence[str]],
+    hosts: Collection[str],
+    reporting: Collection[str],
+    rollout_id: str,
+    unchecked_every_s: float | None = None,
 ) -> Generator[Step, Any, None]:
     """Run the stages in order, and then give the new value to all hosts.
 
@@ -133,14 +156,18 @@ def plan(
     Args:
         hosts: all hosts that supported rollouts at the start.
         reporting: the hosts on which a program reports success or failure for each value.
+        unchecked_every_s: the time between stages, if the user has no checks. A stage in which no program reports its
+            results then needs proof from the programs' receipts.
     """
     before: Collection[str] = ()
     for stage in stages:
         on = tuple(stage)
         yield Begin(on)
         checked = yield Observe()
-        added = [name for name in on if name not in before]
-        why = yield from _verify_stage(on, added, hosts, reporting, rollout_id, checked)
+        patience_s = None
+        if unchecked_every_s is not None and not any(name in reporting for name in on):
+            patience_s = PATIENCE_FACTOR * unchecked_every_s
+        why = yield from _verify_stage(_Stage(rollout_id, on, before, hosts, reporting), checked, patience_s)
         if why is not None:
             yield RollBack(why)
             return
@@ -148,41 +175,103 @@ def plan(
     yield Finish()
 
 
-def _verify_stage(
-    on: Sequence[str],
-    added: Collection[str],
-    hosts: Collection[str],
-    reporting: Collection[str],
-    rollout_id: str,
-    checked: str | None,
-) -> Generator[Step, Any, str | None]:
+@dataclass
+class _Stage:
+    """One stage, and the responses that the members have recently sent about it."""
+
+    rollout_id: str
+    on: Sequence[str]
+    before: Collection[str]
+    hosts: Collection[str]
+    reporting: Collection[str]
+    _left: Collection[str] = ()
+    _statuses: dict[str, tuple[float, HostStatus]] = field(default_factory=dict)
+    _evidence: dict[str, tuple[float, Evidence]] = field(default_factory=dict)
+
+    def receive(self, cluster: MemberResponses) -> None:
+        self._left = cluster.left
+        self._statuses = _recent(self._statuses, cluster.answers, cluster.now)
+        self._evidence = _recent(self._evidence, cluster.evidence, cluster.now)
+
+    def _is_added(self, name: str) -> bool:
+        return name in self.on and name not in self.before
+
+    def silent(self) -> tuple[str, ...]:
+        """Return the hosts that do not respond, although this stage did not add them."""
+        absent = [name for name in self.hosts if name not in self._statuses and name not in self._left]
+        return tuple(sorted(name for name in absent if not self._is_added(name)))
+
+    def problem(self) -> str | None:
+        statuses = {name: status for name, (_, status) in self._statuses.items()}
+        for name in self.on:
+            if name in self._left and not self._is_added(name):
+                continue
+            if problem := _problem(statuses.get(name), name in self.reporting, self.rollout_id):
+                return f"{name} {problem}"
+        return None
+
+    def harm(self) -> str | None:
+        return next((evidence.harm for _, evidence in self._evidence.values() if evidence.harm), None)
+
+    def has_programs(self) -> bool:
+        return any(evidence.groups for _, evidence in self._evidence.values())
+
+    def missing_proof(self) -> str:
+        """Return why the programs have not proved the value. Any member may serve some, so all must respond."""
+        current = {name: found for name, (_, found) in self._evidence.items() if found.stage_size >= len(self.on)}
+        for name in self.hosts:
+            if name not in current and name not in self._left:
+                return f"{name} has not reported on its programs"
+        return missing_proof(current.values(), may_be_empty=bool(self.before))
+
+
+def _recent(received: Mapping[str, tuple[float, _T]], new: Mapping[str, _T], now: float) -> dict[str, tuple[float, _T]]:
+    recent = {name: entry for name, entry in received.items() if now - entry[0] <= RESPONSE_AGE_MAX_S}
+    return recent | {name: (now, response) for name, response in new.items()}
+
+
+def _verify_stage(stage: _Stage, checked: str | None, patience_s: float | None) -> Generator[Step, Any, str | None]:
     """Query the members until all hosts of a stage work with the new value, or the deadline passes.
 
     A host that this stage did not add can also stop responding, but not because of the stage. A partition is likely,
     and a write from here could overwrite a kill switch on the other side of the partition. In that case, wait
     indefinitely until such hosts respond or leave, even if the user's checks (`checked`) have failed.
 
+    Args:
+        patience_s: how long to wait for proof from the programs; None if the stage needs none.
+
     Returns:
         The reason to roll back; None on success.
     """
-    silent: tuple[str, ...] = ()
-    until: float | None = None
-    received: dict[str, tuple[float, HostStatus]] = {}
+    query = QueryMembers()
+    began_s = inf  # since when all other hosts have responded
+    confirmed_s = inf  # when the stage's hosts were last confirmed, or else `began_s`
     while True:
-        cluster: MemberResponses = yield QueryMembers(silent)
-        received.update({name: (cluster.now, status) for name, status in cluster.answers.items()})
-        responses = {name: status for name, (at, status) in received.items() if cluster.now - at <= RESPONSE_AGE_MAX_S}
-        absent = [name for name in hosts if name not in responses and name not in cluster.left]
-        silent = tuple(sorted(name for name in absent if name not in added))
-        if silent:
-            until = None
+        cluster: MemberResponses = yield query
+        stage.receive(cluster)
+        query = QueryMembers(stage.silent())
+        if query.silent:
+            began_s = confirmed_s = inf
             continue
-        until = cluster.now + RESPONSE_TIME_MAX_S if until is None else until
-        expected = [name for name in on if name in added or name not in cluster.left]
-        problems = {name: _problem(responses.get(name), name in reporting, rollout_id) for name in expected}
-        found = next((f"{name} {problem}" for name, problem in problems.items() if problem), None)
-        if checked is not None or found is None or cluster.now >= until:
-            return checked or found
+        began_s = min(began_s, cluster.now)
+        confirmed_s = min(confirmed_s, cluster.now)
+        if failure := stage.harm() or checked:
+            return failure
+        if problem := stage.problem():
+            if cluster.now >= confirmed_s + RESPONSE_TIME_MAX_S:
+                return problem
+            continue
+        confirmed_s = cluster.now
+        missing = stage.missing_proof()
+        if not missing:
+            return None
+        if patience_s is None:
+            if stage.has_programs():
+                yield Note(f"The programs have not proved the new value, so the checks and reports decide: {missing}")
+            return None
+        if cluster.now >= began_s + max(patience_s, RESPONSE_TIME_MAX_S):
+            return f"nothing proved the new value: {missing}"
+        query = QueryMembers(missing_proof=missing)
 
 
 def _problem(status: HostStatus | None, reports: bool, rollout_id: str) -> str:

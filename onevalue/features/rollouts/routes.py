@@ -4,11 +4,13 @@ import re
 from collections.abc import Callable, Collection
 from functools import partial
 
+from twisted.internet.defer import FirstError, gatherResults, maybeDeferred
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import LocalProtocolError
-from onevalue.common.members import EVENT_NAME, HTTP_TAG, QueryRequest
+from onevalue.common.members import EVENT_NAME, HTTP_TAG, QueryRequest, QueryResult
 from onevalue.document.values import Value
+from onevalue.features.rollouts.evidence import QUERY_NAME, Question, encode_question
 from onevalue.features.rollouts.plan import QUERY_TIME_S
 from onevalue.features.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end_rollout, promote
 from onevalue.store.crdt.local_writes import SETS_STAGE
@@ -78,13 +80,18 @@ class RolloutRoutes:
         return await self._respond(request, partial(end_rollout, self._context.writer, key))
 
     async def query_hosts(self, request: IRequest) -> bytes:
-        """Send the status query to all members. Unlike /v1/query, this route is open to scoped tokens."""
+        """Query all members for their status and, on request, their programs. Scoped tokens may do this."""
+        queries = {"answers": QueryRequest(EVENT_NAME, timeout_s=QUERY_TIME_S)}
+        if (question := _question_in(request)) is not None:
+            queries["programs"] = QueryRequest(QUERY_NAME, encode_question(question), timeout_s=QUERY_TIME_S)
+        pending = [maybeDeferred(self._context.membership.query, query) for query in queries.values()]
         try:
-            result = await self._context.membership.query(QueryRequest(EVENT_NAME, timeout_s=QUERY_TIME_S))
-        except LocalProtocolError as error:  # too many queries in flight
-            raise ProblemError(503, str(error), {"Retry-After": "1"}) from None
-        responses = [{"from": name, "payload": payload.decode(errors="replace")} for name, payload in result.answers]
-        return respond_json(request, {"answers": responses})
+            results = await gatherResults(pending, consumeErrors=True)
+        except FirstError as error:
+            if error.subFailure.check(LocalProtocolError):  # too many queries in flight
+                raise ProblemError(503, error.subFailure.getErrorMessage(), {"Retry-After": "1"}) from None
+            error.subFailure.raiseException()
+        return respond_json(request, dict(zip(queries, map(_responses_in, results), strict=True)))
 
     async def _respond(
         self, request: IRequest, write: Write, *, force: bool = False, is_dry_run: bool = False
@@ -132,6 +139,25 @@ class RolloutRoutes:
         if stage is None or tag != stage.next_tag or context.name in stage.on:
             context.applied.take(report)
         return respond_json(request, report.to_json())
+
+
+def _question_in(request: IRequest) -> Question | None:
+    """Return what the optional body asks about the programs."""
+    if not request.content.read(1):
+        return None
+    request.content.seek(0)
+    body = Body(request, ("id", "every_s"))
+    rollout_id = _valid_id(body.text("id")) if body.has("id") else ""
+    every_s = body.optional("every_s", (int, float), None)
+    if every_s is None:
+        return None
+    if every_s < 0:
+        raise ProblemError(400, "every_s must not be negative")
+    return Question(rollout_id, every_s)
+
+
+def _responses_in(result: QueryResult) -> list[dict[str, str]]:
+    return [{"from": name, "payload": payload.decode(errors="replace")} for name, payload in result.answers]
 
 
 def _valid_id(rollout_id: str) -> str:

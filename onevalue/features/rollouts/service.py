@@ -1,5 +1,7 @@
 """Automatic rollback of a rollout whose new value has failed on this host."""
 
+from typing import NamedTuple
+
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -8,10 +10,10 @@ from twisted.python.failure import Failure
 
 from onevalue.common.errors import WriteRefusedError
 from onevalue.common.scheduler import cancel
+from onevalue.features.rollouts.judge import Judge
 from onevalue.features.rollouts.plan import ROLLBACK_PREFIX
 from onevalue.features.rollouts.stages import NoRolloutError, end_rollout
 from onevalue.health.applied import Applied
-from onevalue.store.reports import Report
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
 from onevalue.store.store import Store
 from onevalue.store.write_options import WriteOptions
@@ -23,8 +25,14 @@ ANONYMOUS_REASON = "a client without a token reported a failure; see that node's
 """The text that replaces an anonymous report's reason in the history, where only clients with a token may write."""
 
 
+class _Failure(NamedTuple):
+    key: str
+    for_history: str
+    for_log: str
+
+
 class AutoRollback(Service):
-    """Rolls back the rollout in progress when a program on this host reports a failure.
+    """Rolls back the rollout in progress when a program here reports a failure, or `Judge` finds that it does harm.
 
     The check runs after every report and every change of the value. If a concurrently written stage revives the
     rollout, the rollback is therefore repeated.
@@ -32,11 +40,12 @@ class AutoRollback(Service):
 
     _log = Logger()
 
-    def __init__(self, *, reactor: IReactorTime, store: Store, writer: Writer, applied: Applied) -> None:
+    def __init__(self, *, reactor: IReactorTime, store: Store, writer: Writer, applied: Applied, judge: Judge) -> None:
         self._reactor = reactor
         self._store = store
         self._writer = writer
         self._applied = applied
+        self._judge = judge
         self._next_check: IDelayedCall | None = None
         self._is_writing = False
         store.observe(lambda _: self._schedule())
@@ -47,25 +56,38 @@ class AutoRollback(Service):
         cancel(self._next_check)
         self._next_check = None
 
+    def check_soon(self) -> None:
+        self._schedule()
+
+    def _failure(self) -> _Failure | None:
+        stage = self._store.current.stage
+        if stage is None:
+            return None
+        if (report := self._applied.failure) is not None:
+            reason = ANONYMOUS_REASON if report.is_anonymous else report.reason
+            return _Failure(stage.key, f"{self._store.host}: {reason}", report.reason)
+        if (harm := self._judge.harm) is not None and harm.key == stage.key:
+            return _Failure(stage.key, harm.text, harm.text)
+        return None
+
     def _schedule(self, pause_s: float = 0.0) -> None:
         """If the rollout has failed on this host, schedule a rollback. Store observers must not write directly."""
         idle = self.running and not self._is_writing and self._next_check is None
-        if idle and self._applied.failure is not None:
+        if idle and self._failure() is not None:
             self._next_check = self._reactor.callLater(pause_s, self._check)
 
     def _check(self) -> None:
         self._next_check = None
-        if (report := self._applied.failure) is not None and (stage := self._store.current.stage) is not None:
+        if (failure := self._failure()) is not None:
             self._is_writing = True
-            Deferred.fromCoroutine(self._roll_back(stage.key, report)).addErrback(self._log_bug)
+            Deferred.fromCoroutine(self._roll_back(failure)).addErrback(self._log_bug)
 
-    async def _roll_back(self, key: str, report: Report) -> None:
+    async def _roll_back(self, failure: _Failure) -> None:
         pause_s = 0.0
-        reason = ANONYMOUS_REASON if report.is_anonymous else report.reason
-        why = shortened(f"{ROLLBACK_PREFIX}{self._store.host}: {reason}", MESSAGE_SIZE_MAX)
+        why = shortened(f"{ROLLBACK_PREFIX}{failure.for_history}", MESSAGE_SIZE_MAX)
         try:
-            await end_rollout(self._writer, key, WriteOptions(message=why))
-            self._log.info("rolled back the rollout, because its new value failed here: {why}", why=report.reason)
+            await end_rollout(self._writer, failure.key, WriteOptions(message=why))
+            self._log.info("rolled back the rollout, because its new value failed here: {why}", why=failure.for_log)
         except NoRolloutError:  # another write came first, but may still fail to reach the disk
             pause_s = RETRY_S
         except WriteRefusedError as error:

@@ -82,7 +82,8 @@ def _operation(route: Route) -> Part:
     described["parameters"] = [_parameter(each) for each in (*re.findall(r"{(\w+)}", path), *parameters)]
     if body is not None:
         types = [*([MERGE_PATCH] if body == "Patch" else []), "application/json"]
-        described["requestBody"] = {"required": True, "content": {each: {"schema": ref(body)} for each in types}}
+        content = {media_type: {"schema": ref(body)} for media_type in types}
+        described["requestBody"] = {"required": body != "RolloutQuery", "content": content}
     described["responses"] = {str(status): responses[status] for status in sorted(responses)}
     return described if needs_token else {**described, "security": []}
 

@@ -9,6 +9,7 @@ from onevalue.client.failover import Lost
 from onevalue.client.responses import HostIdentity, reading_of
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
+from onevalue.features.rollouts.evidence import Evidence, encode_evidence
 from onevalue.features.rollouts.runner import RunningRollout
 from onevalue.store.stage import ROLLOUT, Stage, staged
 from onevalue.store.state import EPOCH_SIZE, State
@@ -114,6 +115,23 @@ class RolloutTests(CommandTestCase):
         status, _, err = self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")
         assert (status, self.node.store.current.value) == (2, OLD)
         assert "--check" in err
+
+    def test_receipts_replace_a_check_if_all_hosts_report_them(self) -> None:
+        self.patch(RunningRollout, "run", lambda _: Exit.DONE)
+        statuses = [{"from": name, "payload": '{"tag": "5-0", "applied": null}'} for name in ("n1", "n2")]
+        for stage_hosts, expected in (
+            ({"n1": [], "n2": ["n1"]}, Exit.DONE),
+            ({"n1": [], "n2": ["n2"]}, Exit.USAGE),
+            ({"n1": ["n1"]}, Exit.USAGE),
+        ):
+            programs = [
+                {"from": name, "payload": encode_evidence(Evidence(hosts=hosts)).decode()}
+                for name, hosts in stage_hosts.items()
+            ]
+            self.script["POST /v1/rollout/hosts"] = [
+                json_response(200, {"answers": statuses, "programs": programs})
+            ] * 3
+            assert self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[0] == expected
 
     def test_nothing_is_written_if_there_is_no_such_check(self) -> None:
         for check in ("/nonexistent/healthy.sh", ""):

@@ -8,6 +8,7 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.values import canonical, tag_of
+from onevalue.features.rollouts.evidence import Evidence, GroupCount
 from onevalue.features.rollouts.plan import (
     RESPONSE_AGE_MAX_S,
     RESPONSE_TIME_MAX_S,
@@ -15,6 +16,7 @@ from onevalue.features.rollouts.plan import (
     EmptyStageError,
     Finish,
     MemberResponses,
+    Note,
     Observe,
     QueryMembers,
     RollBack,
@@ -123,3 +125,75 @@ class PlanTests(SynchronousTestCase):
         held = status(works=True)
         self.observe()
         assert self.respond({"a": held}, ("b", "c")) == Begin(("a", "b", "c"))
+
+
+def counted(running, proven, *, is_required=True, stage_size=1):
+    return Evidence(stage_size, groups=[GroupCount("id", "api", is_required, running, proven)])
+
+
+NO_PROGRAMS = Evidence(1)
+
+
+class ProofTests(SynchronousTestCase):
+    """`plan`, for two hosts in two stages of 60 s."""
+
+    def begin(self, reporting=(), unchecked_every_s=60):
+        self.now = 100.0
+        self.steps = plan([["a"], ["a", "b"]], ["a", "b"], reporting, "r1", unchecked_every_s)
+        next(self.steps)
+        self.observe()
+
+    def observe(self):
+        assert [next(self.steps), next(self.steps)] == [Observe(), QueryMembers()]
+
+    def respond(self, hosts="ab", **evidence):
+        statuses = dict.fromkeys(hosts, status(works=True))
+        return self.steps.send(MemberResponses(self.now, statuses, (), evidence))
+
+    def test_half_of_a_group_prove_the_value(self):
+        self.begin()
+        assert self.respond(a=counted(5, 2), b=NO_PROGRAMS).missing_proof
+        assert self.respond(a=counted(4, 2), b=NO_PROGRAMS) == Begin(("a", "b"))
+
+    def test_a_group_is_summed_over_the_members(self):
+        self.begin()
+        assert self.respond(a=counted(0, 0), b=counted(1, 1, is_required=False)) == Begin(("a", "b"))
+
+    def test_an_emptied_stage_is_rolled_back_after_three_times_every(self):
+        self.begin()
+        for waited_s in (0, 119):
+            self.now += waited_s
+            assert self.respond(a=counted(0, 0), b=NO_PROGRAMS) == QueryMembers((), "api has left the stage")
+        self.now += 1
+        step = self.respond(a=counted(0, 0), b=NO_PROGRAMS)
+        assert step == RollBack("nothing proved the new value: api has left the stage")
+
+    def test_a_lost_or_outdated_response_is_no_proof(self):
+        for of_b in ({}, {"b": Evidence(0)}):
+            self.begin()
+            assert self.respond(a=counted(1, 1), **of_b) == QueryMembers((), "b has not reported on its programs")
+
+    def test_only_a_later_stage_passes_without_programs(self):
+        self.begin()
+        assert self.respond(a=NO_PROGRAMS, b=NO_PROGRAMS).missing_proof
+        assert self.respond(a=counted(1, 1), b=NO_PROGRAMS) == Begin(("a", "b"))
+        self.observe()
+        assert self.respond(a=Evidence(2), b=Evidence(2)) == Finish()
+
+    def test_checks_and_reports_decide_an_inconclusive_stage_at_once(self):
+        for arguments in ({"unchecked_every_s": None}, {"reporting": ["a"]}):
+            self.begin(**arguments)
+            assert isinstance(self.respond(a=counted(0, 0), b=NO_PROGRAMS), Note)
+            assert next(self.steps) == Begin(("a", "b"))
+
+    def test_harm_outweighs_a_check(self):
+        self.begin(unchecked_every_s=None)
+        assert self.respond(a=counted(1, 1), b=Evidence(1, "api has restarted")) == RollBack("api has restarted")
+
+    def test_a_host_that_misses_some_queries_does_not_end_the_wait(self):
+        self.begin()
+        for _ in range(5):
+            self.respond(a=counted(1, 0), b=NO_PROGRAMS)
+            self.now += RESPONSE_AGE_MAX_S + 1
+            assert self.respond("b", b=NO_PROGRAMS) == QueryMembers()
+        assert self.respond(a=counted(1, 1), b=NO_PROGRAMS) == Begin(("a", "b"))

@@ -1,0 +1,158 @@
+"""What members report about the programs of a stage, and whether their reports together prove the new value.
+
+A member sees only its own streams, and a deployment moves programs between members. So each reports counts per group,
+in response to the Serf query QUERY_NAME, and the command adds them up.
+"""
+
+import json
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass
+from math import inf
+from typing import Final, NamedTuple
+
+from onevalue.common.escaping import escape_controls
+from onevalue.document.values import Value, canonical
+from onevalue.health.node_status import RESPONSE_SIZE_MAX
+
+QUERY_NAME: Final = "onevalue-programs"
+
+
+class Question(NamedTuple):
+    """The payload of the query. Without a rollout's id, it announces one that is about to start."""
+
+    rollout_id: str
+    every_s: float
+
+
+class GroupCount(NamedTuple):
+    """The programs of one group, at one member, that read the stage of the hosts that were added last.
+
+    Attributes:
+        id: a short hash of the name and the selector.
+        name: "" if it was left out to save space.
+        is_required: whether the stage needs proof from this group, because it was there when the stage began.
+        proven: how many of those that are `running` have run and responded with the new value for long enough.
+    """
+
+    id: str
+    name: str
+    is_required: bool
+    running: int
+    proven: int
+
+    @property
+    def is_proven(self) -> bool:
+        return _is_proof(self.proven, self.running)
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """One member's response.
+
+    Attributes:
+        stage_size: how many hosts the rollout has, as far as this member knows; 0 if it does not know the rollout.
+        harm: why this member has rolled the rollout back; "" if it has not.
+        is_complete: False if a required group without proof did not fit into the response.
+        hosts: before a rollout, the hosts whose stage is read by programs that send receipts to this member.
+    """
+
+    stage_size: int = 0
+    harm: str = ""
+    groups: Sequence[GroupCount] = ()
+    is_complete: bool = True
+    hosts: Sequence[str] = ()
+
+
+def missing_proof(responses: Collection[Evidence], *, may_be_empty: bool) -> str:
+    """Return why the members' responses do not prove the new value; "" if they do.
+
+    Args:
+        may_be_empty: whether a stage without programs passes, because an earlier stage has proved the value.
+    """
+    counts = [count for response in responses for count in response.groups]
+    running: Counter[str] = Counter()
+    proven: Counter[str] = Counter()
+    for count in counts:
+        running[count.id] += count.running
+        proven[count.id] += count.proven
+    for count in counts:
+        if count.is_required and not count.is_proven and not _is_proof(proven[count.id], running[count.id]):
+            if not running[count.id]:
+                return f"{count.name} has left the stage"
+            return f"only {proven[count.id]} of {running[count.id]} {count.name} have run with it for long enough"
+    if not all(response.is_complete for response in responses):
+        return "too many kinds of programs have not run with it for long enough"
+    if any(_is_proof(proven[group], running[group]) for group in running):
+        return ""
+    if may_be_empty and not counts:
+        return ""
+    return "no program that receives the change has run with it for long enough"
+
+
+def _is_proof(proven: int, running: int) -> bool:
+    return proven > 0 and 2 * proven >= running
+
+
+def encode_question(question: Question) -> bytes:
+    return canonical({"id": question.rollout_id, "every_s": question.every_s})
+
+
+def decode_question(payload: bytes) -> Question | None:
+    match _parsed(payload):
+        case {"id": str(rollout_id), "every_s": float(every_s) | int(every_s)} if 0 <= every_s < inf:
+            return Question(rollout_id, every_s)
+    return None
+
+
+def encode_evidence(evidence: Evidence) -> bytes:
+    """Return JSON of at most RESPONSE_SIZE_MAX bytes. Groups that can hold the stage up get the room first."""
+    response: dict[str, Value] = {"stage": evidence.stage_size, "harm": evidence.harm, "complete": False}
+    room_size = RESPONSE_SIZE_MAX - len(canonical({**response, "groups": [], "hosts": []}))
+    blocking = [count for count in evidence.groups if count.is_required and not count.is_proven]
+    others = [count._replace(name="") for count in evidence.groups if count.is_proven or not count.is_required]
+    others.sort(key=lambda count: not count.is_proven)
+    groups = _fitting(([*count] for count in (*blocking, *others)), room_size)
+    hosts = _fitting(evidence.hosts, room_size - len(canonical(groups)))
+    return canonical({**response, "complete": len(groups) >= len(blocking), "groups": groups, "hosts": hosts})
+
+
+def _fitting(items: Iterable[Value], room_size: int) -> list[Value]:
+    fitting = []
+    for item in items:
+        room_size -= len(canonical(item)) + 1
+        if room_size < 0:
+            break
+        fitting.append(item)
+    return fitting
+
+
+def decode_evidence(payload: bytes | str) -> Evidence | None:
+    """Return None if the response is malformed."""
+    match _parsed(payload):
+        case {
+            "stage": int(size),
+            "harm": str(harm),
+            "complete": bool(is_complete),
+            "groups": [*rows],
+            "hosts": [*hosts],
+        }:
+            groups = [count for count in map(_group_count, rows) if count is not None]
+            if len(groups) == len(rows):
+                names = [host for host in hosts if isinstance(host, str)]
+                return Evidence(size, escape_controls(harm), groups, is_complete, names)
+    return None
+
+
+def _group_count(row: object) -> GroupCount | None:
+    match row:
+        case [str(group_id), str(name), bool(is_required), int(running), int(proven), *_]:
+            return GroupCount(group_id, escape_controls(name), is_required, running, proven)
+    return None
+
+
+def _parsed(payload: bytes | str) -> object:
+    try:
+        return json.loads(payload)
+    except (ValueError, RecursionError):
+        return None

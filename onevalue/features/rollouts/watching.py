@@ -1,0 +1,62 @@
+"""The timer and the Serf query through which a node watches its programs after a change."""
+
+from collections.abc import Callable
+
+from twisted.application.service import Service
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+from onevalue.common.scheduler import cancel
+from onevalue.features.rollouts.crash_loops import CrashLoops
+from onevalue.features.rollouts.evidence import decode_question, encode_evidence
+from onevalue.features.rollouts.judge import Judge
+from onevalue.features.rollouts.probes import TICK_S
+from onevalue.store.store import Store
+
+
+class ProgramWatch(Service):
+    """Drives `Judge` and `CrashLoops`, and has no timer while neither has work."""
+
+    def __init__(
+        self, *, reactor: IReactorTime, store: Store, judge: Judge, loops: CrashLoops, on_harm: Callable[[], None]
+    ) -> None:
+        self._reactor = reactor
+        self._judge = judge
+        self._loops = loops
+        self._on_harm = on_harm
+        self._next_tick: IDelayedCall | None = None
+        store.observe(lambda _: self._wake())
+
+    def startService(self) -> None:
+        super().startService()
+        self._wake()
+
+    def stopService(self) -> None:
+        super().stopService()
+        cancel(self._next_tick)
+        self._next_tick = None
+
+    def serve_query(self, payload: bytes) -> bytes:
+        question = decode_question(payload)
+        if question is None:
+            return b""
+        evidence = self._judge.evidence(question)
+        self._wake()
+        return encode_evidence(evidence)
+
+    @property
+    def _has_work(self) -> bool:
+        return self._judge.needs_ticks or self._loops.needs_ticks
+
+    def _wake(self) -> None:
+        if self.running and self._next_tick is None and self._has_work:
+            self._next_tick = self._reactor.callLater(0, self._tick)
+
+    def _tick(self) -> None:
+        self._next_tick = None
+        if not self._has_work:
+            return
+        self._next_tick = self._reactor.callLater(TICK_S, self._tick)  # first, so that an error cannot end the ticks
+        if self._judge.needs_ticks:
+            self._judge.tick()
+            self._on_harm()
+        self._loops.tick()

@@ -1,0 +1,40 @@
+"""The responses to the query about a stage's programs."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.features.rollouts.evidence import (
+    Evidence,
+    GroupCount,
+    decode_evidence,
+    decode_question,
+    encode_evidence,
+    missing_proof,
+)
+from onevalue.health.node_status import RESPONSE_SIZE_MAX
+
+
+def groups(count, proven):
+    return [GroupCount(f"{proven}{number:05}", "n" * 48, True, 1, proven) for number in range(count)]
+
+
+class EvidenceTests(SynchronousTestCase):
+    def verdict(self, counts):
+        payload = encode_evidence(Evidence(1, groups=counts, hosts=["h" * 128] * 20))
+        assert len(payload) <= RESPONSE_SIZE_MAX
+        return missing_proof([decode_evidence(payload)], may_be_empty=True)
+
+    def test_any_number_of_proven_groups_pass(self):
+        assert self.verdict(groups(500, 1)) == ""
+
+    def test_proven_groups_cannot_crowd_out_one_without_proof(self):
+        assert "only 0 of 1" in self.verdict([*groups(500, 1), *groups(1, 0)])
+
+    def test_groups_that_do_not_fit_hold_the_stage_up(self):
+        crowded = decode_evidence(encode_evidence(Evidence(1, groups=groups(50, 0))))
+        elsewhere = Evidence(1, groups=[count._replace(proven=1) for count in crowded.groups])
+        assert "too many" in missing_proof([crowded, elsewhere], may_be_empty=False)
+
+    def test_malformed_messages_are_ignored(self):
+        bad_group = b'{"stage": 1, "harm": "", "complete": true, "groups": [["id"]], "hosts": []}'
+        for payload in (b"", b"\xff", b"[]", b"[" * 5000, bad_group, b'{"id": "", "every_s": NaN}'):
+            assert (decode_evidence(payload), decode_question(payload)) == (None, None)

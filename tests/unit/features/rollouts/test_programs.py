@@ -1,0 +1,320 @@
+"""A node watches its programs after a stage or a plain write."""
+
+import itertools
+from dataclasses import dataclass
+
+from twisted.internet.defer import fail, succeed
+
+from onevalue.common.errors import LocalProtocolError
+from onevalue.common.members import QueryResult
+from onevalue.features.rollouts.evidence import QUERY_NAME, Question, decode_evidence, encode_question, missing_proof
+from onevalue.features.rollouts.plan import ROLLBACK_PREFIX
+from onevalue.features.rollouts.probes import FREEZE_TICKS, PROBES_PER_TICK
+from onevalue.health.programs import Programs
+from onevalue.health.streams import REMEMBERED_S, Ending
+from tests.support.rollout_node import NEXT, RolloutTestCase
+
+
+@dataclass(eq=False)
+class Program:
+    programs: Programs
+    is_frozen: bool = False
+    probes: int = 0
+
+    def respond(self):
+        self.probes += 1
+        if not self.is_frozen:
+            self.programs.confirm(self, self.programs.version)
+
+    def end(self, ending=Ending.CLOSED):
+        self.programs.disconnect(self, ending)
+
+
+class ProgramsTestCase(RolloutTestCase):
+    def start(self, name="api", *, is_frozen=False, **keywords):
+        programs = self.node.context.programs
+        program = Program(programs, is_frozen)
+        programs.connect(program, name, "10.0.0.1", probe=program.respond, **keywords)
+        program.respond()
+        return program
+
+    def wait(self, duration_s):
+        self.node.clock.pump(itertools.repeat(1, duration_s))
+
+    def crash(self, program, times, ending=Ending.CLOSED, **keywords):
+        """End a program and its replacements, one a second. Return the last replacement."""
+        for _ in range(times):
+            self.node.clock.advance(0.5)
+            program.end(ending)
+            self.node.clock.advance(0.5)
+            program = self.start(**keywords)
+        return program
+
+    def stage(self, *hosts, rollout_id="r1"):
+        self.wait(1)
+        assert self.send("PUT", "/v1/rollout", {"id": rollout_id, "on": hosts or ["n1"], "next": NEXT}).status == 200
+        self.node.clock.advance(0)
+
+    def rollback(self):
+        """Return the reason for the rollback, or None while the rollout runs."""
+        self.wait(2)
+        current = self.node.store.current
+        return None if current.stage else current.message.removeprefix(ROLLBACK_PREFIX)
+
+    def evidence(self, rollout_id="r1", every_s=20):
+        return decode_evidence(self.node.membership.answers[QUERY_NAME](encode_question(Question(rollout_id, every_s))))
+
+    def is_proven(self):
+        return not missing_proof([self.evidence()], may_be_empty=False)
+
+
+class CrashLoopTests(ProgramsTestCase):
+    def loops(self, times=4, ending=Ending.CLOSED, stage="n1", **keywords):
+        program = self.start(**keywords)
+        self.stage(stage)
+        self.crash(program, times, ending, **keywords)
+        return self.rollback()
+
+    def test_a_crash_loop_is_rolled_back(self):
+        assert self.loops() == "api on n1 has restarted 4 times with the new value"
+        assert self.evidence().harm == "api on n1 has restarted 4 times with the new value"
+
+    def test_three_restarts_are_no_loop(self):
+        assert self.loops(3) is None
+
+    def test_streams_that_the_node_ended_are_no_exits(self):
+        assert self.loops(9, Ending.ENDED) is None
+
+    def test_a_process_that_reconnects_has_not_exited(self):
+        assert self.loops(9, process="p1") is None
+
+    def test_a_provider_counts_if_its_selector_includes_the_change(self):
+        assert self.loops(selector="release")
+
+    def test_a_provider_whose_selector_excludes_the_change_does_not_count(self):
+        assert self.loops(9, selector="search") is None
+
+    def test_a_member_outside_the_stage_judges_programs_that_read_it(self):
+        assert self.loops(stage="n2", stage_host="n2").startswith("api on n2 ")
+
+    def test_programs_that_read_another_stage_do_not_count(self):
+        assert self.loops(9, stage_host="n2") is None
+
+    def test_only_a_plain_name_enters_the_history(self):
+        assert self.loops(name="call 555-0100 now").startswith("a program on n1 ")
+
+    def test_replacements_that_die_before_their_first_receipt_count(self):
+        program = self.start()
+        self.stage()
+        self.crash(program, 4, is_frozen=True)
+        assert self.rollback()
+
+    def test_a_crashing_minority_is_no_harm(self):
+        self.start()
+        self.start()
+        assert self.loops(9) is None
+
+    def test_a_program_that_was_already_crashing_does_not_count(self):
+        program = self.start()
+        self.wait(600)
+        program = self.crash(program, 5)
+        self.stage()
+        self.crash(program, 60)
+        assert self.rollback() is None
+
+    def test_a_loop_that_has_ended_does_not_hide_the_next(self):
+        program = self.crash(self.start(), 30)
+        self.wait(30)
+        self.stage()
+        self.crash(program, 6)
+        assert self.rollback()
+
+    def test_three_deployments_of_many_programs_are_no_loop(self):
+        programs = [self.start() for _ in range(100)]
+        self.stage()
+        for _ in range(3):
+            self.wait(10)
+            for program in programs:
+                program.end()
+            programs = [self.start() for _ in programs]
+        assert self.rollback() is None
+
+    def test_a_loop_that_begins_late_in_a_long_stage_is_rolled_back(self):
+        program = self.start()
+        self.stage()
+        self.wait(2 * int(REMEMBERED_S))
+        self.crash(program, 4)
+        assert self.rollback()
+
+
+class FreezeTests(ProgramsTestCase):
+    def test_a_freeze_of_half_of_a_group_is_rolled_back(self):
+        programs = [self.start() for _ in range(4)]
+        self.stage()
+        programs[0].is_frozen = True
+        self.wait(2 * FREEZE_TICKS)
+        assert self.rollback() is None
+        programs[1].is_frozen = True
+        self.wait(FREEZE_TICKS)
+        assert self.rollback() == "api on n1 has stopped responding with the new value"
+
+    def test_a_stall_of_the_node_is_no_freeze(self):
+        program = self.start()
+        self.stage()
+        program.is_frozen = True
+        self.wait(1)
+        self.node.clock.advance(10 * FREEZE_TICKS)
+        program.is_frozen = False
+        assert self.rollback() is None
+
+    def test_a_program_that_was_already_frozen_does_not_count(self):
+        self.start("search").is_frozen = True
+        self.start()
+        self.wait(1)
+        assert self.evidence("").hosts == ["n1"]
+        self.node.clock.advance(0)
+        self.stage()
+        self.wait(20)
+        assert (self.rollback(), self.is_proven()) == (None, True)
+
+    def test_programs_are_probed_only_for_a_rollout_and_at_a_bounded_rate(self):
+        programs = [self.start() for _ in range(2 * PROBES_PER_TICK)]
+        self.stage()
+        self.wait(3)
+        assert {program.probes for program in programs} == {1 + 2}
+        self.send("DELETE", "/v1/rollout")
+        self.wait(10)
+        assert {program.probes for program in programs} == {1 + 2}
+
+
+class ProofTests(ProgramsTestCase):
+    def test_a_program_proves_the_value_by_running_with_it_for_long_enough(self):
+        program = self.start()
+        self.stage()
+        self.wait(10)
+        self.crash(program, 1)
+        self.wait(19)
+        assert not self.is_proven()
+        self.wait(1)
+        assert self.is_proven()
+
+    def test_a_process_keeps_its_age_when_it_reconnects(self):
+        program = self.start(process="p1")
+        self.stage()
+        self.crash(program, 20, process="p1")
+        assert self.is_proven()
+
+    def test_a_program_that_has_stopped_responding_proves_nothing(self):
+        program = self.start()
+        self.stage()
+        self.wait(15)
+        program.is_frozen = True
+        self.wait(5)
+        assert not self.is_proven()
+
+    def test_a_group_that_has_left_is_missed_even_after_its_streams_are_forgotten(self):
+        self.start("search")
+        program = self.start()
+        self.stage()
+        program.end()
+        self.wait(int(REMEMBERED_S) + 1)
+        self.start("job").end()
+        assert missing_proof([self.evidence()], may_be_empty=False) == "api has left the stage"
+
+    def test_a_short_lived_group_is_ignored(self):
+        self.start()
+        job = self.crash(self.start("job"), 3, name="job")
+        self.stage()
+        job.end()
+        self.wait(20)
+        assert self.is_proven()
+
+    def test_an_earlier_stage_proves_nothing_for_the_next(self):
+        self.start()
+        program = self.start(stage_host="n2")
+        self.stage()
+        self.wait(20)
+        self.send("PATCH", "/v1/rollout", {"id": "r1", "on": ["n2"]})
+        self.wait(1)
+        program.end()
+        self.wait(20)
+        assert not self.is_proven()
+
+
+class PlainWriteTests(ProgramsTestCase):
+    def write(self, **keys):
+        return self.send("PATCH", "/v1/value", keys).json["tag"]
+
+    def problems(self):
+        self.wait(1)
+        return [problem.text for problem in self.node.context.health.here().problems if "restarted" in problem.text]
+
+    def test_the_write_before_a_crash_loop_is_named_and_stays(self):
+        program = self.start()
+        self.write(search=0)
+        self.wait(30)
+        tag = self.write(release="bad")
+        for number in range(1, 6):
+            program = self.crash(program, 1)
+            self.write(search=number)
+        assert self.problems() == [f"program api on n1 has restarted 5 times since write {tag}"]
+        assert self.value["release"] == "bad"
+
+    def test_a_program_that_had_only_just_started_is_reported(self):
+        program = self.start()
+        tag = self.write(release="bad")
+        self.crash(program, 5)
+        assert tag in self.problems()[0]
+
+    def test_writes_outside_a_selector_are_not_blamed(self):
+        program = self.start(selector="release")
+        self.wait(30)
+        tag = self.write(release="bad")
+        self.write(search=1)
+        self.crash(program, 5, selector="release")
+        assert tag in self.problems()[0]
+
+    def test_the_problem_lasts_until_a_replacement_stays_up(self):
+        program = self.start()
+        self.wait(30)
+        self.write(release="bad")
+        self.crash(program, 5).end()
+        self.wait(300)
+        assert self.problems()
+        self.start()
+        self.wait(10)
+        assert not self.problems()
+
+    def test_a_loop_that_began_before_the_write_is_not_blamed_on_it(self):
+        program = self.crash(self.start(), 10)
+        self.write(search=1)
+        self.crash(program, 30)
+        assert not self.problems()
+
+    def test_a_loop_in_a_stage_is_not_blamed_on_an_earlier_write(self):
+        program = self.start()
+        self.wait(30)
+        self.write(search=1)
+        self.stage()
+        self.crash(program, 6)
+        assert not self.problems()
+
+
+class RouteTests(RolloutTestCase):
+    def query(self, body):
+        self.node.membership.query = lambda query: succeed(QueryResult((), [("n1", query.name.encode())]))
+        return self.send("POST", "/v1/rollout/hosts", body)
+
+    def test_programs_are_queried_only_on_request(self):
+        status = [{"from": "n1", "payload": "onevalue"}]
+        assert self.query(None).json == self.query({}).json == {"answers": status}
+        programs = [{"from": "n1", "payload": QUERY_NAME}]
+        assert self.query({"id": "r1", "every_s": 60}).json == {"answers": status, "programs": programs}
+
+    def test_an_invalid_question_is_refused(self):
+        for body in ({"every_s": -1}, {"every_s": "1m"}, {"id": "not an id", "every_s": 1}):
+            assert self.query(body).status == 400
+
+    def test_a_busy_node_asks_for_a_retry(self):
+        self.node.membership.query = lambda _: fail(LocalProtocolError("too many queries"))
+        assert self.send("POST", "/v1/rollout/hosts", {"every_s": 1}).status == 503
