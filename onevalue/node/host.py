@@ -11,6 +11,7 @@ from twisted.logger import Logger
 
 from onevalue.common.data_directory import restrict_writes
 from onevalue.common.early_ports import EarlyPorts
+from onevalue.common.http_client import QuietPool
 from onevalue.common.secret_files import KeyringFile, choose_keys
 from onevalue.common.types import Reactor
 from onevalue.gossip.queries import Save
@@ -58,7 +59,8 @@ def open_world(config: NodeConfig, reactor: Reactor = None) -> World:
     signer = Signer(envelope, secrets.token_bytes)
     sync_client = quiet_client(reactor, EXCHANGE_TIME_MAX_S, config.authorities)
     call_client = quiet_client(reactor, CALL_TIME_MAX_S, config.authorities)
-    persistent_client = quiet_client(reactor, CALL_TIME_MAX_S, config.authorities, keeps=True)
+    pool = QuietPool(reactor)
+    persistent_client = quiet_client(reactor, CALL_TIME_MAX_S, config.authorities, pool=pool)
     return World(
         reactor=reactor,
         rng=random.Random(),  # noqa: S311  # never used for keys or nonces
@@ -71,6 +73,7 @@ def open_world(config: NodeConfig, reactor: Reactor = None) -> World:
         ),
         exchange_states=partial(exchange_states, sync_client, signer),
         call_member=partial(call_member, call_client, persistent_client, signer),
+        close_connections=pool.closeCachedConnections,
         envelope=envelope,
         save_keys=save_keys,
         signer=signer,
@@ -115,7 +118,19 @@ def host_services(config: NodeConfig, world: World, parts: Parts, web: WebServic
         ),
         world.lag,
         *own_address(config, reactor, parts.membership),
+        _KeptConnections(world),
     ]
+
+
+class _KeptConnections(Service):
+    """Closes the idle connections to other members, after the features that use them have stopped."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+
+    def stopService(self) -> object:
+        super().stopService()
+        return self._world.close_connections()
 
 
 def _open_journal(config: NodeConfig, reactor: Reactor) -> Journal:

@@ -30,7 +30,7 @@ from onevalue.node.value_paths import check_copies, refuse_overwriting
 LONGEST_HTTP_TAG = "https:65535"
 
 # Variables that only clients read. A node that inherits them does not report them as unknown.
-OF_THE_COMMAND = ("ONEVALUE_URL", "ONEVALUE_TOKEN", "ONEVALUE_CACHE_DIR")
+OF_THE_COMMAND = ("ONEVALUE_URL", "ONEVALUE_TOKEN", "ONEVALUE_CACHE_DIR", "ONEVALUE_PROGRAM")
 _LINK = re.compile(r"\[([^][]*)\]\([^)]*\)")
 
 

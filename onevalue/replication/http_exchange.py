@@ -50,14 +50,14 @@ def quiet_client(
     connect_time_max_s: float,
     authorities: Sequence[Certificate] | None = None,
     *,
-    keeps: bool = False,
+    pool: QuietPool | None = None,
 ) -> HTTPClient:
     """Return an HTTP client that does not log each connection.
 
-    `authorities` are the CAs to trust; None for the platform's. `keeps` enables persistent connections (`QuietPool`).
+    `authorities` are the CAs to trust; None for the platform's. Without a `pool`, no connection is kept.
     """
     endpoints = NumericEndpoints(reactor, connect_time_max_s, authorities)
-    return HTTPClient(Agent.usingEndpointFactory(reactor, endpoints, QuietPool(reactor, persistent=keeps)))
+    return HTTPClient(Agent.usingEndpointFactory(reactor, endpoints, pool or QuietPool(reactor, persistent=False)))
 
 
 @implementer(IAgentEndpointFactory)

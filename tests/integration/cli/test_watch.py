@@ -24,7 +24,7 @@ from onevalue.client import http as wire
 from onevalue.client.failover import Lost, Outcome, Request
 from onevalue.client.nodes import Nodes
 from onevalue.client.reconnection import PAUSE_MAX_S, RETRY_MAX_S, RETRY_MIN_S
-from onevalue.client.responses import Reading, Response, reading_of
+from onevalue.client.responses import HostIdentity, Reading, Response, reading_of
 from onevalue.common.errors import RefusedError
 from tests.support.golden import check_wording
 from tests.support.scripted_node import event, state_json
@@ -56,6 +56,7 @@ class ScriptedNodes:
     """Nodes with scripted streams: an error, a response, or chunks."""
 
     def __init__(self, urls: list[str], *streams: Exception | Response | list[bytes]) -> None:
+        self.place = HostIdentity()
         self.urls = urls
         self.asked: list[tuple[str, str | None]] = []
         self._streams = list(streams)

@@ -10,7 +10,6 @@ from onevalue.cli import heartbeat
 from onevalue.cli.heartbeat import Heartbeat
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import document_of
-from onevalue.common.http_client import QuietPool
 from onevalue.common.stream_ids import addressed_id
 from onevalue.replication.broadcaster import Broadcaster
 from tests.support.blocking_client import wait_until
@@ -45,7 +44,6 @@ class BalancerTests(WholeNodeTestCase):
         super().setUp()
         self.patch(heartbeat, "TICK_S", 0.01)
         self.patch(heartbeat, "INTERVAL_S", 0.1)
-        self.patch(QuietPool, "cachedConnectionTimeout", 0)  # its timer would outlive the nodes
         self.owner = self.start("owner", host="127.0.0.1")
         other = self.start("other", f"--join={self.address(self.owner)}", "--join-timeout=0.5", host="127.0.0.1")
         replicator = self.part(other, Broadcaster)._replicator
