@@ -2,6 +2,8 @@
 
 import json
 
+from onevalue.cli.fleet import FleetReport
+from onevalue.client.responses import Reading
 from onevalue.common.members import Status
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
@@ -128,6 +130,15 @@ class SummaryTests(KeysTestCase):
         self.script = {"GET /v1/fleet": [json_response(200, fleet)] * 2}
         assert self.run_("set", ".percent=5")[1:] == (f"{self.node.store.current.tag}\n", "")
         assert "25, on 3 of 3 hosts in cluster prod\\u001b (was " in self.at_terminal("set", "25")[1]
+
+    def test_after_a_later_write_the_count_of_programs_is_a_lower_bound(self) -> None:
+        programs = {"connected": 7, "have": 2, "text": "2 of 7 have the value"}
+        report = FleetReport(3, 3, 3, (), {"state": {"tag": "2-0123456789abcdef"}, "programs": programs})
+        written = Reading(self.node.store.current, "1-0123456789abcdef", {})
+        assert (report.programs, report.counting(written).programs) == (
+            programs["text"],
+            f"at least {programs['text']}",
+        )
 
     def test_a_terminal_waits_for_programs_and_shows_their_count_but_a_script_does_neither(self) -> None:
         programs = self.node.context.programs
