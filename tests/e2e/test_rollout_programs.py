@@ -1,6 +1,7 @@
 """Rollouts without --check, judged by real programs: our client, and flagd's providers for Python and Node.js."""
 
 import json
+import os
 import sys
 import time
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -10,6 +11,8 @@ import pytest
 from onevalue.node.config import FLAGD_PORT_DEFAULT
 from tests.support.command_process import Command, run
 from tests.support.harness import HTTP_PORT, SEEN_WITHIN_S, free_address
+from tests.support.processes import Process
+from tests.support.releases import PREVIOUS, code_of
 from tests.support.supervised import Balancer, Supervised
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
@@ -183,3 +186,32 @@ async def test_a_plain_write_that_crashes_a_program_is_named_and_stays(sandbox):
         assert "program checkout-api on n1 has restarted" in output
         assert written["tag"] in output
         assert json.loads(await canary.get()) == {"shop": {"parser": "crash"}}
+
+
+@pytest.mark.extended
+@ensure_deferred
+async def test_with_the_previous_release_a_check_is_required_and_decides(sandbox):
+    previous = {"PYTHONPATH": code_of(PREVIOUS)}
+    async with fleet_of(sandbox, 1) as fleet:
+        [new] = fleet.nodes
+        old = await sandbox.node("old", join=[new], environ=previous).start()
+        await new.sees({"n1": "alive", "old": "alive"})
+        await fleet.serve("watch", [new.host], **previous)
+        await fleet.counts(1)
+        stages = ["--stages", "n1,100%", "--every", "1s"]
+        for node in (new, old):
+            value = f".shop.parser={node.name}"
+            status, _, errors = await run(node, sandbox, "rollout", value, *stages)
+            assert (status, "--check" in errors) == (2, True), errors
+            status, _, errors = await run(node, sandbox, "rollout", value, *stages, "--check", "true")
+            assert status == 0, errors
+
+        def previous_command(value, *options):
+            words = [sys.executable, "-m", "onevalue", "rollout", f".shop.parser={value}", "--check", "true", *options]
+            environ = {**previous, "PATH": os.environ["PATH"], "ONEVALUE_URL": new.url}
+            return Process("onevalue", words, environ, sandbox.directory)
+
+        assert await previous_command("v2", *stages).ended(ROLLOUT_TIME_MAX_S) == 0
+        command = previous_command("freeze", "--stages", "n1,100%", "--every", "10m")
+        assert await command.ended(ROLLOUT_TIME_MAX_S) == 1
+        assert "checkout-api on n1 has stopped responding" in command.output

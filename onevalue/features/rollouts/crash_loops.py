@@ -2,6 +2,7 @@
 
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
+from math import inf
 from operator import attrgetter
 from statistics import median_low
 from typing import Final, NamedTuple
@@ -25,6 +26,7 @@ from onevalue.store.transition import EVERYWHERE
 
 WRITES_MAX: Final = 4096
 ROOTS_MAX: Final = 8  # a write to more top-level keys is taken to concern every program
+STREAMS_PER_S: Final = 4000  # a search reads all streams, so with many of them it is repeated less often
 
 STABLE_S: Final = 10.0
 STABLE_FACTOR: Final = 3
@@ -68,6 +70,7 @@ class CrashLoops:
         self._writes: deque[_Write] = deque(maxlen=WRITES_MAX)
         self._loops: dict[Group, _Loop] = {}
         self._last_ended: OwnStream | None = None
+        self._next_search_s = -inf
         store.observe(self._changed)
 
     @property
@@ -91,12 +94,15 @@ class CrashLoops:
 
     def tick(self) -> None:
         now = self._seconds()
+        if now < self._next_search_s:
+            return
         window_s = loop_window_s(self._programs, now)
         while self._writes and now - self._writes[0].time_s > window_s:
             self._writes.popleft()
         suspects = self._loops.keys() | self._groups_with_new_exits()
         if not suspects:
             return
+        self._next_search_s = now + (len(self._programs.open) + len(self._programs.ended)) / STREAMS_PER_S
         streams = streams_by_group(self._programs)
         for group in sorted(suspects, key=attrgetter("name")):
             runs = runs_of(streams.get(group, ()))

@@ -21,6 +21,7 @@ from onevalue.features.rollouts.runs import (
     Run,
     crash_loop,
     loop_window_s,
+    may_be_looping,
     runs_of,
     streams_by_group,
     usual_life_s,
@@ -144,8 +145,7 @@ class Judge:
         window_s = loop_window_s(self._programs, now)
         for group, added_s, streams in self._staged(rollout):
             since_s = max(added_s, now - window_s)
-            has_exits = any(since_s < stream.began_s and stream.ending is not None for stream in streams)
-            if has_exits and (exits := crash_loop(runs_of(streams), since_s, now)):
+            if may_be_looping(streams, since_s) and (exits := crash_loop(runs_of(streams), since_s, now)):
                 host, count = Counter(run.stream.stage_host for run in exits).most_common(1)[0]
                 yield f"{_shown(group)} on {host} has restarted {count} times with the new value"
             if not frozen.isdisjoint(streams) and (stream := self._freeze(streams, frozen, added_s)):
@@ -193,27 +193,22 @@ class Judge:
 
     def _counts(self, rollout: _Rollout, every_s: float) -> Iterator[GroupCount]:
         added_s = rollout.latest_s
+        now = self._seconds()
+        # A program's last response is up to one interval old, and was on its way for a while.
+        responded_for_s = every_s - min(every_s / 2, 2 * probe_interval_s(len(self._programs)))
         required = self._required(rollout)
         runs_by_group = self._latest_runs(rollout)
         for group in dict.fromkeys([*required, *runs_by_group]):
             runs = runs_by_group.get(group, [])
             running = [run for run in runs if run.stream.ending is None and self._is_witness(run.stream, added_s)]
-            proven = sum(self._has_proved(run, added_s, every_s) for run in running)
+            old_enough = [run for run in running if now - max(run.began_s, added_s) >= every_s]
+            proven = sum(_responded_for_s(run, added_s) >= responded_for_s for run in old_enough)
             life_s = required.get(group) or usual_life_s(runs, added_s)
             is_lasting = life_s >= SHORT_LIVED_FACTOR * every_s
             group_id = tag_of(canonical([*group]))[:GROUP_ID_LENGTH]
             count = GroupCount(group_id, _shown(group), is_lasting and group in required, len(running), proven)
             if count.is_required or count.is_proven or (is_lasting and running):
                 yield count
-
-    def _has_proved(self, run: Run, added_s: float, every_s: float) -> bool:
-        since_s = max(run.began_s, added_s)
-        has_new_value = run.stream.version is not None and run.stream.version.superseded_s > added_s
-        if not has_new_value or self._seconds() - since_s < every_s:
-            return False
-        # Its last response is up to one interval old, and on its way for a while.
-        allowance_s = min(every_s / 2, 2 * probe_interval_s(len(self._programs)))
-        return run.stream.responded_s - since_s >= every_s - allowance_s
 
     def _required(self, rollout: _Rollout) -> dict[Group, float]:
         if rollout.lives_s is None:
@@ -228,6 +223,14 @@ class Judge:
     def _latest_runs(self, rollout: _Rollout) -> dict[Group, list[Run]]:
         staged = self._staged(rollout)
         return {group: runs_of(streams) for group, added_s, streams in staged if added_s == rollout.latest_s}
+
+
+def _responded_for_s(run: Run, added_s: float) -> float:
+    """Return for how long a program has responded with the new value; negative if it does not have it."""
+    version = run.stream.version
+    if version is None or version.superseded_s <= added_s:
+        return -inf
+    return run.stream.responded_s - max(run.began_s, added_s)
 
 
 def _shown(group: Group) -> str:

@@ -73,6 +73,13 @@ def loop_window_s(programs: Programs, now: float) -> float:
     return remembered_s / 3
 
 
+def may_be_looping(streams: Sequence[OwnStream], since_s: float) -> bool:
+    """Rule out a crash loop cheaply. In one, replacements have exited more often than programs have survived."""
+    survivors = sum(stream.ending is None and stream.began_s <= since_s for stream in streams)
+    exits = sum(stream.ending is Ending.CLOSED and stream.began_s > since_s for stream in streams)
+    return exits > RESTARTS_PER_PROGRAM * max(1, survivors)
+
+
 def crash_loop(runs: Sequence[Run], since_s: float, now: float) -> list[Run]:
     """Return a group's exits if a crash loop has begun since `since_s`, and otherwise none.
 
