@@ -291,7 +291,9 @@ class SyncConnection:
         call.request = None
         call.selector = call.selector or selector
         call.name = provider_id or call.name
-        if call.method == "SyncFlags" and len(self.calls) == 1 and self._server.sends_away(call.name, self._host):
+        # Other calls do not prove that the connection is in use: Java's provider asks for metadata at the same time.
+        is_first = all(other.listing is None for other in self.calls.values())
+        if call.method == "SyncFlags" and is_first and self._server.sends_away(call.name, self._host):
             self._refuse(call, Status.UNAVAILABLE, _IN_MINORITY, now, "withheld")
             self._go_away(ErrorCodes.NO_ERROR)  # so that the load balancer chooses again
         elif call.method in METHODS:

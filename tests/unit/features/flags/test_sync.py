@@ -229,6 +229,15 @@ class ReceiptTests(SyncTestCase):
         assert (client.status(), client.goaway, client.documents()) == (Status.UNAVAILABLE, ErrorCodes.NO_ERROR, [])
         assert self.tally() == Tally()
 
+    def test_a_program_is_also_sent_away_while_it_asks_for_metadata(self):
+        self.service.sends_away = lambda *_: True
+        client = Client(self.service)
+        for method in ("GetMetadata", "SyncFlags"):
+            client.h2.send_data(client.begin(method), message(), end_stream=True)
+        client.send()
+        client.receive()
+        assert (client.goaway, self.tally()) == (ErrorCodes.NO_ERROR, Tally())
+
     def test_a_refused_connection_is_a_problem(self):
         self.service.connections_max = 0
         Client(self.service)
