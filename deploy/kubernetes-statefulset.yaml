@@ -9,7 +9,6 @@ metadata:
   labels: {app: onevalue}
 spec:
   selector: {app: onevalue}
-  sessionAffinity: ClientIP # the Python client sends its receipts to the member that it watches
   ports:
     - {name: http, port: 8080}
     - {name: flagd, port: 8015, appProtocol: tcp} # a service mesh must not answer the HTTP/2 PINGs that count as receipts

@@ -10,12 +10,15 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from itertools import islice
 from pathlib import Path
 
+from tests.conformance.audit import Audit
+from tests.conformance.count_steps import AllCounted, LetMembersShare
 from tests.conformance.programs import PROGRAMS, PROVIDERS, command_of, version_of
 from tests.conformance.scenarios import SCENARIOS
-from tests.conformance.steps import Idle, Selects
-from tests.conformance.world import World
+from tests.conformance.steps import Idle, Selects, Write
+from tests.conformance.world import COUNT, World
 from tests.drills.network import why_not
 
 TITLES = {
@@ -26,28 +29,32 @@ TITLES = {
     "node": "Node.js",
     "go": "Go",
     "java": "Java",
+    COUNT: "`status`",
 }
+SAMPLES_SHOWN_MAX = 3
 STARTING = threading.Semaphore(2)
 """Starting a world takes most of a scenario's CPU time. The rest is mostly waiting."""
 
 
 def run(scenario, programs, quick):
     """Return the finished world. Keep its logs if anything went wrong."""
-    if quick and scenario.row == "failure":
+    if quick and scenario.is_audited:
         programs = [name for name in programs if name not in {"go", "java"}]
     directory = Path(tempfile.mkdtemp(prefix="conformance-"))
     with ExitStack() as cleanup:
         world = World(directory, cleanup, programs)
         try:
             with STARTING:
-                world.start(scenario.balancer)
-            for step in scenario.steps:
-                step.run(world)
+                world.start(scenario.balancer, is_upgraded=scenario.row != "upgrade")
+            if scenario.is_audited:
+                run_audited(scenario, world)
+            else:
+                run_steps(scenario.steps, world)
         except Exception:  # noqa: BLE001  # the other scenarios continue
             traceback.print_exc()
-            for name in programs:
+            for name in columns_of(scenario, world):
                 world.problems[name].append("the scenario did not finish")
-    problems = [f"  {name}: {problem}" for name in programs for problem in world.problems[name]]
+    problems = [f"  {name}: {problem}" for name in columns_of(scenario, world) for problem in world.problems[name]]
     if problems:
         print(f"FAILED {scenario.name} (logs in {directory})", *problems, sep="\n", flush=True)
     else:
@@ -56,8 +63,34 @@ def run(scenario, programs, quick):
     return world
 
 
+def run_steps(steps, world):
+    for step in steps:
+        step.run(world)
+
+
+def run_audited(scenario, world):
+    """Run the steps, and check what `status` says meanwhile and afterwards."""
+    run_steps((AllCounted(), LetMembersShare()), world)
+    audit = Audit(world)
+    try:
+        for step in (*scenario.steps, scenario.final_count):
+            step.run(world)
+            if isinstance(step, Write):
+                audit.sample_now()
+    finally:
+        audit.stop()
+    assert audit.samples, "no member responded to the audit"
+    world.problems[COUNT] += islice(audit.false_claims(), SAMPLES_SHOWN_MAX)
+    if scenario.row != "failure":
+        world.problems[COUNT] += islice(audit.false_alarms(), SAMPLES_SHOWN_MAX)
+
+
+def columns_of(scenario, world):
+    return [*world.program_names, COUNT] if scenario.is_audited else world.program_names
+
+
 def cell(scenario, world, program):
-    if program not in world.program_names:
+    if program not in columns_of(scenario, world):
         return ""
     if world.problems[program]:
         return "FAILED"
@@ -83,8 +116,10 @@ def parse_arguments():
     parser = argparse.ArgumentParser(prog="python -m tests.conformance", description=__doc__)
     parser.add_argument("words", nargs="*", help="run only scenarios with one of these in their name or row")
     parser.add_argument("--programs", type=lambda text: text.split(","), default=PROGRAMS, help=",".join(PROGRAMS))
-    parser.add_argument("--quick", action="store_true", help="leave Go and Java out of the failure scenarios")
-    parser.add_argument("--jobs", type=int, default=8, help="scenarios at once (default: 8)")
+    parser.add_argument(
+        "--quick", action="store_true", help="leave out slow scenarios, and Go and Java where they cost most"
+    )
+    parser.add_argument("--jobs", type=int, default=10, help="scenarios at once (default: 10)")
     parser.add_argument("--build", action="store_true", help="only build the drivers, and print their commands")
     arguments = parser.parse_args()
     if unknown := set(arguments.programs) - set(PROGRAMS):
@@ -108,6 +143,8 @@ def main():
         sys.exit(f"cannot run the conformance suite: {reason}")
     words = arguments.words or [""]
     chosen = [scenario for scenario in SCENARIOS if any(word in f"{scenario.row} {scenario.name}" for word in words)]
+    if arguments.quick:
+        chosen = [scenario for scenario in chosen if not scenario.is_slow]
     if not chosen:
         sys.exit(f"no scenario matches {' or '.join(words)}")
 
@@ -116,8 +153,8 @@ def main():
         longest_first = sorted(chosen, key=idle_s, reverse=True)
         running = {scenario.name: pool.submit(run, scenario, programs, arguments.quick) for scenario in longest_first}
     worlds = [(scenario, running[scenario.name].result()) for scenario in chosen]
-    print_table(worlds, programs)
-    passes = [not world.problems[name] for _, world in worlds for name in world.program_names]
+    print_table(worlds, [*programs, COUNT])
+    passes = [not world.problems[name] for scenario, world in worlds for name in columns_of(scenario, world)]
     print(f"\nfinished in {time.monotonic() - began:.0f} s")
     print(f"conformance: {passes.count(True)} passed, {passes.count(False)} failed")
     return int(not all(passes))

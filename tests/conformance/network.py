@@ -11,6 +11,7 @@ from tests.drills.network import SBIN, Namespace
 from tests.support.manifests import DEPLOY
 
 ROUTER = "10.0.0.100"
+POD_ADDRESSES = tuple(f"10.0.0.{number}" for number in range(11, 41))
 PATH = f"{os.environ['PATH']}:{SBIN}"
 
 
@@ -94,15 +95,18 @@ def create_router(directory, cleanup):
 
 
 class Nat:
-    """A Kubernetes Service with session affinity: new connections go to one member, and old ones are left alone."""
+    """A Kubernetes Service: new connections go to the chosen members in turn, and old ones are left alone."""
 
     def __init__(self, router, members):
         self._router = router
-        self.send_to(members[0])
+        self.send_to(members[:1])
 
-    def send_to(self, member):
-        rule = f"ip daddr {ROUTER} tcp dport {{ 8015, 8080 }} dnat to {member.host.address}"
-        self._router.set_rules(f"chain service {{ type nat hook prerouting priority -100; {rule}; }}")
+    def send_to(self, members):
+        """Each pod has its own rule, and so its own turn: its next connection goes to the first of `members`."""
+        turns = ", ".join(f"{turn} : {member.host.address}" for turn, member in enumerate(members))
+        choice = f"ip daddr {ROUTER} tcp dport {{ 8015, 8080 }} dnat to numgen inc mod {len(members)} map {{ {turns} }}"
+        rules = "".join(f"ip saddr {address} {choice}; " for address in POD_ADDRESSES)
+        self._router.set_rules(f"chain service {{ type nat hook prerouting priority -100; {rules} }}")
 
     def is_on_first_member(self):
         return True
@@ -124,7 +128,7 @@ class Haproxy:
             member.host.drop_packets([ROUTER])
         self._process = router.spawn("haproxy", ["haproxy", "-db", "-f", str(DEPLOY / "haproxy.cfg")])
 
-    def send_to(self, member):
+    def send_to(self, members):
         """Do nothing: the health checks decide."""
 
     def is_on_first_member(self):

@@ -22,6 +22,7 @@ import subprocess
 import sys
 import threading
 import time
+from math import inf
 from pathlib import Path
 
 DRIVERS = Path(__file__).parent / "drivers"
@@ -112,16 +113,34 @@ class Program:
 
     Attributes:
         history: each change of what it reads, as the monotonic time and the results by flag.
+        ended: when the scenario ended it.
+        joined_minority: when it was sent to a member that had been partitioned, where the others cannot see it.
     """
 
-    def __init__(self, name, process, flags):
+    def __init__(self, name, host, process, flags):
         self.name = name
+        self.host = host
         self.process = process
         self.history = []
+        self.ended = inf
+        self.joined_minority = inf
         self._flags = flags
         self._results = None
         self._has_results = threading.Event()
         threading.Thread(target=self._read_output, daemon=True).start()
+
+    def __str__(self):
+        return f"{self.name} on {self.host.address}"
+
+    def readings_between(self, began, ended):
+        """Return all that it read in this time; nothing unless it ran throughout."""
+        before = [results for changed, results in self.history if changed <= began]
+        if not before or ended > min(self.ended, time.monotonic()):
+            return []
+        return [before[-1], *(results for changed, results in self.history if began < changed <= ended)]
+
+    def has_flags(self):
+        return bool(self.history) and "-" not in self.history[-1][1].values()
 
     def reads(self, wanted):
         return bool(self.history) and wanted.items() <= self.history[-1][1].items()

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, replace
 from signal import SIGKILL
 
+from tests.conformance import count_steps as count
 from tests.conformance import steps as do
 from tests.conformance.document import BANNER, CHECKOUT, SEARCH, audience, trials
 from tests.conformance.network import Haproxy, Nat
@@ -15,6 +16,12 @@ HEALTH_CHECK_S = 5
 
 IDLE_S = 30
 """Long enough for Python's gRPC to throttle its keepalive, unless the stream is renewed."""
+
+RENEWAL_S = 22
+"""Long enough for Python's provider to renew its stream."""
+
+EXEC_HEARTBEAT_S = 10
+"""A `watch --exec` counts as frozen after three of these without a heartbeat."""
 
 SILENT_PEER_S = dict.fromkeys(OUR_CLIENTS, 16)
 FROZEN_PEER_S = SILENT_PEER_S | {"python": 70}
@@ -30,6 +37,8 @@ class Scenario:
 
     Attributes:
         goes_back: a known exception. These programs read a killed switch as on again, and the steps expect that.
+        final_count: the last step of an audited scenario.
+        is_slow: whether `--quick` leaves it out.
     """
 
     row: str
@@ -37,14 +46,20 @@ class Scenario:
     steps: tuple
     balancer: type = Nat
     goes_back: tuple = ()
+    final_count: count.AllCounted = count.AllCounted()  # noqa: RUF009  # it is frozen
+    is_slow: bool = False
+
+    @property
+    def is_audited(self):
+        return self.row in {"failure", "operation", "upgrade"}
 
 
 def switch_off(flag, at="n1", within_s=5, *, measured=False):
     return do.StartClock(), do.Write({flag: False}, at), do.Reads({flag: False}, within_s, measured=measured)
 
 
-def price_changes(count, at="n1"):
-    return tuple(do.Write({"shop.price": number + 1}, at) for number in range(count))
+def price_changes(writes, at="n1"):
+    return tuple(do.Write({"shop.price": number + 1}, at) for number in range(writes))
 
 
 def percentage(percent, marker):
@@ -67,7 +82,7 @@ def failover(*failure, idle_s=0, deadlines_s=None):
         *failure,
         do.Write({SEARCH: False}, at="n2"),
         do.Idle(HEALTH_CHECK_S),
-        do.SendTo("n2"),
+        do.SendTo(("n2",)),
         do.Reads({SEARCH: False}, FAILOVER_S, deadlines_s=deadlines_s or {}, measured=True),
         do.StayedOff(CHECKOUT),
     )
@@ -75,7 +90,7 @@ def failover(*failure, idle_s=0, deadlines_s=None):
 
 def restart(member, successor, flag):
     return (
-        do.SendTo(successor),
+        do.SendTo((successor,)),
         do.StartClock(),
         do.Stop((member,)),
         do.Write({flag: False}, at=successor),
@@ -205,10 +220,23 @@ SINGLE_FAILURES = (
             do.StayedOff(SEARCH),
         ),
     ),
-    Scenario("failure", "a member is killed", failover(do.Stop(("n1",), SIGKILL))),
-    Scenario("failure", "a member is frozen", failover(do.Freeze("n1"), deadlines_s=FROZEN_PEER_S)),
+    Scenario(
+        "failure", "a member is killed", (*failover(do.Stop(("n1",), SIGKILL)), count.AllCounted(), do.Start(("n1",)))
+    ),
+    Scenario(
+        "failure",
+        "a member is frozen",
+        (
+            *failover(do.Freeze("n1"), deadlines_s=FROZEN_PEER_S),
+            do.Thaw("n1"),
+            *switch_off(BANNER, "n2"),
+            do.Idle(3.5 * EXEC_HEARTBEAT_S),
+        ),
+    ),
     Scenario("failure", "a member loses power", failover(do.LosePower("n1"), idle_s=IDLE_S, deadlines_s=SILENT_PEER_S)),
 )
+
+WRITES_ARE_LOST = count.AllCounted(alarm="keeps newer values of")
 
 DIVERGED_MEMBERS = (
     Scenario(
@@ -220,6 +248,7 @@ DIVERGED_MEMBERS = (
             do.Partition("n1"),
             do.Write({SEARCH: False}, at="n2"),
             *switch_off(BANNER),
+            do.Idle(12),  # the audit sees n2 before and after it declares n1 down
             do.StartClock(),
             do.Heal("n1"),
             do.Reads({SEARCH: False}, 60, measured=True),
@@ -229,17 +258,60 @@ DIVERGED_MEMBERS = (
     ),
     Scenario(
         "failure",
-        "failover to a partitioned member",
+        "failover, with one member partitioned",
         (
             do.Partition("n2"),
+            do.NoticesIsolation("n2"),
+            *switch_off(CHECKOUT),
+            do.InSync(),
+            *price_changes(2, at="n2"),
+            do.SendTo(("n2", "n3")),
+            do.Stop(("n1",)),
+            do.Write({SEARCH: False}, at="n2"),  # for those of our clients that have moved there
+            *switch_off(SEARCH, "n3", FAILOVER_S, measured=True),
+            count.SentAway("n2", PROVIDERS),
+            count.SentAway("n3", ()),
+            do.Idle(RENEWAL_S),
+            do.StayedOff(CHECKOUT),
+            do.SendTo(("n2",)),
+            count.Launch(("python", "node"), "new"),
+            count.JoinMinority("new"),
+            count.SentAway("n2", PROVIDERS),  # and not the new pod
+            do.Heal("n2"),
+        ),
+    ),
+    Scenario(
+        "failure",
+        "failover, when only a partitioned member is reachable",
+        (
+            do.Partition("n2"),
+            do.NoticesIsolation("n2"),
             *switch_off(CHECKOUT),
             *price_changes(2, at="n2"),
-            do.SendTo("n2"),
+            do.SendTo(("n2",)),
+            count.JoinMinority(),
             do.Stop(("n1",)),
             *switch_off(SEARCH, "n2", FAILOVER_S, measured=True),
             *only_our_clients_keep(CHECKOUT),
+            do.Heal("n2"),
         ),
         goes_back=PROVIDERS,
+    ),
+    Scenario(
+        "failure",
+        "failover to the last survivor",
+        (
+            *switch_off(CHECKOUT),
+            do.InSync(),
+            do.StartClock(),
+            do.Stop(("n1", "n3"), SIGKILL),
+            do.Write({SEARCH: False}, at="n2"),
+            do.NoticesIsolation("n2"),
+            do.SendTo(("n2",)),
+            do.Reads({SEARCH: False}, 2 * FAILOVER_S, measured=True),
+            count.SentAway("n2", PROVIDERS),
+            do.StayedOff(CHECKOUT),
+        ),
     ),
     Scenario(
         "failure",
@@ -248,12 +320,13 @@ DIVERGED_MEMBERS = (
             do.Partition("n1"),
             *price_changes(9),
             *switch_off(CHECKOUT),
-            do.SendTo("n2"),
+            do.SendTo(("n2",)),
             do.Stop(("n1",), SIGKILL),
             *switch_off(SEARCH, "n2", FAILOVER_S, measured=True),
             *only_our_clients_keep(CHECKOUT),
         ),
         goes_back=PROVIDERS,
+        final_count=WRITES_ARE_LOST,
     ),
     Scenario(
         "failure",
@@ -284,6 +357,7 @@ DIVERGED_MEMBERS = (
             *only_our_clients_keep(CHECKOUT),
         ),
         goes_back=PROVIDERS,
+        final_count=WRITES_ARE_LOST,
     ),
     Scenario(
         "failure",
@@ -302,6 +376,98 @@ DIVERGED_MEMBERS = (
     ),
 )
 
+UNREACHABLE_MEMBER = Scenario(
+    "failure", "programs cannot reach their member", failover(do.BlockPrograms("n1")), is_slow=True
+)
+SILENT_HOSTS = Scenario(
+    "failure",
+    "programs' hosts go silent, and return",
+    (
+        count.Unplug(("twisted", "python")),
+        count.Says("n2", "since its host went silent.*; 1 more missing"),
+        count.Unplug(("twisted", "python", "watch", "node")),
+        do.Write({CHECKOUT: False}),  # the kernel sends no keepalive probes while data is unacknowledged
+        count.Says("n2", "since its host went silent.*; 3 more missing"),
+        count.Unplug(()),
+        do.StartClock(),
+        do.Reads({CHECKOUT: False}, 60),
+    ),
+    is_slow=True,
+)
+
+WORKERS = ("watch", "node")
+
+
+def recycle_workers():
+    return count.Exit(WORKERS, "workers"), count.Launch(WORKERS, "workers")
+
+
+def replace_member(member):
+    others = tuple(name for name in ALL_MEMBERS if name != member)
+    return do.SendTo(others), do.Stop((member,)), do.Start((member,)), do.SendTo(ALL_MEMBERS), count.AllCounted()
+
+
+def upgrade(member, successor, flag):
+    return (
+        do.SendTo((successor,)),  # release 0.4 needs session affinity
+        do.Stop((member,)),
+        do.Upgrade(member),
+        *switch_off(flag, successor, FAILOVER_S),
+        do.Start((member,)),
+    )
+
+
+OPERATION = (
+    Scenario(
+        "operation",
+        "programs and members are replaced",
+        (
+            do.SendTo(ALL_MEMBERS),
+            count.Launch(WORKERS * 2, "workers"),
+            *recycle_workers(),
+            count.Launch(("watch", "python"), "cron job"),
+            count.Exit(("watch", "python"), "cron job"),
+            *switch_off(CHECKOUT),
+            count.AllCounted(),
+            *replace_member("n1"),
+            *recycle_workers(),
+            *replace_member("n2"),
+            count.Launch(("python", "exec"), "deployment"),
+            count.Exit(("python",), "python"),
+            count.Exit(("exec",), "exec"),
+            *replace_member("n3"),
+            count.Exit(WORKERS, "workers"),  # scaling down
+            *switch_off(SEARCH),
+            count.AllCounted(),
+            do.SendTo(("n1", "n2")),
+            do.Stop(("n3",)),
+            do.Command("force-leave --prune n3"),
+            do.Idle(RENEWAL_S),
+            *switch_off(BANNER, within_s=FAILOVER_S),
+        ),
+    ),
+    Scenario(
+        "upgrade",
+        "a rolling upgrade from 0.4, with 0.4 clients",
+        (
+            *upgrade("n1", "n2", CHECKOUT),
+            count.Says("n1", "there may be more, because n2, n3 run an older release"),
+            *upgrade("n2", "n1", SEARCH),
+            count.Says("n2", "there may be more, because n3 runs an older release"),
+            do.Stop(("n3",)),
+            do.Upgrade("n3"),
+            do.Start(("n3",)),
+            count.AllCounted(is_complete=True),
+            # Without affinity, the heartbeats of `watch --exec` reach each member. Then all of them go to one.
+            do.SendTo(ALL_MEMBERS),
+            do.Idle(3 * EXEC_HEARTBEAT_S),
+            do.SendTo(("n3",)),
+            *switch_off(BANNER),
+            do.Idle(3.5 * EXEC_HEARTBEAT_S),
+        ),
+    ),
+)
+
 
 def behind_haproxy(scenario):
     """Return the scenario for HAProxy. It closes the sessions of a failed member, so idle time makes no difference."""
@@ -309,9 +475,18 @@ def behind_haproxy(scenario):
     for step in scenario.steps:
         if isinstance(step, do.Reads):
             steps.append(replace(step, deadlines_s={}))
-        elif step != do.Idle(IDLE_S):
+        elif not isinstance(step, do.Idle) or step.seconds < IDLE_S:
             steps.append(step)
     return replace(scenario, name=f"{scenario.name}, behind HAProxy", steps=tuple(steps), balancer=Haproxy)
 
 
-SCENARIOS = (*MEANING, *CHANGE, *SINGLE_FAILURES, *map(behind_haproxy, SINGLE_FAILURES), *DIVERGED_MEMBERS)
+SCENARIOS = (
+    *MEANING,
+    *CHANGE,
+    *SINGLE_FAILURES,
+    *map(behind_haproxy, SINGLE_FAILURES),
+    *DIVERGED_MEMBERS,
+    UNREACHABLE_MEMBER,
+    SILENT_HOSTS,
+    *OPERATION,
+)

@@ -10,8 +10,9 @@ import time
 from dataclasses import dataclass, field
 
 import onevalue
+from tests.conformance.network import POD_ADDRESSES
 from tests.conformance.programs import PROGRAMS, example_of
-from tests.conformance.world import MEMBERS, ONEVALUE, SETUP_TIME_MAX_S, settings_of, wait_until
+from tests.conformance.world import MEMBERS, ONEVALUE, SETUP_TIME_MAX_S, require, settings_of, wait_until
 
 BUSY_MACHINE_S = 20
 """Added to every deadline, because other work may take most of the CPU. The table shows the real times."""
@@ -100,12 +101,12 @@ class InSync:
 
 @step
 class SendTo:
-    """Have the Service send new connections to this member."""
+    """Have the Service send new connections to these members in turn."""
 
-    member: str
+    members: tuple
 
     def run(self, world):
-        world.balancer.send_to(world.members[self.member])
+        world.balancer.send_to([world.members[name] for name in self.members])
 
 
 @step
@@ -129,6 +130,16 @@ class Start:
 
 
 @step
+class Upgrade:
+    """Let a member run the tree under test from its next start."""
+
+    member: str
+
+    def run(self, world):
+        world.members[self.member].is_upgraded = True
+
+
+@step
 class Freeze:
     """Stop the process. Its kernel still acknowledges packets and accepts connections."""
 
@@ -136,6 +147,16 @@ class Freeze:
 
     def run(self, world):
         world.members[self.member].process.send_signal(signal.SIGSTOP)
+        world.members[self.member].is_reachable = False
+
+
+@step
+class Thaw:
+    member: str
+
+    def run(self, world):
+        world.members[self.member].process.send_signal(signal.SIGCONT)
+        world.members[self.member].is_reachable = True
 
 
 @step
@@ -156,6 +177,30 @@ class Partition:
     def run(self, world):
         others = [address for name, address in MEMBERS.items() if name != self.member]
         world.members[self.member].host.drop_packets(others)
+        world.members[self.member].is_reachable = False
+
+
+@step
+class BlockPrograms:
+    """Separate a member from all programs. The other members still reach it."""
+
+    member: str
+
+    def run(self, world):
+        world.members[self.member].host.drop_packets(POD_ADDRESSES)
+
+
+@step
+class NoticesIsolation:
+    """Wait until a member and the others have declared each other down."""
+
+    member: str
+
+    def run(self, world):
+        alone = world.members[self.member]
+        others = [member for member in world.serving_members() if member is not alone]
+        require(lambda: alone.sees_alive() == {alone.name}, f"{alone.name} has lost the others")
+        require(lambda: all(alone.name not in member.sees_alive() for member in others), f"{alone.name} is down")
 
 
 @step
@@ -164,6 +209,7 @@ class Heal:
 
     def run(self, world):
         world.members[self.member].host.drop_packets([])
+        world.members[self.member].is_reachable = True
 
 
 @step
@@ -298,7 +344,7 @@ class ExamplePrints:
     def run(self, world):
         if self.provider not in world.program_names:
             return
-        host = world.programs_host
+        host = world.pod(self.provider)
         name = f"{self.provider}-example"
         example = host.spawn(name, example_of(self.provider), settings_of(self.provider))
         if not wait_until(lambda: self.line in host.log(name), SETUP_TIME_MAX_S):

@@ -1,4 +1,4 @@
-"""Three members behind one address, with programs that are all connected to the first."""
+"""Three members behind one address, with programs in pods of their own that are all connected to the first."""
 
 import json
 import os
@@ -9,13 +9,14 @@ from collections import defaultdict
 from http.client import HTTPException
 
 from tests.conformance.document import FOLLOWED, document
-from tests.conformance.network import ROUTER, Host, create_router
-from tests.conformance.programs import GUIDE, Program, command_of
+from tests.conformance.network import POD_ADDRESSES, ROUTER, Host, create_router
+from tests.conformance.programs import GUIDE, OUR_CLIENTS, Program, command_of
 from tests.drills.http_client import request
 from tests.support.manifests import STATEFUL_SET, object_in
+from tests.support.releases import PREVIOUS, code_of
 
 MEMBERS = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"}
-PROGRAMS_HOST = "10.0.0.9"
+COUNT = "count"
 SETUP_TIME_MAX_S = 120
 POLL_S = 0.1
 ONEVALUE = (sys.executable, "-m", "onevalue.cli.main")
@@ -46,15 +47,21 @@ def settings_of(program):
         assert settings.setdefault(name, text) == text, f"the guide and the manifest disagree about {name}"
     if program == "python":
         settings |= for_python
-    settings["http_proxy"] = f"http://{PROGRAMS_HOST}:3128"  # nothing listens there, so a program must bypass it
+    settings["http_proxy"] = f"http://{ROUTER}:3128"  # nothing listens there, so a program must bypass it
     return settings
 
 
+def tree(*, is_upgraded):
+    return TREE_UNDER_TEST if is_upgraded else {"PYTHONPATH": code_of(PREVIOUS)}
+
+
 class Member:
-    def __init__(self, name, host, volume):
+    def __init__(self, name, host, volume, *, is_upgraded):
         self.name = name
         self.host = host
         self.volume = volume
+        self.is_upgraded = is_upgraded
+        self.is_reachable = True  # by the other members
         self.process = None
 
     def spawn(self):
@@ -68,13 +75,13 @@ class Member:
             "ONEVALUE_FLAGD": "0.0.0.0:8015",
             "ONEVALUE_FLAGD_ANONYMOUS": "yes",
         }
-        self.process = self.host.spawn(self.name, [*ONEVALUE, "run"], TREE_UNDER_TEST | options)
+        self.process = self.host.spawn(self.name, [*ONEVALUE, "run"], tree(is_upgraded=self.is_upgraded) | options)
 
-    def call(self, method, path, value=None):
+    def call(self, method, path, value=None, timeout_s=60):
         body = None if value is None else json.dumps(value).encode()
         headers = {"Content-Type": "application/json"}
         inside = self.host.namespace.inside
-        return request(self.host.address, path, method, body, place=inside, timeout_s=60, headers=headers)
+        return request(self.host.address, path, method, body, place=inside, timeout_s=timeout_s, headers=headers)
 
     def is_ready(self):
         assert self.process.poll() is None, self.host.log(self.name)
@@ -82,6 +89,10 @@ class Member:
             return self.call("GET", "/readyz").status == 200
         except (OSError, HTTPException):
             return False
+
+    def sees_alive(self):
+        members = self.call("GET", "/v1/members").json()["members"]
+        return {member["name"] for member in members if member["status"] == "alive"}
 
     def value(self):
         return self.call("GET", "/v1/value").json()["value"]
@@ -92,7 +103,8 @@ class World:
 
     Attributes:
         began: the monotonic time of the last failure or write, from which deadlines count.
-        problems: what each program did wrong.
+        programs: those that run. `all_programs` also has those that have ended.
+        problems: what each kind of program did wrong, and under COUNT what `status` said wrongly.
         seconds: how long each program needed for the scenario's measured step.
     """
 
@@ -101,35 +113,63 @@ class World:
         self.program_names = program_names
         self.members = {}
         self.programs = []
-        self.programs_host = None
+        self.all_programs = []
         self.balancer = None
         self.began = time.monotonic()
         self.problems = defaultdict(list)
         self.seconds = {}
         self._cleanup = cleanup
+        self._router = None
+        self._pods = {}
 
-    def start(self, balancer_class):
-        router = create_router(self.directory, self._cleanup)
+    def start(self, balancer_class, *, is_upgraded=True):
+        """Start the members and one program of each kind, in a pod of that name."""
+        self._router = create_router(self.directory, self._cleanup)
         for name, address in MEMBERS.items():
-            self.members[name] = Member(name, self._attached_host(address, router), self.directory / name)
+            host = self._attached_host(address)
+            self.members[name] = Member(name, host, self.directory / name, is_upgraded=is_upgraded)
         self.start_members(MEMBERS)
         response = self.members["n1"].call("PUT", "/v1/value", document())
         assert response.status == 200, response.text
         self.wait_until_in_sync()
 
-        self.balancer = balancer_class(router, list(self.members.values()))
+        self.balancer = balancer_class(self._router, list(self.members.values()))
         require(self.balancer.is_on_first_member, "the balancer uses only n1")
-        host = self._attached_host(PROGRAMS_HOST, router)
-        self.programs_host = host
         for name in self.program_names:
-            environ = TREE_UNDER_TEST | settings_of(name)
-            process = host.spawn(name, [*command_of(name), *FOLLOWED], environ, piped=True)
-            self.programs.append(Program(name, process, FOLLOWED))
-        all_on = dict.fromkeys(FOLLOWED, "1")
-        for program in self.programs:
-            assert wait_until(lambda program=program: program.reads(all_on), SETUP_TIME_MAX_S), host.log(program.name)
+            self.launch(name, name, is_upgraded=is_upgraded)
+        self.wait_until_programs_read()
         self.balancer.admit_all()
         require(self.balancer.has_admitted_all, "the balancer uses all members")
+
+    def pod(self, name):
+        """Return the host of this name. The first call creates it."""
+        if name not in self._pods:
+            self._pods[name] = self._attached_host(POD_ADDRESSES[len(self._pods)])
+        return self._pods[name]
+
+    def launch(self, name, pod, *, is_upgraded=True):
+        host = self.pod(pod)
+        environ = settings_of(name)
+        if name in OUR_CLIENTS:
+            environ |= tree(is_upgraded=is_upgraded)
+        process = host.spawn(name, [*command_of(name), *FOLLOWED], environ, piped=True)
+        program = Program(name, host, process, FOLLOWED)
+        self.programs.append(program)
+        self.all_programs.append(program)
+
+    def end(self, program):
+        program.ended = time.monotonic()
+        program.process.terminate()
+        program.process.wait(SETUP_TIME_MAX_S)
+        self.programs.remove(program)
+
+    def wait_until_programs_read(self):
+        for program in self.programs:
+            assert wait_until(program.has_flags, SETUP_TIME_MAX_S), program.host.log(program.name)
+
+    def serving_members(self):
+        """Return the members that run, and that the others can reach."""
+        return [member for member in self.members.values() if member.is_reachable and member.process.poll() is None]
 
     def start_members(self, names):
         for name in names:
@@ -138,10 +178,10 @@ class World:
             require(self.members[name].is_ready, f"{name} is ready")
 
     def wait_until_in_sync(self):
-        first, *others = self.members.values()
+        first, *others = self.serving_members()
         require(lambda: all(member.value() == first.value() for member in others), "the members are in sync")
 
-    def _attached_host(self, address, router):
+    def _attached_host(self, address):
         host = Host(address, self.directory, self._cleanup)
-        host.attach(router)
+        host.attach(self._router)
         return host

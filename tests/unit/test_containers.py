@@ -99,6 +99,9 @@ class StatefulSetTests(SynchronousTestCase):
             served == ports(self.container["ports"], "containerPort") == {*PORTS, ("flagd", FLAGD_PORT_DEFAULT, "TCP")}
         )
 
+    def test_a_provider_that_a_partitioned_member_sends_away_can_reach_another(self):
+        assert "sessionAffinity" not in self.programs
+
     def test_readiness_does_not_deadlock_a_new_cluster(self):
         assert self.spec["podManagementPolicy"] == "Parallel"
         assert (self.members["clusterIP"], self.members["publishNotReadyAddresses"]) == ("None", True)

@@ -1,6 +1,8 @@
 """The conformance driver for `onevalue watch --exec`. It evaluates flags in the value that the last run received."""
 
 import json
+import os
+import signal
 import subprocess
 import sys
 import threading
@@ -18,6 +20,13 @@ def receive():
         flags.value = json.loads(line)
 
 
+def stop(*_):
+    """Let the watcher sign off, as a service manager would."""
+    watcher.terminate()
+    os._exit(watcher.wait())
+
+
+signal.signal(signal.SIGTERM, stop)
 flags = onevalue.FixedFlags({})
 command = [sys.executable, "-m", "onevalue.cli.main", "watch", "--exec", "sh", "-c", PRINT_INPUT_AS_ONE_LINE]
 watcher = subprocess.Popen([*END_WITH_PARENT, *command], stdout=subprocess.PIPE)
