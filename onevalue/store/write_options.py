@@ -1,9 +1,13 @@
-"""What accompanies a write from the client's request to the commit."""
+"""A write, and what accompanies it from the client's request to the commit."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Self
 
+from onevalue.document.paths import Path
 from onevalue.store.authorization import Authorizer
+from onevalue.store.crdt.local_writes import PERMANENT, Intent
+from onevalue.store.state import State
 from onevalue.store.store import Condition
 
 
@@ -30,3 +34,25 @@ class WriteOptions:
 
 
 DEFAULTS = WriteOptions()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClientWrite:
+    """A write of this node's client, before its validation.
+
+    Attributes:
+        make: given the preceding state, returns a draft of the next state. Only the draft's value is used.
+        size: about how many bytes of JSON the write holds while it waits.
+        intent: the keys that the write names, and its TTL.
+        retries: how often to repeat the write, if a write on another node supersedes it.
+        dismisses: the path at or below which conflicts are dismissed; None for an ordinary write.
+        is_whole_value: whether `make` ignores the preceding state.
+    """
+
+    make: Callable[[State], State]
+    options: WriteOptions
+    size: int
+    intent: Intent = PERMANENT
+    retries: int = 0
+    dismisses: Path | None = None
+    is_whole_value: bool = False

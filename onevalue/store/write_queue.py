@@ -20,14 +20,12 @@ from onevalue.common.errors import (
     SchemaError,
     WriteRefusedError,
 )
-from onevalue.document.paths import Path
-from onevalue.store.crdt.local_writes import PERMANENT, Intent
 from onevalue.store.crdt.merging import leads_to
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import OwnWrite
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
-from onevalue.store.write_options import WriteOptions
+from onevalue.store.write_options import ClientWrite
 
 WAITING_WRITES_MAX = 4096  # maximum number of writes waiting for the disk
 
@@ -56,19 +54,12 @@ class WaitingWrite:
     """A client's write in the queue.
 
     Attributes:
-        make: given the preceding state, returns a draft of the next state. Only the draft's value is used.
-        intent: the keys that the write names, and its TTL.
-        attempts: the number of retries left, in case a write on another node supersedes this write.
-        dismisses: the path at or below which conflicts are dismissed; None for an ordinary write.
+        retries: how many of the write's retries are left.
         made: the state that an earlier attempt produced, if any.
     """
 
-    make: Callable[[State], State]
-    options: WriteOptions
-    size: int
-    intent: Intent = PERMANENT
-    attempts: int = 0
-    dismisses: Path | None = None
+    write: ClientWrite
+    retries: int
     made: State | None = None
     done: Deferred[State] = field(default_factory=Deferred)
 
@@ -92,7 +83,7 @@ class WriteQueue:
         journal: Journal,
         clock: Callable[[], float],
         soon: Callable[[Callable[[], object]], object],
-        validate: Callable[[WaitingWrite, State], State],
+        validate: Callable[[ClientWrite, State], State],
     ) -> None:
         self.results = dict.fromkeys([ACKNOWLEDGED, *RESULTS.values()], 0)
         self._store = store
@@ -106,37 +97,45 @@ class WriteQueue:
         self._idle: Waiters[None] = Waiters()
         journal.observe_problem(self._refuse_during_stall)
 
-    def submit(self, write: WaitingWrite) -> None:
-        """Queue a write. Raise NotDurableError if the queue is full.
-
-        An author who has no write waiting may use twice the limits, so that one flood does not lock the others out.
-        """
-        load = max((len(self._writes) + 1) / WAITING_WRITES_MAX, (self._size + write.size) / WAITING_SIZE_MAX)
-        if load > 1 and load > 1 + all(each.options.author != write.options.author for each in self._writes):
-            raise NotDurableError(f"{len(self._writes)} writes ({self._size} bytes) are already waiting for the disk")
-        self._push(write)
+    def submit(self, write: ClientWrite) -> Deferred[State]:
+        """Queue a write. The result fires when it is durable and visible, or fails with its refusal."""
+        waiting = WaitingWrite(write, write.retries)
+        if not self._has_room_for(write):
+            why = f"{len(self._writes)} writes ({self._size} bytes) are already waiting for the disk"
+            self._fail(waiting, NotDurableError(why))
+            return waiting.done
+        self._push(waiting)
         if not self._busy:
             self._busy = True
             self._soon(self._begin_commit)
+        return waiting.done
+
+    def _has_room_for(self, write: ClientWrite) -> bool:
+        # An author who has no write waiting may use twice the limits, so that one flood does not lock the others out.
+        load = max((len(self._writes) + 1) / WAITING_WRITES_MAX, (self._size + write.size) / WAITING_SIZE_MAX)
+        if load <= 1:
+            return True
+        authors = (waiting.write.options.author for waiting in self._writes)
+        return load <= 2 and write.options.author not in authors
 
     def when_idle(self) -> Deferred[None]:
         return self._idle.wait() if self._busy else succeed(None)
 
-    def fail(self, write: WaitingWrite, error: Exception) -> None:
+    def _fail(self, waiting: WaitingWrite, error: Exception) -> None:
         """Fail a write with this error. If an earlier attempt is already on disk, acknowledge that attempt instead."""
-        if write.made is not None:
-            self._acknowledge(write, write.made)
+        if waiting.made is not None:
+            self._acknowledge(waiting, waiting.made)
             return
         if isinstance(error, WriteRefusedError):
             self.results[RESULTS[type(error)]] += 1
-        write.done.errback(error)
+        waiting.done.errback(error)
 
-    def _push(self, write: WaitingWrite) -> None:
-        self._writes.append(write)
-        self._size += write.size
+    def _push(self, waiting: WaitingWrite) -> None:
+        self._writes.append(waiting)
+        self._size += waiting.write.size
 
     def _pop(self) -> WaitingWrite:
-        self._size -= self._writes[0].size
+        self._size -= self._writes[0].write.size
         return self._writes.popleft()
 
     def _begin_commit(self) -> None:
@@ -144,7 +143,8 @@ class WriteQueue:
 
     async def _commit(self) -> None:
         """Make the waiting writes durable in one transaction, then continue with those that arrived meanwhile."""
-        batch, failure = self._next_batch(), None
+        batch = self._next_batch()
+        failure = None
         if writes := _accepted(self._store.current, batch):
             made = [write.state for write in writes]
             try:
@@ -157,9 +157,9 @@ class WriteQueue:
                 failure = JournalError("internal error; see the node's log", in_doubt=True)
         # Refusals are sent only now, when the state that caused them is visible.
         depends_on_commit = False
-        for write, outcome in batch:
+        for waiting, outcome in batch:
             depends_on_commit |= isinstance(outcome, State)
-            self._finish(write, outcome, failure if depends_on_commit else None)
+            self._finish(waiting, outcome, failure if depends_on_commit else None)
         if failure is not None:
             self._fail_all(str(failure))
         if self._writes:
@@ -173,40 +173,42 @@ class WriteQueue:
     def _next_batch(self) -> list[tuple[WaitingWrite, State | Exception]]:
         """Validate the waiting writes in order, each against the state that the previous write produces."""
         batch: list[tuple[WaitingWrite, State | Exception]] = []
-        newest, until = self._store.current, self._clock() + VALIDATION_TIME_MAX_S
+        newest = self._store.current
+        until = self._clock() + VALIDATION_TIME_MAX_S
         while self._writes and not (batch and self._clock() > until):
-            write = self._pop()
+            waiting = self._pop()
             try:
-                newest = self._validate(write, newest)
-                batch.append((write, newest))
+                newest = self._validate(waiting.write, newest)
+                batch.append((waiting, newest))
             except Exception as error:  # noqa: BLE001  # whatever a client's change raises is reported to that client
-                batch.append((write, error))
+                batch.append((waiting, error))
         return batch
 
-    def _finish(self, write: WaitingWrite, outcome: State | Exception, failure: JournalError | None) -> None:
+    def _finish(self, waiting: WaitingWrite, outcome: State | Exception, failure: JournalError | None) -> None:
         """Report a write's result, or retry the write if a node of an older release has overwritten the whole value."""
         if isinstance(outcome, Exception):
             # After a failed commit, the state that the write was validated against never existed.
-            self.fail(write, outcome if failure is None else NotDurableError(str(failure)))
+            self._fail(waiting, outcome if failure is None else NotDurableError(str(failure)))
         elif failure is not None:
-            self.fail(write, InDoubtError(str(failure)) if failure.in_doubt else NotDurableError(str(failure)))
-        elif write.attempts and not leads_to(outcome, self._store.writer, self._store.current):
-            write.attempts, write.made = write.attempts - 1, outcome
-            self._push(write)
+            self._fail(waiting, InDoubtError(str(failure)) if failure.in_doubt else NotDurableError(str(failure)))
+        elif waiting.retries and not leads_to(outcome, self._store.writer, self._store.current):
+            waiting.retries -= 1
+            waiting.made = outcome
+            self._push(waiting)
         else:
-            self._acknowledge(write, outcome)
+            self._acknowledge(waiting, outcome)
 
     def _refuse_during_stall(self) -> None:
         if self._journal.refusal is not None:
             self._fail_all(self._journal.refusal)
 
     def _fail_all(self, why: str) -> None:
-        for write in [self._pop() for _ in range(len(self._writes))]:
-            self.fail(write, NotDurableError(why))
+        for waiting in [self._pop() for _ in range(len(self._writes))]:
+            self._fail(waiting, NotDurableError(why))
 
-    def _acknowledge(self, write: WaitingWrite, state: State) -> None:
+    def _acknowledge(self, waiting: WaitingWrite, state: State) -> None:
         self.results[ACKNOWLEDGED] += 1
-        write.done.callback(state)
+        waiting.done.callback(state)
 
     def _log_bug(self, failure: Failure) -> None:
         self._log.failure("internal error while committing writes", failure=failure)
@@ -215,8 +217,8 @@ class WriteQueue:
 def _accepted(base: State, batch: Iterable[tuple[WaitingWrite, State | Exception]]) -> list[OwnWrite]:
     """Return the accepted writes of a batch, each with the state before it. The first was applied to `base`."""
     writes = []
-    for write, outcome in batch:
+    for waiting, outcome in batch:
         if isinstance(outcome, State):
-            writes.append(OwnWrite(base, outcome, write.intent, write.dismisses, write.made))
+            writes.append(OwnWrite(base, outcome, waiting.write.intent, waiting.write.dismisses, waiting.made))
             base = outcome
     return writes

@@ -216,7 +216,7 @@ class WebNode:
         self.store = Store(state or State(Generation(0), config.initial), "n1")
         self.store.observe(lambda change: self.journal.learn(change.new, change.source))
         parts = assemble(config, world, SimpleNamespace(store=self.store, copied=None), self.membership)
-        parts.writer._queue._soon = at_once  # so that a test need not turn the reactor for each write
+        parts.writer._local.queue._soon = at_once  # so that a test need not turn the reactor for each write
         self.context = replace(parts, version="1.2.3", started_s=STARTED_S - 10, **more)
         self.replicator, self.applied, self.features = parts.replicator, parts.applied, self.context.features
         self.fleet, self.health = parts.fleet, parts.health

@@ -50,7 +50,7 @@ PURE = (
     "document",
     "store.crdt",
     *(f"store.{name}" for name in ("state", "drafts", "store", "stage", "reports", "validation")),
-    *(f"store.{name}" for name in ("countdown", "transition", "schema", "schema_files", "splicing")),
+    *(f"store.{name}" for name in ("countdown", "transition", "schema", "schema_files", "splicing", "write_options")),
     *(f"replication.{name}" for name in ("core", "pending_exchanges", "admission", "bootstrap", "peers", "rumours")),
     *(f"replication.{name}" for name in ("delta_bases", "fetching", "acknowledgements", "original_program")),
     *(f"replication.{name}" for name in ("sync_messages", "signing", "digest_comparison", "patches", "cluster_name")),

@@ -113,3 +113,16 @@ class OptionTests(SynchronousTestCase):
         rows = [f"| `{each.usage}` | {each.meaning} | {each.default} |" for each in OPTIONS.values()]
         advice = ["docs/options.md needs, in the order of NodeConfig:", *(row for row in rows if row not in page)]
         assert re.findall(r"^\| `--.*", page, re.MULTILINE) == rows, "\n".join(advice)
+
+
+class ArchitectureTests(SynchronousTestCase):
+    def test_every_observer_of_the_store_is_listed(self):
+        page = (ROOT / "docs" / "architecture.md").read_text(encoding="utf-8")
+        section = page.partition("## Observers of the store")[2].partition("\n## ")[0]
+        package = ROOT / "onevalue"
+        observers = {
+            path.relative_to(package).as_posix()
+            for path in package.rglob("*.py")
+            if "store.observe(" in path.read_text(encoding="utf-8") and path.parent.name != "simulation"
+        }
+        assert set(re.findall(r"`([\w/]+\.py)`", section)) == observers

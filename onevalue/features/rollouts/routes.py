@@ -15,11 +15,11 @@ from onevalue.features.rollouts.plan import QUERY_TIME_S
 from onevalue.features.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end_rollout, promote
 from onevalue.store.crdt.local_writes import SETS_STAGE
 from onevalue.store.crdt.stamps import Stamp
+from onevalue.store.operations import Operations
 from onevalue.store.reports import REASON_SIZE_MAX, Report
 from onevalue.store.stage import Stage, UnfitRolloutError
 from onevalue.store.state import shortened
 from onevalue.store.write_options import WriteOptions
-from onevalue.store.writer import Writer
 from onevalue.web.context import Context
 from onevalue.web.requests import Body, text
 from onevalue.web.responses import ProblemError, respond_json
@@ -46,7 +46,7 @@ class RolloutRoutes:
         write = self._stage_write(request, self._context.writer.dry_run())
         return await self._respond(request, write, force=forced(request), is_dry_run=True)
 
-    def _stage_write(self, request: IRequest, writer: Writer) -> Write:
+    def _stage_write(self, request: IRequest, writer: Operations) -> Write:
         body, context = Body(request, ("on", "next", "id", "old")), self._context
         if not body.strings("on") or not body.has("next"):
             raise ProblemError(400, "a stage needs host names in `on`, and the new value (an object) in `next`")

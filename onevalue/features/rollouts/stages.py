@@ -12,6 +12,7 @@ from onevalue.document.values import Value, is_same
 from onevalue.store.crdt.local_writes import SETS_STAGE, apply_write
 from onevalue.store.crdt.overrides import check_flags
 from onevalue.store.crdt.rebasing import ends_rollout, rebased
+from onevalue.store.operations import Operations
 from onevalue.store.stage import Stage, UnfitRolloutError, staged
 from onevalue.store.state import State
 from onevalue.store.write_options import DEFAULTS, WriteOptions
@@ -22,7 +23,9 @@ class NoRolloutError(OneValueError):
     """The rollout is not in progress."""
 
 
-async def begin_stage(writer: Writer, stage: Stage, options: WriteOptions = DEFAULTS, *, old: Value = None) -> State:
+async def begin_stage(
+    writer: Operations, stage: Stage, options: WriteOptions = DEFAULTS, *, old: Value = None
+) -> State:
     """Add this rollout stage to the newest value and write the result. A stage with an id starts a new rollout.
 
     The caller sets the time and the writer of `stage.start`. `old` is the value on which the client based the new

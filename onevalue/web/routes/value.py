@@ -18,9 +18,9 @@ from onevalue.document.values import Value
 from onevalue.store.crdt.registers import leaves
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HISTORY_READ_SIZE_MAX, HistoryEntry
+from onevalue.store.operations import Operations
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.write_options import WriteOptions
-from onevalue.store.writer import Writer
 from onevalue.web.context import Context
 from onevalue.web.extension import Extension
 from onevalue.web.requests import MERGE_PATCH, client_has, includes, integer, require_json, seconds, tags_of, text
@@ -154,7 +154,7 @@ class ValueRoutes:
         parse = self._put if request.method == b"PUT" else self._patch
         return await self._writes.dry_run(request, *parse(request, self._context.writer.dry_run()))
 
-    def _put(self, request: IRequest, writer: Writer) -> tuple[Write, WriteOptions]:
+    def _put(self, request: IRequest, writer: Operations) -> tuple[Write, WriteOptions]:
         require_json(request)
         refuse_mistaken_parameters(request)
         force = forced(request)
@@ -163,7 +163,7 @@ class ValueRoutes:
             condition_of(request), force=force, for_s=self._ttl_s(request)
         )
 
-    def _patch(self, request: IRequest, writer: Writer) -> tuple[Write, WriteOptions]:
+    def _patch(self, request: IRequest, writer: Operations) -> tuple[Write, WriteOptions]:
         require_json(request, MERGE_PATCH)
         refuse_mistaken_parameters(request)
         force, condition = forced(request), condition_of(request)

@@ -16,13 +16,11 @@ from onevalue.document.values import VALUE_SIZE_MAX, Value
 from onevalue.gossip.settings import ReplicationSettings
 from onevalue.store.journal.sqlite_file import InDoubtCommitError
 from onevalue.store.journal.storage import MemoryStorage
+from onevalue.store.operations import CHANGE_ATTEMPTS_MAX
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Condition, Source
 from onevalue.store.write_options import WriteOptions
 from onevalue.store.write_queue import ACKNOWLEDGED, VALIDATION_TIME_MAX_S, WAITING_SIZE_MAX, WAITING_WRITES_MAX
-from onevalue.store.writer import (
-    CHANGE_ATTEMPTS_MAX,
-)
 from tests.support.replication_node import state
 from tests.support.writer_rig import WriterRig
 

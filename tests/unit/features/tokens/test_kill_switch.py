@@ -288,7 +288,7 @@ class LimitTests(SynchronousTestCase):
 
     def test_a_full_write_queue_admits_another_author(self):
         writer = Fleet().node.context.writer
-        writer._queue._soon = lambda _: None
+        writer._local.queue._soon = lambda _: None
         flood = [writer.write(number, WriteOptions(author="ads")) for number in range(WAITING_WRITES_MAX)]
         writes = [flood[-1], *(writer.write(0, WriteOptions(author=name)) for name in ("ads", "shop", "shop"))]
         assert [each.called for each in writes] == [False, True, False, True]

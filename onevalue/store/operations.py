@@ -1,0 +1,129 @@
+"""The kinds of write that clients can make. Each becomes a `ClientWrite`, which a committer validates and commits."""
+
+from collections.abc import Callable, Collection
+from dataclasses import replace
+
+from twisted.internet.defer import Deferred
+
+from onevalue.common.errors import ConflictError
+from onevalue.common.types import Generation
+from onevalue.document.paths import Path
+from onevalue.document.values import Value
+from onevalue.store.crdt.local_writes import PERMANENT, SETS_STAGE, Intent, after_expiry
+from onevalue.store.crdt.stamps import Timer
+from onevalue.store.drafts import Drafts
+from onevalue.store.stage import refuse_reserved
+from onevalue.store.state import State, context_of
+from onevalue.store.store import Store
+from onevalue.store.write_options import DEFAULTS, ClientWrite, WriteOptions
+
+CHANGE_ATTEMPTS_MAX = 5
+"""Maximum attempts at a read-modify-write that concurrent writes on other nodes keep superseding."""
+
+
+class Operations:
+    """The write operations of a `Writer`, or of its dry run.
+
+    Attributes:
+        drafts: checks the size of values. A caller that has parsed a client's JSON passes its draft to `write`.
+    """
+
+    def __init__(self, store: Store, drafts: Drafts, commit: Callable[[ClientWrite], Deferred[State]]) -> None:
+        self.drafts = drafts
+        self._store = store
+        self._commit = commit
+
+    def write(self, value: "Value | State", options: WriteOptions = DEFAULTS) -> Deferred[State]:
+        """Write a value or a draft. The Deferred fires with the new state once it is durable and visible.
+
+        A rollout stage embedded in the value is ignored. A running rollout is rebased onto the value, or ends
+        (rebasing.py).
+
+        The result fails with a WriteRefusedError if the write was refused. Then no node will ever see the write. One
+        exception is InDoubtError: the disk failed during the commit, and a crash may bring the write back.
+
+        While the disk is stalled, new writes fail at once; those already in the journal wait.
+
+        Raises:
+            TooLargeError: the value is too large.
+            RemoteProtocolError: the value misuses the reserved key `$rollout`. Forced writes, such as an undo, are
+                exempt.
+        """
+        options = options.permitted
+        draft = self.drafts.of(value, force=options.force)
+        if not options.force:
+            refuse_reserved(draft.whole)
+        draft = draft.without_stage
+        # A document that is not an object is one key, and a client cannot name it in any other way.
+        intent = Intent(() if options.force or isinstance(draft.whole, dict) else [()], options.for_s)
+        size = len(draft.text)
+        return self._commit(
+            ClientWrite(make=lambda _: draft, options=options, size=size, intent=intent, is_whole_value=True)
+        )
+
+    async def change(
+        self, compute: Callable[[Value], Value], options: WriteOptions = DEFAULTS, named: Collection[Path] = ()
+    ) -> State:
+        """Write `compute(newest value)`, and return the state when it is durable and visible.
+
+        The leaves in `named` count as written even if they do not change. `compute` receives the value without any
+        rollout stage.
+
+        Local writes are serialized, so none overwrites another. If a greater state arrives from another node during the
+        commit, the value is recomputed, up to CHANGE_ATTEMPTS_MAX times.
+
+        Raises:
+            WriteRefusedError: as for `write`; in a strict cluster, also ConflictError if every attempt lost a race.
+            TooLargeError, RemoteProtocolError: as for `write`.
+        """
+        options = options.permitted
+
+        def make(base: State) -> State:
+            draft = self.drafts.of_change(compute(base.value), base, force=options.force)
+            refuse_reserved(draft.whole)
+            return draft.without_stage
+
+        return await self.derive(make, options, Intent(named, options.for_s))
+
+    async def expire(self, timer: Timer, options: WriteOptions = DEFAULTS) -> State:
+        """Remove an expired timer's override, retrying as `change` does. Any concurrent write wins over the expiry.
+
+        Raises:
+            WriteRefusedError: as for `change`; ConflictError if the override has ended already.
+        """
+
+        def make(base: State) -> State:
+            if timer not in context_of(base).timers:
+                raise ConflictError("the override has ended already")
+            return State(Generation(0), after_expiry(base, timer))
+
+        return await self.derive(make, replace(options, force=True), Intent(expires=timer))
+
+    async def dismiss(self, path: Path, options: WriteOptions = DEFAULTS) -> State:
+        """Dismiss the conflicts at or below `path` by rewriting the unchanged value.
+
+        Return the state before that write.
+
+        Raises:
+            WriteRefusedError: as for `write`; ConflictError during a rollout without an id, which any write ends.
+        """
+        bases = []
+
+        def make(base: State) -> State:
+            if base.stage is not None and not base.stage.id:
+                raise ConflictError("a rollout is in progress, and a dismissal would abort it; retry when it has ended")
+            bases.append(base)
+            return base
+
+        forced = replace(options, force=True)
+        await self._commit(ClientWrite(make=make, options=forced, size=0, intent=SETS_STAGE, dismisses=path))
+        return bases[0]
+
+    async def derive(self, make: Callable[[State], State], options: WriteOptions, intent: Intent = PERMANENT) -> State:
+        """Write the draft that `make` derives from the newest state, as `change` does.
+
+        `make` must check the size of the value. With an `authorizer`, the caller must not force a new value.
+        """
+        retries = CHANGE_ATTEMPTS_MAX - 1 if options.condition is None else 0
+        size = len(self._store.current.text)
+        return await self._commit(ClientWrite(make=make, options=options, size=size, intent=intent, retries=retries))
