@@ -13,7 +13,7 @@ from typing import Final
 from onevalue.health.programs import Programs
 from onevalue.health.streams import Ending
 
-RENEWAL_TIME_MAX_S: Final = 4.0  # less than the time after which a program that lacks a write is overdue
+RENEWAL_TIME_MAX_S: Final = 8.0  # by default, the providers for Python and Node.js pause for about 5 s
 RENEWING_MAX: Final = 32
 
 

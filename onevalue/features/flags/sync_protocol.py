@@ -24,7 +24,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.features.flags.grpc_messages import EMPTY_METADATA, parse_request
 from onevalue.features.flags.pacing import Pacer, needs_pacing
 from onevalue.features.flags.sync_documents import Document
-from onevalue.features.flags.sync_listings import Listing, Listings
+from onevalue.features.flags.sync_listings import RENEWAL_TIME_MAX_S, Listing, Listings
 from onevalue.health.programs import Programs
 from onevalue.health.streams import Ending, Version
 
@@ -405,8 +405,10 @@ class SyncConnection:
         del self.calls[call.stream_id]
         if call.listing is not None:
             self._listings.end(call.listing, ending, now)
-        if call.request is None:
-            self._unused_until_s = now + WAIT_TIME_MAX_S
+        if call.listing is not None and ending is Ending.CLOSED:
+            self._unused_until_s = now + RENEWAL_TIME_MAX_S
+        elif call.request is None:
+            self._unused_until_s = max(self._unused_until_s, now + WAIT_TIME_MAX_S)
 
     def _go_away(self, code: int, ending: Ending = Ending.ENDED) -> None:
         if not self.is_closed:

@@ -142,8 +142,8 @@ class RolloutRoutes:
 
 
 def _question_in(request: IRequest) -> Question | None:
-    """Return what the optional body asks about the programs."""
-    if not request.content.read(1):
+    """Return what the optional body asks about the programs. Any body without `every_s` is ignored."""
+    if b'"every_s"' not in request.content.read():
         return None
     request.content.seek(0)
     body = Body(request, ("id", "every_s"))

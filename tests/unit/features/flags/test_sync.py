@@ -201,6 +201,7 @@ class ReceiptTests(SyncTestCase):
         client.send()
         self.write({"search": False})
         assert (self.tally().have, self.tally().connected) == (0, 1)
+        self.wait(6)
         client.call()
         self.acknowledge(client)
         self.wait(RENEWAL_TIME_MAX_S + 1)

@@ -307,7 +307,7 @@ class RouteTests(RolloutTestCase):
 
     def test_programs_are_queried_only_on_request(self):
         status = [{"from": "n1", "payload": "onevalue"}]
-        assert self.query(None).json == self.query({}).json == {"answers": status}
+        assert self.query(None).json == self.query({}).json == self.query(["any"]).json == {"answers": status}
         programs = [{"from": "n1", "payload": QUERY_NAME}]
         assert self.query({"id": "r1", "every_s": 60}).json == {"answers": status, "programs": programs}
 
