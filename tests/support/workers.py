@@ -138,10 +138,21 @@ class CeleryWorker(Server):
     def _command(self) -> list[str]:
         return list(self._words)
 
-    async def _run_job(self) -> str:
+    async def recycle(self, workers: set[int]) -> None:
+        """Let Celery recycle the workers. One that is killed by a signal can leave a queue of the pool locked."""
+        remaining = set(workers)
+
+        async def have_all_grown() -> bool:
+            pid, _ = (await self._run_job("grow")).split()
+            remaining.discard(int(pid))
+            return not remaining
+
+        await eventually(have_all_grown, START_WITHIN_S, "the old workers have exceeded their memory limit")
+
+    async def _run_job(self, task: str = "work") -> str:
         result = self._directory / f"result-{next(self._job_numbers)}"
         with self._sender.connection_for_write() as connection:
-            self._sender.send_task("work", [str(result)], connection=connection)
+            self._sender.send_task(task, [str(result)], connection=connection)
         for message in self._outbox.iterdir():  # a worker could otherwise read half of a message
             message.rename(self._queue / message.name)
 
