@@ -26,7 +26,10 @@ def change_lines(found: Iterable[Difference], others: Mapping[Path, str] | None 
     lines = []
     for path, old, new in found:
         values = " -> ".join(brief(side) for side in (old, new) if side is not ABSENT)
-        values += " (new)" if old is ABSENT else " (removed)" if new is ABSENT else ""
+        if old is ABSENT:
+            values += " (new)"
+        elif new is ABSENT:
+            values += " (removed)"
         values += f"  {who}" if (who := writer_at(path, others or {})) else ""
         lines.append(f"{printable(path_text(path))}: {values}" if path else values)
     more = len(lines) - CHANGES_SHOWN_MAX
@@ -43,12 +46,15 @@ def changes_by(transition: Transition, others: Mapping[Path, str] | None = None)
     If this node missed writes between the two states, the output says so, because those writes may have made the
     changes. That note is omitted if `others` says who changed which key.
     """
-    before, state, step = transition.old, transition.new, transition.step
+    before = transition.old
+    state = transition.new
+    step = transition.step
     lines = [f"rollout: {step}"] if step else []
     if before is None:
         return [*lines, shortened(json_text(state.newest))]
     missing = 0 if others else max(0, state.count - before.count - 1)
-    gap = [f"(or {missing} earlier write{'s' if missing > 1 else ''} that this node has not seen)"] if missing else []
+    writes = "writes" if missing > 1 else "write"
+    gap = [f"(or {missing} earlier {writes} that this node has not seen)"] if missing else []
     return (lines + change_lines(transition.newest_differences, others) or ["no change"]) + gap
 
 

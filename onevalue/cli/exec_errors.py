@@ -27,7 +27,9 @@ def why_failed(program: str, status: int) -> str | None:
     if status < 0:
         return f"{program} was killed by signal {-status}"
     fault = _shebang_problem(program) if status == NOT_FOUND else None
-    return f"{program} failed with status {status}{f': {fault}' if fault else ''}" if status else None
+    if fault:
+        return f"{program} failed with status {status}: {fault}"
+    return f"{program} failed with status {status}" if status else None
 
 
 def plain_script(program: str) -> str | None:

@@ -46,7 +46,9 @@ List the writes in the node's history, newest first: who wrote, when and why, an
 
 
 def history(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    nodes, path, limit = nodes_of(options), options.path, options.limit
+    nodes = nodes_of(options)
+    path = options.path
+    limit = options.limit
     if options.json and not path:
         write_json(_newest(nodes, limit), out)
         return Exit.DONE

@@ -134,7 +134,9 @@ class OwnWrites:
 
     def find(self, received: Reading) -> Sequence[LocalWrite]:
         """Return the new writes, oldest first. `received` is the newest state that the node has sent."""
-        name, is_new, self._received = received.document.get("node"), received != self._received, received
+        name = received.document.get("node")
+        is_new = received != self._received
+        self._received = received
         entries = self._newest() if self._begun else self._begin()
         if is_new and _is_decided(received, name):
             for _ in range(DECIDED_POLLS_MAX):

@@ -91,10 +91,11 @@ def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, s
     first = [problem for problem in fleet.problems if problem.here and problem.remedy] or fleet.problems
     remedies = "; ".join(dict.fromkeys(problem.remedy for problem in first if problem.remedy))
     overrides = override_lines(document.get("temporary") or [], time.time())
+    remedy_label = "fix" if out.isatty() else "mend"
     programs = {"programs": fleet.programs} if fleet.programs else {}
     return {
         "health": _health(fleet, out),
-        **({"fix" if out.isatty() else "mend": remedies} if remedies else {}),
+        **({remedy_label: remedies} if remedies else {}),
         "value": _value(state, get_terminal_size().columns - LABEL_WIDTH if out.isatty() else CELL_SHOWN_MAX),
         "changed": _changed(document.get("changed") or state),
         **_rollout(document, fleet),
@@ -173,7 +174,9 @@ def _stale_switches(switches: Sequence[Document], now: float) -> dict[str, str]:
     """Describe each stale switch (a key set to false days ago), with the command that turns it back on."""
     lines = []
     for each in switches[:STALE_SWITCHES_SHOWN_MAX]:
-        path, when, message = tuple(map(str, each.get("names") or ())), each.get("time"), each.get("message")
+        path = tuple(map(str, each.get("names") or ()))
+        when = each.get("time")
+        message = each.get("message")
         if isinstance(when, int | float):
             summary = f"{cell(path_text(path))} since {utc(when)} ({ago(now - when)}) by {_who(each)}"
             why = f": {cell(message)}" if message else ""

@@ -90,7 +90,7 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if "timers" in proposal:  # a value alone cannot recreate a TTL
         err.writelines(f"Then: {line}\n" for line in timer_lines(proposal["timers"]))
         write = replace(write, method="POST /v1/undo", sent={} if wanted is None else {"tag": wanted})
-    again = "onevalue undo" + (f" {shlex.quote(key_name(path))}" if path else f" {undone.tag}" if has_tag else "")
+    again = _command_for(path, undone.tag if has_tag else None)
     propose = partial(_proposal, nodes, undone.tag) if change is None else partial(_key_proposal, nodes, change, path)
     if not options.yes:
         if not sys.stdin.isatty():
@@ -125,6 +125,12 @@ def _rebased(
 
 def _timers(proposal: Document) -> list[object]:
     return [(each.get("path"), each.get("change")) for each in proposal.get("timers", ())]
+
+
+def _command_for(path: Path, tag: str | None) -> str:
+    if path:
+        return f"onevalue undo {shlex.quote(key_name(path))}"
+    return "onevalue undo" if tag is None else f"onevalue undo {tag}"
 
 
 def _proposal(nodes: Nodes, wanted: str | None) -> Document:

@@ -97,7 +97,9 @@ def _string(text: str, stored: object, path: Path, error: NoJsonError) -> str:
     """Return an argument that is not JSON as a string, if a string belongs at `path`. Otherwise raise UsageError."""
     if isinstance(stored, str):
         return text
-    name, kind, word = key_name(path), type_name(stored), text.strip()
+    name = key_name(path)
+    kind = type_name(stored)
+    word = text.strip()
     if _MEANT_AS_JSON.match(word):
         lost_quotes = "" if '"' in word or word[0] not in "[{" else "\nIf your shell removes quotes, use @FILE"
         what = f"{name} ({kind})" if path and kind != "null" else name

@@ -131,7 +131,8 @@ def warn_of_rollout(write: Write, before: Reading, err: TextIO) -> bool:
     why = f": {before.state.message}" if before.state.message else ""
     if stage.id:  # the last write may be an unrelated one
         why = f", started by {stage.start.author}" if stage.start.author else ""
-    err.write(f"A rollout is in progress on {len(stage.on)} host{'s' * (len(stage.on) != 1)}{printable(why)}\n")
+    hosts = "host" if len(stage.on) == 1 else "hosts"
+    err.write(f"A rollout is in progress on {len(stage.on)} {hosts}{printable(why)}\n")
     err.write("This write ends it: all hosts return to the old value, plus your change.\n")
     return True
 

@@ -116,7 +116,9 @@ def reading_of(obj: object, etag: str | None = None) -> Reading:
     """Parse a state, or raise RemoteProtocolError. If the object has no tag, `etag` supplies it."""
     if not isinstance(obj, dict) or "value" not in obj:
         raise RemoteProtocolError("invalid response: expected a JSON object with value and generation")
-    generation, origin, time = obj.get("generation"), obj.get("origin", ""), obj.get("time", 0.0)
+    generation = obj.get("generation")
+    origin = obj.get("origin", "")
+    time = obj.get("time", 0.0)
     tag = obj.get("tag", (etag or "").removeprefix("W/").strip('"'))
     author, message = obj.get("author", ""), obj.get("message", "")
     if type(generation) is not int or not 0 <= generation <= GENERATION_MAX:

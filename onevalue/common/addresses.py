@@ -99,7 +99,9 @@ def choose_addresses(bind: Address, advertise: Address, join: Sequence[str]) -> 
     host = named if is_numeric(named) else ""
     if not host and bind_host and not ip_address(bind_host).is_unspecified:
         host, port = bind_host, port or bind_port
-    route = None if host else _Route(None, _dual_stack_wildcard()) if named else _route_towards(join)
+    route = None
+    if not host:
+        route = _Route(None, _dual_stack_wildcard()) if named else _route_towards(join)
     if not host:
         if bind_host and route is None:
             raise OptionError(

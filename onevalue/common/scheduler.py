@@ -82,7 +82,9 @@ class FanOut(Generic[T]):
 
     def stop(self) -> None:
         cancel(self._next)
-        self._next, self._left, self._is_triggered = None, [], False
+        self._next = None
+        self._left = []
+        self._is_triggered = False
 
     def _turn(self) -> None:
         self._next = None

@@ -253,4 +253,6 @@ def text_of(value: object) -> str:
     """Convert a user or an attribute to a string, as `cat` does in Python's evaluator."""
     if isinstance(value, list):
         return ",".join(map(text_of, value))
-    return "" if value is None else f"{value:.15g}" if isinstance(value, float) else str(value)
+    if isinstance(value, float):
+        return f"{value:.15g}"
+    return "" if value is None else str(value)

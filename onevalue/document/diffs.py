@@ -147,7 +147,10 @@ def clipped(text: str, start: int = 0) -> str:
     """Return a short text whole, and of a long one the VALUE_SHOWN_MAX characters from `start`."""
     if len(text) <= VALUE_SHOWN_MAX:
         return text
-    return "..." * (start > 0) + text[start : start + VALUE_SHOWN_MAX] + "..." * (len(text) > start + VALUE_SHOWN_MAX)
+    end = start + VALUE_SHOWN_MAX
+    before = "..." if start > 0 else ""
+    after = "..." if len(text) > end else ""
+    return before + text[start:end] + after
 
 
 def diff_lines(old: Value, new: Value, path: Path) -> list[str]:
@@ -157,4 +160,6 @@ def diff_lines(old: Value, new: Value, path: Path) -> list[str]:
         texts = ["nothing" if side is ABSENT else canonical(side).decode() for side in sides]
         start = max(0, first_difference(*texts) - _CONTEXT_LENGTH)
         lines.append(f"{clipped(path_text(key))}: {' -> '.join(clipped(text, start) for text in texts)}")
-    return lines + [f"and {len(found) - len(lines)} more"] * (len(found) > len(lines))
+    if len(found) > len(lines):
+        lines.append(f"and {len(found) - len(lines)} more")
+    return lines

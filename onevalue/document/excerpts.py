@@ -23,5 +23,5 @@ def excerpt(text: str, at: int) -> str:
     first = max(0, column - SHOWN_MAX // 2) if len(line) > SHOWN_MAX else 0
     shown = blanked(line[first : first + SHOWN_MAX])
     before = (char for char in shown[: column - first] if category(char) not in _NO_WIDTH)
-    margin = sum(1 + (east_asian_width(char) in "WF") for char in before)
+    margin = sum(2 if east_asian_width(char) in "WF" else 1 for char in before)
     return f"    {shown}\n    {' ' * margin}^"

@@ -51,7 +51,9 @@ def kind_of(item: Value, path: Path) -> Kind:
         return PLAIN
     if path in {(), ("flags",)}:
         return GROUP
-    return AUDIENCE if is_audience_flag(item) else FLAGD if "variants" in item and is_whole_flag(item) else GROUP
+    if is_audience_flag(item):
+        return AUDIENCE
+    return FLAGD if "variants" in item and is_whole_flag(item) else GROUP
 
 
 class ExportedFlag:
@@ -68,7 +70,9 @@ class ExportedFlag:
     fault = ""
 
     def __init__(self, name: str, path: Path, kind: Kind, source: Value) -> None:
-        self.name, self.path, self.kind = name, path, kind
+        self.name = name
+        self.path = path
+        self.kind = kind
         self.source: Any = source
         self.value = source
 

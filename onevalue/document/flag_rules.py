@@ -121,8 +121,9 @@ class Rules:
         """Return the number of bytes that `portable` inlines in a valid rule."""
         if isinstance(rule, dict) and isinstance(name := rule.get("$ref"), str):
             return self._portable_shared(name)[1]
-        inner = rule.values() if isinstance(rule, dict) else rule if isinstance(rule, list) else ()
-        return sum(map(self.repeated_size, inner)) if self.shared else 0
+        if not self.shared or not isinstance(rule, dict | list):
+            return 0
+        return sum(map(self.repeated_size, rule.values() if isinstance(rule, dict) else rule))
 
     def _portable_shared(self, name: str) -> tuple[Value, int]:
         if name not in self._portable:
@@ -172,7 +173,11 @@ def _fault_of_arguments(name: str, found: Sequence[Value]) -> str:  # noqa: PLR0
     """Return an error message if flagd would silently evaluate this operator and its arguments to null, else ""."""
     least, most = OPERATORS[name]
     if not least <= len(found) <= most:
-        wanted = f"{least} or more" if most == _MANY else str(least) if least == most else f"{least} to {most}"
+        wanted = f"{least} to {most}"
+        if most == _MANY:
+            wanted = f"{least} or more"
+        elif least == most:
+            wanted = str(least)
         return f"{name} takes {wanted} arguments, not {len(found)}"
     match name, [*found]:
         case "fractional", _:
@@ -197,7 +202,9 @@ def _buckets(found: Sequence[Value]) -> Sequence[Value]:
 
 
 def _fault_of_buckets(found: Sequence[Value]) -> str:
-    by, buckets, total = found[0], _buckets(found), 0
+    by = found[0]
+    buckets = _buckets(found)
+    total = 0
     if not isinstance(by, list | dict):
         return f'fractional buckets by the constant {_json(by)}. Use a context attribute such as {{"var": "email"}}'
     for bucket in buckets:

@@ -72,7 +72,7 @@ def explain(flag: ExportedFlag, user: str | None, context: Mapping[str, Value]) 
     audience: Any = flag.audience
     share = f", and not in the first {audience.percent:g}%" if user else ", and a percentage needs a user"
     match = audience.reason(user, context)
-    reason = match or "not listed" + share * bool(audience.percent)
+    reason = match or (f"not listed{share}" if audience.percent else "not listed")
     if flag.enabled:
         return bool(match), reason
     return False, f"the flag is off; when on, {'true' if match else 'false'}: {reason}"

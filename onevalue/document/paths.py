@@ -138,7 +138,9 @@ def _closest(name: str, names: Collection[str]) -> str | None:
     folded = {each.lower(): each for each in sorted(names)}
     close = get_close_matches(name.lower(), folded, 1, SIMILARITY_MIN)
     close += [each for each in folded if len(each) > 2 and sorted(each) == sorted(name.lower())]  # nva for nav
-    return name if name in names else folded[close[0]] if close else None
+    if name in names:
+        return name
+    return folded[close[0]] if close else None
 
 
 def with_key(value: Value, path: Path, item: Value, *, in_lists: bool = False) -> Value:

@@ -54,7 +54,9 @@ _ONE_KIND = bytes.maketrans(b"{}", b"[]")
 def canonical(value: Value) -> bytes:
     """Return the canonical JSON of a value: sorted keys, no whitespace, UTF-8."""
     if isinstance(value, int):  # ten times faster, and a large write or merge encodes thousands of single values
-        return b"true" if value is True else b"false" if value is False else b"%d" % value
+        if isinstance(value, bool):
+            return b"true" if value else b"false"
+        return b"%d" % value
     return _ENCODER.encode(value).encode()
 
 

@@ -208,7 +208,9 @@ class SerfSide:
 
     def stats(self) -> dict[str, str]:
         """Return Serf's section of `serf info`, without `encrypted`."""
-        serf, queues, clocks = self._serf, self._serf.queue_lengths, self._serf.clocks
+        serf = self._serf
+        queues = self._serf.queue_lengths
+        clocks = self._serf.clocks
         statuses = [member.status for member in serf.members()]
         numbers = {
             "members": len(statuses),

@@ -58,7 +58,9 @@ class Applied:
         self._reported.send()
 
     def _changed(self, _change: Change) -> None:
-        now, before, self._read = self._seconds(), self._read, self._store.here.value_tag
+        now = self._seconds()
+        before = self._read
+        self._read = self._store.here.value_tag
         if before != self._read:
             if self._unreported_since_s is None:
                 self._unreported_since_s = now
@@ -77,7 +79,10 @@ class Applied:
             self._stage_key, self._served = "", {}
             return
         if stage.key != self._stage_key:
-            self._stage_key, self._served, self.rollout_id, self.verdict = stage.key, {}, stage.id, None
+            self._stage_key = stage.key
+            self._served = {}
+            self.rollout_id = stage.id
+            self.verdict = None
             if self.report is not None and not self.report.binds_later_rollouts:
                 self.report = None
         self._served[self._read] = None

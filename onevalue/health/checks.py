@@ -72,7 +72,9 @@ def evaluate(here: LocalHealth, hosts: Hosts, *, asked: bool = True) -> Health:
     problems = sorted(
         [*faults, *_staleness(here, hosts), *_missing(hosts, asked=asked)], key=lambda problem: problem.waits
     )
-    level = "good" if not problems else "wait" if problems[0].waits else "bad"
+    level = "good"
+    if problems:
+        level = "wait" if problems[0].waits else "bad"
     return Health(level, *_headline(here, hosts, faults, mismatches), problems, hosts)
 
 

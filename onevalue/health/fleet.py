@@ -119,11 +119,9 @@ class Fleet:
             return None
         if member.name == self._membership.local_name:
             return True
-        current, response, exchanged = (
-            self._store.current,
-            self._responses.get(member.name),
-            self._replicator.holds(member.name),
-        )
+        current = self._store.current
+        response = self._responses.get(member.name)
+        exchanged = self._replicator.holds(member.name)
         if exchanged or (response is not None and response.status.tag == current.tag):
             return True
         # A higher generation proves nothing: it may come from across a partition, and lack this node's writes.
@@ -222,12 +220,9 @@ class Fleet:
 
     def why_failed(self, name: str) -> str | None:
         """Return why a program on a host failed to apply that host's current value; None if no program failed."""
-        response = self._responses.get(name)
-        report = (
-            self._report()
-            if name == self._membership.local_name
-            else None
-            if response is None
-            else response.status.report
-        )
+        report = None
+        if name == self._membership.local_name:
+            report = self._report()
+        elif name in self._responses:
+            report = self._responses[name].status.report
         return report.reason if report is not None and fails_on(self._store.current, name, report) else None

@@ -45,7 +45,9 @@ class Absences:
 
     def update(self, members: Iterable[Member], now: float) -> None:
         """Record which members are absent. `members` must include those that only the journal remembers."""
-        before, self._present, absent = self._present, set(), {}
+        before = self._present
+        self._present = set()
+        absent = {}
         for member in members:
             if member.is_present:
                 self._present.add(member.name)

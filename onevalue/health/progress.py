@@ -31,7 +31,9 @@ class Progress:
 
     def end(self, *, ok: bool) -> None:
         """Record the outcome of a run, or of other work that must succeed."""
-        now, began_s, self._began_s = self._seconds(), self._began_s, None
+        now = self._seconds()
+        began_s = self._began_s
+        self._began_s = None
         if ok and self._adapts and began_s is not None:
             self._limit_s = max(self._limit_s, 2 * (now - began_s))
         if ok or self._failed_s is None:
@@ -39,7 +41,9 @@ class Progress:
 
     @property
     def state(self) -> str:
-        now, began_s, failed_s = self._seconds(), self._began_s, self._failed_s
+        now = self._seconds()
+        began_s = self._began_s
+        failed_s = self._failed_s
         if began_s is not None and now - began_s > self._limit_s:
             return "hung"
         if failed_s is not None and now - failed_s > self._limit_s:

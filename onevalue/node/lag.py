@@ -58,4 +58,6 @@ class LagProbe(RepeatingService):
             return
         more = f"; {self._suppressed} more stalls since the last warning" if self._suppressed else ""
         self._log.warn("this node stalled for {lag_s:.2f} s{more}", lag_s=lag_s, more=more)
-        self._line_at, self._logged_lag_s, self._suppressed = now, lag_s, 0
+        self._line_at = now
+        self._logged_lag_s = lag_s
+        self._suppressed = 0

@@ -82,7 +82,9 @@ class SystemdNotifier(RepeatingService):
         """Start pinging the watchdog. Send READY=1 once the node accepts writes, or after READY_TIME_MAX_S."""
         super().startService()
         self._ready_by = self._reactor.seconds() + READY_TIME_MAX_S
-        self._is_ready, self._is_stopping, self._interval_s = False, False, READY_INTERVAL_S
+        self._is_ready = False
+        self._is_stopping = False
+        self._interval_s = READY_INTERVAL_S
         if self._manager.watchdog_s is not None:
             self._watchdog.start(self._manager.watchdog_s / 2, now=True)
 
@@ -113,7 +115,9 @@ class SystemdNotifier(RepeatingService):
         if not self._is_ready and due:
             status = self._status()
             if self._notify("READY=1", f"STATUS={status}"):  # on failure, the next tick retries
-                self._is_ready, self._last_status, self._interval_s = True, status, STATUS_INTERVAL_S
+                self._is_ready = True
+                self._last_status = status
+                self._interval_s = STATUS_INTERVAL_S
         elif (status := self._status()) != self._last_status and self._notify(f"STATUS={status}"):
             self._last_status = status
 

@@ -159,7 +159,9 @@ class ClusterName:
         names = sorted({_name_in(token) for token in (self.tag, *self._tokens) if token})
         if len(names) < 2 or (self.token and not self.is_lenient):  # several
             return []
-        listed = escape_controls(", ".join(names[:NAMED_MAX])) + ", ..." * (len(names) > NAMED_MAX)
+        listed = escape_controls(", ".join(names[:NAMED_MAX]))
+        if len(names) > NAMED_MAX:
+            listed += ", ..."
         return [f"cluster names are not enforced, as the members have several ({listed}): give all one --cluster-name"]
 
     def _matches(self, sender: str, token: str, own: str) -> bool:

@@ -29,5 +29,7 @@ class DigestComparison:
 
     def left(self, wanted: int) -> int:
         """Start an anti-entropy round for `wanted` members, and return how many of them still need an HTTP exchange."""
-        compared, self._compared, self._rounds = self._compared, 0, self._rounds + 1
+        compared = self._compared
+        self._compared = 0
+        self._rounds = self._rounds + 1
         return max(0, wanted - compared) if self._rounds % CALLED_EVERY else wanted

@@ -49,9 +49,16 @@ class Dissemination:
         on_whole: Callable[[State], None],
         on_refused: Callable[[str, str], None],
     ) -> None:
-        self._name, self._store, self._rng, self._cluster = name, store, rng, cluster
-        self._contacts, self._pending_exchanges, self._counters = contacts, pending_exchanges, counters
-        self._wake, self._on_whole, self._on_refused = wake, on_whole, on_refused
+        self._name = name
+        self._store = store
+        self._rng = rng
+        self._cluster = cluster
+        self._contacts = contacts
+        self._pending_exchanges = pending_exchanges
+        self._counters = counters
+        self._wake = wake
+        self._on_whole = on_whole
+        self._on_refused = on_refused
         self._next_pull = 0.0
         self._bases = KnownBases(name, store.start, store.current)
         self.members: Sequence[Member] = ()
@@ -121,7 +128,9 @@ class Dissemination:
         outcome = self.patches.receive(patched)
         is_newest = outcome is PatchResult.NEWEST
         if outcome in {PatchResult.KEPT, PatchResult.WRONG}:
-            current, count, kept = self._store.current, len(self.members), outcome is PatchResult.KEPT
+            current = self._store.current
+            count = len(self.members)
+            kept = outcome is PatchResult.KEPT
             holders = [patched.holder]
             is_newest = self.fetching.announced(patched.tag, holders, Source.EVENT, current, count, now, has_patch=kept)
         if event.relay_wanted:

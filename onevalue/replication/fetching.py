@@ -176,7 +176,9 @@ class Fetcher:
         if now > self._wanted.until + LATE_S:
             self._wanted.until = now + CONTEXT_TIMEOUT_S
             return None
-        value, self._wanted, self._rival = self._wanted.value, self._rival, None
+        value = self._wanted.value
+        self._wanted = self._rival
+        self._rival = None
         return value
 
     def choose_targets(self, idle: Sequence[Contact], now: float) -> tuple[Contact, Source] | None:

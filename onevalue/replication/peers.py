@@ -220,7 +220,7 @@ class PeerStates:
         Another announcement is then useless: the member needs the whole state, by fetch or by push.
         """
         tag, our_tag = self._tags.get(name, ("", ""))
-        return our_tag == current.tag != tag and generation_of(tag) <= current.generation
+        return our_tag == current.tag and tag != current.tag and generation_of(tag) <= current.generation
 
     def holds(self, name: str, current: State) -> bool | None:
         """Return True if the member has this node's current state, False if it is known to lack it, else None."""

@@ -57,7 +57,9 @@ class Disk:
 
     def repair(self) -> None:
         """Clear all faults, and resume the blocked transactions."""
-        self.broken, self.hangs, self.syncs = None, False, True
+        self.broken = None
+        self.hangs = False
+        self.syncs = True
         held, self._held = self._held, []
         for resume in held:
             resume()

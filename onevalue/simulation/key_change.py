@@ -50,7 +50,9 @@ def compare(plan: Plan, size: int, progress: Callable[[float], None] = lambda _:
     Only the nodes, network, seed and settings of the plan are used. `progress` is called with the virtual time.
     """
     cluster = Cluster(plan.seed, plan.nodes, Link(LATENCIES[plan.latency], loss=plan.loss), plan.settings)
-    clock, known, rng = cluster.clock, known_to_all(cluster.hosts), Random(f"{plan.seed} writers")
+    clock = cluster.clock
+    known = known_to_all(cluster.hosts)
+    rng = Random(f"{plan.seed} writers")
     changes: list[float] = []
     for host in cluster.hosts:
         cluster.start(host, known=known).parts.store.observe(lambda _: changes.append(clock.now))

@@ -170,7 +170,10 @@ class Network:
     # Packets
 
     def send(self, sender: Endpoint, data: bytes, address: Address) -> None:
-        link, rng, source, target = self.link, self._rng, sender.host, address[0]
+        link = self.link
+        rng = self._rng
+        source = sender.host
+        target = address[0]
         if (source, target) in self.cuts or source in self.without_udp or target in self.without_udp:
             return
         if link.loss and rng.random() < link.loss:

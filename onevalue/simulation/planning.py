@@ -130,7 +130,9 @@ class _Run:
         self._counted: dict[str, tuple[int, int]] = {}
 
     def run(self) -> SimulationResult:
-        plan, cluster, outcome = self._plan, self._cluster, self._outcome
+        plan = self._plan
+        cluster = self._cluster
+        outcome = self._outcome
         self._start()
         writer, victim = self._choose()
         if plan.write:

@@ -161,7 +161,7 @@ class Schema:
             faults = [each for each in found if each is not None]
             if len(faults) < len(found):
                 break
-            depths = [len(path) - (error.kind.name in _OF_KEYS) for path, error in faults]
+            depths = [len(path) - 1 if error.kind.name in _OF_KEYS else len(path) for path, error in faults]
             faults = [each for each, depth in zip(faults, depths, strict=True) if depth == max(depths)]
         return f"{_where(path)} matches none of the schema's alternatives, or too many"
 

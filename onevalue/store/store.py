@@ -96,7 +96,9 @@ class Store:
     """
 
     def __init__(self, initial: State, host: str = "", start: str = "", on_error: OnError = reraise) -> None:
-        self.host, self.start, self.on_error = host, start, on_error
+        self.host = host
+        self.start = start
+        self.on_error = on_error
         self.writer = writer_of(host, start)
         self._current = with_context(initial)
         self._here = self._current.on(host)

@@ -48,7 +48,8 @@ class Transition:
         """The rollout step: "on 2 hosts", "on all hosts" or "taken back"; "" for other writes."""
         before, stage = None if self.old is None else self.old.stage, self.new.stage
         if stage is not None:
-            return "" if is_same_stage(before, stage) else f"on {len(stage.on)} host{'s' * (len(stage.on) != 1)}"
+            hosts = "host" if len(stage.on) == 1 else "hosts"
+            return "" if is_same_stage(before, stage) else f"on {len(stage.on)} {hosts}"
         if self.old is None or before is None:
             return ""
         return EVERYWHERE if is_promoted(before, self.old.value, self.new.value) else "taken back"

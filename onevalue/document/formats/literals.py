@@ -50,7 +50,9 @@ class Ambiguous(str):
     @classmethod
     def of(cls, word: str, at: int, advice: str, number: float | None = None) -> "Ambiguous":
         found = cls(word)
-        found.at, found.advice, found.number = at, advice, number
+        found.at = at
+        found.advice = advice
+        found.number = number
         return found
 
 

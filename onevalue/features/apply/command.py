@@ -173,7 +173,9 @@ class _Apply:
 
     def _review(self, report: Report) -> bool:
         """Warn about what a plan skips, and about its likely mistakes. Return whether it removes most keys."""
-        at, steps, warnings = self.options.at, report.steps, self.warnings
+        at = self.options.at
+        steps = report.steps
+        warnings = self.warnings
         for path in self.options.overwrite or ():
             if not any(is_within(step.path, [path]) for step in steps):
                 warnings.write(f"onevalue: --overwrite {printable(path_text(path))} matches no key of the plan\n")
@@ -353,7 +355,7 @@ def _contended() -> ConditionFailedError:
 
 def _count(steps: Sequence[Step]) -> str:
     count = sum(step.writes for step in steps)
-    return f"{count} key{'s' * (count != 1)}"
+    return "1 key" if count == 1 else f"{count} keys"
 
 
 APPLY = Subcommand(add_apply_options, apply)

@@ -64,7 +64,9 @@ class Report:
         if step.writes:
             return ("changes" if _has_details(step) else _change(step.live, step.file)) + _new_type(step) + note
         verb = "stays" if step.action is Action.KEEP else "is"
-        live = "different" if _has_details(step) else "absent" if step.live is ABSENT else brief(step.live)
+        live = "absent" if step.live is ABSENT else brief(step.live)
+        if _has_details(step):
+            live = "different"
         if step.action is Action.KEEP or self._deadline(step.path) is None:
             return f"{verb} {live}{note}; {_in_file(step)}"
         if is_same(step.live, step.file):
@@ -113,7 +115,11 @@ def _has_details(step: Step) -> bool:
 def _details(step: Step) -> Iterator[str]:
     if _has_details(step):
         for path, old, new in within_lists(differences(step.live, step.file)):
-            mark = "+" if old is ABSENT else "-" if new is ABSENT else "~"
+            mark = "~"
+            if old is ABSENT:
+                mark = "+"
+            elif new is ABSENT:
+                mark = "-"
             yield f"{mark} {printable(path_text(path))}  {_change(old, new)}"
 
 

@@ -83,7 +83,9 @@ def change_of(action: Action) -> Change:
 
 def _written(write: OwnWrite, before: State) -> dict[Path, _Effect]:
     """Return the effect on each key that a write changes, names, or whose TTL it starts or ends."""
-    old, new, intent = before.value, write.state.value, write.intent
+    old = before.value
+    new = write.state.value
+    intent = write.intent
     changed = _Effect(Event.SET if intent.expires is None else Event.EXPIRE, old, new)
     effects = dict.fromkeys(_leaves(write.transition.differences), changed)
     for timer in write.transition.timers:
@@ -132,11 +134,15 @@ def _grouped(effects: Mapping[Path, _Effect]) -> list[tuple[_Effect, list[Path]]
 
 def _leaves(found: Iterable[Difference]) -> list[Path]:
     """Return the changed keys. An object that is new or gone counts as its leaves."""
-    return [
-        path
-        for path, old, new in within_objects(found)
-        if not (isinstance(only := new if old is ABSENT else old if new is ABSENT else None, dict) and only)
-    ]
+    return [path for path, old, new in within_objects(found) if not _is_whole_object(old, new)]
+
+
+def _is_whole_object(old: object, new: object) -> bool:
+    """Return whether a change adds or removes an object that has keys."""
+    if old is not ABSENT and new is not ABSENT:
+        return False
+    present = new if old is ABSENT else old
+    return isinstance(present, dict) and bool(present)
 
 
 def _bounded(effect: _Effect, paths: list[Path], depth: int) -> Iterator[Change]:

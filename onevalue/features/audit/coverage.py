@@ -124,7 +124,9 @@ def gaps_of(query: Query, pages: Mapping[str, Page], silent: Sequence[Gap], know
     ]
     for host in sorted(missing.keys() - {gap.host for gap in silent}):
         page, times = pages.get(host), missing[host]
-        reason = Reason.GONE if page is None else Reason.MISSING if page.durable else Reason.NO_JOURNAL
+        reason = Reason.GONE
+        if page is not None:
+            reason = Reason.MISSING if page.durable else Reason.NO_JOURNAL
         gaps.append(Gap(host, reason, None if None in times else max(filter(None, times), default=None)))
     since = query.since
     if query.after is not None:

@@ -12,7 +12,10 @@ from onevalue.replication.sync_messages import load_json
 
 PATH = "/peer/audit"
 
-_TEXT, _OPTIONAL_TEXT, _INTEGER, _TIME = (str,), (str, type(None)), (int,), (int, float)
+_TEXT = (str,)
+_OPTIONAL_TEXT = (str, type(None))
+_INTEGER = (int,)
+_TIME = (int, float)
 _ENTRY = (_TIME, _TEXT, _INTEGER, _TEXT, _TEXT, _OPTIONAL_TEXT, _OPTIONAL_TEXT, _TEXT, _TEXT, _TEXT, _TEXT)
 _RUN = (_TEXT, _TEXT, _INTEGER, _INTEGER, _TIME, _TIME)
 
@@ -30,7 +33,9 @@ def decode_query(body: bytes) -> Query:
     obj: Any = load_json(body, "an audit query")
     match obj:
         case {"path": list(path), "author": str(author), "limit": int(limit), "actions": bool(actions)}:
-            period, before, after = [obj.get("since"), obj.get("until")], obj.get("before"), obj.get("after")
+            period = [obj.get("since"), obj.get("until")]
+            before = obj.get("before")
+            after = obj.get("after")
             if (
                 _is_row(path, [_TEXT] * len(path))
                 and _is_row(period, (_TIME, _TIME))

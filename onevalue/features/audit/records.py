@@ -125,7 +125,9 @@ class Query(NamedTuple):
 
     def selects(self, entry: Mapping[str, Any]) -> bool:
         """Apply the filters to an entry's JSON, as log.py does in SQL."""
-        key, asked, event = f"{entry['key'].rstrip('.')}.", f"{path_text(self.path).rstrip('.')}.", entry["event"]
+        key = f"{entry['key'].rstrip('.')}."
+        asked = f"{path_text(self.path).rstrip('.')}."
+        event = entry["event"]
         encloses = event in {Event.DISMISS, Event.UNKNOWN} or "old_size" in entry or "new_size" in entry
         encloses |= any(isinstance(entry.get(side), list | dict) for side in ("old", "new"))
         is_within = not self.path or key.startswith(asked)

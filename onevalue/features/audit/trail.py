@@ -51,7 +51,9 @@ class Trail:
 
     async def receive(self, body: bytes) -> bytes:
         """Answer another node's query. Raise JournalError if the log is unreadable."""
-        query, name, tokens = decode_query(body), self._parts.store.host, self._world.access.tokens
+        query = decode_query(body)
+        name = self._parts.store.host
+        tokens = self._world.access.tokens
         if tokens is not None and not self._world.envelope.requires_encryption:
             # Anyone can make an unsigned call, so it gets only what an anonymous client gets.
             if not tokens.permits(None, Right.READ):
@@ -68,7 +70,9 @@ class Trail:
     async def audit(self, query: Query) -> Audit:
         """Return the first page of entries that match a query. A host that does not respond becomes a gap."""
         parts, reactor = self._parts, self._world.reactor
-        name, context, history = parts.store.host, parts.store.current.context, []
+        name = parts.store.host
+        context = parts.store.current.context
+        history = []
         merged, silent = _Merge(query), self._missing_hosts()
         try:
             history = await parts.journal.read(_history)

@@ -71,7 +71,9 @@ class BackupRoutes:
         return respond_json(request, {"notes": [n for hook in hooks for n in await hook(tokens, credit, dry_run)]})
 
     async def _restore_state(self, body: Body, client: WriteOptions, *, dry_run: bool) -> dict[str, object]:
-        parts, base, now = self._parts, self._parts.store.current, self._parts.wall_clock()
+        parts = self._parts
+        base = self._parts.store.current
+        now = self._parts.wall_clock()
         if body.optional("tag", (str,), base.tag) != base.tag:
             raise ProblemError(412, "someone has just written, so nothing was restored. Repeat the command")
         saved, left_s = _unpack(body.text("state"), now)

@@ -223,7 +223,9 @@ class Decider(Service):
 
     def _entered(self, _epoch: Epoch) -> None:
         """Switch to a new epoch. The outcome of writes that were proposed in the previous epoch is now unknown."""
-        self._replaced, self.readiness.emptied, self.readiness.never_voted = (), [], False
+        self._replaced = ()
+        self.readiness.emptied = []
+        self.readiness.never_voted = False
         self._proposer = self._new_proposer()
         for waiting in self._operations:
             if waiting.operation.sent:

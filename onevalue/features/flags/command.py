@@ -235,8 +235,10 @@ def _report(options: argparse.Namespace, old: Value, new: Value, out: TextIO, er
         if find(old, (*path, "enabled_for", kind, name)) is ABSENT:
             notes.append(f"{kind} has no {json_text(name)}, so nothing was removed")
     for kind, name in options.add:
-        notes += [f"{kind} is an attribute of the context. Did you mean {kind}s?"] * (kind in {"user", "segment"})
-        notes += [f"{json_text(name)} is one name. For several, repeat --add"] * ("," in name)
+        if kind in {"user", "segment"}:
+            notes.append(f"{kind} is an attribute of the context. Did you mean {kind}s?")
+        if "," in name:
+            notes.append(f"{json_text(name)} is one name. For several, repeat --add")
     err.writelines(f"onevalue: written, and {printable(each)}\n" for each in notes)
 
 

@@ -32,7 +32,9 @@ class FlagHealth:
     _log = Logger(namespace="onevalue.flags")
 
     def __init__(self, parts: Parts, *, has_ofrep: bool, has_flagd: bool) -> None:
-        self._store, self._seconds, self._has_flagd = parts.store, parts.clock.seconds, has_flagd
+        self._store = parts.store
+        self._seconds = parts.clock.seconds
+        self._has_flagd = has_flagd
         self._lines = LimitedLog(self._log, self._seconds)
         self._state: State | None = None
         self._export = self._written = export({})

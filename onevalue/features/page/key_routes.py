@@ -94,7 +94,9 @@ class KeyRoutes:
         except NoJsonError as error:
             raise ProblemError(400, error.what, extras={"excerpt": error.excerpt}) from None
         new = patched(state.value, patch)
-        named, stage, refusal = [each for each, _ in leaves(patch)], state.stage, None
+        named = [each for each, _ in leaves(patch)]
+        stage = state.stage
+        refusal = None
         authorizer = self._context.access.dry_run_authorizer_of(request)
         try:
             await self._context.writer.dry_run().change(lambda _: new, WriteOptions(authorizer=authorizer), named)

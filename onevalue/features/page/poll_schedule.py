@@ -25,7 +25,9 @@ class PollSchedule:
         return None if at == inf else at
 
     def asked(self, now: float) -> None:
-        self._asked_at, self._wanted_at, self._in_progress = now, inf, True
+        self._asked_at = now
+        self._wanted_at = inf
+        self._in_progress = True
 
     def ended(self, now: float, *, all_in_sync: bool) -> None:
         """Record that the poll has ended, and request another unless all members are in sync."""

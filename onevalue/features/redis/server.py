@@ -310,5 +310,9 @@ def error_text(error: OneValueError) -> str:
     """Format an error as a Redis error message. Clients that recognize the prefix LOADING will retry."""
     if isinstance(error, RefusalError):
         return str(error)
-    prefix = "LOADING" if isinstance(error, NotReadyError) else "NOPERM" if isinstance(error, ForbiddenError) else "ERR"
+    prefix = "ERR"
+    if isinstance(error, NotReadyError):
+        prefix = "LOADING"
+    elif isinstance(error, ForbiddenError):
+        prefix = "NOPERM"
     return f"{prefix} {error}"

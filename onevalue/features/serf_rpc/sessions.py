@@ -43,7 +43,10 @@ class RpcSession:
         stops = [*self._streams.values(), *self._queries.values()]
         if self._monitor is not None:
             stops.append(self._monitor[1])
-        self._streams, self._queries, self._monitor, self._received = {}, {}, None, {}
+        self._streams = {}
+        self._queries = {}
+        self._monitor = None
+        self._received = {}
         for stop in stops:
             stop()
 

@@ -156,7 +156,9 @@ def _document_of(response: Response) -> Document:
 
 
 def _row(grant: Document) -> list[str]:
-    expires = "never" if grant["expires"] is None else "expired" if grant["expired"] else utc(grant["expires"])
+    expires = "never"
+    if grant["expires"] is not None:
+        expires = "expired" if grant["expired"] else utc(grant["expires"])
     scopes = (cell(",".join(grant[name]) or None) for name in ("write", "rollout"))
     return [cell(grant["name"]), *scopes, expires, utc(grant["created"]), cell(grant["created_by"] or None)]
 

@@ -17,7 +17,9 @@ from onevalue.replication.feature_calls import MemberCalls
 
 def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
     """Load the ledger, and hook it into access checks, replication and the health report."""
-    reactor, replicator, fleet = world.reactor, parts.replicator, parts.fleet
+    reactor = world.reactor
+    replicator = parts.replicator
+    fleet = parts.fleet
     registry = Registry(
         reactor=reactor,
         wall_clock=world.wall_clock,

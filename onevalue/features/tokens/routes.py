@@ -77,7 +77,9 @@ class TokenRoutes:
 
     async def restore(self, saved: Mapping[str, str], credit: tuple[str, str], dry_run: bool) -> list[str]:
         """Merge a backup's grants and revocations into the ledger, in which a revocation always wins."""
-        registry, now, entries = self._registry, self._context.wall_clock(), parse_entries(saved)
+        registry = self._registry
+        now = self._context.wall_clock()
+        entries = parse_entries(saved)
         if self._context.access.tokens is None or not registry.is_enabled:
             return ["no token is restored: this node needs --key-file and --token-file. Add them, and restore again"]
         await self._sync.catch_up(self._peers())

@@ -56,7 +56,9 @@ class Expirer(Service):
             self._next_tick = self._reactor.callLater(0, self._tick)  # an observer of the store must not write
 
     def _tick(self) -> None:
-        state, due, now = self._store.current, self._countdown.due, self._reactor.seconds()
+        state = self._store.current
+        due = self._countdown.due
+        now = self._reactor.seconds()
         members = self._membership.members()
         hosts = [member.name for member in members if member.is_present and HTTP_TAG in member.tags]
         expired = self._schedule.take_due(due, hosts, now)

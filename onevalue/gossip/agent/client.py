@@ -296,7 +296,9 @@ class AgentConnection(Protocol):
             return
         self.why_lost = why
         self._incoming.close()
-        waiting, self._waiting, self._followed = list(self._waiting.values()), {}, {}
+        waiting = list(self._waiting.values())
+        self._waiting = {}
+        self._followed = {}
         self.transport.abortConnection()
         for each in waiting:
             if not each.response.called:

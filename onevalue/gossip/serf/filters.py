@@ -74,7 +74,9 @@ class Expression:
         import re2  # type: ignore[import-untyped]  # noqa: PLC0415
 
         options = re2.Options()
-        options.max_mem, options.never_capture, options.log_errors = EXPRESSION_MEMORY_MAX, True, False
+        options.max_mem = EXPRESSION_MEMORY_MAX
+        options.never_capture = True
+        options.log_errors = False
         try:
             self._compiled = re2.compile(b"^%b$" % pattern if whole else pattern, options)
         except re2.error as error:

@@ -24,7 +24,9 @@ def compress(data: bytes) -> bytes:
         return _EMPTY
     out = bytearray()
     pending, pending_bits = _CLEAR, _WIDTH_MIN
-    width, high, limit = _WIDTH_MIN, _EOF, 1 << _WIDTH_MIN
+    width = _WIDTH_MIN
+    high = _EOF
+    limit = 1 << _WIDTH_MIN
     table: dict[int, int] = {}
     current = data[0]
     rest = memoryview(data)[1:]
@@ -46,7 +48,9 @@ def compress(data: bytes) -> bytes:
         if high == _CODE_LAST:
             pending |= _CLEAR << pending_bits
             pending_bits += width
-            width, high, limit = _WIDTH_MIN, _EOF, 1 << _WIDTH_MIN
+            width = _WIDTH_MIN
+            high = _EOF
+            limit = 1 << _WIDTH_MIN
             table.clear()
         else:
             table[key] = high
@@ -73,7 +77,9 @@ def decompress(data: bytes, size_max: int) -> bytes:  # noqa: C901, PLR0912 - on
     """
     out = bytearray()
     pending = pending_bits = pos = 0
-    width, high, limit = _WIDTH_MIN, _EOF, 1 << _WIDTH_MIN
+    width = _WIDTH_MIN
+    high = _EOF
+    limit = 1 << _WIDTH_MIN
     table = _LITERALS.copy()
     last = b""  # what the code before stood for; nothing after a clear, or when the table is full
     while True:
@@ -88,7 +94,9 @@ def decompress(data: bytes, size_max: int) -> bytes:  # noqa: C901, PLR0912 - on
         pending >>= width
         pending_bits -= width
         if code == _CLEAR:
-            width, high, limit = _WIDTH_MIN, _EOF, 1 << _WIDTH_MIN
+            width = _WIDTH_MIN
+            high = _EOF
+            limit = 1 << _WIDTH_MIN
             del table[len(_LITERALS) :]
             last = b""
             continue

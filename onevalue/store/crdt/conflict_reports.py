@@ -80,7 +80,9 @@ def hiding_overrides(view: View, lost: Conflict) -> list[Override]:
 
 
 def _repair(view: View, lost: Conflict, *, is_hidden: bool) -> Patch:
-    path, text, overridden = lost.path, lost.text, {each.path for each in view.context.overrides}
+    path = lost.path
+    text = lost.text
+    overridden = {each.path for each in view.context.overrides}
     if text is None or (not path and isinstance(view.visible, dict)):
         return {}
     for parent in (path[:end] for end in range(len(path))):

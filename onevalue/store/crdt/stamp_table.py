@@ -36,7 +36,9 @@ class StampTable(dict[Path, Stamp]):
 
     def stamped(self, stamps: Mapping[Path, Stamp], permanent: Value) -> "StampTable":
         """Return the table in which these keys have these stamps. Keys that `permanent` lacks become tombstones."""
-        draft, changes, gone = StampTable(self), dict[Path, Stamp | None](), set[Path]()
+        draft = StampTable(self)
+        changes = dict[Path, Stamp | None]()
+        gone = set[Path]()
         for path in sorted(stamps, key=len):  # parents first: an entry that would be inherited anyway is omitted
             stamp, old = stamps[path], draft.pop(path, None)
             if is_gone := value_at(permanent, path) is ABSENT:
@@ -119,7 +121,9 @@ class StampTable(dict[Path, Stamp]):
         keys: dict[Path, dict[str, int | None]] = defaultdict(dict)
         fields: dict[str, Any] = {"objects": [], "names": [*names]}
         for path, stamp in zip(paths, stamps, strict=True):
-            index = None if stamp is None else ~writes[stamp] if path in self.removed else writes[stamp]
+            index = None
+            if stamp is not None:
+                index = ~writes[stamp] if path in self.removed else writes[stamp]
             if path:
                 keys[path[:-1]][path[-1]] = index
             else:

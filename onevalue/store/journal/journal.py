@@ -142,7 +142,9 @@ class Journal:
         assert self._next_commit is None, "one commit at a time"
         if self.refusal is not None:
             return fail(JournalError(self.refusal))
-        self._states, self._writes, self._next_commit = states, writes, Deferred()
+        self._states = states
+        self._writes = writes
+        self._next_commit = Deferred()
         committed = self._next_commit
         self._flush()
         return committed
@@ -311,7 +313,9 @@ class Journal:
         self._timer, self._is_due = None, False
         entries = [HistoryEntry(state, Source.SET) for state in self._states]
         writes, self._writes = self._writes if entries else (), ()
-        self._in_progress, self._states, self._next_commit = self._next_commit, (), None
+        self._in_progress = self._next_commit
+        self._states = ()
+        self._next_commit = None
         backlog, self._backlog = self._backlog, Backlog()
         if entries and backlog.received is not None and entries[-1].state < backlog.received.state:
             # It arrived after the writes were validated, so it may lack them, and would replace them after a crash.
@@ -376,7 +380,9 @@ class Journal:
 
     def _refuse_waiting(self, problem: str) -> None:
         self._waiters.fail_all(problem)
-        committed, self._next_commit, self._states = self._next_commit, None, ()
+        committed = self._next_commit
+        self._next_commit = None
+        self._states = ()
         voted, self._vote_waiter = self._vote_waiter, None
         _end(committed, JournalError(problem))
         _end(voted, JournalError(problem))

@@ -80,7 +80,9 @@ def read_history(connection: sqlite3.Connection, limit: int) -> list[HistoryEntr
 
     Damaged entries are left out.
     """
-    credit_of, changes_of, layers_of = credits_in(connection), changes_in(connection), layers_in(connection)
+    credit_of = credits_in(connection)
+    changes_of = changes_in(connection)
+    layers_of = layers_in(connection)
     entries: list[HistoryEntry] = []
     size = 0
     is_copy = has_table(connection, "copied")

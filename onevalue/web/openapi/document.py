@@ -68,7 +68,10 @@ def document(version: str, value_size_max: int, routes: Sequence[Route], feature
 
 def _operation(route: Route) -> Part:
     """Return the operation of a route, adding the responses that its method, path and parameters imply."""
-    method, path, parameters, body = route.method, route.path, route.parameters, route.body
+    method = route.method
+    path = route.path
+    parameters = route.parameters
+    body = route.body
     reads, under_v1 = method == "GET", path.startswith("/v1/")
     etag: Part = {"headers": {"ETag": ref("ETag", "headers")}} if "If-None-Match" in parameters else {}
     needs_token = route.level is not Level.OPEN

@@ -293,7 +293,9 @@ class _ChunkProducer:
 
 def _pieces(entries: Sequence[HistoryEntry], history_max: int) -> Iterator[bytes]:
     """Yield the response's JSON in chunks of about PIECE_SIZE."""
-    piece, size, written = bytearray(b'{"history": ['), 0, 0
+    piece = bytearray(b'{"history": [')
+    size = 0
+    written = 0
     for entry in entries:
         more = {"changes": serialize_changes(entry.changes)} if entry.changes else {}
         text = state_text(entry.state, {"source": entry.source.value, **more})

@@ -61,7 +61,9 @@ class LimitedRequest(Request):
 
     def requestReceived(self, command: bytes, path: bytes, version: bytes) -> None:
         self.content.seek(0)
-        self.method, self.uri, self.clientproto = command, path, version
+        self.method = command
+        self.uri = path
+        self.clientproto = version
         self.path, _, query = path.partition(b"?")
         self.args = parse_qs(query, True) if query else {}
         site = self.channel.site

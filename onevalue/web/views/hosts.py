@@ -43,7 +43,9 @@ async def serialize_hosts(context: Context) -> dict[str, object]:
             name, condition = member.name, fleet.condition(member)
             reasons = {"failed": hosts.failing.get(name), "trouble": _problem(context, hosts, name)}
             unhealthy = condition in URGENT or any(why is not None for why in reasons.values())
-            chosen = urgent if unhealthy else here if name == context.name else others
+            chosen = here if name == context.name else others
+            if unhealthy:
+                chosen = urgent
             if len(chosen) < MEMBERS_LISTED_MAX:
                 on = None if stage is None else name in stage.on
                 chosen.append(_member(context, member, condition) | _known(in_stage=on, **reasons))

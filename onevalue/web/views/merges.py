@@ -22,7 +22,9 @@ def serialize_conflicts(state: State, *, as_strings: bool = False) -> list[dict[
     """
 
     def decoded(text: bytes | None) -> object:
-        return None if text is None else text.decode() if as_strings else json.loads(text)
+        if text is None:
+            return None
+        return text.decode() if as_strings else json.loads(text)
 
     return [
         {
