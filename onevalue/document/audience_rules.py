@@ -43,7 +43,9 @@ def numbers_among(names: Collection[str]) -> set[float]:
     for name in names:
         if _INTEGER.fullmatch(name):
             numbers.add(int(name))
-        elif (number := _parse_number(name)) and f"{number:.15g}" == name:
+            continue
+        number = _parse_number(name)
+        if number and f"{number:.15g}" == name:
             numbers.add(number)
     return numbers
 

@@ -33,7 +33,8 @@ _MASK = 0xFFFFFFFF
 
 
 def murmur3(data: bytes) -> int:
-    state, blocks = 0, len(data) // 4
+    state = 0
+    blocks = len(data) // 4
     for block in struct.unpack_from(f"<{blocks}I", data):
         mixed = block * 0xCC9E2D51 & _MASK
         state ^= (mixed << 15 | mixed >> 17) * 0x1B873593 & _MASK
@@ -107,11 +108,12 @@ class Audience:
         self.percent: float = 0
         self.lists: dict[str, frozenset[str]] = {}  # by attribute, or "users"
         self.segments: dict[str, Audience] = {}
-        self.problems: list[str] = (
-            [] if isinstance(entries, dict) else ['an audience must be an object such as {"percent": 10}']
-        )
-        for key, given in sorted(entries.items()) if isinstance(entries, dict) else ():
-            self.problems += self._add(key, given, segments)
+        self.problems: list[str] = []
+        if isinstance(entries, dict):
+            for key, given in sorted(entries.items()):
+                self.problems += self._add(key, given, segments)
+        else:
+            self.problems.append('an audience must be an object such as {"percent": 10}')
         self._seed = hashlib.sha256(name.encode()).hexdigest()[:8]
         self._share = round(self.percent * BUCKETS / PERCENT)
         self._listings = [_Listing(key, names) for key, names in self.lists.items()]
@@ -141,7 +143,7 @@ class Audience:
                 yield "a segment cannot contain segments"
             elif name in segments:
                 self.segments[name] = segments[name]
-                yield from (f"segment {shown(name)}: {each}" for each in segments[name].problems[:1])
+                yield from (f"segment {shown(name)}: {problem}" for problem in segments[name].problems[:1])
             else:
                 yield f"segment {shown(name)} does not exist"
 
@@ -152,7 +154,7 @@ class Audience:
             return True
         if self._listings and self._listed_in(user, attributes):
             return True
-        return bool(self.segments) and any(each.matches(user, attributes) for each in self.segments.values())
+        return bool(self.segments) and any(segment.matches(user, attributes) for segment in self.segments.values())
 
     def reason(self, user: object, attributes: Mapping[str, object]) -> str | None:
         if key := self._listed_in(text_of(user), attributes):
@@ -184,7 +186,7 @@ class Audience:
 
     @property
     def is_everyone(self) -> bool:
-        return self._share == BUCKETS or any(each.is_everyone for each in self.segments.values())
+        return self._share == BUCKETS or any(segment.is_everyone for segment in self.segments.values())
 
     @cached_property
     def tests(self) -> list[Value]:
@@ -221,15 +223,20 @@ class Audience:
         parts = [f"{self.percent:g}% of users"] if self.percent else []
         for key, names in self._named():
             listed = first_few([*map(shown, sorted(names))], NAMES_SHOWN_MAX)
-            is_noun = key in {"users", "segments"}
-            parts.append(f"the {_noun(key, len(names))} {listed}" if is_noun else f"users with {shown(key)} {listed}")
+            if key in {"users", "segments"}:
+                parts.append(f"the {_noun(key, len(names))} {listed}")
+            else:
+                parts.append(f"users with {shown(key)} {listed}")
         return ", and ".join(parts) or "nobody"
 
     def summary(self) -> str:
         """Return a label such as "25% + 2 users"."""
         parts = [f"{self.percent:g}%"] if self.percent else []
         for key, names in self._named():
-            parts.append(f"{len(names)} {_noun(key, len(names))}" if key in {"users", "segments"} else shown(key))
+            if key in {"users", "segments"}:
+                parts.append(f"{len(names)} {_noun(key, len(names))}")
+            else:
+                parts.append(shown(key))
         return " + ".join(parts) or "nobody"
 
     def _named(self) -> list[tuple[str, frozenset[str]]]:

@@ -65,24 +65,27 @@ def differing_names(one: dict[str, Any], other: dict[str, Any]) -> Mapping[str, 
         return one or other
     # A patch leaves most of a large document shared, and identity is the cheapest comparison.
     names = dict.fromkeys(compress(one, map(is_not, one.values(), map(other.get, one, repeat(ABSENT)))))
-    if extra := len(other) + sum(name not in other for name in names) - len(one):  # usually the last ones
+    extra = len(other) + sum(name not in other for name in names) - len(one)
+    if extra:  # names that only `other` has, which are usually its last ones
         names |= dict.fromkeys([*islice(filterfalse(one.__contains__, reversed(other)), extra)][::-1])
     unequal = {name: None for name in names if one.get(name, ABSENT) != other.get(name, ABSENT)}
     rest = [name for name in names if name not in unequal]
     # `!=` misses a change from 0 to false. One comparison of all other keys rules that out faster than one of each.
-    return unequal if is_same([one[name] for name in rest], [other[name] for name in rest]) else names
+    if is_same([one[name] for name in rest], [other[name] for name in rest]):
+        return unequal
+    return names
 
 
 def changed_paths(old: Value, new: Value) -> list[Path]:
-    return [each.path for each in differences(old, new)]
+    return [difference.path for difference in differences(old, new)]
 
 
 def within_objects(found: Iterable[Difference]) -> list[Difference]:
     """Return each difference, followed by one for every key in an object that it adds, removes or replaces."""
     result = []
-    for each in found:
-        result.append(each)
-        path, old, new = each
+    for difference in found:
+        result.append(difference)
+        path, old, new = difference
         if isinstance(old, dict):
             result += within_objects([Difference((*path, name), item, ABSENT) for name, item in old.items()])
         elif isinstance(new, dict):
@@ -101,9 +104,12 @@ def within_lists(found: Iterable[Difference]) -> Iterator[Difference]:
         start = next((at for at in range(length) if one[at] != other[at]), length)
         end = next((at for at in range(length - start) if one[-1 - at] != other[-1 - at]), length - start)
         pairs = zip_longest(old[start : len(old) - end], new[start : len(new) - end], fillvalue=ABSENT)
-        for each in (Difference((*path, str(at)), *pair) for at, pair in enumerate(pairs, start)):
-            are_lists = isinstance(each.old, list) and isinstance(each.new, list)  # compared by marshal alone
-            yield from within_lists([each] if are_lists else differences(each.old, each.new, each.path))
+        for at, pair in enumerate(pairs, start):
+            element = Difference((*path, str(at)), *pair)
+            if isinstance(element.old, list) and isinstance(element.new, list):  # compared by marshal alone
+                yield from within_lists([element])
+            else:
+                yield from within_lists(differences(element.old, element.new, element.path))
 
 
 def merged(base: Value, ours: Value, theirs: Value, path: Path = ()) -> Value:
@@ -121,8 +127,12 @@ def merged(base: Value, ours: Value, theirs: Value, path: Path = ()) -> Value:
         return theirs
     if not (isinstance(base, dict) and isinstance(ours, dict) and isinstance(theirs, dict)):
         raise MergeConflictError(path)
-    sides = {name: (base.get(name, ABSENT), ours.get(name, ABSENT), theirs.get(name, ABSENT)) for name in ours | theirs}
-    return {name: item for name, each in sides.items() if (item := merged(*each, (*path, name))) is not ABSENT}
+    result = {}
+    for name in ours | theirs:
+        item = merged(base.get(name, ABSENT), ours.get(name, ABSENT), theirs.get(name, ABSENT), (*path, name))
+        if item is not ABSENT:
+            result[name] = item
+    return result
 
 
 def first_difference(old: Sequence[T], new: Sequence[T]) -> int:
@@ -140,7 +150,7 @@ def json_excerpt(text: bytes, start: int, size_max: int) -> str:
 
 def writer_at(path: Path, writers: Mapping[Path, T]) -> T | None:
     """Return the last of the writers whose key is at or above `path`."""
-    return next((each for key, each in reversed([*writers.items()]) if path[: len(key)] == key), None)
+    return next((writer for key, writer in reversed([*writers.items()]) if path[: len(key)] == key), None)
 
 
 def clipped(text: str, start: int = 0) -> str:
@@ -155,7 +165,8 @@ def clipped(text: str, start: int = 0) -> str:
 
 def diff_lines(old: Value, new: Value, path: Path) -> list[str]:
     """Return a bounded diff of the values at `path`, with lines such as `.hosts.7: "a" -> "b"`."""
-    found, lines = [*within_lists(differences(old, new, path))], []
+    found = [*within_lists(differences(old, new, path))]
+    lines = []
     for key, *sides in found[:DIFFERENCES_SHOWN_MAX]:
         texts = ["nothing" if side is ABSENT else canonical(side).decode() for side in sides]
         start = max(0, first_difference(*texts) - _CONTEXT_LENGTH)

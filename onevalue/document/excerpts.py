@@ -11,13 +11,15 @@ _NO_WIDTH = ("Mn", "Me", "Cf")  # combining accents and joiners
 
 
 def located(text: str, at: int, what: str) -> NoJsonError:
+    """Return the error for a mistake at offset `at`, with its line number and an excerpt."""
     return NoJsonError(what, text.count("\n", 0, at) + 1, excerpt(text, at))
 
 
 def excerpt(text: str, at: int) -> str:
     """Return the line around offset `at`, with a caret below it; "" if the line is blank."""
     start = text.rfind("\n", 0, at) + 1
-    line, column = text[start:].partition("\n")[0].rstrip(), at - start
+    line = text[start:].partition("\n")[0].rstrip()
+    column = at - start
     if not line:
         return ""
     first = max(0, column - SHOWN_MAX // 2) if len(line) > SHOWN_MAX else 0

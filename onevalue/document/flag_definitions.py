@@ -28,14 +28,14 @@ def is_whole_flag(item: Value) -> bool:
 def labels(metadata: Value) -> dict[str, Value]:
     """Return the scalar fields of metadata. Python's provider rejects a document that has others."""
     found = metadata.items() if isinstance(metadata, dict) else ()
-    return {name: each for name, each in found if name and isinstance(each, str | int | float)}
+    return {name: value for name, value in found if name and isinstance(value, str | int | float)}
 
 
 def definition_of(flag: Mapping[str, Value], rules: Rules) -> dict[str, Value]:
     """Return a valid flag in the form that all providers accept. They reject unknown fields."""
     found = {"state": flag["state"], "variants": flag["variants"], "defaultVariant": _name(_default_of(flag)) or None}
     optional = {"targeting": rules.portable(flag.get("targeting")), "metadata": labels(flag.get("metadata"))}
-    return found | {name: each for name, each in optional.items() if each}
+    return found | {name: value for name, value in optional.items() if value}
 
 
 def _default_of(flag: Mapping[str, Value]) -> Value:
@@ -50,7 +50,8 @@ def faults_of(flag: Mapping[str, Value], rules: Rules) -> Iterator[str]:
         yield 'variants must be an object such as {"on": true, "off": false}'
         return
     yield from faults_of_variants(variants)
-    default, targeting = _default_of(flag), flag.get("targeting")
+    default = _default_of(flag)
+    targeting = flag.get("targeting")
     if default not in (None, "") and _name(default) not in variants:
         yield f"defaultVariant is {shown(default)}, but {_names(variants)}"
     if targeting and not isinstance(targeting, dict):
@@ -61,15 +62,18 @@ def faults_of(flag: Mapping[str, Value], rules: Rules) -> Iterator[str]:
 
 def missing_variant(flag: Mapping[str, Value], rules: Rules) -> str:
     """Return an error if the rule of a valid flag can select a variant that does not exist, else ""."""
-    variants, targeting = flag["variants"], flag.get("targeting")
+    variants = flag["variants"]
+    targeting = flag.get("targeting")
     if not targeting or not isinstance(variants, dict) or rules.fault(targeting):
         return ""
     missing = min(rules.outcomes(targeting) - variants.keys(), default=None)
-    return "" if missing is None else f"targeting returns {shown(missing)}, but {_names(variants)}"
+    if missing is None:
+        return ""
+    return f"targeting returns {shown(missing)}, but {_names(variants)}"
 
 
 def faults_of_variants(variants: Mapping[str, Value]) -> Iterator[str]:
-    kinds = {_KINDS.get(type(each), "null"): name for name, each in variants.items()}
+    kinds = {_KINDS.get(type(value), "null"): name for name, value in variants.items()}
     if "null" in kinds:
         yield f"variant {shown(kinds['null'])} must not be null"
     elif len(kinds) > 1:

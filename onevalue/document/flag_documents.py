@@ -29,25 +29,29 @@ CHARACTERS_DIFFERENT_MAX = 3  # a name and its misspelling differ by at most thi
 def flag_warnings(value: Value, exported: Export | None = None) -> list[str]:
     """Return a warning for each mistake, up to WARNINGS_MAX. `exported` is the document's export, if there is one."""
     found = list(islice(_warnings(value, exported or export(value)), WARNINGS_MAX + 1))
-    return found if len(found) <= WARNINGS_MAX else [*found[:WARNINGS_MAX], "the flags have further errors"]
+    if len(found) > WARNINGS_MAX:
+        return [*found[:WARNINGS_MAX], "the flags have further errors"]
+    return found
 
 
 def _warnings(value: Value, exported: Export) -> Iterator[str]:
     if not isinstance(value, dict):
         return
-    form, flags = '{"flags": {"sale": ...}}', value.get("flags")
+    form = '{"flags": {"sale": ...}}'
+    flags = value.get("flags")
     if is_whole_flag(value):
         yield f"programs cannot use the flag because it has no name: use {form}"
     if any(isinstance(item, dict) and item.keys() >= {"variations", "defaultRule"} for item in value.values()):
         yield f"programs cannot use flags in GO Feature Flag's format: use flagd's, as in {form}"
-    if isinstance(flags, list) and any(is_flag(each) and not isinstance(each.get("key"), str) for each in flags):
+    if isinstance(flags, list) and any(is_flag(item) and not isinstance(item.get("key"), str) for item in flags):
         yield "programs cannot use a flag in the list `flags` unless it has a `key`"
-    if any(each.kind is FLAGD and is_entry(each.path) for each in exported.named.values()):
-        yield from (f"programs cannot use the flags' metadata: {each}" for each in _of_metadata(value.get("metadata")))
+    if any(flag.kind is FLAGD and is_entry(flag.path) for flag in exported.named.values()):
+        for mistake in _of_metadata(value.get("metadata")):
+            yield f"programs cannot use the flags' metadata: {mistake}"
     for name, flag in exported.named.items():
         if name == flag.name and isinstance(flag.source, dict):
             what = "part of flag" if flag.audience else "flag"
-            yield from (f"programs cannot use {what} {shown(name)}: {each}" for each in _mistakes(flag))
+            yield from (f"programs cannot use {what} {shown(name)}: {mistake}" for mistake in _mistakes(flag))
 
 
 def _mistakes(flag: ExportedFlag) -> Iterator[str]:
@@ -64,13 +68,14 @@ def _mistakes(flag: ExportedFlag) -> Iterator[str]:
 
 def _of_metadata(metadata: Value) -> Iterator[str]:
     if isinstance(metadata, dict):
-        wrong = [name for name, each in metadata.items() if not isinstance(each, str | int | float)]
+        wrong = [name for name, value in metadata.items() if not isinstance(value, str | int | float)]
         yield from (f"metadata.{shown(name)} must be a string, a number or a boolean" for name in wrong)
     elif metadata is not None:
         yield "metadata must be an object"
 
 
 def _misspelt(flag: Mapping[str, Value]) -> dict[str, str]:
+    """Map each missing field of a flag to the field that is probably its misspelling."""
     others = [name for name in flag if name not in FLAG_FIELDS]
     lacking = [name for name in FLAG_FIELDS if name not in flag] if others else []
     found: dict[str, str] = {}

@@ -219,11 +219,11 @@ class Export:
         kind = kind_of(item, path)
         is_named = depth == 1 or (depth <= PATH_DEPTH_MAX and len(name) <= PATH_LENGTH_MAX)
         if path == ("flags",):
-            for step, key, each in entries_of_flags(item):
-                self._add(key, (*path, step), each, 1)
+            for step, key, child in entries_of_flags(item):
+                self._add(key, (*path, step), child, 1)
         elif kind is GROUP:
-            for key, each in item.items():
-                self._add(f"{name}.{key}", (*path, key), each, depth + 1)
+            for key, child in item.items():
+                self._add(f"{name}.{key}", (*path, key), child, depth + 1)
         segments = self._segments_of(path, item["enabled_for"]) if kind is AUDIENCE else {}
         if is_named and kind is GROUP:
             self._groups.append((name, path, item))
@@ -237,22 +237,26 @@ class Export:
             return old
         flag = ExportedFlag(name, path, kind, item)
         if kind is AUDIENCE:
-            flag.enabled, flag.audience = item.get("enabled") is True, Audience(item["enabled_for"], name, segments)
+            flag.enabled = item.get("enabled") is True
+            flag.audience = Audience(item["enabled_for"], name, segments)
         elif kind is FLAGD:
-            flag.rules, flag.fault = self._rules, next(faults_of(item, self._rules), "")
+            flag.rules = self._rules
+            flag.fault = next(faults_of(item, self._rules), "")
         return flag
 
     def _segments_of(self, path: Path, entries: Value) -> dict[str, Audience]:
         """Return the segments that a flag uses. Each is in the nearest enclosing `segments` that has its name."""
         self._private.add(path)
-        names, found = find(entries, ("segments",)), {}
+        names = find(entries, ("segments",))
+        found = {}
         for name, listed in names.items() if isinstance(names, dict) else ():
             places = ((*path[:end], "segments", name) for end in reversed(range(len(path))))
-            place = next((each for each in places if find(self._document, each, None) is not None), None)
+            place = next((candidate for candidate in places if find(self._document, candidate, None) is not None), None)
             if place is None:
                 continue
             if place not in self._segments:
-                old, source = self._old[1].get(place), find(self._document, place)
+                old = self._old[1].get(place)
+                source = find(self._document, place)
                 is_current = old is not None and is_same(old.entries, source)
                 self._segments[place] = old if old and is_current else Audience(source, name_of(place))
                 self._private.update([place] if isinstance(source, dict | list) else ())
@@ -266,18 +270,21 @@ class Export:
         def public(item: Value, path: Path) -> Value:
             if path not in parents or not isinstance(item, dict):
                 return item
-            return {key: public(each, at) for key, each in item.items() if (at := (*path, key)) not in self._private}
+            children = {key: child for key, child in item.items() if (*path, key) not in self._private}
+            return {key: public(child, (*path, key)) for key, child in children.items()}
 
         for name, path, item in self._groups:
-            old, new = self._old[0].get(path), ExportedFlag(name, path, GROUP, item)
+            old = self._old[0].get(path)
+            new = ExportedFlag(name, path, GROUP, item)
             new.value = public(item, path)
             is_current = old is not None and is_same(old.source, item) and is_same(old.value, new.value)
             self._by_path[path] = old if old and is_current else new
 
     def _assign_names(self) -> None:
         flags = [self._by_path[path] for path in sorted(self._by_path)]
-        names = [(f"flags.{each.name}" if is_entry(each.path) else each.name, each) for each in flags]
-        for name, flag in [*names, *((each.name, each) for each in flags if is_entry(each.path))]:
+        names = [(f"flags.{flag.name}" if is_entry(flag.path) else flag.name, flag) for flag in flags]
+        short_names = [(flag.name, flag) for flag in flags if is_entry(flag.path)]
+        for name, flag in names + short_names:
             if name in self.named:
                 self.shadowed.append((name, self.named[name]))
             self.named[name] = flag
@@ -290,7 +297,8 @@ class Export:
     @cached_property
     def public(self) -> dict[str, ExportedFlag]:
         """What browsers may request, valid or not: only `flags` if that key exists, and no segment that is in use."""
-        is_limited, segments = "flags" in self._document, self._private & self._segments.keys()
+        is_limited = "flags" in self._document
+        segments = self._private & self._segments.keys()
         return {
             name: flag
             for name, flag in self.named.items()
@@ -379,10 +387,12 @@ def rules_of(document: Value) -> Rules:
 def entries_of_flags(flags: Value) -> Iterator[tuple[str, str, Value]]:
     """Yield the path step, name and value of each entry of `flags`. flagd also allows a list of flags with a `key`."""
     if isinstance(flags, dict):
-        yield from ((name, name, each) for name, each in flags.items())
-    for index, each in enumerate(flags if isinstance(flags, list) else ()):
-        if isinstance(each, dict) and isinstance(name := each.get("key"), str):
-            yield str(index), name, each
+        yield from ((name, name, flag) for name, flag in flags.items())
+    elif isinstance(flags, list):
+        for index, flag in enumerate(flags):
+            name = flag.get("key") if isinstance(flag, dict) else None
+            if isinstance(name, str):
+                yield str(index), name, flag
 
 
 def is_entry(path: Path) -> bool:

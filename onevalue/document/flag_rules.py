@@ -55,7 +55,7 @@ class Rules:
     def fault(self, rule: Value, *, fatal: bool = False) -> str:
         """Return the first error in a rule, or "". With `fatal`, ignore wrong arguments, which evaluators tolerate."""
         if isinstance(rule, list):
-            faults = (self.fault(each, fatal=fatal) for each in rule if isinstance(each, dict | list))
+            faults = (self.fault(item, fatal=fatal) for item in rule if isinstance(item, dict | list))
             return next(filter(None, faults), "")
         if not isinstance(rule, dict) or not rule:
             return ""
@@ -66,7 +66,8 @@ class Rules:
             return self._shared_rule(given, fatal=fatal)[0]
         if name not in OPERATORS:
             return f"unknown operator {shown(name)}{_hint(name)}"
-        return ("" if fatal else _fault_of_arguments(name, _arguments(given))) or self.fault(given, fatal=fatal)
+        own_fault = "" if fatal else _fault_of_arguments(name, _arguments(given))
+        return own_fault or self.fault(given, fatal=fatal)
 
     def outcomes(self, rule: Value) -> frozenset[str]:
         """Return the variant names that a valid rule can evaluate to. Only names written as literals are found."""
@@ -93,7 +94,7 @@ class Rules:
             case "and":  # returns the first falsy argument
                 outcomes = (self._all(found[:-1]) & _FALSY) | self._all(found[-1:])
             case "fractional":
-                outcomes = self._all([each[0] for each in _buckets(found) if isinstance(each, list) and each])
+                outcomes = self._all([bucket[0] for bucket in _buckets(found) if isinstance(bucket, list) and bucket])
             case _:
                 outcomes = frozenset(("true", "false") if name in _TESTS else ())
         return outcomes
@@ -108,18 +109,19 @@ class Rules:
             case {"$ref": str(name)}:
                 return self._portable_shared(name)[0]
             case dict():
-                found: Value = {name: self.portable(each) for name, each in rule.items()}
-                present: list[Value] = [{"!==": [each, None]} for each in _compared_with_string(rule)]
+                found: Value = {name: self.portable(arguments) for name, arguments in rule.items()}
+                present: list[Value] = [{"!==": [attribute, None]} for attribute in _compared_with_string(rule)]
                 return {"and": [*present, found]} if present else found
             case list():
-                return [self.portable(each) for each in rule]
+                return [self.portable(item) for item in rule]
             case float() if rule.is_integer() and abs(rule) < WHOLE_MAX:
                 return int(rule)
         return rule
 
     def repeated_size(self, rule: Value) -> int:
         """Return the number of bytes that `portable` inlines in a valid rule."""
-        if isinstance(rule, dict) and isinstance(name := rule.get("$ref"), str):
+        name = rule.get("$ref") if isinstance(rule, dict) else None
+        if isinstance(name, str):
             return self._portable_shared(name)[1]
         if not self.shared or not isinstance(rule, dict | list):
             return 0
@@ -138,14 +140,18 @@ class Rules:
         if not isinstance(name, str) or name not in self.shared:
             return f"rule {shown(name)} is not defined in $evaluators", frozenset()
         if (name, fatal) not in self._cache:
-            alone, rule = Rules({}), self.shared[name]  # shared rules cannot reference each other
+            alone = Rules({})  # shared rules cannot reference each other
+            rule = self.shared[name]
             fault = alone.fault(rule, fatal=fatal)
             self._cache[name, fatal] = fault, frozenset() if fault or fatal else alone.outcomes(rule)
         return self._cache[name, fatal]
 
 
 def shown(name: Value) -> str:
-    return ellipsized(name, SHOWN_LENGTH_MAX) if isinstance(name, str) and name.isprintable() and name else _json(name)
+    """Format a name without quotes, or any other value as JSON, truncated to SHOWN_LENGTH_MAX."""
+    if isinstance(name, str) and name and name.isprintable():
+        return ellipsized(name, SHOWN_LENGTH_MAX)
+    return _json(name)
 
 
 def _json(value: Value) -> str:
@@ -158,10 +164,19 @@ def _arguments(given: Value) -> list[Value]:
 
 def _compared_with_string(rule: Mapping[str, Value]) -> list[Value]:
     """Return the attributes that a rule such as `{">": [{"var": "signed_up"}, "2026-01-01"]}` orders as strings."""
-    operands = [each for name in ("<", "<=", ">", ">=") if name in rule for each in _arguments(rule[name])]
-    has_string = any(isinstance(each, str) for each in operands)
-    attributes = (each for each in operands if isinstance(each, dict) and "var" in each)
-    return [each for each in attributes if has_string and [*map(type, _arguments(each["var"]))] == [str]]
+    operands: list[Value] = []
+    for name in ("<", "<=", ">", ">="):
+        if name in rule:
+            operands += _arguments(rule[name])
+    if not any(isinstance(operand, str) for operand in operands):
+        return []
+    return [operand for operand in operands if _is_attribute_without_default(operand)]
+
+
+def _is_attribute_without_default(operand: Value) -> bool:
+    if not isinstance(operand, dict) or "var" not in operand:
+        return False
+    return [*map(type, _arguments(operand["var"]))] == [str]
 
 
 def _hint(name: str) -> str:
@@ -183,17 +198,20 @@ def _fault_of_arguments(name: str, found: Sequence[Value]) -> str:  # noqa: PLR0
         case "fractional", _:
             return _fault_of_buckets(found)
         case "starts_with" | "ends_with", operands:
-            wrong = [each for each in operands if not isinstance(each, str | dict)]
+            wrong = [operand for operand in operands if not isinstance(operand, str | dict)]
             return f"{name} compares strings, not {_json(wrong[0])}" if wrong else ""
         case "sem_ver", [one, how, other]:
             if how not in _COMPARISONS:
                 return f"sem_ver needs one of {' '.join(_COMPARISONS)}, not {_json(how)}"
-            literals = [each for each in (one, other) if not isinstance(each, dict)]
-            invalid = [each for each in literals if not (isinstance(each, str) and _VERSION.fullmatch(each))]
+            invalid = [side for side in (one, other) if not isinstance(side, dict) and not _is_version(side)]
             return f"{_json(invalid[0])} is not a version such as 1.2.3" if invalid else ""
         case "var", [str(attribute), *_] if re.match(r"\$flagd\.(?!(timestamp|flagKey)$)", attribute):
             return f"{shown(attribute)} does not exist; use $flagd.timestamp or $flagd.flagKey"
     return ""
+
+
+def _is_version(value: Value) -> bool:
+    return isinstance(value, str) and _VERSION.fullmatch(value) is not None
 
 
 def _buckets(found: Sequence[Value]) -> Sequence[Value]:

@@ -24,14 +24,16 @@ Entry = tuple[str, str]
 
 def percentage(text: str) -> Value:
     """Parse a percentage such as `25%` or `0.5%`, or raise RemoteProtocolError."""
-    if not re.fullmatch(r"([0-9]{1,3}(\.[0-9]+)?|\.[0-9]+) ?%", text) or (number := float(text[:-1])) > PERCENT:
-        raise RemoteProtocolError(f"{text!r} is not a percentage from 0% to 100%, such as 25% or 0.5%")
-    return int(number) if number.is_integer() else number
+    if re.fullmatch(r"([0-9]{1,3}(\.[0-9]+)?|\.[0-9]+) ?%", text):
+        number = float(text[:-1])
+        if number <= PERCENT:
+            return int(number) if number.is_integer() else number
+    raise RemoteProtocolError(f"{text!r} is not a percentage from 0% to 100%, such as 25% or 0.5%")
 
 
 def entry(text: str) -> Entry:
     """Parse `users=acme`, or raise RemoteProtocolError. The name is literal, whatever its characters."""
-    kind, _, name = (each.strip() for each in text.partition("="))
+    kind, _, name = (part.strip() for part in text.partition("="))
     if not (kind and name) or re.search("[\ud800-\udfff]", text):
         raise RemoteProtocolError(f"{text!r} is not of the form users=acme, segments=staff or plan=pro")
     return kind, name
@@ -43,25 +45,31 @@ def attributes(entries: Iterable[Entry]) -> dict[str, Value]:
     for name, text in entries:
         found[name] = text
         with suppress(RemoteProtocolError):
-            if not isinstance(value := parse_json(text.encode()), int | float) or canonical(value).decode() == text:
+            value = parse_json(text.encode())
+            if not isinstance(value, int | float) or canonical(value).decode() == text:
                 found[name] = value
     return found
 
 
 def flag_at(flags: Export, path: Path) -> ExportedFlag:
     """Return the flag at a path, or raise RemoteProtocolError with the reason why programs do not get one."""
-    if (flag := flags.at(path)) is not None and flag.kind is not Kind.GROUP:
+    flag = flags.at(path)
+    if flag is not None and flag.kind is not Kind.GROUP:
         return flag
-    every = (*flags.named.values(), *(each for _, each in flags.shadowed))
-    if fault := next((each.fault for each in every if each.path == path), ""):
+    every = (*flags.named.values(), *(other for _, other in flags.shadowed))
+    if fault := next((other.fault for other in every if other.path == path), ""):
         raise RemoteProtocolError(f"{path_text(path)} is invalid, so programs use the default in their code: {fault}")
-    why = "a group of keys" if flag or path == ("flags",) else "missing, inside a flag or a list, or nested too deeply"
+    why = "missing, inside a flag or a list, or nested too deeply"
+    if flag or path == ("flags",):
+        why = "a group of keys"
     raise RemoteProtocolError(f"{path_text(path)} is not a flag: it is {why}")
 
 
 def problems_of(flags: Export, flag: ExportedFlag) -> list[str]:
     """Return why a valid flag may not do what it seems to."""
-    found = [] if flag.audience is None else [f"{each}, so it matches nobody" for each in flag.audience.problems]
+    found = []
+    if flag.audience is not None:
+        found = [f"{problem}, so it matches nobody" for problem in flag.audience.problems]
     if (winner := flags.named[flag.name]) is not flag:
         found.append(f"programs that ask for {flag.name} get {path_text(winner.path)} instead")
     return found
@@ -70,9 +78,15 @@ def problems_of(flags: Export, flag: ExportedFlag) -> list[str]:
 def explain(flag: ExportedFlag, user: str | None, context: Mapping[str, Value]) -> tuple[bool, str]:
     """Return the value of a flag with an audience for a user, and the reason."""
     audience: Any = flag.audience
-    share = f", and not in the first {audience.percent:g}%" if user else ", and a percentage needs a user"
     match = audience.reason(user, context)
-    reason = match or (f"not listed{share}" if audience.percent else "not listed")
+    if match:
+        reason = match
+    elif not audience.percent:
+        reason = "not listed"
+    elif user:
+        reason = f"not listed, and not in the first {audience.percent:g}%"
+    else:
+        reason = "not listed, and a percentage needs a user"
     if flag.enabled:
         return bool(match), reason
     return False, f"the flag is off; when on, {'true' if match else 'false'}: {reason}"
@@ -97,7 +111,7 @@ def is_on(flag: ExportedFlag) -> bool:
 
 
 def is_boolean(flag: ExportedFlag) -> bool:
-    return all(isinstance(each, bool) for each in find(flag.definition, ("variants",)).values())
+    return all(isinstance(value, bool) for value in find(flag.definition, ("variants",)).values())
 
 
 def _default_value(flag: ExportedFlag) -> Any:
@@ -137,15 +151,21 @@ def switch(flag: ExportedFlag, *, on: bool, pending: Value = None) -> Value:
         raise RemoteProtocolError(f"{path_text(flag.path)} is not a switch, so it has no on and off")
     if not is_boolean(flag):
         return {"state": "ENABLED" if on else "DISABLED"}
-    patch: dict[str, Value] = {"state": "ENABLED"} if on or source["state"] != "ENABLED" else {}
+    return _switch_boolean(source, on=on, pending=pending)
+
+
+def _switch_boolean(source: Mapping[str, Any], *, on: bool, pending: Value) -> Value:
+    """Return the merge patch that switches a boolean flag in flagd's format."""
+    patch: dict[str, Value] = {}
+    if on or source["state"] != "ENABLED":
+        patch["state"] = "ENABLED"
     rules, is_wrapped = rules_of(source)
     if rules and on:
-        return {**patch, "targeting": {"if": None, **rules}} if is_wrapped or "if" not in rules else patch
-    variants = source["variants"]
-    if (variant := next((name for name in variants if name and variants[name] is on), None)) is None:
-        variant = "on" if on else "off"
-        while variant in variants:
-            variant += "_"
+        if is_wrapped or "if" not in rules:
+            patch["targeting"] = {"if": None, **rules}
+        return patch
+    variant = _variant_name(source["variants"], on=on)
+    if variant not in source["variants"]:
         patch["variants"] = {variant: on}
     if rules:
         return {**patch, "targeting": {**dict.fromkeys(rules), "if": [True, variant, rules]}}
@@ -154,11 +174,23 @@ def switch(flag: ExportedFlag, *, on: bool, pending: Value = None) -> Value:
     return {**patch, "defaultVariant": variant}
 
 
+def _variant_name(variants: Mapping[str, Value], *, on: bool) -> str:
+    """Return the first variant whose value is `on`, or else an unused name for a new one."""
+    for name, value in variants.items():
+        if name and value is on:
+            return name
+    name = "on" if on else "off"
+    while name in variants:
+        name += "_"
+    return name
+
+
 def audience_patch(flag: Value, percent: Value, entries: Mapping[Entry, bool]) -> dict[str, Value]:
     """Return the merge patch of a flag that sets its percentage, unless None, and adds (True) or removes entries."""
     patch: dict[str, Any] = {} if percent is None else {"percent": percent}
     for (kind, name), is_added in entries.items():
-        if kind == "percent" or not isinstance(listed := find(flag, ("enabled_for", kind), {}), dict):
+        listed = find(flag, ("enabled_for", kind), {})
+        if kind == "percent" or not isinstance(listed, dict):
             raise RemoteProtocolError(f'{path_text(("enabled_for", kind))} is not a list of the form {{"acme": true}}')
         if is_added or listed:  # a removal creates no list
             patch.setdefault(kind, {})[name] = is_added or None

@@ -8,7 +8,7 @@ NO_JSON_PATCH = 'JSON Patch is not supported. To change keys, send PATCH a merge
 def is_json_patch(value: Value) -> bool:
     if not isinstance(value, list) or not value:
         return False
-    return all(isinstance(each, dict) and each.keys() >= {"op", "path"} for each in value)
+    return all(isinstance(item, dict) and item.keys() >= {"op", "path"} for item in value)
 
 
 def json_patch_warnings(value: Value) -> list[str]:

@@ -34,7 +34,8 @@ def take_path(text: str) -> tuple[Path, str]:
     A name with a dot or a space is quoted as in JSON: `.flags."new checkout"`. A list element is `.hosts[0]` or
     `.hosts.0`. A lone dot is the whole value.
     """
-    names, end = [], 0
+    names = []
+    end = 0
     while found := _STEP.match(text, end) or _BRACKETS.match(text, end):
         try:
             names.append(found[1] if found[2] is None else str(json.loads(found[2])).encode().decode())
@@ -53,6 +54,7 @@ def path_of(text: str) -> Path:
 
 
 def path_text(path: Path) -> str:
+    """Format a path in dotted form. The inverse of `path_of`."""
     plain = (name if _STEP.fullmatch(f".{name}") and not name.startswith('"') else _quoted(name) for name in path)
     return "".join(f".{name}" for name in plain) or "."
 
@@ -108,26 +110,45 @@ def similar_path(value: Value, path: Path) -> Path | None:
     typed = _folded("".join(path))
     if same := next((key for key, text in keys.items() if text == typed), None):
         return same
-    names = tuple(each for name in path for each in name.split("/") if each) or path
+    names = tuple(filter(None, "/".join(path).split("/"))) or path
+    found = _follow_closest(value, names)
+    if found not in keys:
+        return _under_other_parent(names, keys)
+    if len(found) == len(names):
+        return found
+    return _under_other_parent(names, keys) or found
+
+
+def _follow_closest(value: Value, names: Path) -> Path:
+    """Follow the closest name at each level, as far as there is one."""
     found: Path = ()
-    for name in names:  # follow the closest name at each level
+    for name in names:
         group = find(value, found)
-        if not isinstance(group, dict) or (close := _closest(name, group)) is None:
+        close = _closest(name, group) if isinstance(group, dict) else None
+        if close is None:
             break
         found = (*found, close)
-    if found in keys and len(found) == len(names):
-        return found
+    return found
+
+
+def _under_other_parent(names: Path, keys: Collection[Path]) -> Path | None:
+    """Return the shortest key with a similar last name and a parent more or less, or else the only key of that name."""
     last = _closest(names[-1], {key[-1] for key in keys})
     elsewhere = [key for key in keys if key[-1] == last]
     related = [key for key in elsewhere if {*names[:-1]} <= {*key} or {*key[:-1]} <= {*names}]
-    unique = elsewhere if len(elsewhere) == 1 and last == names[-1] else []
-    return min(related or unique, key=len, default=found if found in keys else None)
+    if related:
+        return min(related, key=len)
+    if len(elsewhere) == 1 and last == names[-1]:
+        return elsewhere[0]
+    return None
 
 
 def _keys(value: Value, path: Path) -> Iterator[Path]:
-    for name, each in value.items() if isinstance(value, dict) else ():
+    if not isinstance(value, dict):
+        return
+    for name, item in value.items():
         yield (*path, name)
-        yield from _keys(each, (*path, name))
+        yield from _keys(item, (*path, name))
 
 
 def _folded(text: str) -> str:
@@ -135,9 +156,9 @@ def _folded(text: str) -> str:
 
 
 def _closest(name: str, names: Collection[str]) -> str | None:
-    folded = {each.lower(): each for each in sorted(names)}
+    folded = {known.lower(): known for known in sorted(names)}
     close = get_close_matches(name.lower(), folded, 1, SIMILARITY_MIN)
-    close += [each for each in folded if len(each) > 2 and sorted(each) == sorted(name.lower())]  # nva for nav
+    close += [known for known in folded if len(known) > 2 and sorted(known) == sorted(name.lower())]  # nva for nav
     if name in names:
         return name
     return folded[close[0]] if close else None
@@ -195,10 +216,11 @@ def replacing_patch(old: Value, new: Value) -> Value:
     if not (isinstance(old, dict) and isinstance(new, dict)):
         return new
     removed = dict.fromkeys(name for name in old if name not in new)
-    return {**removed, **{name: replacing_patch(old.get(name), each) for name, each in new.items()}}
+    return {**removed, **{name: replacing_patch(old.get(name), item) for name, item in new.items()}}
 
 
 def text_at(path: Path, value: Value) -> bytes | None:
+    """Return the canonical JSON at `path`, or None if the key does not exist."""
     found = find(value, path)
     return None if found is ABSENT else canonical(found)
 

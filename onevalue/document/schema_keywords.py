@@ -61,6 +61,7 @@ _TYPES_ELSEWHERE: Final = {
 
 
 def unknown_keywords(schema: object) -> list[str]:
+    """Return a warning for each unknown keyword in a schema, up to WARNINGS_MAX."""
     if not isinstance(schema, dict):
         return []
     if schema and not any(name in _KEYWORDS or name.startswith(_EXTENSION) for name in schema):
@@ -71,31 +72,33 @@ def unknown_keywords(schema: object) -> list[str]:
 def _unknown(schema: Any, path: Path) -> Iterator[str]:
     if not isinstance(schema, dict):
         return
-    for name, each in schema.items():
+    for name, argument in schema.items():
         location = (*path, name)
         if name not in _KEYWORDS and not name.startswith(_EXTENSION):
             yield f"{path_text(location)} is ignored, because it is not a JSON Schema keyword. {_suggestion(name)}"
         if name in _WITH_SCHEMA:
-            yield from _unknown(each, location)
-        if name in _WITH_SCHEMAS and isinstance(each, list):
-            for number, one in enumerate(each):
+            yield from _unknown(argument, location)
+        if name in _WITH_SCHEMAS and isinstance(argument, list):
+            for number, one in enumerate(argument):
                 yield from _unknown(one, (*location, str(number)))
-        if name in _BY_NAME and isinstance(each, dict):
-            for inner, one in each.items():
+        if name in _BY_NAME and isinstance(argument, dict):
+            for inner, one in argument.items():
                 yield from _unknown(one, (*location, inner))
 
 
 def _suggestion(name: str) -> str:
     if meant := _EQUIVALENTS.get(name):
         return f"Use {meant}"
-    lower = {each.lower(): each for each in _KEYWORDS}
+    lower = {keyword.lower(): keyword for keyword in _KEYWORDS}
     close = get_close_matches(name.lower(), lower, 1, _SIMILARITY_MIN)
-    return f"Use {lower[close[0]]}" if close else f"If it is an annotation, name it {_EXTENSION}{name}"
+    if close:
+        return f"Use {lower[close[0]]}"
+    return f"If it is an annotation, name it {_EXTENSION}{name}"
 
 
 def explain_invalid_type(given: object) -> str:
     names = given if isinstance(given, list) else [given]
-    wrong = next((each for each in names if each not in _TYPES), None)
+    wrong = next((name for name in names if name not in _TYPES), None)
     if not isinstance(wrong, str):
         return f"a type must be one of {', '.join(_TYPES)}, or a list of these"
     lower = wrong.strip().lower()

@@ -32,7 +32,9 @@ _MESSAGES = {
 
 
 def syntax_error(text: str, error: json.JSONDecodeError) -> NoJsonError:
-    at = error.pos + error.msg.startswith("Illegal trailing comma")  # Python 3.13 points at the comma, not after it
+    at = error.pos
+    if error.msg.startswith("Illegal trailing comma"):
+        at += 1  # Python 3.13 points at the comma, not after it
     before, after = text[:at].rstrip(), text[at:].lstrip()
     what = next((ours for theirs, ours in _MESSAGES.items() if error.msg.startswith(theirs)), "expected a JSON value")
     if error.msg.startswith(("Unterminated", "Invalid")):
@@ -41,7 +43,8 @@ def syntax_error(text: str, error: json.JSONDecodeError) -> NoJsonError:
         return _located(text, len(before), "the input ends too early" if before else "the input is empty")
     if before.endswith(",") and after[0] in "]}":
         return _located(text, len(before) - 1, f"trailing comma before {after[0]}")
-    if error.msg == "Expecting value" and (word := _WORD.match(after)):
+    word = _WORD.match(after)
+    if word and error.msg == "Expecting value":
         literal = _LITERALS.get(word[0].lower())
         advice = f"use {literal}" if literal else "a string needs double quotes"
         what = f"unexpected {escape_controls(ellipsized(word[0], WORD_SHOWN_MAX))}: {advice}"
@@ -50,7 +53,7 @@ def syntax_error(text: str, error: json.JSONDecodeError) -> NoJsonError:
 
 def rejected_token(text: str, what: str, *, token: str = "", name: str = "") -> NoJsonError:
     """Return an error with the line number for a rejected token, such as NaN, or for a duplicate key."""
-    places = (at for at, each in _repeated_names(text) if each == name)
+    places = (at for at, repeated in _repeated_names(text) if repeated == name)
     if token:
         places = (found.start() for found in _TOKENS.finditer(text) if found[0] == token)
     return _located(text, next(places, 0), what)
@@ -59,7 +62,10 @@ def rejected_token(text: str, what: str, *, token: str = "", name: str = "") -> 
 def lost_digits(text: str) -> tuple[int, str, str] | None:
     """Find the first decimal that loses digits when stored, such as 1.10. Return its line and both spellings."""
     for found in _TOKENS.finditer(text):
-        if _DECIMAL.fullmatch(found[0]) and (stored := repr(float(found[0]))) != found[0] and "e" not in stored:
+        if not _DECIMAL.fullmatch(found[0]):
+            continue
+        stored = repr(float(found[0]))
+        if stored != found[0] and "e" not in stored:
             return text.count("\n", 0, found.start()) + 1, found[0], stored
     return None
 
@@ -70,6 +76,7 @@ def _located(text: str, at: int, what: str) -> NoJsonError:
 
 
 def _repeated_names(text: str) -> Iterator[tuple[int, str]]:
+    """Yield the position and name of each duplicate key."""
     seen: list[set[str]] = []
     for found in _TOKENS.finditer(text):
         if found[0] in {"{", "["}:

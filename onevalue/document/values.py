@@ -47,7 +47,7 @@ _WHITESPACE = b" \t\r\n"
 _STRING_OR_ODD_SPACE = re.compile(
     r'("[^"\\]*(?:\\.[^"\\]*)*(?:"|\\?\Z))|[^\S \t\r\n]+|[\u200b\u2060\ufeff]+', re.DOTALL
 )
-_NO_BRACKETS = bytes(each for each in range(256) if each not in b"[]{}")
+_NO_BRACKETS = bytes(byte for byte in range(256) if byte not in b"[]{}")
 _ONE_KIND = bytes.maketrans(b"{}", b"[]")
 
 
@@ -69,6 +69,7 @@ def is_same(one: Value, other: Value) -> bool:
 
 
 def object_text(fields: Mapping[str, bytes]) -> bytes:
+    """Return the canonical JSON of an object, given the canonical JSON of each field."""
     return b"{" + b",".join(canonical(name) + b":" + fields[name] for name in sorted(fields)) + b"}"
 
 
@@ -91,7 +92,7 @@ def is_deeper(text: bytes, depth_max: int) -> bool:
         return False
     brackets = _STRINGS.sub(b"", text).translate(_ONE_KIND, _NO_BRACKETS)
     between = brackets.split(b"[]")  # an innermost pair is one level below the text before it
-    return bool(brackets) and max(accumulate(2 * each.count(b"[") - len(each) for each in between)) >= depth_max
+    return bool(brackets) and max(accumulate(2 * run.count(b"[") - len(run) for run in between)) >= depth_max
 
 
 def is_integer(value: object) -> TypeGuard[int]:
@@ -139,8 +140,9 @@ def _decoded(text: str) -> Value:
 
 
 def _encoding_error(error: UnicodeDecodeError) -> NoJsonError:
-    before, lines = error.object[: error.start], error.object.count(b"\n")
-    line = before.count(b"\n") + 1 if lines else None
+    line = None
+    if b"\n" in error.object:
+        line = error.object[: error.start].count(b"\n") + 1
     return NoJsonError(f"invalid UTF-8 at byte {error.start}: save the file as UTF-8", line)
 
 
@@ -166,6 +168,7 @@ def refuse_far_too_large(text: bytes, size_max: int) -> None:
 
 
 def require_size(value: Value, size_max: int) -> None:
+    """Raise TooLargeError if a value's canonical JSON exceeds `size_max` bytes."""
     require_length(canonical(value), size_max)
 
 

@@ -86,9 +86,9 @@ def _resolved(document: Value, text: str, typing: Typing) -> Value:
         if len(path) > VALUE_DEPTH_MAX:
             raise NoJsonError(TOO_DEEP)
         if isinstance(value, dict):
-            return {name: resolve(each, (*path, name)) for name, each in value.items()}
+            return {name: resolve(item, (*path, name)) for name, item in value.items()}
         if isinstance(value, list):
-            return [resolve(each, (*path, str(index))) for index, each in enumerate(value)]
+            return [resolve(item, (*path, str(index))) for index, item in enumerate(value)]
         if not isinstance(value, Ambiguous):
             return value
         meant, is_certain = _meaning(value, path, text, typing)

@@ -62,7 +62,8 @@ def _check_nesting(text: str) -> None:
 
 def _checked_literals(text: str) -> tuple[str, deque[Value]]:
     """Return the text with its dates and times in quotes, and the value of each float in it."""
-    pieces, end = [], 0
+    pieces = []
+    end = 0
     floats: deque[Value] = deque()
     for found in _unquoted_values(text):
         word = found[0]
@@ -86,7 +87,8 @@ def _unquoted_values(text: str) -> Iterator[re.Match[str]]:
     is_array = [False]  # for each open bracket
     previous = ""
     for found in _TOKEN.finditer(text):
-        token, is_value = found[0], previous == "=" or is_array[-1]
+        token = found[0]
+        is_value = previous == "=" or is_array[-1]
         if token in {"[", "{"}:
             is_array.append(found[0] == "[" and is_value)
         elif token in {"]", "}"}:
@@ -98,10 +100,13 @@ def _unquoted_values(text: str) -> Iterator[re.Match[str]]:
 
 def _syntax_error(text: str, message: str) -> NoJsonError:
     if found := _POSITION.fullmatch(message):
-        what, lines_before = found[1], text.split("\n")[: int(found[2]) - 1]
+        what = found[1]
+        lines_before = text.split("\n")[: int(found[2]) - 1]
         at = sum(len(line) + 1 for line in lines_before) + int(found[3]) - 1
     else:
-        what, at = message, len(text.rstrip())
-    if (char := text[at : at + 1]).isspace() and not char.isascii():
+        what = message
+        at = len(text.rstrip())
+    char = text[at : at + 1]
+    if char.isspace() and not char.isascii():
         what = f"invisible character U+{ord(char):04X}: use a plain space"
     return located(text, min(at, len(text)), f"invalid TOML: {_CLEARER.get(what, what[:1].lower() + what[1:])}")

@@ -85,7 +85,10 @@ class _BlockScanner(Scanner):
 
     def scan_block_scalar_indentation(self) -> Any:
         breaks = []
-        while self.reader.peek(length := next(each for each in count() if self.reader.peek(each) != " ")) == "\n":
+        while True:
+            length = next(offset for offset in count() if self.reader.peek(offset) != " ")
+            if self.reader.peek(length) != "\n":
+                break
             self.reader.forward(length)
             breaks.append(self.scan_line_break())
         more, indent, end = super().scan_block_scalar_indentation()
@@ -96,7 +99,8 @@ class _Builder:
     def __init__(self, text: str) -> None:
         self._text = text
         parser = YAML(typ="safe", pure=True)
-        parser.Reader, parser.Scanner = _TabReader, _BlockScanner
+        parser.Reader = _TabReader
+        parser.Scanner = _BlockScanner
         self._events: Iterator[Any] = parser.parse(text)
         self._anchors: dict[str, Value] = {}
         self._aliased_size = 0
@@ -111,13 +115,15 @@ class _Builder:
             raise NoJsonError(EMPTY)
         value = self._value(root, 0)
         next(self._events)  # the end of the document
-        if isinstance(following := next(self._events), events.DocumentStartEvent):
+        following = next(self._events)
+        if isinstance(following, events.DocumentStartEvent):
             raise self._error(following, "a second document starts here, but only one is allowed")
         if _is_unquoted(root) and isinstance(value, str):  # such as checkout=false, which would replace all keys
             raise self._error(root, "expected `key: value`. If the whole value is a string, put it in quotes")
         return value
 
     def _value(self, event: Any, depth: int) -> Value:
+        """Return the value that starts with `event`, inside `depth` lists and objects."""
         self._nodes += 1
         if self._nodes > NODES_MAX:
             raise self._error(event, f"the file has more than {NODES_MAX} keys and values")
@@ -133,7 +139,7 @@ class _Builder:
         elif depth == VALUE_DEPTH_MAX:
             raise self._error(event, TOO_DEEP)
         elif isinstance(event, events.SequenceStartEvent):
-            value = [self._value(each, depth + 1) for each in self._children()]
+            value = [self._value(child, depth + 1) for child in self._children()]
         else:
             value = self._object(depth + 1)
         if event.anchor is not None:
@@ -164,10 +170,10 @@ class _Builder:
     def _merged(self, event: Any, value: Value) -> dict[str, Value]:
         """Return the fields that a merge key adds. Of several objects, the first takes precedence."""
         fields: dict[str, Value] = {}
-        for each in reversed(value) if isinstance(value, list) else [value]:
-            if not isinstance(each, dict):
+        for mapping in reversed(value) if isinstance(value, list) else [value]:
+            if not isinstance(mapping, dict):
                 raise self._error(event, "<< needs a mapping or a list of mappings, as in `<<: *defaults`")
-            fields |= each
+            fields |= mapping
         return fields
 
     def _aliased(self, event: Any, depth: int) -> Value:
@@ -228,7 +234,7 @@ def _syntax_error(text: str, error: Any) -> NoJsonError:
     at = (error.problem_mark or error.context_mark).index
     if error.context_mark is not None and (not text[at:].strip() or "simple key" in error.context):
         at = error.context_mark.index
-    what = (
-        "indent with spaces, not tabs" if text[at : at + 1] == "\t" else escape_controls(error.problem or error.context)
-    )
+    if text[at : at + 1] == "\t":
+        return located(text, at, "invalid YAML: indent with spaces, not tabs")
+    what = escape_controls(error.problem or error.context)
     return located(text, at, f"invalid YAML: {what}")

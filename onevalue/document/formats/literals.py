@@ -57,6 +57,7 @@ class Ambiguous(str):
 
 
 def needs_quotes(word: str, why: str, number: float | None = None) -> InexactError:
+    """Return the error for a literal that can only be stored as a string."""
     return InexactError(f'{shown(word)} {why}. For a string, write "{shown(word)}"', number)
 
 
@@ -64,9 +65,11 @@ def integer_of(word: str) -> int:
     """Parse a decimal integer, or one with a prefix such as 0x. Raise InexactError unless it fits in 64 bits."""
     if re.match("[-+]?0[0-9]", word):
         raise needs_quotes(word, "has a leading zero, which a number would lose")
-    if len(word) > _LENGTH_MAX or not VALUE_MIN <= (number := int(word, 0)) <= VALUE_MAX:
-        raise needs_quotes(word, "does not fit in a 64-bit integer")
-    return number
+    if len(word) <= _LENGTH_MAX:
+        number = int(word, 0)
+        if VALUE_MIN <= number <= VALUE_MAX:
+            return number
+    raise needs_quotes(word, "does not fit in a 64-bit integer")
 
 
 def float_of(word: str) -> float:
