@@ -150,8 +150,9 @@ class Client:
         """Cancel all requests and watches. The Deferred fires once all connections are closed."""
         self._stopped = True
         self._in_flight.cancel()
-        watched, self._watched = self._watched, []
-        return DeferredList([each.stop() for each in watched])
+        watched = self._watched
+        self._watched = []
+        return DeferredList([watch.stop() for watch in watched])
 
     async def _get(self) -> Reading:
         result = await self._execute(failover.read(self._urls), Request("GET", "/v1/value"), self._timeout_s)
@@ -194,7 +195,9 @@ class Client:
     def _send(self, url: str, request: Request, time_s: float) -> Deferred[IResponse]:
         """Send a request. The Deferred fires with the response headers, or fails with ConnectError if unsent."""
         headers = {"User-Agent": "onevalue", **self._authorization, **request.headers}
-        body = None if request.body is None else FileBodyProducer(BytesIO(request.body), self._cooperator)
+        body = None
+        if request.body is not None:
+            body = FileBodyProducer(BytesIO(request.body), self._cooperator)
         sent: Deferred[Any] = HTTPClient(self._agent).request(  # a fresh client, so that cookies do not accumulate
             request.method,
             Url.from_text(url + request.path),
@@ -252,4 +255,4 @@ def _reason(error: Exception) -> str:
     if isinstance(error, TimeoutError):
         return "timed out"
     reasons = getattr(error, "reasons", None)  # set by twisted.web.client
-    return "; ".join(each.getErrorMessage() for each in reasons) if reasons else str(error)
+    return "; ".join(reason.getErrorMessage() for reason in reasons) if reasons else str(error)

@@ -35,8 +35,11 @@ class FlagReader(ABC):
         Return `default`, and log a warning once, if the flag is missing, is not a boolean, or has flagd's rules.
         """
         document, flags, checks = self._prepared
-        if (current := self._document()) is not document:
-            _, flags, checks = self._prepared = current, export(current, flags), {}
+        current = self._document()
+        if current is not document:
+            flags = export(current, flags)
+            checks = {}
+            self._prepared = (current, flags, checks)
         try:
             check = checks[name]
         except KeyError:
@@ -53,7 +56,8 @@ class FlagReader(ABC):
             return check
         if (name, check) not in self._warned and len(self._warned) < NAMES_MAX:
             self._warned.add((name, check))
-            if not has_document and (reason := self._why_no_document()):
+            reason = None if has_document else self._why_no_document()
+            if reason:
                 check += f": {reason}"
             _LOG.warning("using the default of flag %r, which %s", name, check)
         return None

@@ -38,6 +38,8 @@ UNKNOWN_AUTHORITY = (18, 19, 20, 21)  # OpenSSL's X509_V_ERR codes for an untrus
 
 
 class Deadline:
+    """A deadline on the monotonic clock."""
+
     def __init__(self, seconds: float) -> None:
         self._end = time.monotonic() + seconds
 
@@ -90,6 +92,7 @@ def close_inherited_streams() -> None:
 
 
 def exchange(url: str, request: Request, timeout_s: float, ca_file: str | None = None) -> Outcome:
+    """Send a request to the node at `url`. Return the response, or why there is none."""
     deadline = Deadline(timeout_s)
     try:
         sock = connect(url, deadline, ca_file)
@@ -234,8 +237,10 @@ def reason_of(error: Exception) -> str:
         case BadStatusLine():
             return "the response is not HTTP; another program may be using this port"
         case ssl.SSLCertVerificationError():
-            remedy = ". Pass its CA certificate with --ca-file" if error.verify_code in UNKNOWN_AUTHORITY else ""
-            return f"its certificate is not trusted: {error.verify_message}{remedy}"
+            reason = f"its certificate is not trusted: {error.verify_message}"
+            if error.verify_code in UNKNOWN_AUTHORITY:
+                reason += ". Pass its CA certificate with --ca-file"
+            return reason
     text = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
     return text or type(error).__name__
 

@@ -42,7 +42,8 @@ class Receipts:
 
     def pause_s(self, request: Request, outcome: Outcome) -> float:
         if isinstance(outcome, Response) and outcome.status == 200:
-            self._confirmed, self._failures = request, 0
+            self._confirmed = request
+            self._failures = 0
             try:
                 return max(0.0, min(RETRY_S, float(json.loads(outcome.body)["pause_s"])))
             except (ValueError, LookupError, TypeError):

@@ -120,7 +120,8 @@ def reading_of(obj: object, etag: str | None = None) -> Reading:
     origin = obj.get("origin", "")
     time = obj.get("time", 0.0)
     tag = obj.get("tag", (etag or "").removeprefix("W/").strip('"'))
-    author, message = obj.get("author", ""), obj.get("message", "")
+    author = obj.get("author", "")
+    message = obj.get("message", "")
     if type(generation) is not int or not 0 <= generation <= GENERATION_MAX:
         raise RemoteProtocolError("invalid response: generation is not a 63-bit integer")
     if not isinstance(origin, str) or type(time) not in {int, float} or not math.isfinite(time):
@@ -153,6 +154,7 @@ def reading(response: Response) -> Reading:
 
 
 def refusal(response: Response) -> ClientError:
+    """Return the exception for a response whose status is not 200."""
     document = problem_of(response)
     detail = explanation(response)
     match response.status:
@@ -183,8 +185,9 @@ def explanation(response: Response) -> str:
     detail = problem_of(response).get("detail")
     if detail is None and response.body.lstrip()[:1] == b"<":
         return f"{response.status} with an HTML page, from a proxy or from a server that is not a OneValue node"
-    text = detail if isinstance(detail, str) else response.body[:DETAIL_SHOWN_MAX].decode("utf-8", "replace").strip()
-    line = blanked(text[:DETAIL_SHOWN_MAX])
+    if not isinstance(detail, str):
+        detail = response.body[:DETAIL_SHOWN_MAX].decode("utf-8", "replace").strip()
+    line = blanked(detail[:DETAIL_SHOWN_MAX])
     return f"{response.status} {line}".strip()
 
 

@@ -65,7 +65,8 @@ class EventParser:
 
     def _end_line(self, line: bytes) -> ServerSentEvent | None:
         if self._first:
-            self._first, line = False, line.removeprefix(_BOM)
+            self._first = False
+            line = line.removeprefix(_BOM)
         if not line:
             return self._end_event()
         name, _, value = line.decode("utf-8", "replace").partition(":")

@@ -243,5 +243,9 @@ class _ReceiptSender:
     def _send(self, receipts: Receipts) -> None:
         while not self._closed.is_set() and self._woken.wait():
             self._woken.clear()
-            while not self._closed.is_set() and (request := receipts.pending):
-                self._closed.wait(receipts.pause_s(request, self._nodes.send(self._url, request)))
+            while not self._closed.is_set():
+                request = receipts.pending
+                if not request:
+                    break
+                outcome = self._nodes.send(self._url, request)
+                self._closed.wait(receipts.pause_s(request, outcome))

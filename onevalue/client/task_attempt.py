@@ -54,6 +54,8 @@ class Start:
 
 @dataclass(frozen=True)
 class Wait:
+    """Step: wait up to `seconds` for the command to exit."""
+
     seconds: float
 
 
@@ -155,7 +157,8 @@ class TaskAttempt:
         return 0
 
     def _steps(self) -> Generator[Step, Any, int]:
-        task, again = (yield from self._begin()), self._again
+        task = yield from self._begin()
+        again = self._again
         while task["run"] != self._run:
             if task["status"] is None:
                 if not self._waits:
@@ -166,10 +169,12 @@ class TaskAttempt:
                     task = yield from self._begin()
                     continue
                 task = ended
-                again &= task["status"] is None  # a run that we waited for is not repeated
+                if task["status"] is not None:
+                    again = False  # a run that we waited for is not repeated
             if task["status"] == 0 or not again:
                 return (yield from self._report_outcome(task))
-            task, again = (yield from self._begin(over=task["run"])), False
+            task = yield from self._begin(over=task["run"])
+            again = False
         return (yield from self._run_here())
 
     def _begin(self, **fields: Any) -> Generator[Step, Any, Task]:
@@ -184,7 +189,8 @@ class TaskAttempt:
 
     def _report_outcome(self, task: Task) -> Generator[Step, Any, int]:
         """Report another host's run, and return its status. Raise AbortError if that host is presumed dead."""
-        host, status = task["host"], task["status"]
+        host = task["host"]
+        status = task["status"]
         once_more = f"To run it again: onevalue once --again {self._name} COMMAND"
         if status is None:
             raise AbortError(
@@ -198,6 +204,7 @@ class TaskAttempt:
         return int(status)
 
     def _run_here(self) -> Generator[Step, Any, int]:
+        """Run the command here, send heartbeats, and record its exit status."""
         status: int | None = yield Start()
         if status is not None:
             if (yield from self._reporting_errors(self._release(TIMEOUT_S))) == 0:
@@ -251,9 +258,11 @@ class TaskAttempt:
 
     def _send(self, do: str, patience_s: float = TIMEOUT_S, /, **fields: Any) -> Generator[Step, Any, Task | None]:
         """Retry a request until a node responds. Raise AbortError on a rejection or a timeout."""
-        began_s, warned = self._seconds(), False
+        began_s = self._seconds()
+        warned = False
         while True:
-            before, self._may_own = self._may_own, self._may_own or do == "begin"
+            before = self._may_own
+            self._may_own = self._may_own or do == "begin"
             response: Task | Fault | None = yield SendRequest(self._request(do, **fields))
             if not isinstance(response, Fault):
                 self._may_own = response is not None and response["run"] == self._run

@@ -240,7 +240,10 @@ class Updater:
     def _warn_offline(self, reason: str) -> None:
         """Say once per outage what the program reads, and why."""
         self.trouble = reason
-        if not self._is_offline and (fallback := self._fallback()) is not None:
+        if self._is_offline:
+            return
+        fallback = self._fallback()
+        if fallback is not None:
             self._is_offline = True
             _LOG.warning("no node has sent its value, continuing with %s: %s", fallback, reason)
 

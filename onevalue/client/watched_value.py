@@ -182,8 +182,15 @@ class Watched(FlagReader):
             self._confirming.cancel()
 
     async def _confirm(self, url: str) -> None:
-        while self._send and (receipts := self._follower.receipts) and (request := receipts.pending):
-            await deferLater(self._reactor, receipts.pause_s(request, await self._send(url, request)))
+        while self._send:
+            receipts = self._follower.receipts
+            if not receipts:
+                return
+            request = receipts.pending
+            if not request:
+                return
+            outcome = await self._send(url, request)
+            await deferLater(self._reactor, receipts.pause_s(request, outcome))
 
     def _receive(self, url: str, data: bytes) -> float:
         """Handle data of the stream, and return its idle timeout."""
