@@ -15,6 +15,8 @@ _INDEX = re.compile(r"\[[0-9]+\]")
 
 
 class Assignment(NamedTuple):
+    """An argument `.PATH=VALUE`: the parsed path, and both sides as typed."""
+
     path: Path
     target: str
     text: str
@@ -31,7 +33,7 @@ def assignments_in(arguments: Sequence[str]) -> list[Assignment]:
         require_text(arguments[0])
         return []
     assignments = [_assignment(text) for text in arguments]
-    for one, other in pairwise(sorted(each.path for each in assignments)):
+    for one, other in pairwise(sorted(assignment.path for assignment in assignments)):
         if other[: len(one)] == one:
             raise UsageError(f"cannot set both {key_name(one)} and {key_name(other)}: they overlap")
     return assignments
@@ -75,7 +77,9 @@ def patch_of(keys: Mapping[Path, Value], old: Value, at: Path = ()) -> Value:
     patch: dict[str, Value] = {}
     for name, inner in children.items():
         if not isinstance(old, dict) and find(old, (name,)) is ABSENT:
-            kind = f"a list of length {len(old)}" if isinstance(old, list) else f"{type_name(old)}, not an object"
+            kind = f"{type_name(old)}, not an object"
+            if isinstance(old, list):
+                kind = f"a list of length {len(old)}"
             raise CommandError(f"cannot set {key_name(next(iter(inner)))}: {key_name(at)} is {kind}")
         child = find(old, (name,))
         if child is not ABSENT or any(new is not None or path == (*at, name) for path, new in inner.items()):
@@ -87,4 +91,9 @@ def patch_of(keys: Mapping[Path, Value], old: Value, at: Path = ()) -> Value:
 
 
 def sets_list_element(keys: Mapping[Path, Value], value: Value) -> bool:
-    return any(isinstance(find(value, path[:end]), list) for path in keys for end in range(len(path)))
+    """Return whether one of the keys is inside a list."""
+    return any(_is_in_list(path, value) for path in keys)
+
+
+def _is_in_list(path: Path, value: Value) -> bool:
+    return any(isinstance(find(value, path[:end]), list) for end in range(len(path)))

@@ -30,12 +30,14 @@ def write_backup(path: Path, export: Document, records: Iterable[Document]) -> N
     """Replace a backup atomically with a file of mode 0600. An error of `records` leaves the old one."""
     if path.exists() and not (path.is_file() and (not path.stat().st_size or _is_backup(path))):
         raise CommandError(f"{path} exists and is not a backup. Choose another name, or remove it")
-    path, checksum = path.resolve(), sha256()
+    path = path.resolve()
+    checksum = sha256()
     descriptor, temporary = mkstemp(prefix=f".{path.name}.", dir=path.parent)
     try:
         with open(descriptor, "wb") as file:  # noqa: PTH123  # not a path
             for record in chain([{"onevalue_backup": VERSION, **export}], records):
-                checksum.update(line := json.dumps(record).encode())
+                line = json.dumps(record).encode()
+                checksum.update(line)
                 file.write(line + b"\n")
             file.write(_last_line(checksum.hexdigest()) + b"\n")
             file.flush()
@@ -44,14 +46,15 @@ def write_backup(path: Path, export: Document, records: Iterable[Document]) -> N
     finally:
         Path(temporary).unlink(missing_ok=True)
     with suppress(OSError):  # not every system can sync a directory
-        os.fsync(directory := os.open(path.parent, os.O_RDONLY))
+        directory = os.open(path.parent, os.O_RDONLY)
+        os.fsync(directory)
         os.close(directory)
 
 
 def read_backup(path: Path, receive: Callable[[bytes], object] = len) -> tuple[Document, list[Document]]:
     """Return the export and the gaps of an intact backup. `receive` gets each later line before that is verified."""
     with path.open("rb") as file:
-        lines = filter(None, (each.strip() for each in iter(lambda: file.readline(LINE_SIZE_MAX), b"")))
+        lines = filter(None, (line.strip() for line in iter(lambda: file.readline(LINE_SIZE_MAX), b"")))
         first = last = next(lines, b"").removeprefix(BOM_UTF8)
         if (start := _START.match(first)) is None:
             raise CommandError(f"{path} is not a file of `onevalue backup`, or was compressed or converted since")
@@ -61,7 +64,8 @@ def read_backup(path: Path, receive: Callable[[bytes], object] = len) -> tuple[D
         for line in lines:
             if line.startswith(b'{"sha256"') and line == _last_line(checksum.hexdigest()) and not any(lines):
                 return json.loads(first), json.loads(last)["gaps"]
-            checksum.update(last := line)
+            checksum.update(line)
+            last = line
             receive(line + b"\n")
     raise CommandError(f"{path} is truncated or was edited: its checksum is missing or wrong. Use another copy")
 

@@ -30,7 +30,8 @@ def change_lines(found: Iterable[Difference], others: Mapping[Path, str] | None 
             values += " (new)"
         elif new is ABSENT:
             values += " (removed)"
-        values += f"  {who}" if (who := writer_at(path, others or {})) else ""
+        if who := writer_at(path, others or {}):
+            values += f"  {who}"
         lines.append(f"{printable(path_text(path))}: {values}" if path else values)
     more = len(lines) - CHANGES_SHOWN_MAX
     return lines if more <= 1 else [*lines[:CHANGES_SHOWN_MAX], f"and {more} more"]
@@ -61,10 +62,10 @@ def changes_by(transition: Transition, others: Mapping[Path, str] | None = None)
 def others_in(reading: Reading) -> dict[Path, str]:
     """Return who changed each key of a history entry, for the keys that the entry's own author did not change."""
     found = {}
-    for each in reading.document.get("changes") or ():
-        origin = printable(str(each.get("origin") or "an unknown host"))
-        author = printable(str(each.get("author") or "someone"))
-        found[path_of(each["path"])] = f"by {author}" + ("" if author.endswith(f"@{origin}") else f" on {origin}")
+    for change in reading.document.get("changes") or ():
+        origin = printable(str(change.get("origin") or "an unknown host"))
+        author = printable(str(change.get("author") or "someone"))
+        found[path_of(change["path"])] = f"by {author}" + ("" if author.endswith(f"@{origin}") else f" on {origin}")
     return found
 
 
@@ -75,8 +76,9 @@ def credit(state: State) -> str:
 
 
 def entry(reading: Reading, lines: Sequence[str]) -> str:
+    """Format a write for a terminal: tag, time, author and message, followed by `lines`."""
     head = f"{reading.tag}  {utc(reading.state.time)}  {credit(reading.state)}"
-    return "".join(f"{line}\n" for line in (head, *(f"    {each}" for each in lines)))
+    return f"{head}\n" + "".join(f"    {line}\n" for line in lines)
 
 
 def diff(old: Value, new: Value, out: TextIO) -> str:

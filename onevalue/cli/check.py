@@ -30,7 +30,7 @@ Check that a node would accept the value in a file, for example in CI. No node i
 def check(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     err = warnings = Warnings(err)
     schema = None if options.schema is None else _schema(options.schema)
-    err.writelines(f"onevalue: {printable(each)}\n" for each in (schema.warnings if schema else ()))
+    err.writelines(f"onevalue: {printable(warning)}\n" for warning in (schema.warnings if schema else ()))
     value = _value(options.file, err)
     refusal = None if schema is None else schema.refusal(value)
     if refusal is not None:
@@ -44,6 +44,7 @@ def check(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 
 
 def _value(source: str, err: TextIO) -> Value:
+    """Read the value from a file, or parse `source` itself if it looks like JSON."""
     try:
         return value_from(source.removeprefix(FILE_MARK), VALUE_SIZE_DEFAULT, err=err, assumes_numbers=True)
     except FileNotFoundError:

@@ -53,7 +53,7 @@ def members(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
         problems = fleet_of(nodes, QUICK_SETTLE_TIME_S).problems
         if not out.isatty():  # scripts would read "n3 is down" as another member, and the table shows it anyway
             names = {cell(member.get("name")) for member in document["members"]}
-            problems = tuple(each for each in problems if each.text.partition(" ")[0] not in names)
+            problems = tuple(problem for problem in problems if problem.text.partition(" ")[0] not in names)
         print_problems(problems, out)
     return Exit.DONE
 
@@ -69,7 +69,7 @@ def _members_table(document: Document, out: TextIO) -> str:
             cell(member.get("name")),
             f"{cell(member.get('address'))}:{cell(member.get('port'))}",
             cell(member.get("status")) + (" (suspect)" if member.get("suspect") else ""),
-            f"{1000 * rtt_s:.2f} ms" if isinstance(rtt_s := member.get("rtt_s"), int | float) else "-",
+            _milliseconds(member.get("rtt_s")),
             cell(member.get("http")),
             *version,
             _tags(member.get("tags"), without=hidden),
@@ -83,6 +83,12 @@ def _members_table(document: Document, out: TextIO) -> str:
         for line, member in zip(lines, members, strict=True)
     ]
     return "\n".join([head, *shown, ""])
+
+
+def _milliseconds(rtt_s: object) -> str:
+    if not isinstance(rtt_s, int | float):
+        return "-"
+    return f"{1000 * rtt_s:.2f} ms"
 
 
 def _version(tags: object) -> str:
@@ -133,7 +139,10 @@ def query(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
         "timeout_s": options.query_timeout,
     }
     document = document_of(nodes_of(options, writes=True).ask("/v1/query", body, QUERY_TIME_MAX_S))
-    out.write(json_for(document, out) if options.json else _responses_table(document, acks=options.ack))
+    if options.json:
+        out.write(json_for(document, out))
+    else:
+        out.write(_responses_table(document, acks=options.ack))
     return Exit.DONE
 
 
@@ -174,6 +183,7 @@ def event(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
 
 
 def _payload(text: str) -> dict[str, str]:
+    """Return the payload as a field of a request body, or no field if it is empty."""
     if text != "-":
         return {"payload": text} if text else {}
     return {"payload_base64": base64.b64encode(standard_input(PAYLOAD_SIZE_MAX)).decode()}
@@ -267,7 +277,8 @@ def _key_line() -> str:
 
 
 def _keys_text(action: str, document: Document) -> str:
-    counts, primary_counts = document.get("keys"), document.get("primary_keys")
+    counts = document.get("keys")
+    primary_counts = document.get("primary_keys")
     if not isinstance(counts, dict) or not isinstance(primary_counts, dict):
         raise RemoteProtocolError("invalid response: the keys are missing")
     if action != "list":
@@ -278,12 +289,15 @@ def _keys_text(action: str, document: Document) -> str:
 
 
 def _messages(document: Document) -> list[tuple[str, str]]:
+    """Return the members on which the operation failed, each with its reason."""
     messages = document.get("messages")
-    return [(cell(name), cell(text)) for name, text in messages.items()] if isinstance(messages, dict) else []
+    if not isinstance(messages, dict):
+        return []
+    return [(cell(name), cell(text)) for name, text in messages.items()]
 
 
 def _objects(obj: Any) -> Sequence[Mapping[str, Any]]:
-    if not isinstance(obj, list) or not all(isinstance(each, dict) for each in obj):
+    if not isinstance(obj, list) or not all(isinstance(item, dict) for item in obj):
         raise RemoteProtocolError("invalid response: expected a list of objects")
     return obj
 

@@ -43,7 +43,8 @@ def completion(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
 
 def _add_run_options(parser: argparse.ArgumentParser, options: Any) -> None:
     for name in options.longOpt:
-        bare, what = name.rstrip("="), " ".join(options.docs[name.rstrip("=")].split())
+        bare = name.rstrip("=")
+        what = " ".join(options.docs[bare].split())
         if bare == "help":
             continue
         if name.endswith("="):
@@ -54,6 +55,7 @@ def _add_run_options(parser: argparse.ArgumentParser, options: Any) -> None:
 
 
 def _first_sentence(text: str) -> str:
+    """Return the first sentence, with "%" escaped for argparse."""
     return text.partition(". ")[0].replace("%", "%%")
 
 

@@ -42,9 +42,12 @@ def dismiss(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         raise CommandError(f"{printable(path_text(options.path))} has no conflict; `onevalue status` lists them")
     if options.json:
         write_json(document, out)
+    elif lines:
+        out.write("dismissed:\n" + "".join(f"    {line}\n" for line in lines))
     else:
-        out.write("dismissed:\n" + "".join(f"    {line}\n" for line in lines) if lines else "no conflicts\n")
-    if lines and (count := shortfall(nodes)):
+        out.write("no conflicts\n")
+    count = shortfall(nodes) if lines else None
+    if count:
         err.write(f"onevalue: dismissed on {count}. {OTHER_HOSTS}\n")
     return Exit.DONE
 

@@ -83,7 +83,8 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
                     send_confirmed(write, base, _rebased, nodes, out, err, as_json=options.json)
                 except ConditionFailedError as error:
                     newer = reading_of(error.document.get("current"))
-                    value, base = _merged(base.value, value, newer, err), newer
+                    value = _merged(base.value, value, newer, err)
+                    base = newer
                 except RefusedError as error:
                     if error.status != SCHEMA_VIOLATION:
                         raise
@@ -143,7 +144,7 @@ def _open_editor(file: FilePath) -> None:
 def _merged(base: Value, ours: Value, newer: Reading, err: TextIO) -> Value:
     """Merge in and report the changes that others made during the edit. The user's edit wins any conflict."""
     err.write(f"The value changed while you were editing. The last write is by {credit(newer.state)}\n")
-    err.writelines(f"    {each}\n" for each in change_lines(differences(base, newer.value)))
+    err.writelines(f"    {line}\n" for line in change_lines(differences(base, newer.value)))
     theirs = newer.value
     while True:
         try:

@@ -14,8 +14,9 @@ def why_missing(program: str) -> str | None:
         return None
     if "/" in program and Path(program).is_file():
         return f"{program} is not executable. Run: chmod +x {program}"
-    here = f". For the file in this directory, use ./{program}" if Path(program).is_file() else ""
-    return f"command {program!r} not found{here}"
+    if Path(program).is_file():
+        return f"command {program!r} not found. For the file in this directory, use ./{program}"
+    return f"command {program!r} not found"
 
 
 def why_not_started(program: str, error: OSError) -> str:
@@ -35,7 +36,9 @@ def why_failed(program: str, status: int) -> str | None:
 def plain_script(program: str) -> str | None:
     """Return the program's path if it is a shell script without `#!`, otherwise None."""
     line = _first_line(program)
-    return None if line is None or b"\0" in line or line.endswith(b"\r\n") else shutil.which(program)
+    if line is None or b"\0" in line or line.endswith(b"\r\n"):
+        return None
+    return shutil.which(program)
 
 
 def missing_env_interpreter(program: str) -> str | None:

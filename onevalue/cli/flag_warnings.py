@@ -33,7 +33,7 @@ def warn_about_flags(
     reported = (response or {}).get("warnings")
     items = [*map(str, reported if isinstance(reported, list) else _mistakes(value))]
     items += islice(replaced_flags(before, value), REPLACED_FLAGS_MAX)
-    err.writelines(f"onevalue: {done}, but {shortened(printable(each), WARNING_LENGTH_MAX)}\n" for each in items)
+    err.writelines(f"onevalue: {done}, but {shortened(printable(item), WARNING_LENGTH_MAX)}\n" for item in items)
 
 
 def _mistakes(value: Value) -> Sequence[str]:
@@ -53,7 +53,8 @@ def replaced_flags(before: Value, after: Value) -> Iterator[str]:
 
     flags = export(before)
     for path, new in plain.items():
-        if (old := flags.at(path)) is not None and old.kind in {Kind.AUDIENCE, Kind.FLAGD}:
+        old = flags.at(path)
+        if old is not None and old.kind in {Kind.AUDIENCE, Kind.FLAGD}:
             lost = "audience" if old.kind is Kind.AUDIENCE else "variants and rules"
             quoted = shlex.quote(path_text(path))
             command = f"onevalue flag {quoted} {'on' if new is True else 'off'}"
@@ -65,14 +66,18 @@ def replaced_flags(before: Value, after: Value) -> Iterator[str]:
 
 def warn_about_missed_flags(keys: Mapping[Path, Value], before: Value, err: TextIO, for_s: float = 0.0) -> set[Path]:
     """Warn about keys such as `.sale` that were set although the flag is `.flags.sale`, and return their paths."""
-    if not isinstance(before, dict) or not isinstance(flags := before.get("flags"), dict):
+    if not isinstance(before, dict):
+        return set()
+    flags = before.get("flags")
+    if not isinstance(flags, dict):
         return set()
     from onevalue.document.flag_export import Kind, export  # noqa: PLC0415  # as above
     from onevalue.document.flag_switch import switch  # noqa: PLC0415  # as above
 
     missed = set()
     for path, new in keys.items():
-        name, beside = path[0], before.get(path[0])
+        name = path[0]
+        beside = before.get(path[0])
         has_settings = isinstance(beside, dict) and not beside.keys() & {"defaultVariant", "enabled_for"}
         cleans_up = new is None and name in before  # undoing an earlier such mistake
         if name in flags and name != "flags" and not has_settings and not cleans_up:
@@ -81,7 +86,7 @@ def warn_about_missed_flags(keys: Mapping[Path, Value], before: Value, err: Text
             if flag is not None and flag.kind in {Kind.AUDIENCE, Kind.FLAGD} and not isinstance(new, dict | None):
                 patch = switch(flag, on=new) if isinstance(new, bool) else {"defaultVariant": new}
                 right = dict(leaves(patch, flag.path))
-            command = command_for({key: json_text(each) for key, each in right.items()}, for_s)
+            command = command_for({key: json_text(value) for key, value in right.items()}, for_s)
             what = f"{path_text((name,))}, but flag {name} is unchanged. To change it: {command}"
             err.write(f"onevalue: written to {printable(what)}\n")
             missed.add(path)

@@ -76,6 +76,7 @@ def get(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 
 
 def key_in(value: Value, path: Path) -> Value:
+    """Return the value at `path`. Raise CommandError, naming a similar key, if there is none."""
     try:
         return value_at_path(value, path)
     except PathError as error:

@@ -43,6 +43,7 @@ class Heartbeat:
             self._thread = thread
 
     def sign_off(self) -> None:
+        """Report that the watcher was stopped on purpose."""
         self._stopped.set()
         if self._thread is not None:
             self._thread.join(SIGN_OFF_TIME_MAX_S)

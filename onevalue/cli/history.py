@@ -56,9 +56,9 @@ def history(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     document = _newest(nodes, LIMIT_MAX if path else enough)
     listed = _changes_of(path, document)[:limit]
     if options.json:
-        write_json({**document, "history": [each.document for each, _ in listed]}, out)
+        write_json({**document, "history": [reading.document for reading, _ in listed]}, out)
     elif out.isatty():
-        out.writelines(entry(each, changes_by(change, others_in(each))) for each, change in listed)
+        out.writelines(entry(reading, changes_by(change, others_in(reading))) for reading, change in listed)
     else:
         out.write(_table(listed))
     return Exit.DONE
@@ -71,10 +71,13 @@ def last_change(nodes: Nodes, path: Path) -> Reading:
 
 def _changes_of(path: Path, document: Document) -> list[tuple[Reading, Transition]]:
     entries = with_transitions(document)
-    listed = [(each, change) for each, change in entries if change.changes_key(path)]
+    listed = [(reading, change) for reading, change in entries if change.changes_key(path)]
     if path and not listed:
-        name, is_partial = printable(path_text(path)), entries and entries[-1][0].state.count > 1
-        older = f" in its last {len(entries)} states. For older changes: onevalue audit {name}" if is_partial else ""
+        name = printable(path_text(path))
+        is_partial = entries and entries[-1][0].state.count > 1
+        older = ""
+        if is_partial:
+            older = f" in its last {len(entries)} states. For older changes: onevalue audit {name}"
         raise CommandError(f"no write in the node's history changed {name}{older}")
     return listed
 
@@ -82,12 +85,14 @@ def _changes_of(path: Path, document: Document) -> list[tuple[Reading, Transitio
 def with_transitions(document: Document) -> list[tuple[Reading, Transition]]:
     """Pair each history entry with the change since the newest known state of a lower generation."""
     # States from a copied data directory come last, and have their own generations.
-    entries = [((each.document.get("source") == "copy", each.generation), each) for each in entries_in(document)]
+    entries = [
+        ((reading.document.get("source") == "copy", reading.generation), reading) for reading in entries_in(document)
+    ]
     largest: dict[tuple[bool, int], State] = {}  # within a generation, the winner is listed first
-    for place, each in entries:
-        largest.setdefault(place, each.state)
+    for place, reading in entries:
+        largest.setdefault(place, reading.state)
     before = {newer: largest[older] for newer, older in pairwise(largest)}
-    return [(each, Transition(before.get(place), each.state)) for place, each in entries]
+    return [(reading, Transition(before.get(place), reading.state)) for place, reading in entries]
 
 
 def _newest(nodes: Nodes, limit: int | None) -> Document:
@@ -97,16 +102,16 @@ def _newest(nodes: Nodes, limit: int | None) -> Document:
 def _table(listed: Sequence[tuple[Reading, Transition]]) -> str:
     rows = [
         (
-            each.tag,
-            utc(each.state.time),
-            cell(each.state.origin),
-            cell(each.document.get("source")),
-            shortened(json_text(each.state.whole)),
-            cell(each.state.author or None),
-            cell(each.state.message or None),
-            ", ".join(changes_by(change, others_in(each))),
+            reading.tag,
+            utc(reading.state.time),
+            cell(reading.state.origin),
+            cell(reading.document.get("source")),
+            shortened(json_text(reading.state.whole)),
+            cell(reading.state.author or None),
+            cell(reading.state.message or None),
+            ", ".join(changes_by(change, others_in(reading))),
         )
-        for each, change in listed
+        for reading, change in listed
     ]
     return table(("TAG", "WRITTEN", "BY", "CAME BY", "VALUE", "AUTHOR", "MESSAGE", "CHANGED"), rows)
 
@@ -114,7 +119,8 @@ def _table(listed: Sequence[tuple[Reading, Transition]]) -> str:
 def find_in_history(nodes: Nodes, wanted: str) -> Reading:
     """Return the history entry with this tag or generation. Raise CommandError if it is missing or ambiguous."""
     newest = _newest(nodes, None)
-    entries, kept = entries_in(newest), newest.get("history_max")
+    entries = entries_in(newest)
+    kept = newest.get("history_max")
     found = _matching(entries, wanted)
     may_be_truncated = not found or found[-1] is entries[-1]  # another match may follow
     if may_be_truncated and type(kept) is int and kept > len(entries):
@@ -124,16 +130,16 @@ def find_in_history(nodes: Nodes, wanted: str) -> Reading:
         raise CommandError(f"the node's history has no state {wanted}; see `onevalue history --limit N`")
     elsewhere = _written_elsewhere(entries, found[0]) if wanted.isdigit() else {}
     if len(found) > 1 or elsewhere:
-        candidates = [f"{each.tag}  {utc(each.state.time)}  {credit(each.state)}" for each in found]
+        candidates = [f"{reading.tag}  {utc(reading.state.time)}  {credit(reading.state)}" for reading in found]
         candidates += [f"a write on {host}: see `onevalue history` there" for host in sorted(elsewhere)]
-        lines = "".join(f"\n  {each}" for each in candidates)
+        lines = "".join(f"\n  {candidate}" for candidate in candidates)
         what = f"several writes have generation {wanted}. Nothing was written. Specify one by its tag"
         raise CommandError(f"{what}:{lines}")
     return found[0]
 
 
 def _matching(entries: Sequence[Reading], wanted: str) -> list[Reading]:
-    return [each for each in entries if wanted in {each.tag, str(each.generation)}]
+    return [reading for reading in entries if wanted in {reading.tag, str(reading.generation)}]
 
 
 def _written_elsewhere(entries: Sequence[Reading], found: Reading) -> set[str]:
@@ -142,10 +148,10 @@ def _written_elsewhere(entries: Sequence[Reading], found: Reading) -> set[str]:
     This node never held the states of those writes, but the merges in its history record who changed each key.
     """
     hosts: set[str] = set()
-    for each in entries:
-        changes = each.document.get("changes") or ()
+    for reading in entries:
+        changes = reading.document.get("changes") or ()
         numbers = [change.get("generation", 0) for change in changes]  # missing in older releases
-        if each.generation > found.generation and numbers and min(numbers) <= found.generation <= max(numbers):
+        if reading.generation > found.generation and numbers and min(numbers) <= found.generation <= max(numbers):
             hosts |= {printable(str(change.get("origin"))) for change in changes}
     return hosts - {found.state.origin}
 
@@ -154,7 +160,7 @@ def entries_in(document: Document, name: str = "history") -> list[Reading]:
     entries = document.get(name)
     if not isinstance(entries, list):
         raise RemoteProtocolError("invalid response: the history is missing")
-    return [reading_of(each) for each in entries]
+    return [reading_of(item) for item in entries]
 
 
 HISTORY = Subcommand(add_history_options, history)

@@ -73,13 +73,16 @@ def init(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     elsewhere = [host for host in map(_host_of, hosts) if not _is_local(host)]
     is_root = hasattr(os, "geteuid") and os.geteuid() == 0  # Windows has no root
     directory = (options.dir or (SERVICE_DIRECTORY if is_root else Path.home())).absolute()
-    key, tokens = directory / "onevalue.key", directory / "onevalue.tokens"
+    key = directory / "onevalue.key"
+    tokens = directory / "onevalue.tokens"
     own = directory / "onevalue-admin.token"
     made = {key: _create(key, encode_key(secrets.token_bytes(KEY_SIZE)) + "\n")}
-    write, read = secrets.token_hex(TOKEN_SIZE), f"uncomment the next line.\n#read {secrets.token_hex(TOKEN_SIZE)}"
+    write = secrets.token_hex(TOKEN_SIZE)
+    read = f"uncomment the next line.\n#read {secrets.token_hex(TOKEN_SIZE)}"
     if options.digests and not os.path.exists(tokens):  # noqa: PTH110  # Path.exists raises if access is denied
         made[own] = _create(own, f"{write}\n")  # first, so that an interruption leaves no digest without its token
-        write, read = _digest_entry(own), 'add a line "read sha256:DIGEST".'
+        write = _digest_entry(own)
+        read = 'add a line "read sha256:DIGEST".'
     made[tokens] = _create(tokens, TOKENS.format(write=write, read=read))
     keys = key_file(key).read()  # validates a file that already existed
     name = name or f"cluster-{sha256(b'cluster name' + keys[0]).hexdigest()[:6]}"
@@ -126,7 +129,9 @@ def _next_steps(key: Path, tokens: Path, own: Path, name: str, hosts: Iterable[s
     run = join(
         ["onevalue", "run", "--key-file", str(key), "--token-file", str(tokens), "--cluster-name", name, *joined]
     )
-    settings = [f"echo ONEVALUE_JOIN={quote(','.join(hosts))} >> /etc/default/onevalue"] if hosts else []
+    settings = []
+    if hosts:
+        settings.append(f"echo ONEVALUE_JOIN={quote(','.join(hosts))} >> /etc/default/onevalue")
     settings.append(f"echo {quote(f'ONEVALUE_CLUSTER_NAME={name}')} >> /etc/default/onevalue")
     finds_both = key.parent == SERVICE_DIRECTORY
     keep = "Keep that token for administrators. To record who uses it, add a name after it in the file: write TOKEN ann"

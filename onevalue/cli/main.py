@@ -142,12 +142,15 @@ class Parser(argparse.ArgumentParser):
         """Parse the arguments, also with options between them. Suggest a replacement for an unknown option."""
         self._err = sys.stderr
         options, rest = self.parse_known_args(words)
-        if rest and not any(each.nargs == argparse.REMAINDER for each in self._get_positional_actions()):
+        if rest and not any(action.nargs == argparse.REMAINDER for action in self._get_positional_actions()):
             with redirect_stderr(io.StringIO()):  # the first pass has printed each option's warnings
                 options, rest = self.parse_known_intermixed_args(words)
         if rest:
-            known, typed = self._option_string_actions, rest[0].partition("=")[0]
-            close = [SYNONYMS[typed]] if SYNONYMS.get(typed) in known else get_close_matches(typed, known, 1, 0.7)
+            known = self._option_string_actions
+            typed = rest[0].partition("=")[0]
+            close = get_close_matches(typed, known, 1, 0.7)
+            if SYNONYMS.get(typed) in known:
+                close = [SYNONYMS[typed]]
             meant = f". Did you mean {close[0]}?" if close and typed.startswith("-") else ""
             self.error(f"unrecognized arguments: {' '.join(rest)}{meant}")
         return options
@@ -186,7 +189,7 @@ def _dispatch(chosen: str, words: Sequence[str]) -> int:
     if chosen not in SUBCOMMANDS:
         is_synonym = chosen in SYNONYMS and not chosen.startswith("-")
         close = [SYNONYMS[chosen]] if is_synonym else get_close_matches(chosen, SUBCOMMANDS, 1)
-        meant = "".join(f" A similar one is `{each}`." for each in close)
+        meant = "".join(f" A similar one is `{similar}`." for similar in close)
         return _fail(f"unknown command {chosen!r}.{meant}\n`onevalue help` lists all commands.", Exit.USAGE)
     module, name, _ = SUBCOMMANDS[chosen]
     try:
@@ -237,7 +240,8 @@ def _parser(name: str, subcommand: Subcommand) -> Parser:
     parser.usage = parser.usage or "%(prog)s [options]"
     paragraphs = (parser.description or "").split("\n\n")  # indented ones are examples
     parser.description = None
-    parser.intro = "\n\n".join(each if each.startswith(" ") else textwrap.fill(each, HELP_WIDTH) for each in paragraphs)
+    filled = [text if text.startswith(" ") else textwrap.fill(text, HELP_WIDTH) for text in paragraphs]
+    parser.intro = "\n\n".join(filled)
     parser._negative_number_matcher = _NEGATIVE_NUMBER  # noqa: SLF001  # argparse mistakes -1e3 for an option
     return parser
 
@@ -257,15 +261,17 @@ def _missing_module_advice(error: ModuleNotFoundError) -> str:
 def _hint_for(error: ClientError, options: argparse.Namespace) -> str:
     if error.status == 401:
         return " (here: ONEVALUE_TOKEN or --token-file)"
-    if isinstance(error, UnreachableError) and not any(isinstance(each, int) for each in error.failures):  # no response
+    if isinstance(error, UnreachableError) and not any(
+        isinstance(failure, int) for failure in error.failures
+    ):  # no response
         from onevalue.client.failover import TIMED_OUT  # noqa: PLC0415  # `help` does not need the client
 
         named = options.url or [os.environ.get("ONEVALUE_URL", "")]
         if not any(named):
             return ". Start a node with `onevalue run`, or specify another with --url"
-        if any(re.fullmatch(r"http://[^:/]+/?", each) for each in named):
+        if any(re.fullmatch(r"http://[^:/]+/?", url) for url in named):
             return ". http:// without a port means port 80, but nodes listen on 8080: omit the http://"
-        if any(each.startswith("https:") for each in named) and TIMED_OUT in error.failures:
+        if any(url.startswith("https:") for url in named) and TIMED_OUT in error.failures:
             return ". If the node has no certificate, use http://"
     return ""
 

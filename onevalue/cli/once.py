@@ -125,6 +125,7 @@ def _list(nodes: Nodes) -> Document:
 
 
 def _forget_old(nodes: Nodes, pattern: str, age_s: float, out: TextIO) -> int:
+    """Forget the matching tasks that ended at least `age_s` ago, and print their names."""
     now = time.time()
     for task in _list(nodes)["tasks"]:
         least_s = age_s if task["status"] is not None else max(age_s, 2 * SILENCE_MAX_S)  # it may still be running
@@ -138,13 +139,16 @@ def _table(response: Document) -> str:
     rows = []
     for task in response["tasks"]:
         status = task["status"]
-        took, silent_s = task["heard"] - task["began"], time.time() - task["heard"]
+        took = task["heard"] - task["began"]
+        silent_s = time.time() - task["heard"]
         ended = f"status {status} after {span(took)}" if status else f"done after {span(took)}"
         running = f"not ended, last heartbeat {span(max(0.0, silent_s))} ago"
         kept = f", kept for {span(task['keep'])}" if task.get("keep") else ""
         outcome = f"{running if status is None else ended}{kept}"
         rows.append((cell(task["name"]), cell(task["host"]), utc(task["began"]), outcome))
-    return table(("TASK", "HOST", "BEGAN", "ENDED"), rows) if rows else "no host has run a task\n"
+    if not rows:
+        return "no host has run a task\n"
+    return table(("TASK", "HOST", "BEGAN", "ENDED"), rows)
 
 
 ONCE = Subcommand(add_once_options, once)

@@ -51,15 +51,17 @@ class LocalWrite:
     @property
     def changes_nothing(self) -> bool:
         """Whether the write left the value unchanged. False if the node missed a write in between."""
-        state, before = self.reading.state, self.before
+        state = self.reading.state
+        before = self.before
         if before is None or self.reading.document.get("changes"):
             return False
         return state.count <= before.count + 1 and state.text == before.text
 
     @property
     def document(self) -> dict[str, object]:
+        """The write and its changed keys, as the program's JSON input."""
         state = self.reading.state
-        keys = [{"path": path_text(each.path), **each.sides} for each in self._own.newest_differences]
+        keys = [{"path": path_text(change.path), **change.sides} for change in self._own.newest_differences]
         fields = {"generation": self.reading.generation, "tag": self.reading.tag, "origin": state.origin}
         fields |= {"time": state.time, "author": state.author, "message": state.message}
         return {**fields, "changes": keys, "value": state.newest}
@@ -67,13 +69,16 @@ class LocalWrite:
     @property
     def lines(self) -> str:
         """The changed keys as text, one per line. If only other hosts have changed any, it shows theirs."""
-        transition = self._own if self._own.newest_differences else Transition(self.before, self.reading.state)
+        transition = self._own
+        if not transition.newest_differences:
+            transition = Transition(self.before, self.reading.state)
         return "\n".join(shortened(line, LINE_SHOWN_MAX) for line in changes_by(transition, others_in(self.reading)))
 
     @cached_property
     def _own(self) -> Transition:
         """The change without those of other hosts, which report their own."""
-        before, state = self.before, self.reading.state
+        before = self.before
+        state = self.reading.state
         for path in others_in(self.reading):
             before = before and State(before.generation, with_key_from(before.newest, path, state.newest))
         return Transition(before, state)
@@ -144,23 +149,26 @@ class OwnWrites:
                     break
                 time.sleep(DECIDED_PAUSE_S)
                 entries = self._newest()
-        found, others = [], []
-        for at, each in enumerate(entries):
-            if each.document.get("source") != "set" and not _is_decided(each, name):
-                others.append(each)
-            elif _key(each) not in self._seen:
-                older = (other.state for other in entries[at + 1 :] if other.generation < each.generation)
-                found.append(LocalWrite(each, next(older, None)))
+        found = []
+        others = []
+        for at, entry in enumerate(entries):
+            if entry.document.get("source") != "set" and not _is_decided(entry, name):
+                others.append(entry)
+            elif _key(entry) not in self._seen:
+                older = (other.state for other in entries[at + 1 :] if other.generation < entry.generation)
+                found.append(LocalWrite(entry, next(older, None)))
         self._mark_seen(others)
         return found[::-1]
 
     def mark_handled(self, write: LocalWrite) -> None:
+        """Record a write as handled. Raise OSError if the cursor file cannot be written."""
         self._mark_seen([write.reading])
         self._cursor.save(_key(write.reading))
 
     def _begin(self) -> Sequence[Reading]:
         entries = self._read(LIMIT_MAX)
-        keys, last = [_key(each) for each in entries], self._cursor.last
+        keys = [_key(entry) for entry in entries]
+        last = self._cursor.last
         if last is None:
             self._cursor.save(keys[0] if keys else ("", 0.0))
             self._mark_seen(entries)
@@ -168,7 +176,7 @@ class OwnWrites:
         elif last in keys:
             self._mark_seen(entries[keys.index(last) :])
         else:  # the history was truncated or replaced
-            self._mark_seen([each for each in entries if each.state.time <= last[1]])
+            self._mark_seen([entry for entry in entries if entry.state.time <= last[1]])
         self._begun = True
         return entries
 
@@ -177,17 +185,17 @@ class OwnWrites:
         limit = LIMIT_MIN
         while True:
             entries = self._read(limit)
-            if limit == LIMIT_MAX or len(entries) < limit or any(_key(each) in self._seen for each in entries):
+            if limit == LIMIT_MAX or len(entries) < limit or any(_key(entry) in self._seen for entry in entries):
                 return entries
             limit = min(8 * limit, LIMIT_MAX)
 
     def _read(self, limit: int) -> Sequence[Reading]:
         entries = entries_in(document_of(self._nodes.read(f"/v1/history?limit={limit}")))
-        return [each for each in entries if each.document.get("source") != "copy"]
+        return [entry for entry in entries if entry.document.get("source") != "copy"]
 
     def _mark_seen(self, entries: Sequence[Reading]) -> None:
         """Remember entries as seen. They must be in history order, newest first."""
-        self._seen.update((_key(each), None) for each in reversed(entries))
+        self._seen.update((_key(entry), None) for entry in reversed(entries))
         while len(self._seen) > SEEN_MAX:
             del self._seen[next(iter(self._seen))]
 
@@ -240,6 +248,7 @@ class WriteNotifier:
         signal.alarm(STOP_TIME_MAX_S)
 
     def kill(self, *_: object) -> None:
+        """Signal handler: kill the current run."""
         self._program.kill()
 
     def _find(self, received: Reading) -> bool:
@@ -282,7 +291,8 @@ def run_for_own_writes(
     if len(nodes.urls) > 1:
         raise UsageError("--own-writes needs exactly one node. Specify this host's node with --url")
     notifier = WriteNotifier(program, OwnWrites(nodes, Cursor(path), log), log, all_writes=all_writes)
-    follower, lost = StateFollower(), False
+    follower = StateFollower()
+    lost = False
     with suppress(EndedError), handling({**dict.fromkeys(stop_signals(), notifier.end), signal.SIGALRM: notifier.kill}):
         for event in Subscription(nodes, follower, secrets.SystemRandom(), sleep=time.sleep):
             match event:

@@ -33,6 +33,7 @@ PR_SET_CHILD_SUBREAPER = 36
 
 
 def signals(*names: str) -> list[signal.Signals]:
+    """Return the numbers of the named signals, skipping any that this platform lacks."""
     return [getattr(signal, name) for name in names if hasattr(signal, name)]
 
 
@@ -102,7 +103,8 @@ class ProcessTree:
             status = self._child.poll()
             self._reap_orphans()
             if status is not None and not self._received:
-                self.lingering = self._members() if (self._terminating or status < 0) and not self._abandoned else []
+                was_signalled = self._terminating or status < 0
+                self.lingering = self._members() if was_signalled and not self._abandoned else []
                 if not self.lingering:
                     return status
             if time.monotonic() >= until:
@@ -126,12 +128,16 @@ class ProcessTree:
             self._forward(number, before_start=before_start)
 
     def _forward(self, number: int, *, before_start: bool) -> None:
-        self._abandoned |= number == signal.SIGINT and bool(self.lingering)  # a second Ctrl-C
-        self._terminating |= number in TERMINATING
+        if number == signal.SIGINT and self.lingering:  # a second Ctrl-C
+            self._abandoned = True
+        if number in TERMINATING:
+            self._terminating = True
         if self._reached_group() and not before_start:
             return
-        running = [self._child.pid] if self._child.poll() is None else []
-        for pid in dict.fromkeys([*running, *self._members()]) if number in TERMINATING else running:
+        pids = [self._child.pid] if self._child.poll() is None else []
+        if number in TERMINATING:
+            pids += self._members()
+        for pid in dict.fromkeys(pids):
             with suppress(ProcessLookupError, PermissionError):  # sudo forwards to the processes of another user
                 os.kill(pid, number)
 
@@ -166,8 +172,11 @@ class ProcessTree:
 
     def _reap_orphans(self) -> None:
         with suppress(ChildProcessError):
-            while self._adopts and (ended := os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)):
-                own = [each for each in (self._child, self._sentinel) if each and each.pid == ended.si_pid]
+            while self._adopts:
+                ended = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+                if not ended:
+                    return
+                own = [child for child in (self._child, self._sentinel) if child and child.pid == ended.si_pid]
                 if own:
                     own[0].poll()
                 else:
@@ -210,7 +219,8 @@ def _spawn(command: Sequence[str]) -> "subprocess.Popen[bytes]":
     try:
         return subprocess.Popen(command, close_fds=False)  # noqa: S603  # the user names the program
     except OSError as error:
-        if error.errno != errno.ENOEXEC or (script := plain_script(command[0])) is None:
+        script = plain_script(command[0]) if error.errno == errno.ENOEXEC else None
+        if script is None:
             raise
     return subprocess.Popen([SHELL, script, *command[1:]], close_fds=False)  # noqa: S603  # as above
 

@@ -151,7 +151,7 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         missed = warn_about_missed_flags(keys, before.value, err, options.for_s or 0.0)
         others = {path: new for path, new in keys.items() if path not in missed}
         warnings = key_warnings(others, before.value, new_keys=not is_shown)
-        err.writelines(f"onevalue: written, and {each}\n" for each in warnings)
+        err.writelines(f"onevalue: written, and {warning}\n" for warning in warnings)
     return Exit.DONE
 
 
@@ -176,21 +176,27 @@ def _patch_write(keys: dict[Path, Value], before: Reading) -> Write:
 
 def _conflict_write(nodes: Nodes, conflict_id: str, before: Reading) -> tuple[dict[Path, Value], Write]:
     conflicts = document_of(nodes.read("/v1/status")).get("lost") or ()
-    found = next((each for each in conflicts if each.get("id") == conflict_id and each["restore"]), None)
+    found = next(
+        (conflict for conflict in conflicts if conflict.get("id") == conflict_id and conflict["restore"]), None
+    )
     if found is None:
         raise CommandError(f"there is no conflict {conflict_id!r} to restore; `onevalue status` lists them")
-    keys = {tuple(each["names"]): each.get("value") for each in found["restore"]}
-    write, value = _patch_write(keys, before), before.value
-    for each in found["restore"]:
-        value = with_key(value, tuple(each["names"]), each.get("value", ABSENT))
+    keys = {tuple(key["names"]): key.get("value") for key in found["restore"]}
+    write = _patch_write(keys, before)
+    value = before.value
+    for key in found["restore"]:
+        value = with_key(value, tuple(key["names"]), key.get("value", ABSENT))
     if not is_same(value, write.makes):  # a merge patch cannot set null
         write = replacement(value, before)
     return keys, replace(write, for_s=found.get("for_s"))
 
 
 def _whole_write(options: argparse.Namespace, nodes: Nodes, err: TextIO) -> tuple[Write, Reading | None]:
+    """Return the write that replaces the whole value, and the current state if it can be read."""
     value: Value = options.string
-    text = FILE_MARK + STANDARD_INPUT if options.stdin or options.value == [STANDARD_INPUT] else "".join(options.value)
+    text = "".join(options.value)
+    if options.stdin or options.value == [STANDARD_INPUT]:
+        text = FILE_MARK + STANDARD_INPUT
     if options.string is not None:
         require_utf8(options.string)
     elif depends_on_stored_type(text):

@@ -69,6 +69,7 @@ def warn_about_lost_digits(text: str, name: str, err: TextIO | None) -> None:
 
 
 def content_of(source: str, size_max: int) -> bytes:
+    """Read up to `size_max` + 1 bytes from a file or standard input."""
     if source == STANDARD_INPUT:
         return sys.stdin.buffer.read(size_max + 1)
     with path_in(source).open("rb") as file:

@@ -69,8 +69,9 @@ def status(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
 def _details(document: Document) -> str:
     shown = dict(document)
     state = shown.get("state")
-    if isinstance(state, dict) and isinstance(when := state.get("time"), int | float):
-        shown["state"] = f"{_value(state)}, tag {cell(state.get('tag'))}, by {cell(state.get('origin'))} at {utc(when)}"
+    if isinstance(state, dict) and isinstance(state.get("time"), int | float):
+        when = utc(state["time"])
+        shown["state"] = f"{_value(state)}, tag {cell(state.get('tag'))}, by {cell(state.get('origin'))} at {when}"
     return pairs(shown)
 
 
@@ -121,6 +122,7 @@ def _health(fleet: FleetReport, out: TextIO) -> str:
 
 
 def _value(state: Document, length_max: int = CELL_SHOWN_MAX) -> str:
+    """Return the truncated value, or its size if the node omitted it."""
     if "value" not in state:
         return f"{cell(state.get('value_size'))} bytes"
     return shortened(json_text(plain(state["value"])), length_max)
@@ -147,24 +149,30 @@ def _rollout(document: Document, fleet: FleetReport) -> dict[str, str]:
 
 
 def conflict_lines(conflicts: Sequence[Document], now: float) -> list[str]:
+    """Describe each overwritten change, with the command that restores it."""
     lines = []
-    for each in conflicts:
-        when = each.get("time")
+    for conflict in conflicts:
+        when = conflict.get("time")
         if not isinstance(when, int | float):
             continue
-        key, differences = cell(each.get("path")), each.get("diff") or ()
-        lost = clipped(_json_of(each, "value")) or ("its removal" if each.get("removed") else "a long value")
-        winner = clipped(_json_of(each, "stands")) or "nothing"
+        key = cell(conflict.get("path"))
+        differences = conflict.get("diff") or ()
+        lost = clipped(_json_of(conflict, "value")) or ("its removal" if conflict.get("removed") else "a long value")
+        winner = clipped(_json_of(conflict, "stands")) or "nothing"
         if differences:
-            lost, winner = "a change", "another value"
-        outcome, restore = f"{_who(each.get('by') or {})} concurrently set it to {cell(winner)}", "To restore it"
-        if until := each.get("hidden_until"):
+            lost = "a change"
+            winner = "another value"
+        outcome = f"{_who(conflict.get('by') or {})} concurrently set it to {cell(winner)}"
+        restore = "To restore it"
+        if until := conflict.get("hidden_until"):
             outcome += f" in an override. The change takes effect when that ends, at {utc(until)}"
             restore = "To restore it now, which ends the override"
-        keys = {tuple(item["names"]): _json_of(item, "value") for item in each.get("restore") or ()}
-        command = each.get("command") or (keys and command_for(keys, each.get("for_s", 0.0)))  # 0.3 sends no command
-        history = f"To find it, on {cell(each.get('origin'))}: onevalue history {shlex.quote(key)}"
-        lines.append(f"{key}: {cell(lost)} by {_who(each)} ({ago(now - when)}); {outcome}.")
+        keys = {tuple(item["names"]): _json_of(item, "value") for item in conflict.get("restore") or ()}
+        command = conflict.get("command") or (
+            keys and command_for(keys, conflict.get("for_s", 0.0))
+        )  # 0.3 sends no command
+        history = f"To find it, on {cell(conflict.get('origin'))}: onevalue history {shlex.quote(key)}"
+        lines.append(f"{key}: {cell(lost)} by {_who(conflict)} ({ago(now - when)}); {outcome}.")
         lines += [f"    {cell(line)}" for line in differences]
         lines.append(f"{restore}: {cell(command)}" if command else history)
     return lines
@@ -173,12 +181,12 @@ def conflict_lines(conflicts: Sequence[Document], now: float) -> list[str]:
 def _stale_switches(switches: Sequence[Document], now: float) -> dict[str, str]:
     """Describe each stale switch (a key set to false days ago), with the command that turns it back on."""
     lines = []
-    for each in switches[:STALE_SWITCHES_SHOWN_MAX]:
-        path = tuple(map(str, each.get("names") or ()))
-        when = each.get("time")
-        message = each.get("message")
+    for switch in switches[:STALE_SWITCHES_SHOWN_MAX]:
+        path = tuple(map(str, switch.get("names") or ()))
+        when = switch.get("time")
+        message = switch.get("message")
         if isinstance(when, int | float):
-            summary = f"{cell(path_text(path))} since {utc(when)} ({ago(now - when)}) by {_who(each)}"
+            summary = f"{cell(path_text(path))} since {utc(when)} ({ago(now - when)}) by {_who(switch)}"
             why = f": {cell(message)}" if message else ""
             lines.append(f"{summary}{why}. To turn it on: {cell(command_for({path: 'true'}))}")
     more = len(switches) - STALE_SWITCHES_SHOWN_MAX
@@ -195,7 +203,8 @@ def _json_of(document: Document, name: str) -> str:
 
 def _who(document: Document) -> str:
     """Return `ann on web-1`."""
-    author, origin = document.get("author"), document.get("origin")
+    author = document.get("author")
+    origin = document.get("origin")
     where = f" on {cell(origin)}" if origin and not str(author).endswith(f"@{origin}") else ""
     return f"{cell(author or 'someone')}{where}"
 
@@ -206,17 +215,16 @@ def _hosts(document: Document, fleet: FleetReport) -> str:
         return cell(f"{headline.get('text')} {headline.get('more') or ''}".strip())
     know = "know of the rollout" if document.get("rollout") else "have the value"
     summary = f"{fleet.have} of {fleet.expected} {know}"
-    members = sorted(fleet.document.get("members", ()), key=lambda each: -(_departure_time(each) or 0))
-    down = [
-        f"{cell(each.get('name'))} is down{_since(each.get('since'))}"
-        for each in members
-        if each.get("condition") == "down"
-    ]
-    left = [
-        f"{cell(each.get('name'))} left {ago(time.time() - since)}"
-        for each in members
-        if each.get("condition") == "left" and (since := _departure_time(each)) is not None
-    ]
+    members = sorted(fleet.document.get("members", ()), key=lambda member: -(_departure_time(member) or 0))
+    down = []
+    left = []
+    for member in members:
+        name = cell(member.get("name"))
+        since = _departure_time(member)
+        if member.get("condition") == "down":
+            down.append(f"{name} is down{_since(member.get('since'))}")
+        elif member.get("condition") == "left" and since is not None:
+            left.append(f"{name} left {ago(time.time() - since)}")
     return "; ".join([summary, *_first_few(down, "down"), *_first_few(left, "left")])
 
 
@@ -226,19 +234,24 @@ def _departure_time(member: Document) -> float | None:
 
 
 def _first_few(clauses: Sequence[str], condition: str) -> Sequence[str]:
+    """Return the first DEPARTED_SHOWN_MAX clauses, followed by a count of the rest."""
     more = len(clauses) - DEPARTED_SHOWN_MAX
     return [*clauses[:DEPARTED_SHOWN_MAX], f"{more} more {condition}"] if more > 0 else clauses
 
 
 def _since(when: object) -> str:
-    return f" since {utc(when)} ({ago(time.time() - when)})" if isinstance(when, int | float) else ""
+    if not isinstance(when, int | float):
+        return ""
+    return f" since {utc(when)} ({ago(time.time() - when)})"
 
 
 def _exposure(exposure: Sequence[str]) -> str:
     """Summarize what other hosts can access without a token or a key. `--all` shows the full text."""
     short = "; ".join(cell(sentence).partition(": ")[0] for sentence in exposure)
-    advice = ". To secure it: onevalue init" if any("onevalue init" in sentence for sentence in exposure) else ""
-    return (short or "nothing to other hosts without authentication") + advice
+    summary = short or "nothing to other hosts without authentication"
+    if any("onevalue init" in sentence for sentence in exposure):
+        summary += ". To secure it: onevalue init"
+    return summary
 
 
 STATUS = Subcommand(add_status_options, status)

@@ -89,9 +89,9 @@ def cell(value: object) -> str:
         case str():
             text = printable(value)
         case dict():
-            text = ", ".join(f"{printable(str(name))} {cell(each)}" for name, each in value.items())
+            text = ", ".join(f"{printable(str(name))} {cell(item)}" for name, item in value.items())
         case list():
-            text = ", ".join(cell(each) for each in value)
+            text = ", ".join(cell(item) for item in value)
         case _:
             text = json_text(value)
     return text
@@ -102,6 +102,7 @@ def shortened(text: str, length_max: int = CELL_SHOWN_MAX) -> str:
 
 
 def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    """Format a table with aligned columns. An empty `head` omits the header line."""
     lines = [head, *rows] if head else rows
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     return "".join(
@@ -118,10 +119,10 @@ def _rows(indent: str, document: Mapping[str, object]) -> Iterator[tuple[str, st
     for name, value in document.items():
         label = indent + printable(name)
         if isinstance(value, list) and value:
-            yield from ((label if number == 0 else "", cell(each)) for number, each in enumerate(value))
+            yield from ((label if number == 0 else "", cell(item)) for number, item in enumerate(value))
         elif isinstance(value, dict):
-            inner = {name: each for name, each in value.items() if isinstance(each, dict)}
-            yield label, cell({name: each for name, each in value.items() if name not in inner})
+            inner = {name: item for name, item in value.items() if isinstance(item, dict)}
+            yield label, cell({name: item for name, item in value.items() if name not in inner})
             yield from _rows(indent + "  ", inner)
         else:
             yield label, cell(value)
@@ -183,11 +184,12 @@ def within(kind: Callable[[str], _Number], low: float, high: float) -> Callable[
 
 
 def _duration_text(duration_s: float) -> str:
-    unit = next((each for each in "dhm" if duration_s and duration_s % SECONDS[each] == 0), "s")
+    unit = next((letter for letter in "dhm" if duration_s and duration_s % SECONDS[letter] == 0), "s")
     return f"{duration_s / SECONDS[unit]:g}{unit}"
 
 
 def tag(text: str) -> str:
+    """Parse a state's tag, which may be quoted as in an ETag header."""
     bare = text.strip().removeprefix("W/").strip('"').lower()  # compressing proxies weaken ETags
     if not TAG.fullmatch(bare):
         raise ArgumentTypeError(f"invalid tag {text!r}. Tags look like 12-0123456789abcdef; see `onevalue history`")
@@ -217,6 +219,7 @@ def tag_or_any(text: str) -> str:
 
 
 def acks(text: str) -> str:
+    """Parse the value of `--ack`: a number of nodes, `majority` or `all`."""
     if text.lower() in ACK_WORDS:
         return text.lower()
     if not (text.isascii() and text.isdigit() and 1 <= int(text) <= ACKS_MAX):
@@ -225,6 +228,7 @@ def acks(text: str) -> str:
 
 
 def standard_input(size_max: int) -> bytes:
+    """Read all of standard input. Raise UsageError if it exceeds `size_max` bytes."""
     data = sys.stdin.buffer.read(size_max + 1)
     if len(data) > size_max:
         raise UsageError(f"standard input exceeds {size_max} bytes")

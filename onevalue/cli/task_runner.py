@@ -110,9 +110,11 @@ class TaskRunner:
             self._err.flush()
 
     def _send(self, request: Mapping[str, Any]) -> Any:
+        """Send a request, and return the task in the response, or a `Fault`."""
         # A slow heartbeat request must not delay noticing that the child has exited.
-        quick = self._withdrawing or request["do"] == "live"
-        nodes = replace(self._nodes, timeout_s=min(self._nodes.timeout_s, LIVE_INTERVAL_S)) if quick else self._nodes
+        nodes = self._nodes
+        if self._withdrawing or request["do"] == "live":
+            nodes = replace(nodes, timeout_s=min(nodes.timeout_s, LIVE_INTERVAL_S))
         try:
             return document_of(nodes.ask(ROUTE, request)).get("task")
         except UnreachableError as error:

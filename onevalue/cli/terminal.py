@@ -19,11 +19,13 @@ class Style(StrEnum):
 
 
 def styled(text: str, style: Style, out: TextIO) -> str:
+    """Apply a style to text if `out` is a colour terminal and NO_COLOR is unset."""
     plain = not out.isatty() or os.environ.get("NO_COLOR") or os.environ.get("TERM", "dumb") == "dumb"
     return text if plain else f"\x1b[{style}m{text}\x1b[0m"
 
 
 def json_for(value: object, out: TextIO) -> str:
+    """Format a JSON value for `out`: indented on a terminal, otherwise on one line."""
     text = json_text(value)
     if out.isatty() and isinstance(value, dict | list):
         text = indented(value)

@@ -31,22 +31,24 @@ def add_for_option(parser: argparse.ArgumentParser) -> None:
 
 def override_lines(temporary: Sequence[Document], now: float) -> list[str]:
     lines = []
-    for each in temporary:
-        until, author, origin = (each.get(name) for name in ("until", "author", "origin"))
+    for override in temporary:
+        until, author, origin = (override.get(name) for name in ("until", "author", "origin"))
         if isinstance(until, int | float):
-            outcome = f"reverts to {cell(json_text(each['back']))}" if "back" in each else "is removed"
+            outcome = f"reverts to {cell(json_text(override['back']))}" if "back" in override else "is removed"
             when = f"at {utc(until)} (in {time_left(until - now)})" if until > now else "now"
-            lines.append(f"{cell(each.get('path'))} {outcome} {when}, set by {cell(author or origin)}")
+            lines.append(f"{cell(override.get('path'))} {outcome} {when}, set by {cell(author or origin)}")
     return lines
 
 
 def timer_lines(timers: Sequence[Document]) -> list[str]:
     """Describe the field `timers` of a write or an undo, with one line for all keys that share an outcome."""
     outcomes: dict[tuple[str, str], list[str]] = {}
-    for each in timers:
-        deadline = f": expires at {utc(each['until'])} (in {span(each.get('for_s'))})" if "until" in each else ""
-        template = _CHANGES.get(str(each.get("change")), "TTL changed for {}")
-        outcomes.setdefault((template, deadline), []).append(cell(each.get("path")))
+    for timer in timers:
+        deadline = ""
+        if "until" in timer:
+            deadline = f": expires at {utc(timer['until'])} (in {span(timer.get('for_s'))})"
+        template = _CHANGES.get(str(timer.get("change")), "TTL changed for {}")
+        outcomes.setdefault((template, deadline), []).append(cell(timer.get("path")))
     lines = []
     for (template, deadline), paths in outcomes.items():
         more = " and other keys" if len(paths) > KEYS_NAMED_MAX else ""

@@ -3,7 +3,8 @@
 import argparse
 import shlex
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from typing import TextIO
@@ -66,46 +67,74 @@ def _target(text: str) -> str | Path:
 
 def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     nodes = nodes_of(options, writes=True)
-    path, wanted = (options.tag, None) if isinstance(options.tag, tuple) else ((), options.tag)
-    if wanted is not None and wanted.isdigit():
+    path: Path = ()
+    wanted = options.tag
+    if isinstance(wanted, tuple):
+        path = wanted
+        wanted = None
+    elif wanted is not None and wanted.isdigit():
         wanted = find_in_history(nodes, wanted).tag
     change = last_change(nodes, path) if path else None
-    wanted = wanted if change is None else change.tag
-    proposal = _proposal(nodes, wanted) if change is None else _key_proposal(nodes, change, path)
-    current, undone = reading_of(proposal.get("current")), reading_of(proposal.get("undoes"))
+    if change is None:
+        proposal = _proposal(nodes, wanted)
+    else:
+        wanted = change.tag
+        proposal = _key_proposal(nodes, change, path)
+    current = reading_of(proposal.get("current"))
+    undone = reading_of(proposal.get("undoes"))
     # The newest change in a merged state has no tag: the state's tag means everything that the other side brought.
     has_tag = wanted is not None or undone.state.count - reading_of(proposal.get("before")).state.count <= 1
     what = undone.tag if has_tag else "the newest merged change"
-    what = f"{shortened(key_name(path))} in {what}" if path else what
+    if path:
+        what = f"{shortened(key_name(path))} in {what}"
     err.write(f"This reverts {what}, written {utc(undone.state.time)} by {credit(undone.state)}\n")
     if not isinstance(options.tag, str) and undone.state.message.startswith(UNDO_OF):
         err.write("That write was an undo, so this reapplies the change. For older writes, see `onevalue history`.\n")
     reason = options.message or f"{UNDO_OF}{what}"
     write = replacement(proposal["value"], current, reason, force=True)  # the schema must not block an undo
+    _print_effects(write, current, proposal, err)
+    if "timers" in proposal:  # a value alone cannot recreate a TTL
+        write = replace(write, method="POST /v1/undo", sent={} if wanted is None else {"tag": wanted})
+    again = _command_for(path, undone.tag if has_tag else None)
+    if not options.yes:
+        _ask_to_confirm(again, err)
+    propose = partial(_proposal, nodes, undone.tag) if change is None else partial(_key_proposal, nodes, change, path)
+    with _suggesting_next_step(again, path):
+        rebase = partial(_rebased, propose, proposal)
+        send_confirmed(write, current, rebase, nodes, out, err, as_json=options.json)
+    return Exit.DONE
+
+
+def _print_effects(write: Write, current: Reading, proposal: Document, err: TextIO) -> None:
+    """Show what an undo would do to the value, to a running rollout and to TTLs."""
     if not is_same(current.value, write.makes):
         err.write(diff(current.value, write.makes, err))
         warn_of_rollout(write, current, err)
     elif current.state.stage is not None and "timers" not in proposal:
         err.write("This rolls back the whole rollout. On its hosts:\n" + diff(current.state.newest, write.makes, err))
-    if "timers" in proposal:  # a value alone cannot recreate a TTL
+    if "timers" in proposal:
         err.writelines(f"Then: {line}\n" for line in timer_lines(proposal["timers"]))
-        write = replace(write, method="POST /v1/undo", sent={} if wanted is None else {"tag": wanted})
-    again = _command_for(path, undone.tag if has_tag else None)
-    propose = partial(_proposal, nodes, undone.tag) if change is None else partial(_key_proposal, nodes, change, path)
-    if not options.yes:
-        if not sys.stdin.isatty():
-            raise CommandError(f"nothing was written: confirmation needs a terminal. To skip it: {again} --yes")
-        confirm("Write this?", err)
+
+
+def _ask_to_confirm(command: str, err: TextIO) -> None:
+    if not sys.stdin.isatty():
+        raise CommandError(f"nothing was written: confirmation needs a terminal. To skip it: {command} --yes")
+    confirm("Write this?", err)
+
+
+@contextmanager
+def _suggesting_next_step(command: str, path: Path) -> Iterator[None]:
+    """Add what to try next to the error of a rejected undo. `command` repeats the undo."""
     try:
-        rebase = partial(_rebased, propose, proposal)
-        send_confirmed(write, current, rebase, nodes, out, err, as_json=options.json)
+        yield
     except ConditionFailedError as error:
-        why = f"someone else has just written, so nothing was undone. Try again: {again}"
+        why = f"someone else has just written, so nothing was undone. Try again: {command}"
         raise ConditionFailedError(why, error.status, error.document) from None
     except RefusedError as error:
-        hint = "\nTo revert the last change of one key: onevalue undo .PATH" if error.status == 403 and not path else ""
-        raise RefusedError(f"{error}{hint}", error.status, error.document) from None
-    return Exit.DONE
+        why = str(error)
+        if error.status == 403 and not path:
+            why += "\nTo revert the last change of one key: onevalue undo .PATH"
+        raise RefusedError(why, error.status, error.document) from None
 
 
 def _rebased(
@@ -117,14 +146,15 @@ def _rebased(
         proposal = propose()
     except (RefusedError, CommandError):
         return None
-    new, value = reading_of(proposal.get("current")), proposal["value"]
+    new = reading_of(proposal.get("current"))
+    value = proposal["value"]
     if _timers(proposal) != _timers(confirmed):
         return None
     return replace(write, sent={"tag": tag} if "timers" in proposal else value, makes=value, if_match=new.tag), new
 
 
 def _timers(proposal: Document) -> list[object]:
-    return [(each.get("path"), each.get("change")) for each in proposal.get("timers", ())]
+    return [(timer.get("path"), timer.get("change")) for timer in proposal.get("timers", ())]
 
 
 def _command_for(path: Path, tag: str | None) -> str:
@@ -157,12 +187,13 @@ def _key_proposal(nodes: Nodes, change: Reading, path: Path) -> Document:
             raise
         reverted = patched(current.value, patch_of(untouched, current.value))
         proposal = {"current": current.document, "undoes": change.document, "value": reverted}
-    now, timers = reading_of(proposal.get("current")).value, proposal.get("timers", ())
+    now = reading_of(proposal.get("current")).value
+    timers = proposal.get("timers", ())
     value = with_key_from(now, path, proposal["value"])
-    own = [each for each in timers if overlaps([tuple(each["names"])], [path])]
+    own = [timer for timer in timers if overlaps([tuple(timer["names"])], [path])]
     if is_same(value, proposal["value"]) and len(own) == len(timers):
         return proposal
-    if any(each["change"] != "ended" for each in own):
+    if any(timer["change"] != "ended" for timer in own):
         why = f"only the undo of the whole write can restore the override of {key_name(path)}"
         raise CommandError(f"{why}: onevalue undo {change.tag}")
     return {"current": proposal["current"], "undoes": proposal["undoes"], "value": value}
@@ -172,13 +203,15 @@ def _alternatives(problem: Document) -> str:
     """Suggest alternatives to a failed undo: revert only the keys still unchanged, or restore an older value."""
     keys = problem.get("parts") or {}
     assignments = " ".join(shlex.quote(f"{path}={json_text(value)}") for path, value in keys.items())
-    rest = f"\nTo revert only the keys that have not changed since:\n  onevalue set {assignments}" if keys else ""
+    rest = ""
+    if keys:
+        rest = f"\nTo revert only the keys that have not changed since:\n  onevalue set {assignments}"
     if not problem.get("candidates"):
         return rest
-    lines = [
-        f"  onevalue set --from-history {each.tag}  # {brief(each.value)}, {utc(each.state.time)}, {credit(each.state)}"
-        for each in entries_in(problem, "candidates")
-    ]
+    lines = []
+    for candidate in entries_in(problem, "candidates"):
+        comment = f"{brief(candidate.value)}, {utc(candidate.state.time)}, {credit(candidate.state)}"
+        lines.append(f"  onevalue set --from-history {candidate.tag}  # {comment}")
     return "\n".join([f"{rest}\nTo restore a whole earlier value:", *lines])
 
 

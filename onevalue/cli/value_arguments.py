@@ -21,6 +21,7 @@ _FORMS = {"a boolean": "true or false", "a number": "a number such as 25 or 0.5"
 
 
 def type_name(value: object) -> str:
+    """Return the JSON type of a value, with its article: "a boolean"."""
     return _TYPES.get(type(value), "null")
 
 
@@ -29,6 +30,7 @@ def key_name(path: Path) -> str:
 
 
 def require_text(text: str, path: Path = ()) -> None:
+    """Raise UsageError if an argument can never be a value, whatever is stored."""
     if not text.strip():
         raise UsageError(f"""nothing was given for {key_name(path)}. Is a variable unset? An empty string is '""'""")
     require_utf8(text)
@@ -101,7 +103,9 @@ def _string(text: str, stored: object, path: Path, error: NoJsonError) -> str:
     kind = type_name(stored)
     word = text.strip()
     if _MEANT_AS_JSON.match(word):
-        lost_quotes = "" if '"' in word or word[0] not in "[{" else "\nIf your shell removes quotes, use @FILE"
+        lost_quotes = ""
+        if word[0] in "[{" and '"' not in word:
+            lost_quotes = "\nIf your shell removes quotes, use @FILE"
         what = f"{name} ({kind})" if path and kind != "null" else name
         raise UsageError(f"{error.in_file(what)}{lost_quotes}")
     if kind != "null":

@@ -232,7 +232,8 @@ def states(
                 if ignored == 2:  # a node that merely lagged would have caught up by its next message
                     log(f"{event.trouble}")
             case Disconnected():
-                refusals, ignored = refusals + 1 if event.refusal else 0, 0
+                refusals = refusals + 1 if event.refusal else 0
+                ignored = 0
                 if event.refusal and refusals == len(nodes.urls):
                     raise event.refusal
                 if not lost:
@@ -251,6 +252,7 @@ class Latest:
         self._ended = False
 
     def put(self, reading: Reading) -> None:
+        """Queue a state, replacing any that is already waiting."""
         with self._lock:
             wakes = self._waiting is None
             self._waiting = reading
@@ -270,7 +272,8 @@ class Latest:
         if self._ended:
             return None
         with self._lock:
-            reading, self._waiting = self._waiting, None
+            reading = self._waiting
+            self._waiting = None
         return reading
 
 
@@ -329,7 +332,8 @@ class Runner:
         progress: Progress | None = None,
     ) -> None:
         self._program = Program(command, environ, progress)
-        self.stop, self.kill = self._program.stop, self._program.kill
+        self.stop = self._program.stop
+        self.kill = self._program.kill
         self._log = log
         self._report = report
         self._all_writes = all_writes

@@ -61,7 +61,9 @@ def confirm_write(keys: Mapping[Path, Value], old: Value, new: Value, out: TextI
     if not (sys.stdin.isatty() and out.isatty()):
         return
     for path, value in keys.items():
-        if value is not None and find(old, path) is ABSENT and (similar := _similar(path, keys, old)):
+        if value is None or find(old, path) is not ABSENT:
+            continue
+        if similar := _similar(path, keys, old):
             err.write(f"onevalue: {key_name(path)} would be a new key, but resembles {key_name(similar)}\n")
             is_doubtful = True
     if is_doubtful:
@@ -72,8 +74,11 @@ def key_warnings(keys: Mapping[Path, Value], before: Value, *, new_keys: bool) -
     """Yield a clause for each key that is missing, or is new and resembles another; with `new_keys`, any new one."""
     for path, new in keys.items():
         if find(before, path) is ABSENT:
-            similar, name = _similar(path, keys, before), key_name(path)
-            hint = f". The similar key {key_name(similar)} is still {brief(find(before, similar))}" if similar else ""
+            similar = _similar(path, keys, before)
+            name = key_name(path)
+            hint = ""
+            if similar:
+                hint = f". The similar key {key_name(similar)} is still {brief(find(before, similar))}"
             if new is None:
                 yield f"{name} does not exist, so nothing was removed{hint}"
             elif new_keys or hint:
@@ -90,7 +95,7 @@ def _similar(path: Path, keys: Mapping[Path, Value], before: Value) -> Path | No
 
 def warn_of_types(old: Value, new: Value, done: str, err: TextIO) -> None:
     """Warn about keys whose type changes. Typed clients, such as OpenFeature's, then return their default."""
-    err.writelines(f"onevalue: {done}, and {each}\n" for each in islice(_type_changes(old, new), TYPE_WARNINGS_MAX))
+    err.writelines(f"onevalue: {done}, and {change}\n" for change in islice(_type_changes(old, new), TYPE_WARNINGS_MAX))
 
 
 def _type_changes(before: Value, after: Value) -> Iterator[str]:

@@ -125,6 +125,7 @@ class Write:
 
 
 def warn_of_rollout(write: Write, before: Reading, err: TextIO) -> bool:
+    """Print a warning and return True if a write would end the rollout in progress."""
     stage = before.state.stage
     if stage is None or not ends_rollout(stage, before.value, write.makes, write.named):
         return False
@@ -144,6 +145,7 @@ def confirm_rollout_end(write: Write, before: Reading, err: TextIO) -> None:
 
 
 def replacement(value: Value, current: Reading, message: str | None = None, *, force: bool = False) -> Write:
+    """Return a compare-and-swap write that replaces exactly the state `current` with `value`."""
     return Write(value, value, if_match=current.tag, message=message, force=force)
 
 
@@ -162,23 +164,19 @@ def send_and_report(
         raise UnconfirmedError(f"{error}{_problems_suffix(nodes)}", error.status, error.document) from None
     depends_on_state = before is not None and (write.method == "PATCH" or write.if_match is not None)
     is_interactive = out.isatty() and not as_json
-    waits = is_interactive or depends_on_state or _may_be_partitioned(written)
-    fleet, notice = _wait_for_fleet(write, written, before, nodes, programs=is_interactive) if waits else (None, "")
+    fleet: FleetReport | None = None
+    notice = ""
+    if is_interactive or depends_on_state or _may_be_partitioned(written):
+        fleet, notice = _wait_for_fleet(write, written, before, nodes, programs=is_interactive)
     if as_json:
         write_json(written.document, out)
-    elif out.isatty():
-        out.write(_summary(written, before, fleet))
-        if fleet is not None and fleet.programs:
-            out.write(f"programs  {fleet.programs}\n")
-        if fleet is not None and fleet.have != fleet.expected:
-            print_problems(fleet.problems, out)
+    elif is_interactive:
+        _print_summary(written, before, fleet, out)
     else:
         out.write(written.tag + "\n")
     err.writelines(f"onevalue: {line}\n" for line in _ttl_notices(write, written, before))
-    if fleet is not None and fleet.is_alone and fleet.is_lower_bound:
-        err.write("onevalue: written, but replication is unconfirmed because other writes followed. Use --ack\n")
-    elif fleet is not None and fleet.is_alone:
-        err.write("onevalue: written, but no other host is reachable; it will spread when one reconnects\n")
+    if fleet is not None and fleet.is_alone:
+        _warn_not_replicated(fleet, err)
     if "superseded_by" in written.document:
         newer = reading_of(written.document["superseded_by"]).tag
         err.write(f"onevalue: written, and superseded by {newer}\n")
@@ -186,6 +184,23 @@ def send_and_report(
         err.write(f"onevalue: {notice}\n")
     warn_about_flags(written.value, "written", err, written.document, old)
     return written
+
+
+def _print_summary(written: Reading, before: Reading | None, fleet: FleetReport | None, out: TextIO) -> None:
+    out.write(_summary(written, before, fleet))
+    if fleet is None:
+        return
+    if fleet.programs:
+        out.write(f"programs  {fleet.programs}\n")
+    if fleet.have != fleet.expected:
+        print_problems(fleet.problems, out)
+
+
+def _warn_not_replicated(fleet: FleetReport, err: TextIO) -> None:
+    if fleet.is_lower_bound:
+        err.write("onevalue: written, but replication is unconfirmed because other writes followed. Use --ack\n")
+    else:
+        err.write("onevalue: written, but no other host is reachable; it will spread when one reconnects\n")
 
 
 def send_confirmed(
@@ -222,6 +237,7 @@ def _effect(write: Write, base: Reading) -> object:
 
 
 def _ttl_notices(write: Write, written: Reading, before: Reading | None) -> list[str]:
+    """Return notices about how the write affected TTLs. Nodes before 0.3.0 do not report such effects."""
     timers = written.document.get("timers")
     if timers or write.for_s is None:
         return timer_lines(timers or [])
@@ -247,6 +263,7 @@ def _may_be_partitioned(written: Reading) -> bool:
 
 
 def _problems_suffix(nodes: Nodes) -> str:
+    """Return the fleet's problems as a suffix such as " (n2 is down)", or ""."""
     with suppress(ClientError, RemoteProtocolError):
         if problems := fleet_of(nodes, QUICK_SETTLE_TIME_S).problems:
             return f" ({'; '.join(problem.text for problem in problems)})"
@@ -258,9 +275,11 @@ def _summary(written: Reading, before: Reading | None, fleet: FleetReport | None
     where = f", on {fleet.count}" if fleet is not None and fleet.count else ""
     where += f" in cluster {fleet.cluster}" if fleet is not None and fleet.cluster else ""
     if before is None or before.generation + 1 != written.generation:  # another write came in between
-        return f"written{where}\n" if isinstance(written.value, dict) else f"{brief(written.value)}{where}\n"
+        what = "written" if isinstance(written.value, dict) else brief(written.value)
+        return f"{what}{where}\n"
     if isinstance(written.value, dict) and isinstance(before.value, dict):
         lines = change_lines(differences(before.value, written.value))
-        lines = lines or ([] if written.document.get("timers") else ["no change"])
-        return f"written{where}\n" + "".join(f"    {each}\n" for each in lines)
+        if not lines and not written.document.get("timers"):
+            lines = ["no change"]
+        return f"written{where}\n" + "".join(f"    {line}\n" for line in lines)
     return f"{brief(written.value)}{where} (was {brief(before.value)})\n"
