@@ -42,7 +42,8 @@ def split_host_port(text: str, default_port: int) -> tuple[str, int]:
     Raises:
         ValueError: the host is missing or the port is invalid. The caller prefixes the message with the input.
     """
-    host, port = text, ""
+    host = text
+    port = ""
     if text.startswith("["):
         host, bracket, rest = text[1:].partition("]")
         if not bracket or (rest and not rest.startswith(":")):
@@ -98,7 +99,8 @@ def choose_addresses(bind: Address, advertise: Address, join: Sequence[str]) -> 
     named, port = advertise
     host = named if is_numeric(named) else ""
     if not host and bind_host and not ip_address(bind_host).is_unspecified:
-        host, port = bind_host, port or bind_port
+        host = bind_host
+        port = port or bind_port
     route = None
     if not host:
         route = _Route(None, _dual_stack_wildcard()) if named else _route_towards(join)
@@ -293,7 +295,8 @@ class HttpAddress:
 
         Members can reach a fixed port on the advertised address, or on the wildcard address of its family.
         """
-        advertised, listening = ip_address(advertise_host), _numeric(self.host)
+        advertised = ip_address(advertise_host)
+        listening = _numeric(self.host)
         if not self.scheme or not self.port or listening is None:
             return UNREACHABLE
         same_family = listening.version == advertised.version or (listening.version == 6 and self.takes_ipv4)
@@ -318,6 +321,7 @@ def is_loopback(host: str) -> bool:
 
 
 def is_numeric(host: str) -> bool:
+    """Return whether a host is an IP address rather than a name."""
     return _numeric(host) is not None
 
 

@@ -14,6 +14,7 @@ class Backoff:
         self.delay_s = 0.0
 
     def failed(self, at_least_s: float = 0.0) -> float:
+        """Count a failure, and return the delay before the next attempt."""
         self.delay_s = min(self._max_s, max(at_least_s, 2 * self.delay_s or self._min_s))
         return self.delay_s
 

@@ -18,11 +18,11 @@ USABLE = "Nothing was changed. Check its permissions for the user running oneval
 
 def make_directory(directory: Path) -> None:
     """Create a directory and its missing parents, durably. Raise OSError if that fails."""
-    new = [each for each in (directory, *directory.parents) if not each.exists()]
+    new = [path for path in (directory, *directory.parents) if not path.exists()]
     directory.mkdir(mode=DIRECTORY_MODE, parents=True, exist_ok=True)
-    for each in new:
+    for path in new:
         with suppress(PermissionError):  # a writable directory may be unreadable
-            sync_directory(each.parent)
+            sync_directory(path.parent)
 
 
 def sync_directory(directory: Path) -> None:
@@ -64,9 +64,9 @@ def lock_directory(directory: Path) -> int:
 def newest_sibling_with(directory: Path, file: str) -> Path | None:
     """Return the sibling directory with the newest copy of `file`; None if none exists or a node has locked it."""
     with suppress(OSError, JournalError):
-        found = [each for each in directory.parent.glob(f"*/{file}") if each.parent != directory]
+        found = [path for path in directory.parent.glob(f"*/{file}") if path.parent != directory]
         if found:
-            last = max(found, key=lambda each: each.stat().st_mtime).parent
+            last = max(found, key=lambda path: path.stat().st_mtime).parent
             os.close(lock_directory(last))
             return last
     return None

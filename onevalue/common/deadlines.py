@@ -2,8 +2,9 @@
 
 
 def earliest(*deadlines: float | None) -> float | None:
+    """Return the earliest of these deadlines; None if there is none."""
     found = None
-    for each in deadlines:  # faster than `min` over a generator, and this runs for each packet
-        if each is not None and (found is None or each < found):
-            found = each
+    for deadline in deadlines:  # faster than `min` over a generator, and this runs for each packet
+        if deadline is not None and (found is None or deadline < found):
+            found = deadline
     return found

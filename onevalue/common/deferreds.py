@@ -25,6 +25,7 @@ class InFlight:
         return deferred.addBoth(drop)
 
     def cancel(self) -> list[Deferred[Any]]:
+        """Cancel all operations, and return their Deferreds."""
         pending = list(self._pending)
         for deferred in pending:
             deferred.cancel()
@@ -35,10 +36,12 @@ class Waiters(InFlight, Generic[T]):
     """Callers that wait for the same event. Each has its own Deferred, and may cancel it."""
 
     def wait(self) -> Deferred[T]:
+        """Return a Deferred that fires at the next call of `fire`."""
         return self.add(Deferred())
 
     def fire(self, result: T) -> None:
-        waiters, self._pending = self._pending, {}
+        waiters = self._pending
+        self._pending = {}
         for waiter in waiters:
             if not waiter.called:  # an earlier callback may have cancelled it
                 waiter.callback(result)

@@ -101,6 +101,8 @@ class WriteRefusedError(OneValueError):
 
 
 class NotReadyError(WriteRefusedError):
+    """The node accepts no writes at the moment, as during its initial sync or while it stops."""
+
     def __init__(self, message: str, retry_after_s: float) -> None:
         super().__init__(message)
         self.retry_after_s = retry_after_s

@@ -56,7 +56,7 @@ class LimitedLog:
             self._write(level, line, fields)
 
     def _write(self, level: Any, line: str, fields: dict[str, object]) -> None:
-        printable = {name: shown(each) if isinstance(each, str) else each for name, each in fields.items()}
+        printable = {name: shown(value) if isinstance(value, str) else value for name, value in fields.items()}
         self._log.emit(level, line, **printable)
 
     def _passes(self) -> bool:
@@ -64,7 +64,8 @@ class LimitedLog:
         if not self._period_start <= now < self._period_start + self._period_s:  # also when the clock stepped back
             if self._lines > self._lines_max:
                 self._log.warn("{count} more log lines were suppressed", count=self._lines - self._lines_max)
-            self._period_start, self._lines = now, 0
+            self._period_start = now
+            self._lines = 0
         self._lines += 1
         return self._lines <= self._lines_max
 
@@ -75,6 +76,7 @@ def shown(text: str) -> str:
 
 
 def reason(error: BaseException | None) -> str:
+    """Return the reason of an SQLite or OS error, as one line without a full stop."""
     name = getattr(error, "sqlite_errorname", None)
     text = (error.strerror if isinstance(error, OSError) else None) or str(error)
     return f"{text} ({name})" if name else text

@@ -114,7 +114,8 @@ def all_merge_by_key(members: Iterable[Member], lost: Iterable[Member]) -> bool:
     Serf agents are ignored. The tags of a lost (failed and forgotten) member may be unknown, so such a member counts as
     upgraded only if it has KEYS_TAG.
     """
-    return all(KEYS_TAG in each.tags for each in (*(m for m in members if HTTP_TAG in m.tags), *lost))
+    nodes = (member for member in members if HTTP_TAG in member.tags)
+    return all(KEYS_TAG in member.tags for member in (*nodes, *lost))
 
 
 def count_by_status(members: Iterable[Member]) -> dict[Status, int]:

@@ -40,6 +40,15 @@ class Histogram:
 
 @dataclass(frozen=True, slots=True)
 class LagFigures:
+    """The reactor's lag: how late it runs its timers.
+
+    Attributes:
+        lag_s: the newest measurement.
+        lag_max_s: the largest lag in the last minute.
+        stalls: how many measurements counted as a stall.
+        lags: all measurements.
+    """
+
     lag_s: float
     lag_max_s: float
     stalls: int

@@ -82,12 +82,15 @@ class MemberNotifier(FanOut[Callable[[], object]]):
     def __init__(self, reactor: Reactor, count: Callable[[], int], changed: Signal[[]]) -> None:
         def pace(observers: int) -> tuple[int, float]:
             members = count()
-            return (1, PAUSE_PER_MEMBER_S * members) if members > SINGLE_TURN_MEMBERS_MAX else (observers, 0.0)
+            if members > SINGLE_TURN_MEMBERS_MAX:
+                return 1, PAUSE_PER_MEMBER_S * members
+            return observers, 0.0
 
         super().__init__(reactor, lambda: changed.observers, lambda observer: observer(), pace)
         self._changed = changed
 
     def notify_soon(self) -> None:
+        """Call all observers in a later turn."""
         self.notify()
 
     def notify_now(self) -> None:

@@ -41,7 +41,8 @@ def bare(text: str) -> str:
 
 def items(text: str) -> list[str]:
     """Split a list at commas, semicolons or whitespace. The list or its items may be quoted."""
-    return [each for part in _BETWEEN.split(bare(text)) if (each := part.strip(QUOTES))]
+    unquoted = (part.strip(QUOTES) for part in _BETWEEN.split(bare(text)))
+    return [item for item in unquoted if item]
 
 
 def in_units(text: str, units: Mapping[str, float]) -> str:

@@ -71,7 +71,8 @@ class FanOut(Generic[T]):
         self._pace = pace
         self._is_triggered = False
         self._left: list[T] = []  # in reverse order
-        self._per_turn, self._pause_s = 0, 0.0
+        self._per_turn = 0
+        self._pause_s = 0.0
         self._next: IDelayedCall | None = None  # continues the round, or ends the pause
 
     def notify(self) -> None:
@@ -81,6 +82,7 @@ class FanOut(Generic[T]):
             self._next = self._reactor.callLater(0, self._turn)
 
     def stop(self) -> None:
+        """Abandon the current round."""
         cancel(self._next)
         self._next = None
         self._left = []
@@ -132,7 +134,8 @@ class Scheduler:
         self._next = None
 
     def _turn(self) -> None:
-        began_s, self._taken_s = self._reactor.seconds(), 0.0
+        began_s = self._reactor.seconds()
+        self._taken_s = 0.0
         while self._waiting and self._taken_s < TURN_TIME_S:
             self._run(self._waiting.popleft())
             self._ended_s = self._reactor.seconds()
@@ -237,5 +240,6 @@ class Worker:
 
 
 def cancel(call: IDelayedCall | None) -> None:
+    """Cancel a delayed call if it exists and is still pending."""
     if call is not None and call.active():
         call.cancel()

@@ -93,7 +93,8 @@ def _check(path: Path, status: os.stat_result, what: str) -> None:
         raise ValueError("is not a regular file")
     if not hasattr(os, "geteuid"):
         return  # Windows, where only clients run, and Python does not expose permissions
-    if status.st_uid not in {0, user := os.geteuid()}:
+    user = os.geteuid()
+    if status.st_uid not in {0, user}:
         who = f"user {status.st_uid}, not to root or to the user running onevalue ({user})"
         raise ValueError(f"belongs to {who}. If its {what} are yours, run chown {user} {path}")
     credentials = os.environ.get("CREDENTIALS_DIRECTORY")  # set by systemd
@@ -207,7 +208,9 @@ def _json_items(text: str) -> Iterator[tuple[str, str]]:
     try:
         items = json.loads(text)
     except (ValueError, RecursionError) as error:
-        where = f" (line {error.lineno}, column {error.colno})" if isinstance(error, json.JSONDecodeError) else ""
+        where = ""
+        if isinstance(error, json.JSONDecodeError):
+            where = f" (line {error.lineno}, column {error.colno})"
         raise ValueError(f'is not a valid JSON array{where}. Use ["KEY", "KEY"], or one base64 key per line') from None
     for number, item in enumerate(items, 1):
         yield f"key {number} of the array", item if isinstance(item, str) else "-"  # "-" is rejected as invalid base64

@@ -7,7 +7,7 @@ from typing import Any
 
 from twisted.application.service import Service
 from twisted.internet.address import IPv4Address, IPv6Address, UNIXAddress
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.internet.endpoints import TCP4ServerEndpoint, TCP6ServerEndpoint
 from twisted.internet.interfaces import (
     IAddress,
@@ -87,11 +87,15 @@ class ListeningService(Service):
 
     def _close_port(self) -> Deferred[None]:
         """Close the port. The result fires when it is closed; errors are logged."""
-        self._listening, listening = None, self._listening
+        listening = self._listening
+        self._listening = None
         if listening is not None:
             listening.cancel()  # the endpoint may not listen yet
-        self._port, port = None, self._port
-        closed = maybeDeferred(port.stopListening) if port is not None else maybeDeferred(lambda: None)
+        port = self._port
+        self._port = None
+        if port is None:
+            return succeed(None)
+        closed: Deferred[Any] = maybeDeferred(port.stopListening)
         closed.addErrback(lambda failure: self._log.failure("closing the port of {name}", failure, name=self.name))
         return closed
 
@@ -163,13 +167,15 @@ class ClientsService(ListeningService, ServerFactory):
     def admits(self, peer: IAddress | None) -> bool:
         limit = self.connections_max
         has_room = len(self.connections) < limit and self.hosts.admit(peer, limit) and bool(self.running)
-        self.events["clients_refused"] += not has_room
+        if not has_room:
+            self.events["clients_refused"] += 1
         return has_room
 
     def forget(self, client: object) -> None:
         self.connections.pop(client, None)
         if not self.connections and self._emptied is not None:
-            emptied, self._emptied = self._emptied, None
+            emptied = self._emptied
+            self._emptied = None
             emptied.callback(None)
 
     def abort_all(self) -> None:
@@ -202,11 +208,13 @@ class ClientConnection(Protocol):
         """Do nothing: `connectionLost` follows."""
 
     def _register(self, service: ClientsService, key: object) -> None:
-        if not isinstance(peer := self.transport.getPeer(), UNIXAddress):
+        peer = self.transport.getPeer()
+        if not isinstance(peer, UNIXAddress):
             self.transport.setTcpNoDelay(True)  # a push and a reply may be sent back to back
             self.transport.setTcpKeepAlive(True)  # frees the slot of a client whose host has vanished
         self.transport.registerProducer(self, True)
-        service.connections[key], self._host = self, service.hosts.add(peer)
+        self._host = service.hosts.add(peer)
+        service.connections[key] = self
 
     def _unregister(self, service: ClientsService, key: object) -> None:
         service.hosts.remove(self._host)
@@ -260,7 +268,8 @@ def share_of(connections_max: int) -> int:
 
 def _lengthen_queue(port: IListeningPort) -> None:
     """Raise the listen backlog, unless systemd opened the socket, in which case `backlog` is None."""
-    handle, length = getattr(port, "socket", None), getattr(port, "backlog", None)
+    handle = getattr(port, "socket", None)
+    length = getattr(port, "backlog", None)
     if isinstance(handle, socket.socket) and length is not None and length < ACCEPT_QUEUE_MAX:
         handle.listen(ACCEPT_QUEUE_MAX)  # on a listening socket, listen() only changes the backlog
 
@@ -268,4 +277,6 @@ def _lengthen_queue(port: IListeningPort) -> None:
 def readable_address(address: IAddress) -> str:
     if isinstance(address, IPv4Address | IPv6Address):
         return host_port(address.host, address.port)
-    return os.fsdecode(address.name) if isinstance(address, UNIXAddress) and address.name else str(address)
+    if isinstance(address, UNIXAddress) and address.name:
+        return os.fsdecode(address.name)
+    return str(address)

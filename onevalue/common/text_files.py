@@ -35,7 +35,9 @@ def utf8_of(data: bytes, errors: str = "strict") -> bytes:
     encoding = next((name for mark, name in _ENCODINGS if data.startswith(mark)), None)
     if encoding is None and b"\0" in data[:2]:  # UTF-16 without a BOM
         encoding = "utf-16-be" if data.startswith(b"\0") else "utf-16-le"
-    return data if encoding is None else data.decode(encoding, errors).lstrip(_BOM).encode(errors=errors)
+    if encoding is None:
+        return data
+    return data.decode(encoding, errors).lstrip(_BOM).encode(errors=errors)
 
 
 def text_of(data: bytes, errors: str = "strict") -> str:

@@ -103,7 +103,7 @@ class Tokens:
         return found
 
     def count(self, right: Right) -> int:
-        return sum(each is right for each in self.rights.values())
+        return sum(granted is right for granted in self.rights.values())
 
     def __str__(self) -> str:
         return " and ".join(f"{self.count(right)} {right.value}" for right in (Right.WRITE, Right.READ))
@@ -147,7 +147,8 @@ def parse_tokens(text: str) -> Tokens:
                 f"the comment in {where} of the token file may contain a token, so it is not used as the author."
                 " Put each token on its own line (a newline may be missing), or change the comment"
             )
-        rights[digest], comments[digest] = right, shown(comment)
+        rights[digest] = right
+        comments[digest] = shown(comment)
     if not rights:
         raise ValueError("contains no token. Add a line `write TOKEN`; `openssl rand -hex 32` generates one")
     for digest, (where, _, comment) in entries.items():
@@ -161,17 +162,25 @@ def _parse_entry(line: str) -> tuple[Right, str, bytes, str]:
     first, token, comment, *_ = [*line.split(maxsplit=2), "", ""]
     if first not in {right.value for right in Right}:
         raise ValueError("expected `write TOKEN` or `read TOKEN`")
-    if not is_digest(token):
+    if is_digest(token):
+        digest = _parse_digest(token)
+        if comment in {"-", "*-"}:  # sha256sum prints this name for standard input
+            comment = ""
+    else:
         if problem := _problem_of(token):
             raise ValueError(problem)
         digest = digest_of(token.encode())
-    elif not re.fullmatch("[0-9a-fA-F]{64}", digits := token.partition(":")[2]):
-        raise ValueError(f"expected 64 hexadecimal digits after {DIGEST_PREFIX}, from `printf %s TOKEN | sha256sum`")
-    elif (digest := bytes.fromhex(digits)) in {digest_of(b""), digest_of(b"\n")}:
-        raise ValueError("this is the digest of an empty string. Was the variable with the token unset?")
-    elif comment in {"-", "*-"}:  # sha256sum prints this name for standard input
-        comment = ""
     return Right(first), token, digest, " ".join(comment.removeprefix("#").split())
+
+
+def _parse_digest(text: str) -> bytes:
+    digits = text.partition(":")[2]
+    if not re.fullmatch("[0-9a-fA-F]{64}", digits):
+        raise ValueError(f"expected 64 hexadecimal digits after {DIGEST_PREFIX}, from `printf %s TOKEN | sha256sum`")
+    digest = bytes.fromhex(digits)
+    if digest in {digest_of(b""), digest_of(b"\n")}:
+        raise ValueError("this is the digest of an empty string. Was the variable with the token unset?")
+    return digest
 
 
 def is_digest(entry: str) -> bool:

@@ -33,6 +33,7 @@ def port_number(text: str) -> int | None:
 
 
 def host_port(host: str, port: int) -> str:
+    """Format HOST:PORT, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
