@@ -67,6 +67,7 @@ _rpc_address = partial(split_host_port, default_port=RPC_PORT_DEFAULT)
 
 
 def _local_address(default_port: int, text: str) -> Address:
+    """Parse PORT (on loopback), HOST:PORT or HOST."""
     return split_host_port(f"{LOOPBACK}:{text}" if text.isdecimal() else everywhere(text), default_port)
 
 
@@ -391,6 +392,6 @@ class NodeConfig:
 
 
 OPTIONS: dict[str, Option] = {
-    each.name: each.metadata["option"] for each in fields(NodeConfig) if "option" in each.metadata
+    declared.name: declared.metadata["option"] for declared in fields(NodeConfig) if "option" in declared.metadata
 }
 """The options, by field name."""

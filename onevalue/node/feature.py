@@ -30,7 +30,9 @@ class Feature(Extension):
         reload: rereads the feature's files, after the tokens are reloaded. For an invalid file, it raises ConfigError
             and changes nothing.
         kept: the start of the log message for a failed reload. It says what stays in effect.
-        restore_tokens: given some of those, an author and message, and whether it is a dry run, returns its effects.
+        export_tokens: returns the tokens to back up, by digest.
+        restore_tokens: restores tokens from `export_tokens`, and returns a description of each effect. It also takes
+            the author and message, and whether this is a dry run.
     """
 
     services: Sequence[Service] = ()
@@ -44,6 +46,7 @@ class Feature(Extension):
 
 
 def feature_modules(config: NodeConfig) -> Iterator[ModuleType]:
-    enabled = [each.feature for field, each in OPTIONS.items() if each.feature and getattr(config, field)]
+    """Import and yield the `feature` module of each enabled feature."""
+    enabled = [option.feature for field, option in OPTIONS.items() if option.feature and getattr(config, field)]
     for directory in dict.fromkeys([*enabled, *EVERY_NODE]):
         yield import_module(f"onevalue.features.{directory}.feature")

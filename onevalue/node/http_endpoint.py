@@ -63,7 +63,9 @@ def read_http(text: str, default_port: int = HTTP_PORT_DEFAULT) -> HttpAddress:
         if text.startswith(_INHERITED) and isinstance(error, LookupError):
             raise ValueError(_why_missing(text)) from None
         raise ValueError(f"is not a usable strports description: {error}") from None
-    return inherited(text, endpoint) if isinstance(endpoint, AdoptedStreamServerEndpoint) else described(text)
+    if isinstance(endpoint, AdoptedStreamServerEndpoint):
+        return inherited(text, endpoint)
+    return described(text)
 
 
 def read_local_http(text: str, default_port: int) -> HttpAddress:
@@ -88,7 +90,8 @@ def endpoint_of(reactor: Any, description: str) -> IStreamServerEndpoint:
     arguments = _arguments(description)
     if not isinstance(endpoint, SSL4ServerEndpoint):
         return endpoint
-    port, backlog = int(arguments["port"]), int(arguments.get("backlog", 50))
+    port = int(arguments["port"])
+    backlog = int(arguments.get("backlog", 50))
     return SSL4ServerEndpoint(reactor, port, _ServerContext(arguments), backlog, arguments.get("interface", ""))
 
 
@@ -97,7 +100,8 @@ class _ServerContext:
     """Twisted's TLS settings, with files that OpenSSL loads itself, since pyOpenSSL deprecates X509 and PKey."""
 
     def __init__(self, arguments: dict[str, str]) -> None:
-        method, parameters = arguments.get("sslmethod"), arguments.get("dhParameters")
+        method = arguments.get("sslmethod")
+        parameters = arguments.get("dhParameters")
         self._context: SSL.Context = CertificateOptions(
             method=None if method is None else getattr(SSL, method),
             dhParameters=None if parameters is None else DiffieHellmanParameters.fromFile(FilePath(parameters)),
@@ -106,8 +110,8 @@ class _ServerContext:
         self._context.use_certificate_chain_file(arguments.get("certKey", key_file))
         self._context.use_privatekey_file(key_file)
         if "extraCertChain" in arguments:
-            for each in load_pem_x509_certificates(FilePath(arguments["extraCertChain"]).getContent()):
-                self._context.add_extra_chain_cert(each)
+            for certificate in load_pem_x509_certificates(FilePath(arguments["extraCertChain"]).getContent()):
+                self._context.add_extra_chain_cert(certificate)
 
     def getContext(self) -> SSL.Context:
         return self._context
@@ -126,7 +130,8 @@ def _arguments(description: str) -> dict[str, str]:
 
 def described(text: str) -> HttpAddress:
     """Return the address in a valid strports description. Raise ValueError if its port is out of range."""
-    kind, arguments = text.partition(":")[0], _arguments(text)
+    kind = text.partition(":")[0]
+    arguments = _arguments(text)
     host = arguments.get("interface") or ("::" if kind == "tcp6" else "0.0.0.0")  # noqa: S104  # as in Twisted
     if kind not in _SCHEMES:
         return HttpAddress(text, "", "localhost" if kind == "unix" else host, 0)

@@ -28,8 +28,9 @@ T = TypeVar("T")
 Number = TypeVar("Number", int, float)
 
 NAME_LENGTH_MAX = 128  # maximum length of a node's name, in bytes
-_SETTINGS = {each.name: each.default for kind in (SwimSettings, SerfSettings) for each in fields(kind)}
-_YES, _NO = ("yes", "true", "1", "on", "y", "t"), ("no", "false", "0", "off", "n", "f")
+_SETTINGS = {setting.name: setting.default for setting in (*fields(SwimSettings), *fields(SerfSettings))}
+_YES = ("yes", "true", "1", "on", "y", "t")
+_NO = ("no", "false", "0", "off", "n", "f")
 _HOST_NAME = re.compile(r"[A-Za-z0-9._-]{1,253}")
 _COMMENT = re.compile(r"\s#")
 _NUMBERS = re.compile(r"[0-9.]+")
@@ -65,10 +66,12 @@ class Option:
 
     @property
     def name(self) -> str:
+        """The name on the command line: `history-max`."""
         return self.usage.split()[0].removeprefix("--")
 
     @property
     def variable(self) -> str:
+        """The name in the environment: `ONEVALUE_HISTORY_MAX`."""
         return f"ONEVALUE_{self.name.replace('-', '_').upper()}"
 
     def cleaned(self, text: str) -> str:
@@ -197,6 +200,8 @@ def yes_or_no(text: str) -> bool:
 
 
 def file_of(kind: Callable[[Path], SecretFile[T]]) -> Callable[[str], SecretFile[T]]:
+    """Return a parser for the path of a secret file, which also checks that the file is usable."""
+
     def read(text: str) -> SecretFile[T]:
         file = kind(Path(text))
         file.read()

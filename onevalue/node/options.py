@@ -72,7 +72,9 @@ class Options(usage.Options):
     def _suggestion(self, problem: str) -> str:
         """Return a suggestion such as ". Did you mean --join?" for a misspelt option, or ""."""
         found = re.match(r"option --(\S+) not recognized", problem)
-        close = get_close_matches(found[1], [name.rstrip("=") for name in self.longOpt], 1) if found else []
+        if not found:
+            return ""
+        close = get_close_matches(found[1], [name.rstrip("=") for name in self.longOpt], 1)
         return f". Did you mean --{close[0]}?" if close else ""
 
     def postOptions(self) -> None:
@@ -98,7 +100,8 @@ class Options(usage.Options):
         return super().getUsage(width)
 
     def _config(self) -> NodeConfig:
-        given = {field: text for field, option in OPTIONS.items() if (text := self._text(option)) is not None}
+        texts = {field: self._text(option) for field, option in OPTIONS.items()}
+        given = {field: text for field, text in texts.items() if text is not None}
         odd = tuple(filter(None, (OPTIONS[field].warning(text) for field, text in given.items())))
         raw = {field: OPTIONS[field].cleaned(text) for field, text in given.items()}
         _reject_ineffective(raw)
@@ -113,7 +116,7 @@ class Options(usage.Options):
             text: str = ",".join(self[option.name]) if option.many > 1 else self[option.name][-1]
             # An empty value counts as unset, except for --initial, where it is probably "" without its quotes.
             return text if text or option.name == "initial" else None
-        variable = next((each for each in (option.variable, option.also) if self._environ.get(each)), None)
+        variable = next((name for name in (option.variable, option.also) if self._environ.get(name)), None)
         if variable is None:
             return None
         self._variables[option.name] = variable
@@ -148,17 +151,18 @@ def _reject_ineffective(raw: Mapping[str, str]) -> None:
     stated = [f"--{OPTIONS[field].name} {text.lower()} " for field, text in raw.items()]
     for option in map(OPTIONS.__getitem__, raw):
         if not option.beside_agent and "--engine agent " in stated:
-            agent_help = "`serf agent -help` lists the agent's own options"
-            why = "a strict cluster needs the built-in engine" if "voters" in option.name else agent_help
+            why = "`serf agent -help` lists the agent's own options"
+            if "voters" in option.name:
+                why = "a strict cluster needs the built-in engine"
             raise OptionError(f"--{option.name}", f"cannot be used with --engine agent: {why}")
-        if option.only_with and not any(each.startswith(f"{option.only_with} ") for each in stated):
+        if option.only_with and not any(given.startswith(f"{option.only_with} ") for given in stated):
             raise OptionError(f"--{option.name}", f"requires {option.only_with}")
 
 
 def _unknown_variables(variables: Iterable[str]) -> tuple[str, ...]:
     """Return the unknown ONEVALUE_ variables, sorted. They are probably typos."""
     known = {*OF_THE_COMMAND, *(option.variable for option in OPTIONS.values())}
-    return tuple(sorted(each for each in variables if each.startswith("ONEVALUE_") and each not in known))
+    return tuple(sorted(name for name in variables if name.startswith("ONEVALUE_") and name not in known))
 
 
 def _completed(given: NodeConfig, environ: Mapping[str, str]) -> NodeConfig:
@@ -210,7 +214,8 @@ def _check_voters(option: str, voters: Sequence[str], name: str, given: NodeConf
     if (0 < len(voters) < VOTERS_MIN and not is_sole) or len(set(voters)) < len(voters):
         raise OptionError(option, f"list at least {VOTERS_MIN} distinct nodes, or one failure would lose the quorum")
     if voters and len(voters) % 2 == 0:
-        fewer, more = len(voters) - 1, len(voters) + 1
+        fewer = len(voters) - 1
+        more = len(voters) + 1
         raise OptionError(option, f"list {fewer} or {more} nodes: {len(voters)} tolerate no more failures than {fewer}")
     if name in voters and given.no_journal:
         raise OptionError("--no-journal", "cannot be used on a voter, which must store its votes on disk")
@@ -218,7 +223,7 @@ def _check_voters(option: str, voters: Sequence[str], name: str, given: NodeConf
 
 def _gossip_settings(given: NodeConfig) -> tuple[SwimSettings, SerfSettings]:
     """Return the profile's settings, with the overrides from --setting."""
-    serf_names = {each.name for each in fields(SerfSettings)}
+    serf_names = {setting.name for setting in fields(SerfSettings)}
     changes = dict(given.settings)
     serf_changes = {name: changes.pop(name) for name in list(changes) if name in serf_names}
     try:

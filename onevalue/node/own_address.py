@@ -32,6 +32,10 @@ def own_address(config: NodeConfig, reactor: Reactor, engine: IEngine) -> Sequen
     return [OwnAddress(config, reactor, engine)] if isinstance(engine, GossipService) else []
 
 
+def _ip_version(host: str) -> int:
+    return 6 if ":" in host else 4
+
+
 class OwnAddress(RepeatingService):
     """Advertises this host's new address when it changes, and warns when peers cannot reach the node.
 
@@ -56,7 +60,7 @@ class OwnAddress(RepeatingService):
         self._side = engine.serf_side
         self._side.lacks = None if has_address(self._bind) else self._bind
         self._unreached = engine.unreached()
-        self._responders: dict[bool, str] = {}  # the last host to accept a join, keyed by "over IPv6"
+        self._responders: dict[int, str] = {}  # the last host to accept a join, by IP version
         self._sources: dict[str, str | None] = {}  # source address towards each host dialled while alone
         self._side.observe_joins(before=self._dialling, after=self._joined)
 
@@ -86,49 +90,53 @@ class OwnAddress(RepeatingService):
             self._find(changed, doubted=True)
 
     def _is_alone(self) -> bool:
-        return not any(each.is_present and each.name != self._side.name for each in self._side.members())
+        return not any(member.is_present and member.name != self._side.name for member in self._side.members())
 
     def _tick(self) -> None:
         self._check_bind_address()
         self._follow_routes()
         if self._name:
             self._resolver.resolve(self._name).addCallback(self._found)
-        before, self._unreached = self._unreached, self._engine.unreached()
+        before = self._unreached
+        self._unreached = self._engine.unreached()
         if self._unreached is not None and before is None:
             self._log.warn("{why}", why=self._unreached)
-        others = (each.address for each in self._side.members() if each.name != self._side.name)
+        others = (member.address for member in self._side.members() if member.name != self._side.name)
         better = self._other_family_peer()
         doubted = self._unreached is not None or bool(better)
         self._find([*better, *islice(others, ROUTES_MAX), *self._join], doubted=doubted)
 
     def _joined(self, address: Address) -> None:
         host = address[0]
-        self._responders[":" in host] = host
+        self._responders[_ip_version(host)] = host
 
     def _other_family_peer(self) -> list[str]:
         """If no peer has responded over the advertised IP version, return a peer that responded over the other.
 
         A host name can have both IPv4 and IPv6 addresses even if the network carries only one version.
         """
-        is_ipv6 = ":" in self._side.address[0]
-        if is_ipv6 in self._responders or not self._responders or not self._speaks_ipv6:
+        advertised = _ip_version(self._side.address[0])
+        if advertised in self._responders or not self._speaks_ipv6:
             return []
-        return [self._responders[not is_ipv6]]
+        return list(self._responders.values())
 
     def _check_bind_address(self) -> None:
         """Check whether the host has the gossip bind address. When it reappears, rejoin immediately."""
-        lacked, self._side.lacks = self._side.lacks, None if has_address(self._bind) else self._bind
+        lacked = self._side.lacks
+        self._side.lacks = None if has_address(self._bind) else self._bind
         if lacked and not self._side.lacks:
             self._log.info("this host now has the address {bind}; joining the cluster", bind=self._bind)
             advertised = self._side.address[0]
             self._side.move(advertised, self._http.tag(advertised))
 
     def _found(self, hosts: Sequence[str]) -> None:
+        """Switch permanently to the address that the name in --advertise has resolved to."""
         found = next((host for host in hosts if self._speaks_ipv6 or ":" not in host), None)
         if found is None or not self._name or not self.running:
             return
         self._log.info("{name} resolved to {found}; advertising it", name=self._name, found=found)
-        self._name, self._follows = "", False
+        self._name = ""
+        self._follows = False
         self._side.move(found, self._http.tag(found))
 
     def _find(self, others: Sequence[str], *, doubted: bool = False) -> None:

@@ -91,7 +91,8 @@ class Node(MultiService):
 
     def _stop_next(self, left: list[Any]) -> None:
         if not left:
-            waiters, self._waiters = self._waiters, []
+            waiters = self._waiters
+            self._waiters = []
             for waiter in waiters:
                 waiter.callback(None)
             return

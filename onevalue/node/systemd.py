@@ -29,10 +29,18 @@ WATCHDOG_S_MIN = 0.01  # a shorter WATCHDOG_USEC is assumed to be a mistake, and
 
 @dataclass(frozen=True, slots=True)
 class NotifySocket:
+    """systemd's notification socket.
+
+    Attributes:
+        address: a path, or an abstract name that starts with @.
+        watchdog_s: the watchdog timeout, or None if there is no watchdog.
+    """
+
     address: str
     watchdog_s: float | None = None
 
     def send(self, *assignments: str) -> bool:
+        """Send the assignments in one datagram, and return whether that worked."""
         address = f"\0{self.address[1:]}" if self.address.startswith("@") else self.address
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
@@ -50,7 +58,8 @@ def take_notify_socket(environ: MutableMapping[str, str], pid: int | None = None
     (WATCHDOG_PID) is ignored.
     """
     address = environ.pop("NOTIFY_SOCKET", "")
-    usec, watched = environ.pop("WATCHDOG_USEC", ""), environ.pop("WATCHDOG_PID", "")
+    usec = environ.pop("WATCHDOG_USEC", "")
+    watched = environ.pop("WATCHDOG_PID", "")
     if not address.startswith(("/", "@")) or len(address) == 1:
         return None
     mine = watched in {"", str(os.getpid() if pid is None else pid)}
@@ -59,6 +68,8 @@ def take_notify_socket(environ: MutableMapping[str, str], pid: int | None = None
 
 
 class SystemdNotifier(RepeatingService):
+    """Reports the node's state to systemd, from startup to shutdown. `monotonic` must be CLOCK_MONOTONIC."""
+
     name = "systemd notifier"
 
     def __init__(
@@ -118,14 +129,17 @@ class SystemdNotifier(RepeatingService):
                 self._is_ready = True
                 self._last_status = status
                 self._interval_s = STATUS_INTERVAL_S
-        elif (status := self._status()) != self._last_status and self._notify(f"STATUS={status}"):
-            self._last_status = status
+        else:
+            status = self._status()
+            if status != self._last_status and self._notify(f"STATUS={status}"):
+                self._last_status = status
 
     def _status(self) -> str:
         current = self._parts.store.current
         value = shown(current.text[: 4 * VALUE_SHOWN_MAX].decode("utf-8", "replace"))
         value = value if len(value) <= VALUE_SHOWN_MAX else f"{value[: VALUE_SHOWN_MAX - 3]}..."
-        health, not_ready = self._parts.health.health(), self._parts.writer.not_ready
+        health = self._parts.health.health()
+        not_ready = self._parts.writer.not_ready
         return "; ".join(
             [
                 "ready" if not_ready is None else f"not ready: {not_ready}",

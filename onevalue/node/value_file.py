@@ -172,7 +172,8 @@ class ValueFile(Service):
 
     def _begin(self) -> None:
         self._cancel_calls()
-        self._busy, self._late = True, False
+        self._busy = True
+        self._late = False
         self._begun = self._store.current
         self._slow = self._reactor.callLater(SLOW_S, self._is_slow)
         if self._is_outdated:
@@ -244,14 +245,16 @@ class ValueFile(Service):
     def _ended(self, _: None) -> None:
         """After an attempt to update the file, write any newer value at once, or schedule the next check or retry."""
         self._cancel_calls()
-        self._busy, begun = False, self._begun
+        self._busy = False
+        begun = self._begun
         if self._is_outdated:
             self._begin()
         elif self.running:
             self._next = self._reactor.callLater(self._backoff.delay_s or CHECK_INTERVAL_S, self._begin)
         else:
             self._end()
-        for reader in [each for each, state in self._readers.items() if state <= begun or not self._busy]:
+        served = [reader for reader, state in self._readers.items() if state <= begun or not self._busy]
+        for reader in served:
             del self._readers[reader]
             reader.callback(None)
 
@@ -319,7 +322,9 @@ def status_of(path: Path) -> os.stat_result | None:
 
 def fingerprint_of(status: os.stat_result | None) -> Fingerprint | None:
     """Return the metadata that changes with the content. Mode and owner are excluded: users may change them."""
-    return None if status is None else (status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns)
+    if status is None:
+        return None
+    return status.st_dev, status.st_ino, status.st_size, status.st_mtime_ns
 
 
 def _holds(path: Path, data: bytes) -> bool:
