@@ -47,13 +47,18 @@ class Applied:
     @property
     def failure(self) -> Report | None:
         """The report of a local program that failed to apply the current rollout; None if there is none."""
-        return self.verdict if self._stage_key and self.verdict is not None and not self.verdict.ok else None
+        if not self._stage_key or self.verdict is None or self.verdict.ok:
+            return None
+        return self.verdict
 
     def observe(self, observer: Callable[[], object]) -> None:
+        """Call `observer` whenever a program reports whether it has applied the value."""
         self._reported.connect(observer)
 
     def take(self, report: Report) -> None:
-        self.report, self._unreported_since_s = report, None
+        """Store a program's new report, replacing the previous one."""
+        self.report = report
+        self._unreported_since_s = None
         self._update_verdict()
         self._reported.send()
 
@@ -75,8 +80,10 @@ class Applied:
         stage = self._store.current.stage
         if stage is None or self._store.host not in stage.on:
             if self.verdict is None or self.verdict.ok:  # a failure is kept, so the command can name the host
-                self.rollout_id, self.verdict = "", None
-            self._stage_key, self._served = "", {}
+                self.rollout_id = ""
+                self.verdict = None
+            self._stage_key = ""
+            self._served = {}
             return
         if stage.key != self._stage_key:
             self._stage_key = stage.key

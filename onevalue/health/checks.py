@@ -162,10 +162,12 @@ def _missing(hosts: Hosts, *, asked: bool) -> Iterator[Problem]:
 
 
 def _summarized(problems: Sequence[Problem], many: str, remedy: str = "") -> Iterator[Problem]:
+    """Yield problems of one kind, or a single summary if there are many."""
     if len(problems) <= NAMED_MAX:
         yield from problems
     else:
-        here, waits = any(each.here for each in problems), all(each.waits for each in problems)
+        here = any(problem.here for problem in problems)
+        waits = all(problem.waits for problem in problems)
         yield Problem(many.format(len(problems)), remedy, here, waits)
 
 
@@ -198,6 +200,7 @@ def _or_forget(host: str) -> str:
 
 
 def _absent_problem(host: str, why: str, for_s: float | None) -> Problem:
+    """Return the problem for a `--join` host that is not a member. `for_s` is the time since the host left, if any."""
     if why == HAS_LEFT:
         waits = for_s is not None and for_s < RESTART_TIME_MAX_S
         return Problem(_has_left(host, for_s), f"start {host} again, {_or_forget(host)}", waits=waits)
@@ -212,6 +215,7 @@ def _absent_problem(host: str, why: str, for_s: float | None) -> Problem:
 
 
 def _headline(here: LocalHealth, hosts: Hosts, faults: Sequence[Problem], mismatches: Sequence[str]) -> tuple[str, str]:
+    """Return the headline of the health report, and the sentences that follow it."""
     if here.learning:
         wait = "Until one responds, it rejects writes, and its value may be stale."
         return "This host is fetching the value from the other hosts.", wait
@@ -220,7 +224,9 @@ def _headline(here: LocalHealth, hosts: Hosts, faults: Sequence[Problem], mismat
         return here.isolated, " ".join(
             [*mismatches[:NAMED_MAX], f"The value may be stale. {write} until it reconnects."]
         )
-    started = [] if here.up_s is None else [f"This host restarted {coarse_duration(here.up_s) or 'a few seconds'} ago."]
+    started = []
+    if here.up_s is not None:
+        started.append(f"This host restarted {coarse_duration(here.up_s) or 'a few seconds'} ago.")
     away = [name for name in here.voters if name in hosts.down]
     first = [_sentence(problem.text, [here.name, *hosts.warnings]) for problem in faults]
     if away and 2 * len(away) >= len(here.voters):
@@ -230,10 +236,12 @@ def _headline(here: LocalHealth, hosts: Hosts, faults: Sequence[Problem], mismat
 
 
 def _in_sync(hosts: Hosts) -> str:
-    have, count = hosts.have, hosts.count
+    have = hosts.have
+    count = hosts.count
     if hosts.in_stage:  # "in sync" would suggest that all hosts read the same value
-        know = f"{have} of {count} hosts {_has(have)} received the rollout."
-        return know if have < count else f"A rollout is in progress on {hosts.in_stage} of {_counted(count)}."
+        if have < count:
+            return f"{have} of {count} hosts {_has(have)} received the rollout."
+        return f"A rollout is in progress on {hosts.in_stage} of {_counted(count)}."
     if hosts.unasked:
         return f"{have} of {hosts.asked} sampled hosts in sync ({count} in total)."
     return "Single node." if have == count == 1 else f"{have} of {_counted(count)} in sync."
@@ -244,7 +252,7 @@ def _more(hosts: Hosts) -> list[str]:
     if hosts.down:
         sentences.append(_down(hosts.down))
     gone = {name: for_s for name, for_s in hosts.left.items() if hosts.absent.get(name, HAS_LEFT) == HAS_LEFT}
-    left = sorted(gone, key=lambda name: inf if (for_s := gone[name]) is None else for_s)
+    left = sorted(gone, key=lambda name: _longest_if_unknown(gone[name]))
     sentences += [f"{_has_left(name, gone[name])}." for name in left[:NAMED_MAX] if name in hosts.absent or gone[name]]
     absent = {name: why for name, why in hosts.absent.items() if why != HAS_LEFT}
     sentences += [f"{name} {why}." for name, why in [*absent.items()][:NAMED_MAX]]
@@ -262,20 +270,27 @@ def _more(hosts: Hosts) -> list[str]:
 
 
 def _down(down: Mapping[str, float | None]) -> str:
-    back = "It will catch up when it returns." if len(down) == 1 else "They will catch up when they return."
     last = _latest_first(down)
     if len(last) == 1:
-        return f"{_is_down(last[0], down[last[0]])}. {back}"
-    named = [name + (f" for {span}" if (span := coarse_duration(down[name])) else "") for name in last[:NAMED_MAX]]
+        return f"{_is_down(last[0], down[last[0]])}. It will catch up when it returns."
+    named = []
+    for name in last[:NAMED_MAX]:
+        span = coarse_duration(down[name])
+        named.append(f"{name} for {span}" if span else name)
     more = [f"{len(last) - NAMED_MAX} more"] if len(last) > NAMED_MAX else []
-    return f"{len(last)} hosts are down: {_listed([*named, *more])}. {back}"
+    return f"{len(last)} hosts are down: {_listed([*named, *more])}. They will catch up when they return."
 
 
 # Formatting -----------------------------------------------------------------------------------------------------------
 
 
 def _latest_first(down: Mapping[str, float | None]) -> list[str]:
-    return sorted(down, key=lambda name: (inf if (for_s := down[name]) is None else for_s, name))
+    """Return the names of these hosts, the most recent failure first."""
+    return sorted(down, key=lambda name: (_longest_if_unknown(down[name]), name))
+
+
+def _longest_if_unknown(for_s: float | None) -> float:
+    return inf if for_s is None else for_s
 
 
 def _silent(hosts: Hosts) -> list[str]:
@@ -288,11 +303,13 @@ def _are_ahead(names: Sequence[str]) -> str:
 
 
 def _is_down(name: str, for_s: float | None) -> str:
-    return f"{name} has been down for {span}" if (span := coarse_duration(for_s)) else f"{name} is down"
+    span = coarse_duration(for_s)
+    return f"{name} has been down for {span}" if span else f"{name} is down"
 
 
 def _has_left(name: str, for_s: float | None) -> str:
-    return f"{name} left {span} ago" if (span := coarse_duration(for_s)) else f"{name} has left"
+    span = coarse_duration(for_s)
+    return f"{name} left {span} ago" if span else f"{name} has left"
 
 
 def coarse_duration(seconds: float | None) -> str:
@@ -309,10 +326,13 @@ def coarse_duration(seconds: float | None) -> str:
 
 def _sentence(clause: str, names: Sequence[str]) -> str:
     """Turn a clause into a sentence, without capitalizing a leading host name."""
-    return f"{clause}." if clause.partition(" ")[0] in names else f"{clause[0].upper()}{clause[1:]}."
+    if clause.partition(" ")[0] in names:
+        return f"{clause}."
+    return f"{clause[0].upper()}{clause[1:]}."
 
 
 def _clause(text: str) -> str:
+    """Strip a sentence's final period."""
     return text.rstrip(". ")
 
 

@@ -20,7 +20,8 @@ FULL_SHARE = 0.9
 def document_problems(state: State, _digest: str, schema: Schema | None, size_max: int) -> list[Problem]:
     """Return a state's problems. The digest is part of the cache key, since equal states can differ in overrides."""
     problems = []
-    if schema is not None and (refusal := schema.refusal(state.whole)) is not None:
+    refusal = None if schema is None else schema.refusal(state.whole)
+    if refusal is not None:
         restore = "" if state.count else ", or after a loss of all data, run `onevalue restore FILE`"
         problems.append(Problem(escape_controls(refusal), f"write a valid value there{restore}"))
     size = len(state.without_stage.text)
@@ -41,7 +42,7 @@ def flag_problems(state: State) -> Iterator[Problem]:
 
 
 def release_problems(members: Iterable[Member]) -> Iterator[Problem]:
-    if names := [each.name for each in members if HTTP_TAG in each.tags and KEYS_TAG not in each.tags]:
+    if names := [member.name for member in members if HTTP_TAG in member.tags and KEYS_TAG not in member.tags]:
         text = f"a release before 0.3 runs on {_listed(names)}, so concurrent writes can be lost"
         yield Problem(text, "upgrade or stop the node there")
 
@@ -52,7 +53,7 @@ def _broken_flags(state: State) -> list[Path]:
     objects = [(Path(), state.value)] if has_flags else []
     for path, value in objects:
         if isinstance(value, dict):
-            objects += [((*path, name), each) for name, each in value.items() if isinstance(each, dict)]
+            objects += [((*path, name), child) for name, child in value.items() if isinstance(child, dict)]
     return sorted(path for path, value in objects if is_broken_flag(value, path))
 
 

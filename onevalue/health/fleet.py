@@ -4,7 +4,7 @@ It is the single source for the page, `GET /v1/fleet`, `/v1/status`, metrics and
 program, such as a Serf agent, have no value and do not count as hosts.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from math import inf
 from typing import TYPE_CHECKING
@@ -88,7 +88,7 @@ class Fleet:
         self._absences.update([*members, *self._membership.lost()], self._seconds())
         if self._responses:
             self._responses = {
-                each.name: self._responses[each.name] for each in members if each.name in self._responses
+                member.name: self._responses[member.name] for member in members if member.name in self._responses
             }
 
     # The state of each host -------------------------------------------------------------------------------------------
@@ -131,6 +131,7 @@ class Fleet:
         return True if member.name == current.origin and not current.is_merged else None
 
     def condition(self, member: Member) -> str:
+        """Return a member's condition, a key of CONDITIONS."""
         match member.status:
             case Status.FAILED:
                 return "down"
@@ -146,6 +147,7 @@ class Fleet:
     # Membership -------------------------------------------------------------------------------------------------------
 
     def up(self) -> list[Member]:
+        """Return the hosts that are up, including this one."""
         me = self._membership.local_name
         return [m for m in self._membership.members() if (HTTP_TAG in m.tags or m.name == me) and m.is_present]
 
@@ -158,35 +160,61 @@ class Fleet:
         return self._absences.downtime_s(name, self._seconds())
 
     def hosts(self) -> Hosts:
-        now, up = self._seconds(), self.up()
-        asked = up if len(up) <= ALL_POLLED_MAX else [member for member in up if self._is_sampled(member.name)]
+        now = self._seconds()
+        up = self.up()
+        asked = self._asked(up)
         held: dict[bool | None, list[str]] = {True: [], False: [], None: []}
         for member in asked:
             held[self.holds(member)].append(member.name)
         stage = self._store.current.stage
-        down, left = self._absences.missing(now), self._absences.missing(now, Status.LEFT)
-        ours = {member.name for member in self.members() if is_ours(member)} if down or left else set()
-        others = {member.name for member in up} - {self._membership.local_name}
-        fresh = {
-            name: a.status for name, a in self._responses.items() if name in others and now - a.at < RESPONSE_AGE_MAX_S
-        }
+        fresh = self._fresh_statuses(up, now)
         return Hosts(
             have=len(held[True]),
             behind=held[False],
             silent=held[None],
             ahead=[name for name in fresh if self._is_ahead(name, now)],
             suspect=[member.name for member in up if member.suspect],
-            down={name: for_s for name, for_s in down.items() if name in ours},
-            left={name: for_s for name, for_s in left.items() if name in ours},
+            down=self._of_ours(self._absences.missing(now)),
+            left=self._of_ours(self._absences.missing(now, Status.LEFT)),
             absent=self._membership.absent(),
             namesakes=self._membership.namesakes(),
-            failing={member.name: why for member in asked if (why := self.why_failed(member.name)) is not None},
-            stuck={name: each.problem for name, each in fresh.items() if each.problem},
-            warnings={name: each.warning for name, each in fresh.items() if each.warning},
+            failing=self._failing(asked),
+            stuck={name: status.problem for name, status in fresh.items() if status.problem},
+            warnings={name: status.warning for name, status in fresh.items() if status.warning},
             in_stage=0 if stage is None else len(stage.on),
             cluster_size=self.cluster_size,
             unasked=len(up) - len(asked),
         )
+
+    def _asked(self, up: Sequence[Member]) -> Sequence[Member]:
+        """Return the hosts that a poll reaches: all of them, or the sample of a large fleet."""
+        if len(up) <= ALL_POLLED_MAX:
+            return up
+        return [member for member in up if self._is_sampled(member.name)]
+
+    def _fresh_statuses(self, up: Sequence[Member], now: float) -> dict[str, HostStatus]:
+        """Return the recent responses of the other hosts that are up."""
+        others = {member.name for member in up} - {self._membership.local_name}
+        return {
+            name: response.status
+            for name, response in self._responses.items()
+            if name in others and now - response.at < RESPONSE_AGE_MAX_S
+        }
+
+    def _of_ours(self, missing: Mapping[str, float | None]) -> dict[str, float | None]:
+        """Drop the members that are not OneValue nodes."""
+        if not missing:  # the usual case needs no scan of the members
+            return {}
+        ours = {member.name for member in self.members() if is_ours(member)}
+        return {name: for_s for name, for_s in missing.items() if name in ours}
+
+    def _failing(self, members: Sequence[Member]) -> dict[str, str]:
+        failing = {}
+        for member in members:
+            why = self.why_failed(member.name)
+            if why is not None:
+                failing[member.name] = why
+        return failing
 
     def program_responses(self) -> dict[str, LastResponse]:
         """Return the recent responses of the other hosts that are up; of a large fleet, the sample and any overdue."""
@@ -225,4 +253,6 @@ class Fleet:
             report = self._report()
         elif name in self._responses:
             report = self._responses[name].status.report
-        return report.reason if report is not None and fails_on(self._store.current, name, report) else None
+        if report is None or not fails_on(self._store.current, name, report):
+            return None
+        return report.reason

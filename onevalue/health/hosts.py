@@ -108,6 +108,7 @@ class Hosts:
 
     @property
     def asked(self) -> int:
+        """The number of hosts that are up and in the sample."""
         return self.have + len(self.behind) + len(self.silent)
 
     @property
@@ -116,6 +117,7 @@ class Hosts:
 
     @property
     def count(self) -> int:
+        """The number of expected hosts."""
         known = self.up + len(self._missing)
         return known if self.cluster_size is None else max(self.up, self.cluster_size)
 

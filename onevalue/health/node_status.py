@@ -117,20 +117,24 @@ def decode_host_status(payload: bytes | str) -> HostStatus | None:
         obj = json.loads(payload)
     except (ValueError, RecursionError):
         return None
-    if not isinstance(obj, dict) or not isinstance(tag := obj.get("tag"), str):
+    if not isinstance(obj, dict) or not isinstance(obj.get("tag"), str):
         return None
-    held_s, digests = obj.get("held_s"), obj.get("digests")
+    works = obj.get("works")
+    digests = obj.get("digests")
+    if not isinstance(digests, dict):
+        digests = {}
+    held_s = obj.get("held_s")
     if isinstance(held_s, bool) or not isinstance(held_s, int | float) or not 0 <= held_s < inf:
         held_s = None
     return HostStatus(
-        tag,
+        obj["tag"],
         report_from_json(obj.get("applied")),
         _short_string(obj.get("trouble")),
         _short_string(obj.get("worry")),
         held_s,
         _short_string(obj.get("rollout")),
-        works if isinstance(works := obj.get("works"), bool) else None,
-        {name: _short_string(each) for name, each in digests.items()} if isinstance(digests, dict) else {},
+        works if isinstance(works, bool) else None,
+        {name: _short_string(digest) for name, digest in digests.items()},
         _tally(obj),
         _table(obj.get("table")),
     )

@@ -49,7 +49,7 @@ class FleetPoller:
         """Query all hosts, or a sample of a large fleet. Fire when they have responded, or at the timeout."""
         waiter = self._waiters.wait().addErrback(self._cancelled)
         if self._polling is None:
-            self._polling = DeferredList([self._send(each) for each in self._queries(time_max_s)])
+            self._polling = DeferredList([self._send(query) for query in self._queries(time_max_s)])
             self._polling.addCallback(self._finished)
         return waiter
 
@@ -59,7 +59,8 @@ class FleetPoller:
         backoff = Backoff(PAUSE_MIN_S, time_max_s / 8 if programs else time_max_s)
         while True:
             await self.ask(min(RESPONSE_TIME_MAX_S, until - self._clock.seconds()))
-            hosts, pause_s = self._fleet.hosts(), backoff.failed()
+            hosts = self._fleet.hosts()
+            pause_s = backoff.failed()
             waits = hosts.behind or hosts.silent or hosts.ahead or (programs and not self._count.total().is_settled)
             if not waits or self._clock.seconds() + pause_s >= until:
                 return
@@ -89,6 +90,7 @@ class FleetPoller:
         ]
 
     def _sample(self, names: Sequence[str]) -> list[str]:
+        """Return as many random host names as fit in a query's filter."""
         sample: list[str] = []
         size = 0
         for name in self._rng.sample(names, ALL_POLLED_MAX):

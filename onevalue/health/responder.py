@@ -39,6 +39,9 @@ class StatusResponder:
         self._since_s = self.seconds()
 
     def respond(self, _payload: bytes) -> bytes:
+        digests: dict[str, str] = {}
+        for get_digests in self.health.digests:
+            digests.update(get_digests())
         return encode_host_status(
             self.store.current,
             learning=self.replicator.learning,
@@ -48,14 +51,15 @@ class StatusResponder:
             warning=self.health.warning(),
             rollout=self.applied.rollout_id,
             works=None if self.applied.verdict is None else self.applied.verdict.ok,
-            digests={name: digest for each in self.health.digests for name, digest in each().items()},
+            digests=digests,
             programs=self.program_count.own(),
             table=self.program_count.shared_table,
         )
 
     def serve_problem_query(self, payload: bytes) -> bytes:
         """Return this node's status if it has a problem or its state's tag differs from `payload`; otherwise b""."""
-        current, report = self.store.current, self.applied.report
+        current = self.store.current
+        report = self.applied.report
         has_problem = self.journal.problem or self.health.warning() or fails_on(current, self.store.host, report)
         if has_problem or self.program_count.own().missing_lack or self._differs(payload.decode("ascii", "replace")):
             return self.respond(payload)

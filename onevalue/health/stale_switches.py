@@ -35,8 +35,9 @@ def stale_switches_in(state: State, now: float) -> dict[Stamp, list[Path]]:
 
     Two kinds of key are excluded: keys with an override, which expires anyway, and keys that a rollout is turning on.
     """
-    context, found = context_of(state), dict[Stamp, list[Path]]()
-    overridden = {each.path for each in context.overrides}
+    context = context_of(state)
+    found: dict[Stamp, list[Path]] = {}
+    overridden = {override.path for override in context.overrides}
     for path, value in leaves(state.newest):
         if value is False and not is_within(path, overridden):
             stamp = context.stamps.nearest(register_of(state.value, path))
