@@ -57,11 +57,12 @@ class Access:
 
     @tokens.setter
     def tokens(self, in_file: Tokens | None) -> None:
-        issued = {digest: (each.right, each.name) for digest, each in self._issued.items()}
+        issued = {digest: (token.right, token.name) for digest, token in self._issued.items()}
         self._tokens = in_file and replace(in_file, issued=issued)
         self.changed.send()
 
     def issue(self, issued: Mapping[bytes, IssuedToken]) -> None:
+        """Replace the issued tokens, which are keyed by digest."""
         self._issued = dict(issued)
         self.tokens = self._tokens
 
@@ -122,7 +123,8 @@ class Access:
         return ProblemError(403, detail, {"WWW-Authenticate": f'{REALM}, error="insufficient_scope"'})
 
     def may_read(self, authorization: Sequence[bytes]) -> bool:
-        bearer, tokens = _bearer_in(authorization), self.tokens
+        bearer = _bearer_in(authorization)
+        tokens = self.tokens
         return tokens is None or tokens.permits(None if bearer is None else tokens.right_of(bearer), Right.READ)
 
     def may_write(self, request: IRequest) -> bool:
@@ -136,7 +138,10 @@ class Access:
 
     def comment_on(self, request: IRequest) -> str:
         """Return the comment of the token in a request; "" if there is none."""
-        if self.tokens is None or (bearer := _bearer_of(request)) is None:
+        if self.tokens is None:
+            return ""
+        bearer = _bearer_of(request)
+        if bearer is None:
             return ""
         return self.tokens.comment_of(bearer)
 
@@ -147,6 +152,7 @@ class Access:
 
 
 def _bearer_of(request: IRequest) -> bytes | None:
+    """Return a request's bearer token; None if there are two headers, since a proxy might use the other one."""
     return _bearer_in(request.requestHeaders.getRawHeaders(b"Authorization", []))
 
 

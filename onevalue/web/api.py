@@ -18,7 +18,8 @@ from onevalue.web.server.response_cache import ContactSample
 
 
 def core_routes(context: Context, http: HttpParts, contact: ContactSample, openapi: OpenApiRoutes) -> list[Route]:
-    original, fleet = OriginalRoutes(context), FleetRoutes(context)
+    original = OriginalRoutes(context)
+    fleet = FleetRoutes(context)
     value = ValueRoutes(context, contact, http.watchers, http.writes, http.extensions)
     undo = UndoRoutes(context.undo, context.store, context.writer, context.countdown, http.writes)
     cluster = ClusterRoutes(context.clock, context.membership)
@@ -27,7 +28,8 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
         response(why, ref("KeysProblem"), "application/problem+json")
         for why in ("a member refused, or has failed and would miss the change", "some members did not reply in time")
     )
-    keys, keys_failed = response("the members' replies", ref("KeysResult")), {409: refused, 504: late}
+    keys = response("the members' replies", ref("KeysResult"))
+    keys_failed = {409: refused, 504: late}
     return [
         Route(
             "GET /get",

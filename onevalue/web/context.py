@@ -68,6 +68,7 @@ class Context:
 
     @property
     def now(self) -> float:
+        """The reactor's time in seconds."""
         return self.clock.seconds()
 
     @property

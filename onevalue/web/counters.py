@@ -46,6 +46,7 @@ class Served:
         self._counts[method if method in _METHODS else b"other", route, code] += 1
 
     def rows(self) -> list[tuple[str, str, int, int]]:
+        """Return method, route, status and count, sorted."""
         return sorted((method.decode(), route, code, count) for (method, route, code), count in self._counts.items())
 
 

@@ -167,9 +167,14 @@ def _parse(text: bytes) -> Cursor | None:
 def _member_fields(sent: Snapshot | None, snapshot: Snapshot) -> Mapping[str, bytes]:
     """Return the fields that describe this node's state, as far as they changed since the stream's last event."""
     hidden = context_of(snapshot.state).hidden
-    changes = dict(snapshot.cursor.fields) if sent is None else sent.cursor.changes_to(snapshot.cursor)
+    if sent is None:
+        changes = dict(snapshot.cursor.fields)
+        was_hidden: Mapping[tuple[str, ...], bytes] = {}
+    else:
+        changes = sent.cursor.changes_to(snapshot.cursor)
+        was_hidden = context_of(sent.state).hidden
     fields = {"changes": canonical(changes)}
-    if hidden != ({} if sent is None else context_of(sent.state).hidden):
+    if hidden != was_hidden:
         fields["hidden"] = canonical(patch_to_json(hidden))
     return fields
 

@@ -93,7 +93,8 @@ class EventStream:
             return
         events = []
         for index, topic in enumerate(self._topics):
-            if self._known[index] != (version := topic.version):
+            version = topic.version
+            if self._known[index] != version:
                 self._known[index] = version
                 events.append(topic.event)
         if events:

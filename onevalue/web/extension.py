@@ -22,6 +22,8 @@ CallHandler = Callable[[bytes], Coroutine[Any, Any, bytes]]
 
 @dataclass(frozen=True, kw_only=True)
 class HttpParts:
+    """The parts of the HTTP service that the routes of a feature may use."""
+
     watchers: Watchers
     writes: Writes
     traffic: Traffic
@@ -58,4 +60,5 @@ class Extension:
 
 
 def calls_of(extensions: Iterable[Extension]) -> Mapping[str, CallHandler]:
+    """Return the handlers of signed calls from other nodes, by path."""
     return {path: handler for extension in extensions for path, handler in extension.calls.items()}

@@ -129,7 +129,7 @@ def tags_of(request: IRequest, name: str) -> list[str] | None:
 
 def includes(tags: list[str] | None, tag: str) -> bool:
     """Return whether the tags of an If-None-Match include this one, by weak comparison."""
-    return tags is not None and (tags == ["*"] or f'"{tag}"' in [each.removeprefix("W/") for each in tags])
+    return tags is not None and (tags == ["*"] or f'"{tag}"' in [known.removeprefix("W/") for known in tags])
 
 
 # Bodies -------------------------------------------------------------------------------------------------------------
@@ -188,6 +188,7 @@ class Body:
         self._fields = fields
 
     def has(self, name: str) -> bool:
+        """Return whether the field is present and not null."""
         return self._fields.get(name) is not None
 
     def optional(self, name: str, kinds: tuple[type, ...], default: _T) -> _T:
@@ -200,6 +201,7 @@ class Body:
         return value  # type: ignore[return-value]  # mypy cannot follow the check above
 
     def text(self, name: str) -> str:
+        """Return a required, non-empty string."""
         value = self.optional(name, (str,), "")
         if not value:
             raise ProblemError(400, f"{name} is missing")
@@ -258,7 +260,8 @@ def parse_integer(text: str, name: str, low: int, high: int) -> int:
     match = _PATH_INTEGER.fullmatch(text)
     if match is None:
         raise RemoteProtocolError(f"{name} {_shown(text)} is not an integer: an optional sign, then digits 0 to 9")
-    sign, digits = match[1], match[2].lstrip("0") or "0"
+    sign = match[1]
+    digits = match[2].lstrip("0") or "0"
     # Check the length first: int() raises its own error for thousands of digits.
     number = int(sign + digits) if len(digits) <= _DIGITS_MAX else None
     if number is None or not low <= number <= high:

@@ -72,7 +72,7 @@ def state_text(state: State, more: Mapping[str, object] | None = None) -> bytes:
 
 def object_text(fields: Mapping[str, object]) -> bytes:
     """Encode an object as JSON. A State, or a list of them, is encoded by `state_text`."""
-    return b"{" + b", ".join(json.dumps(name).encode() + b": " + _text(each) for name, each in fields.items()) + b"}"
+    return b"{" + b", ".join(json.dumps(name).encode() + b": " + _text(value) for name, value in fields.items()) + b"}"
 
 
 def _text(value: object) -> bytes:
@@ -124,6 +124,7 @@ class ProblemError(Exception):
 
 
 def problem_body(path: bytes, problem: ProblemError) -> tuple[bytes, bytes]:
+    """Return the content type and body of an error response to a request for `path`."""
     if path != b"/v1" and not path.startswith(b"/v1/"):
         return TEXT, problem.detail.encode("utf-8", "replace") + b"\n"
     document = {"type": "about:blank", "title": problem.title, "status": problem.status, "detail": problem.detail}
@@ -176,8 +177,7 @@ def _problem_of(error: BaseException | None, request: IRequest, store: Store) ->
         case NotReadyError():
             return ProblemError(503, str(error), {"Retry-After": str(max(1, math.ceil(error.retry_after_s)))})
         case ConflictError() | SchemaError():
-            refused, more = (422, {"reason": error.reason}) if isinstance(error, SchemaError) else (412, {})
-            return ProblemError(refused, str(error), extras={"current": store.current, **more})
+            return _rejected_write(error, store.current)
         case MethodNotAllowed():
             allow = ", ".join(sorted(error.valid_methods or ()))
             return ProblemError(
@@ -186,6 +186,19 @@ def _problem_of(error: BaseException | None, request: IRequest, store: Store) ->
         case NotFound():
             return ProblemError(404, "no such path")
         case _:
-            status = _STATUS.get(type(error))
-            extras = {"excerpt": error.excerpt} if isinstance(error, NoJsonError) and error.excerpt else None
-            return None if status is None else ProblemError(status, str(error), extras=extras)
+            return _problem_by_type(error)
+
+
+def _rejected_write(error: ConflictError | SchemaError, current: State) -> ProblemError:
+    if isinstance(error, SchemaError):
+        return ProblemError(422, str(error), extras={"current": current, "reason": error.reason})
+    return ProblemError(412, str(error), extras={"current": current})
+
+
+def _problem_by_type(error: BaseException | None) -> ProblemError | None:
+    status = _STATUS.get(type(error))
+    if status is None:
+        return None
+    if isinstance(error, NoJsonError) and error.excerpt:
+        return ProblemError(status, str(error), extras={"excerpt": error.excerpt})
+    return ProblemError(status, str(error))

@@ -45,6 +45,7 @@ class Route:
         parameters: the query parameters and headers, each by its name in `components.PARAMETERS` or in full. With
             If-None-Match, responses have an ETag.
         body: the name of the request body's schema.
+        body_required: whether the OpenAPI description says that a request must have that body.
         others: responses that replace the default for their status.
         rule: the path in Klein's syntax, if that takes more than turning {name} into <name>.
     """
@@ -59,6 +60,7 @@ class Route:
     _: KW_ONLY
     parameters: Sequence[str | Part] = ()
     body: str | None = None
+    body_required: bool = True
     others: Mapping[int, Part] | None = None
     rule: str | None = None
     any_method: bool = False
@@ -75,6 +77,15 @@ class Route:
     @property
     def klein_rule(self) -> str:
         return self.rule or self.path.replace("{", "<").replace("}", ">")
+
+    @property
+    def accepted_methods(self) -> Sequence[bytes] | None:
+        """The methods that reach the handler; None if all do."""
+        if self.any_method:
+            return None
+        if self.method == "GET":
+            return READ_METHODS
+        return (self.method.encode(),)
 
 
 class Router(Klein):
@@ -105,12 +116,12 @@ class Router(Klein):
                 raise ValueError(f"{route.line} has two handlers")
         self._rules[route.line] = rule
         self.route(rule, methods=None if route.any_method else [route.method], endpoint=route.line)(route.handler)
-        methods = None if route.any_method else READ_METHODS if route.method == "GET" else (route.method.encode(),)
+        guarded = _Guarded(route.accepted_methods, route.level)
         if "<" in rule:
             pattern = re.sub("<[^>]+>", "[^/]+", re.sub("<path:[^>]+>", ".+", re.escape(rule)))
-            self._dynamic.append((re.compile(pattern.encode(), re.DOTALL), _Guarded(methods, route.level)))
+            self._dynamic.append((re.compile(pattern.encode(), re.DOTALL), guarded))
         else:
-            self._static.setdefault(rule.encode(), []).append(_Guarded(methods, route.level))
+            self._static.setdefault(rule.encode(), []).append(guarded)
 
     def level_of(self, method: bytes, path: bytes) -> Level:
         """Return the level that a request requires: that of its route, or the highest if several match.
@@ -118,17 +129,21 @@ class Router(Klein):
         A request without a route requires `Level.ADMIN`, except where a client with less may learn of the 404 or 405.
         """
         at_path: list[_Guarded] = [*self._static.get(path, ())]
-        at_path += (each for pattern, each in self._dynamic if pattern.fullmatch(path))
+        at_path += (guarded for pattern, guarded in self._dynamic if pattern.fullmatch(path))
         if matching := [level for methods, level in at_path if methods is None or method in methods]:
             return max(matching)
         if method in READ_METHODS and path.startswith(b"/v1/"):
-            private = (each.path for each in self.routes.values() if (each.method, each.level) == ("GET", Level.ADMIN))
-            return Level.ADMIN if any((path + b"/").startswith(f"{each}/".encode()) for each in private) else Level.READ
+            return Level.ADMIN if self._is_under_admin_read(path) else Level.READ
         reserved = [level for pattern, level in self._reserved.items() if re.fullmatch(pattern, path, re.DOTALL)]
         if reserved or any(methods != READ_METHODS for methods, _ in at_path):
             # Klein ignores the case of a method, so `put` may still reach a handler: require the path's highest level.
             return max([*reserved, *(level for _, level in at_path)])
         return Level.ADMIN
+
+    def _is_under_admin_read(self, path: bytes) -> bool:
+        """Return whether a path is at or below a GET route that only administrators may read."""
+        private = (route.path for route in self.routes.values() if route.method == "GET" and route.level == Level.ADMIN)
+        return any((path + b"/").startswith(f"{prefix}/".encode()) for prefix in private)
 
     def execute_endpoint(self, endpoint: str, request: Any, *args: Any, **kwargs: Any) -> Any:
         """Note the route, then call its handler. A handler that was not declared as a `Route` fails here, unrun."""

@@ -131,15 +131,17 @@ def names_of_this_host() -> list[str]:
 
 
 def names_beside(name: str, hosts: str) -> list[str]:
+    """Return the aliases of `name` in `hosts`, the contents of an /etc/hosts file."""
     found: dict[str, None] = {}
     for line in hosts.splitlines():
         _, *names = line.partition("#")[0].split() or [""]
         if _bare(name) in map(_bare, names):
-            found.update(dict.fromkeys(each for each in names if _bare(each) != _bare(name)))
+            found.update(dict.fromkeys(alias for alias in names if _bare(alias) != _bare(name)))
     return list(found)
 
 
 def _host_of(header: str) -> str:
+    """Return the host of a Host header, without the port or the brackets of an IPv6 address."""
     if header.startswith("["):
         return header[1:].partition("]")[0]
     return header.partition(":")[0]

@@ -95,9 +95,9 @@ def make_site(
         context.programs,
         Cursors(context.wall_clock),
         traffic,
-        lambda: gatherResults([each.written() for each in extensions], consumeErrors=True),
+        lambda: gatherResults([extension.written() for extension in extensions], consumeErrors=True),
         lambda: context.replicator.learning or (context.expects_others and not context.store.current.count),
-        next((each.newest for each in extensions if each.newest), None),
+        next((extension.newest for extension in extensions if extension.newest), None),
     )
     writes = Writes(context)
     last_change = LastChangingWrite(context.store, context.journal.contents.changed)
@@ -122,7 +122,10 @@ def make_site(
             writes.warning_checks.append(feature.warnings)
     described = {route.path for route in routes}
     routes += [Route(f"POST {path}", Level.OPEN, calls.receive) for path in calls.paths if path not in described]
-    app = Router(routes, {path: level for each in extensions for path, level in each.reserved.items()})
+    reserved: dict[bytes, Level] = {}
+    for extension in extensions:
+        reserved.update(extension.reserved)
+    app = Router(routes, reserved)
     handle_errors(app, context.store, error_log)
 
     host_check = HostCheck([context.name, *context.host_names])
@@ -153,7 +156,8 @@ def _follow_tokens(site: LimitedSite, access: Access) -> None:
 
     def changed() -> None:
         nonlocal known
-        before, known = known, access.tokens
+        before = known
+        known = access.tokens
         site.response_cache.clear()
         site.end_waiting(but=lambda request: access.agrees(before, request))
 

@@ -76,7 +76,9 @@ class NewestState(StateTopic):
 
     def known_to(self, request: LimitedRequest) -> str | None:
         """Return the current version if the client already has it."""
-        return self.version if request.getHeader(b"Last-Event-ID") == self.snapshot.state.tag.encode() else None
+        if request.getHeader(b"Last-Event-ID") == self.snapshot.state.tag.encode():
+            return self.version
+        return None
 
 
 class WrittenState(StateTopic):

@@ -107,11 +107,13 @@ class Watchers:
         self._cursors = cursors
         self._traffic = traffic
         self._written = written
-        self._is_outdated, self._catch_up = is_outdated, catch_up
-        self._whole, self._local = NewestState(store, is_local=False), NewestState(store, is_local=True)
+        self._is_outdated = is_outdated
+        self._catch_up = catch_up
+        self._whole = NewestState(store, is_local=False)
+        self._local = NewestState(store, is_local=True)
         self._watchers: dict[EventStream | Waiter, LimitedRequest] = {}
         self._notifications: FanOut[EventStream | Waiter] = FanOut(
-            reactor, lambda: self._watchers, lambda each: each.notify()
+            reactor, lambda: self._watchers, lambda watcher: watcher.notify()
         )
         self._heartbeats = _Heartbeats(reactor, HEARTBEAT_INTERVAL_S)
         self._program_heartbeats = _Heartbeats(reactor, PROGRAM_HEARTBEAT_INTERVAL_S)
@@ -165,7 +167,8 @@ class Watchers:
 
         After a linearizable read, this proves that the cluster was rebuilt.
         """
-        held, current = self._catch_up and request.getHeader("OneValue-Held"), self._store.current
+        held = self._catch_up and request.getHeader("OneValue-Held")
+        current = self._store.current
         return isinstance(held, str) and held != current.tag and generation_of(held) >= current.generation
 
     def stream(

@@ -50,14 +50,18 @@ class Writes:
         """Like `execute`, for a write by `Writer.dry_run()`. Respond with the value that it would produce."""
         access = self._context.access
         options = with_client(request, access, options)
-        authorizer, base = access.dry_run_authorizer_of(request), self._context.store.current
+        authorizer = access.dry_run_authorizer_of(request)
+        base = self._context.store.current
         state = await write(replace(options, authorizer=authorizer))
         request.setHeader(b"ETag", f'"{base.tag}"'.encode())
         scope = {} if authorizer is None else authorizer.describe()
         return respond_json(request, {"value": state.newest, "warnings": self._warnings(state), "scope": scope})
 
     def _warnings(self, state: State) -> list[str]:
-        return [each for check in self.warning_checks for each in check(state.newest)]
+        warnings: list[str] = []
+        for check in self.warning_checks:
+            warnings += check(state.newest)
+        return warnings
 
     def _respond_unreplicated(self, state: State, request: IRequest) -> bytes:
         store = self._context.store  # another node's state may have arrived during the commit

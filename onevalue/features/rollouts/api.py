@@ -76,6 +76,7 @@ def routes(handlers: RolloutRoutes) -> list[Route]:
             response("the replies", record({"answers": replies}, {"programs": replies})),
             (503,),
             body="RolloutQuery",
+            body_required=False,
         ),
         Route(
             "DELETE /v1/rollout",

@@ -125,7 +125,9 @@ def errors() -> Part:
     for status, reason in REASONS.items():
         text = text_response(reason) | headers.get(status, {})
         # 414 is always text: the server answers before it knows the path.
-        problem = text if status == 414 else {**text, **response(reason, ref("Problem"), "application/problem+json")}
+        problem = text
+        if status != 414:
+            problem = {**text, **response(reason, ref("Problem"), "application/problem+json")}
         found |= {f"Problem{status}": problem, f"Text{status}": text}
     return found
 

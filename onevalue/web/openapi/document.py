@@ -67,28 +67,50 @@ def document(version: str, value_size_max: int, routes: Sequence[Route], feature
 
 
 def _operation(route: Route) -> Part:
-    """Return the operation of a route, adding the responses that its method, path and parameters imply."""
-    method = route.method
-    path = route.path
-    parameters = route.parameters
-    body = route.body
-    reads, under_v1 = method == "GET", path.startswith("/v1/")
-    etag: Part = {"headers": {"ETag": ref("ETag", "headers")}} if "If-None-Match" in parameters else {}
-    needs_token = route.level is not Level.OPEN
-    of_writes = () if reads else (403, 415) if under_v1 else (403,)
-    statuses = {*ANYWHERE, *route.failures, *of_writes, *([401] if needs_token else [])}
-    responses = {status: ref(f"{'Problem' if under_v1 else 'Text'}{status}", "responses") for status in statuses}
-    responses |= {200: {**(route.success or {}), **etag}, **(route.others or {})}
+    in_path = re.findall(r"{(\w+)}", route.path)
+    described: Part = {
+        "operationId": route.name,
+        "summary": route.summary,
+        "parameters": [_parameter(name) for name in (*in_path, *route.parameters)],
+    }
+    if route.body is not None:
+        described["requestBody"] = {"required": route.body_required, "content": _content(route.body)}
+    described["responses"] = _responses(route)
+    if route.level is Level.OPEN:
+        described["security"] = []
+    return described
+
+
+def _content(schema_name: str) -> Part:
+    media_types = ["application/json"]
+    if schema_name == "Patch":
+        media_types.insert(0, MERGE_PATCH)
+    return {media_type: {"schema": ref(schema_name)} for media_type in media_types}
+
+
+def _responses(route: Route) -> Part:
+    """Return the responses that a route declares, and those that its method, path and parameters imply."""
+    reads = route.method == "GET"
+    under_v1 = route.path.startswith("/v1/")
+    failures = {*ANYWHERE, *route.failures}
+    if route.level is not Level.OPEN:
+        failures.add(401)
+    if not reads:
+        failures.add(403)
+        if under_v1:
+            failures.add(415)
+    error_format = "Problem" if under_v1 else "Text"
+    responses = {status: ref(f"{error_format}{status}", "responses") for status in failures}
+
+    etag: Part = {}
+    if "If-None-Match" in route.parameters:
+        etag = {"headers": {"ETag": ref("ETag", "headers")}}
+    responses[200] = {**(route.success or {}), **etag}
+    responses.update(route.others or {})
     if etag and reads:
-        responses |= {304: {"description": "not modified", **etag}, 412: ref("Problem412", "responses")}
-    described: Part = {"operationId": route.name, "summary": route.summary}
-    described["parameters"] = [_parameter(each) for each in (*re.findall(r"{(\w+)}", path), *parameters)]
-    if body is not None:
-        types = [*([MERGE_PATCH] if body == "Patch" else []), "application/json"]
-        content = {media_type: {"schema": ref(body)} for media_type in types}
-        described["requestBody"] = {"required": body != "RolloutQuery", "content": content}
-    described["responses"] = {str(status): responses[status] for status in sorted(responses)}
-    return described if needs_token else {**described, "security": []}
+        responses[304] = {"description": "not modified", **etag}
+        responses[412] = ref("Problem412", "responses")
+    return {str(status): responses[status] for status in sorted(responses)}
 
 
 def _parameter(name: str | Part) -> Part:

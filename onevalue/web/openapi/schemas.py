@@ -206,7 +206,7 @@ def _value(value_size_max: int) -> Part:
                 "history": listed(
                     both(
                         ref("State"),
-                        {"source": words(each.value for each in Source)},
+                        {"source": words(source.value for source in Source)},
                         {
                             "changes": listed(
                                 record({"path": TEXT, **_change()}),
@@ -266,7 +266,7 @@ def _cluster(feature_fields: Part) -> Part:
         **dict.fromkeys(("name", "address"), TEXT),
         "port": number(0, 65535),
         "http": {"type": ["string", "null"], "description": "URL; null if the member announces none"},
-        "status": words(each.value for each in Status),
+        "status": words(status.value for status in Status),
         "suspect": FLAG,
         "tags": mapped(TEXT),
         "rtt_s": {**SECONDS_OR_NULL, "description": "estimated round trip from rtt_from; null if not known yet"},

@@ -96,7 +96,8 @@ class ClusterRoutes:
     async def force_leave(self, request: IRequest) -> bytes:
         """Mark a failed member as left. With `prune`, forget the member."""
         body = Body(request, ("name", "prune"))
-        name, prune = body.text("name"), body.optional("prune", (bool,), default=False)
+        name = body.text("name")
+        prune = body.optional("prune", (bool,), default=False)
         membership = self._membership
         found = {member.name: member for member in [*membership.lost(), *membership.members()]}.get(name)
         if found is None:
@@ -124,7 +125,8 @@ class ClusterRoutes:
             key = decode_key(body.text("key"))
         except ValueError as error:
             raise ProblemError(400, f"key: {error}") from None
-        force, relay_factor = body.optional("force", (bool,), default=False), body.optional("relay_factor", (int,), 0)
+        force = body.optional("force", (bool,), default=False)
+        relay_factor = body.optional("relay_factor", (int,), 0)
         if action == "remove" and not force:
             self._require_no_failed_members()
         with _membership_errors():

@@ -41,8 +41,8 @@ def _affected(state: State, path: Path) -> dict[str, object]:
     """Return the conflicts that dismissing `path` would remove from a state, formatted as in /v1/status."""
     causal = context_of(state)
     after = causal.dismissed(path)
-    removed = {path_text(each.path) for each in causal.conflicts - after.conflicts}
+    removed = {path_text(conflict.path) for conflict in causal.conflicts - after.conflicts}
     return {
-        "lost": [each for each in serialize_conflicts(state) if each["path"] in removed],
+        "lost": [conflict for conflict in serialize_conflicts(state) if conflict["path"] in removed],
         "possibly_lost": [tag for tag in causal.possibly_lost if tag not in after.possibly_lost],
     }

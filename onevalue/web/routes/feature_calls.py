@@ -29,7 +29,8 @@ class FeatureCallRoutes:
 
     async def receive(self, request: LimitedRequest) -> bytes:
         """Handle a call from another node. The handler responds only once its decision is on disk."""
-        nonce, body = header(request, NONCE_HEADER), request.content.read()
+        nonce = header(request, NONCE_HEADER)
+        body = request.content.read()
         handler = self._calls.get(request.route)
         if handler is None:
             raise ProblemError(404, NO_CALLS)

@@ -67,8 +67,10 @@ class OriginalRoutes:
         return respond_json_bytes(request, state_text(self._context.store.current, result))
 
     async def notify(self, request: IRequest) -> bytes:
-        nonce, signature = header(request, NONCE_HEADER), header(request, SIGNATURE_HEADER)
-        context, body = self._context, request.content.read()
+        nonce = header(request, NONCE_HEADER)
+        signature = header(request, SIGNATURE_HEADER)
+        context = self._context
+        body = request.content.read()
         try:
             response, headers = await handle_sync_request(
                 context.replicator, context.signer, context.journal, nonce, signature, body, context.now

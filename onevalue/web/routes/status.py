@@ -42,7 +42,8 @@ class StatusRoutes:
 
     async def status(self, request: IRequest) -> bytes:
         stale_switches = await self._stale_switches.serialize()
-        context, changed = self._context, self._last_change.state
+        context = self._context
+        changed = self._last_change.state
         members = context.membership.members()
         counts = {status.value: count for status, count in count_by_status(members).items()}
         document = {

@@ -41,7 +41,8 @@ class UndoRoutes:
         return respond_json_bytes(request, object_text({**fields, "timers": timers}))
 
     async def undo(self, request: IRequest) -> bytes:
-        tag, condition = Body(request, ("tag",)).optional("tag", (str,), None), condition_of(request)
+        tag = Body(request, ("tag",)).optional("tag", (str,), None)
+        condition = condition_of(request)
         _require(condition, self._store.current)  # first, as after another write there may be nothing to undo
         found = await self._reversal(tag)
         _require(condition, found.current)
@@ -52,7 +53,7 @@ class UndoRoutes:
         if found.layers is None:
             return await self._writer.write(found.value, options)
         # These keys decide whether a rollout ends, even if no visible value changes.
-        named = [each.path for each in found.layers.overrides ^ context_of(found.current).overrides]
+        named = [override.path for override in found.layers.overrides ^ context_of(found.current).overrides]
         draft = self._writer.drafts.of(found.value, force=options.permitted.force)
         return await self._writer.derive(lambda _: draft, options.permitted, Intent(named, restores=found.layers))
 
@@ -69,5 +70,8 @@ class UndoRoutes:
 
 
 def _require(condition: Condition | None, current: State) -> None:
-    if condition is not None and (refusal := condition.refusal(current)) is not None:
+    if condition is None:
+        return
+    refusal = condition.refusal(current)
+    if refusal is not None:
         raise ConflictError(refusal)

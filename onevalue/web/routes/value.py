@@ -45,7 +45,7 @@ class ValueRoutes:
         writes: Writes,
         extensions: Sequence[Extension],
     ) -> None:
-        self._newest = next((each.newest for each in extensions if each.newest is not None), None)
+        self._newest = next((extension.newest for extension in extensions if extension.newest is not None), None)
         self._context = context
         self._writes = writes
         self._contact = contact
@@ -74,7 +74,8 @@ class ValueRoutes:
         wait_s = seconds(request.args, "wait", 0.0, WAIT_MAX_S) or 0.0
         min_generation = integer(request.args, "min_generation", 0, GENERATION_MAX) or 0
         stale_max_s = seconds(request.args, "max_stale", 0.0, STALE_MAX_S)
-        known, store = tags_of(request, "If-None-Match"), self._context.store
+        known = tags_of(request, "If-None-Match")
+        store = self._context.store
         if (consistent := text(request.args, "consistent")) is not None:
             if consistent != "yes":
                 raise ProblemError(400, "consistent must be yes, or omitted")
@@ -106,7 +107,8 @@ class ValueRoutes:
         """
         if stale_max_s is None:
             return
-        replicator, now = self._context.replicator, self._context.now
+        replicator = self._context.replicator
+        now = self._context.now
         missed = replicator.missed
         if missed is not None and now - missed.since_s > stale_max_s and replicator.is_present(missed.holder):
             why = f"this node cannot fetch generation {missed.generation} from {missed.holder}"
@@ -132,7 +134,8 @@ class ValueRoutes:
 
         With `pointer`, respond with that key only; its ETag then changes only when the key does.
         """
-        state, pointer = self._context.store.here, text(request.args, "pointer")
+        state = self._context.store.here
+        pointer = text(request.args, "pointer")
         if pointer is not None:
             state = State(state.generation, _select(state.value, pointer))
         mark_cacheable(request, b"pointer")
@@ -166,12 +169,14 @@ class ValueRoutes:
     def _patch(self, request: IRequest, writer: Operations) -> tuple[Write, WriteOptions]:
         require_json(request, MERGE_PATCH)
         refuse_mistaken_parameters(request)
-        force, condition = forced(request), condition_of(request)
+        force = forced(request)
+        condition = condition_of(request)
         patch = writer.drafts.read(request.content.read(), force=force).whole
         if is_json_patch(patch):
             raise ProblemError(409, NO_JSON_PATCH, extras={"current": self._context.store.current})
         self._require_object(patch, "the patch")
-        named, for_s = [path for path, _ in leaves(patch)], self._ttl_s(request)
+        named = [path for path, _ in leaves(patch)]
+        for_s = self._ttl_s(request)
 
         def compute(value: Value) -> Value:
             current = self._context.store.current
@@ -302,7 +307,8 @@ def _pieces(entries: Sequence[HistoryEntry], history_max: int) -> Iterator[bytes
         if size + len(text) > HISTORY_RESPONSE_SIZE_MAX:
             break
         piece += (b", " if written else b"") + text
-        size, written = size + len(text), written + 1
+        size += len(text)
+        written += 1
         if len(piece) >= PIECE_SIZE:
             yield bytes(piece)
             piece.clear()

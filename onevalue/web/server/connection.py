@@ -125,6 +125,7 @@ class LimitedChannel(HTTPChannel):
         self.site.channel_closed(self)
 
     def dataReceived(self, data: bytes) -> None:
+        """Handle any number of requests, or part of one."""
         if self.phase is Phase.CLOSING:
             return
         if self._turn.over and self.phase is not Phase.HANDLING:
@@ -185,12 +186,20 @@ class LimitedChannel(HTTPChannel):
         super().loseConnection()
 
     def expire(self) -> None:
+        """Handle a timeout in the connection's current phase."""
         if self.phase is Phase.RECEIVING:
             self.site.traffic.requests_expired += 1
             self.refuse(408, f"a request must be complete within {REQUEST_TIME_MAX_S:g} seconds")
         elif self.phase is Phase.IDLE:
             self.loseConnection()
-        elif self.phase is Phase.HANDLING and self.extension_s is not None and (more_s := self.extension_s()):
+        elif self.phase is Phase.HANDLING:
+            self._extend_or_abort()
+        else:
+            self.abort()
+
+    def _extend_or_abort(self) -> None:
+        more_s = None if self.extension_s is None else self.extension_s()
+        if more_s:
             self.respond_within(more_s)
         else:
             self.abort()
@@ -244,7 +253,9 @@ class LimitedChannel(HTTPChannel):
         self.paused = self._is_backlogged = True
 
     def resumeProducing(self) -> None:
-        self.paused, self._is_backlogged = self._waits, False  # first: a stream writes at once, and may pause again
+        # First, because a stream writes at once, and may pause again.
+        self.paused = self._waits
+        self._is_backlogged = False
         super().resumeProducing()
         if not self.paused:
             self._handle_buffered()
@@ -283,6 +294,7 @@ class LimitedChannel(HTTPChannel):
             return False
 
     def allHeadersReceived(self) -> None:
+        """Validate the headers before the body is read."""
         problem = self._check_headers()
         if problem is not None:
             self.refuse(*problem)
@@ -297,7 +309,8 @@ class LimitedChannel(HTTPChannel):
             return 400, "a request must have exactly one Host header"
         absolute = _ABSOLUTE_TARGET.fullmatch(self._path)
         if absolute:  # RFC 9112, 3.2.2: the host of the target overrides the header
-            hosts, rest = [absolute[1]], absolute[2]
+            hosts = [absolute[1]]
+            rest = absolute[2]
             self._path = rest if rest.startswith(b"/") else b"/" + rest
             headers.setRawHeaders(b"Host", hosts)
         path = self._path.partition(b"?")[0]

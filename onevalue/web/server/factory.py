@@ -95,7 +95,8 @@ class LimitedSite(Site):
         self.error_log = error_log
         self.response_cache = response_cache
         self.stopping = False
-        self.read_time, self.write_time = RequestTime(reactor), RequestTime(reactor)
+        self.read_time = RequestTime(reactor)
+        self.write_time = RequestTime(reactor)
         self.large_requests = Scheduler(reactor)
         self.dense_requests = DeferredLock()
         self.bodies_size = 0
@@ -136,7 +137,8 @@ class LimitedSite(Site):
             if self._sweep_call is not None:
                 self._sweep_call.cancel()
                 self._sweep_call = None
-            stops, self._stops = self._stops, []
+            stops = self._stops
+            self._stops = []
             for done in stops:
                 done.callback(None)
 

@@ -44,6 +44,7 @@ class LimitedRequest(Request):
         self.content = BytesIO()
 
     def handleContentChunk(self, data: bytes) -> None:
+        """Append to the body, or refuse the request if that exceeds a limit."""
         site = self.channel.site
         if self.content.tell() + len(data) > BODY_SIZE_MAX:
             self.channel.refuse(413, TOO_LARGE)
@@ -104,6 +105,7 @@ class LimitedRequest(Request):
             self.processingFailed(Failure())
 
     def processingFailed(self, reason: Failure) -> Failure:
+        """Respond with 500 to an error that escaped the routes' error handler."""
         body = respond_problem(self, self.channel.site.error_log.report(reason))
         self.write(body)
         self.finish()

@@ -27,7 +27,8 @@ URGENT = ("down", "suspect", "behind", "leaving")
 
 async def serialize_hosts(context: Context) -> dict[str, object]:
     """Return the health of this node and the fleet, and the members: unhealthy ones first, then this node."""
-    fleet, health = context.fleet, context.health.health(asked=True)
+    fleet = context.fleet
+    health = context.health.health(asked=True)
     hosts = health.hosts
     members = fleet.members()
     stage = context.store.current.stage
@@ -40,7 +41,8 @@ async def serialize_hosts(context: Context) -> dict[str, object]:
         if start:
             await deferLater(context.clock, 0, lambda: None)
         for member in members[start : start + MEMBERS_PER_TURN]:
-            name, condition = member.name, fleet.condition(member)
+            name = member.name
+            condition = fleet.condition(member)
             reasons = {"failed": hosts.failing.get(name), "trouble": _problem(context, hosts, name)}
             unhealthy = condition in URGENT or any(why is not None for why in reasons.values())
             chosen = here if name == context.name else others
@@ -68,7 +70,8 @@ async def serialize_hosts(context: Context) -> dict[str, object]:
 
 def serialize_health(health: Health) -> dict[str, object]:
     problems = [
-        {"text": each.text, "mend": each.remedy, "here": each.here, "waits": each.waits} for each in health.problems
+        {"text": problem.text, "mend": problem.remedy, "here": problem.here, "waits": problem.waits}
+        for problem in health.problems
     ]
     return {"level": health.level, "troubles": problems}
 
@@ -107,4 +110,5 @@ def _absent(name: str, why: str) -> dict[str, object]:
 
 
 def _known(**fields: object) -> dict[str, object]:
+    """Return the fields that are not None, which keeps most members' entries short."""
     return {name: value for name, value in fields.items() if value is not None}

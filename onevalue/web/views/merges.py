@@ -26,27 +26,31 @@ def serialize_conflicts(state: State, *, as_strings: bool = False) -> list[dict[
             return None
         return text.decode() if as_strings else json.loads(text)
 
-    return [
-        {
-            "path": path_text(each.lost.path),
-            "names": list(each.lost.path),
-            "removed": each.lost.text == b"",
-            **({"value": decoded(each.lost.text)} if each.lost.text else {}),
-            **serialize_stamp(each.lost.stamp),
-            **({"stands": decoded(each.current)} if each.current else {}),
-            "by": serialize_stamp(each.by),
-            **({"for_s": each.lost.for_s} if each.lost.for_s else {}),
-            **({"hidden_until": each.hidden_until} if each.hidden_until else {}),
-            "id": each.id,
-            "diff": each.diff,
-            "command": each.command,
-            "restore": [
-                {"names": list(path), **({"value": decoded(text)} if text else {})}
-                for path, text in each.repair.items()
-            ],
+    def optional(name: str, text: bytes | None) -> dict[str, object]:
+        return {name: decoded(text)} if text else {}
+
+    conflicts = []
+    for report in conflict_reports(state):
+        lost = report.lost
+        conflict: dict[str, object] = {
+            "path": path_text(lost.path),
+            "names": list(lost.path),
+            "removed": lost.text == b"",
+            **optional("value", lost.text),
+            **serialize_stamp(lost.stamp),
+            **optional("stands", report.current),
+            "by": serialize_stamp(report.by),
         }
-        for each in conflict_reports(state)
-    ]
+        if lost.for_s:
+            conflict["for_s"] = lost.for_s
+        if report.hidden_until:
+            conflict["hidden_until"] = report.hidden_until
+        conflict["id"] = report.id
+        conflict["diff"] = report.diff
+        conflict["command"] = report.command
+        conflict["restore"] = [{"names": list(path), **optional("value", text)} for path, text in report.repair.items()]
+        conflicts.append(conflict)
+    return conflicts
 
 
 def serialize_stamp(stamp: Stamp) -> dict[str, object]:

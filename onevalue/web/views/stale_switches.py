@@ -34,26 +34,27 @@ class StaleSwitches:
         self._known: dict[Stamp, SwitchOff] = {}
 
     async def serialize(self) -> list[dict[str, object]]:
+        """Return the stale switches, most recently changed first."""
         wanted = stale_switches_in(self._store.current, self._wall_clock())
         self._known = {stamp: off for stamp, off in self._known.items() if stamp in wanted}
         unknown = [stamp for stamp in wanted if stamp not in self._known]
         end_s = self._clock.seconds() + READ_TIME_MAX_S
-        while unknown and (rest_s := end_s - self._clock.seconds()) > 0:
+        while unknown:
+            rest_s = end_s - self._clock.seconds()
+            if rest_s <= 0:
+                break
             some, unknown = unknown[:WRITES_READ_MAX], unknown[WRITES_READ_MAX:]
             reading = self._journal.read(partial(switch_offs, wanted={stamp: wanted[stamp] for stamp in some}))
             try:
                 self._known |= await reading.addTimeout(rest_s, self._clock)
             except (JournalError, LateError):  # the next request tries again
                 break
-        found = [
-            {
-                "path": path_text(path),
-                "names": list(path),
-                **serialize_stamp(stamp),
-                "message": self._known[stamp].message,
-            }
-            for stamp in sorted(wanted, key=lambda stamp: stamp.key, reverse=True)
-            if stamp in self._known
-            for path in sorted(self._known[stamp].paths.intersection(wanted[stamp]))
-        ]
+        found: list[dict[str, object]] = []
+        for stamp in sorted(wanted, key=lambda stamp: stamp.key, reverse=True):
+            off = self._known.get(stamp)
+            if off is None:
+                continue
+            for path in sorted(off.paths.intersection(wanted[stamp])):
+                key = {"path": path_text(path), "names": list(path)}
+                found.append({**key, **serialize_stamp(stamp), "message": off.message})
         return found[:REPORTED_MAX]
