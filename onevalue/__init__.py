@@ -30,7 +30,10 @@ if TYPE_CHECKING:
     from onevalue.client.nodes import Nodes as Nodes
     from onevalue.client.nodes import here
 
-    get, set, patch, watch = here().get, here().set, here().patch, here().watch  # noqa: A001  # as in the CLI
+    get = here().get
+    set = here().set  # noqa: A001  # as in the CLI
+    patch = here().patch
+    watch = here().watch
 
 
 def __getattr__(name: str) -> object:
