@@ -53,10 +53,14 @@ def changes_by(transition: Transition, others: Mapping[Path, str] | None = None)
     lines = [f"rollout: {step}"] if step else []
     if before is None:
         return [*lines, shortened(json_text(state.newest))]
-    missing = 0 if others else max(0, state.count - before.count - 1)
-    writes = "writes" if missing > 1 else "write"
-    gap = [f"(or {missing} earlier {writes} that this node has not seen)"] if missing else []
-    return (lines + change_lines(transition.newest_differences, others) or ["no change"]) + gap
+    lines += change_lines(transition.newest_differences, others)
+    if not lines:
+        lines.append("no change")
+    missing = state.count - before.count - 1
+    if missing > 0 and not others:
+        writes = "writes" if missing > 1 else "write"
+        lines.append(f"(or {missing} earlier {writes} that this node has not seen)")
+    return lines
 
 
 def others_in(reading: Reading) -> dict[Path, str]:
@@ -84,8 +88,15 @@ def entry(reading: Reading, lines: Sequence[str]) -> str:
 def diff(old: Value, new: Value, out: TextIO) -> str:
     styles: Mapping[str, Style] = {"-": Style.BAD, "+": Style.GOOD}
     lines = list(difflib.unified_diff(_lines(old), _lines(new), lineterm=""))[2:]  # skip the file names
-    shown = ("  ..." if line.startswith("@@") else line for line in lines[1:])
-    return "".join((styled(line, styles[line[0]], out) if line[0] in styles else line) + "\n" for line in shown)
+    shown = []
+    for line in lines[1:]:
+        if line.startswith("@@"):
+            shown.append("  ...")
+        elif line[0] in styles:
+            shown.append(styled(line, styles[line[0]], out))
+        else:
+            shown.append(line)
+    return "".join(f"{line}\n" for line in shown)
 
 
 def _lines(value: Value) -> Sequence[str]:

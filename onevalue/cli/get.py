@@ -51,15 +51,9 @@ Print the value, or one key.
 
 
 def get(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    numbers = {"max_stale": options.max_stale, "min_generation": options.min_generation, "wait": options.wait}
-    wanted = {
-        name: f"{number:g}" if name != "min_generation" else number
-        for name, number in numbers.items()
-        if number is not None
-    }
-    query = urlencode({**wanted, "consistent": "yes"} if options.consistent else wanted)
     nodes = nodes_of(options)
-    found = nodes.place.read(reading(nodes.read("/v1/value" + (f"?{query}" if query else ""), options.wait or 0.0)))
+    response = nodes.read(_route(options), options.wait or 0.0)
+    found = nodes.place.read(reading(response))
     if found.generation == 0 and found.document.get("last_contact_s", 0) is None:
         err.write(
             "onevalue: this is only the value of --initial: the node has seen no write and has not reached a peer\n"
@@ -73,6 +67,19 @@ def get(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     else:
         write_json(selected, out)
     return Exit.DONE
+
+
+def _route(options: argparse.Namespace) -> str:
+    query = {}
+    if options.max_stale is not None:
+        query["max_stale"] = f"{options.max_stale:g}"
+    if options.min_generation is not None:
+        query["min_generation"] = str(options.min_generation)
+    if options.wait is not None:
+        query["wait"] = f"{options.wait:g}"
+    if options.consistent:
+        query["consistent"] = "yes"
+    return f"/v1/value?{urlencode(query)}" if query else "/v1/value"
 
 
 def key_in(value: Value, path: Path) -> Value:

@@ -296,10 +296,12 @@ def _discard_output() -> None:
 
 def _subcommand_list() -> str:
     width = max(map(len, SUBCOMMANDS)) + 2
-    return "".join(
-        (f"\n{HEADINGS[name]}:\n" if name in HEADINGS else "") + f"  {name:{width}}{what}\n"
-        for name, (_, _, what) in SUBCOMMANDS.items()
-    )
+    lines = []
+    for name, (_, _, what) in SUBCOMMANDS.items():
+        if name in HEADINGS:
+            lines.append(f"\n{HEADINGS[name]}:\n")
+        lines.append(f"  {name:{width}}{what}\n")
+    return "".join(lines)
 
 
 if __name__ == "__main__":

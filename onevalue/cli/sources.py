@@ -31,7 +31,7 @@ def value_from(
 
     Args:
         name: what to call the source in messages, if not its path.
-        stored: returns the document whose types decide such literals.
+        stored: returns the document whose types decide what ambiguous literals, such as `off` or `0.10`, mean.
         assumes_numbers: whether `0.10` is a number even if none is stored.
 
     Raises:

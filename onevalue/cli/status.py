@@ -92,24 +92,28 @@ def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, s
     first = [problem for problem in fleet.problems if problem.here and problem.remedy] or fleet.problems
     remedies = "; ".join(dict.fromkeys(problem.remedy for problem in first if problem.remedy))
     overrides = override_lines(document.get("temporary") or [], time.time())
-    remedy_label = "fix" if out.isatty() else "mend"
-    programs = {"programs": fleet.programs} if fleet.programs else {}
-    return {
-        "health": _health(fleet, out),
-        **({remedy_label: remedies} if remedies else {}),
-        "value": _value(state, get_terminal_size().columns - LABEL_WIDTH if out.isatty() else CELL_SHOWN_MAX),
-        "changed": _changed(document.get("changed") or state),
-        **_rollout(document, fleet),
-        **_labelled("override" if out.isatty() else "for now", overrides),
-        **_labelled("lost", conflict_lines(document.get("lost") or [], time.time())),
-        **_stale_switches(document.get("left_off") or [], time.time()),
-        "hosts": _hosts(document, fleet),
-        **(programs if out.isatty() else {}),
-        "node": f"{me}, up for {span(document.get('uptime_s'))}",
-        "open": _exposure(document.get("exposure") or []),
-        **({"cluster": fleet.cluster} if fleet.cluster else {}),  # last, so that the other lines keep their positions
-        **programs,
-    }
+    is_terminal = out.isatty()  # in a pipe, the labels and the positions of lines are those that scripts know
+    value_length_max = get_terminal_size().columns - LABEL_WIDTH if is_terminal else CELL_SHOWN_MAX
+
+    lines = {"health": _health(fleet, out)}
+    if remedies:
+        lines["fix" if is_terminal else "mend"] = remedies
+    lines["value"] = _value(state, value_length_max)
+    lines["changed"] = _changed(document.get("changed") or state)
+    lines |= _rollout(document, fleet)
+    lines |= _labelled("override" if is_terminal else "for now", overrides)
+    lines |= _labelled("lost", conflict_lines(document.get("lost") or [], time.time()))
+    lines |= _stale_switches(document.get("left_off") or [], time.time())
+    lines["hosts"] = _hosts(document, fleet)
+    if fleet.programs and is_terminal:
+        lines["programs"] = fleet.programs
+    lines["node"] = f"{me}, up for {span(document.get('uptime_s'))}"
+    lines["open"] = _exposure(document.get("exposure") or [])
+    if fleet.cluster:
+        lines["cluster"] = fleet.cluster
+    if fleet.programs and not is_terminal:
+        lines["programs"] = fleet.programs
+    return lines
 
 
 def _health(fleet: FleetReport, out: TextIO) -> str:
@@ -135,7 +139,8 @@ def _changed(state: Document) -> str:
     node = cell(state.get("origin"))
     by = cell(author) if author else node
     where = "" if by == node or by.endswith(f"@{node}") else f" on {node}"
-    return f"{utc(when)} ({ago(time.time() - when)}) by {by}{where}{f': {cell(message)}' if message else ''}"
+    why = f": {cell(message)}" if message else ""
+    return f"{utc(when)} ({ago(time.time() - when)}) by {by}{where}{why}"
 
 
 def _rollout(document: Document, fleet: FleetReport) -> dict[str, str]:

@@ -254,7 +254,9 @@ def _wait_for_fleet(
     with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
         fleet = fleet_of(nodes, programs=programs).counting(written)
     is_newest = fleet is not None and (fleet.document.get("state") or {}).get("tag") == written.tag
-    return fleet, "" if is_newest else check_overwritten(written, before, nodes, write.named)
+    if is_newest:
+        return fleet, ""
+    return fleet, check_overwritten(written, before, nodes, write.named)
 
 
 def _may_be_partitioned(written: Reading) -> bool:

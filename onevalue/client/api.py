@@ -141,8 +141,9 @@ class Client:
         """Return an in-memory copy of the value, which is updated until the copy or this client is stopped."""
         if self._stopped:
             raise UnreachableError("the client was stopped")
-        program = name or program_name(), partial(self._exchange, time_s=self._timeout_s)
-        watched = Watched(self._reactor, self._urls, self._open_stream, self._rng, self._identity, *program)
+        name = name or program_name()
+        send = partial(self._exchange, time_s=self._timeout_s)
+        watched = Watched(self._reactor, self._urls, self._open_stream, self._rng, self._identity, name, send)
         self._watched.append(watched)
         return watched
 

@@ -76,7 +76,8 @@ class FixedFlags(FlagReader):
 
 def _check_of(name: str, flags: Export) -> bool | Audience | str:
     """Return a flag's value for all users, or its audience, or else why it has neither."""
-    if (flag := flags.flags.get(name) or flags.flags.get(name.removeprefix("."))) is None:
+    flag = flags.flags.get(name) or flags.flags.get(name.removeprefix("."))
+    if flag is None:
         return f"is invalid: {flags.invalid[name]}" if name in flags.invalid else "does not exist"
     if flag.audience is not None:
         return flag.audience if flag.enabled else False

@@ -44,9 +44,10 @@ class EventParser:
         """
         if not data:
             return []
-        begin = int(self._after_cr and data.startswith(b"\n"))  # the second half of a CRLF
+        if self._after_cr:
+            data = data.removeprefix(b"\n")  # the second half of a CRLF
         self._after_cr = data.endswith(b"\r")
-        head, *more = _LINE_END.split(data[begin:])
+        head, *more = _LINE_END.split(data)
         self._extend(head)
         events: list[ServerSentEvent] = []
         for piece in more:

@@ -281,7 +281,10 @@ class TaskAttempt:
             yield Pause(self._rng.uniform(PAUSE_MIN_S, 1.0))
 
     def _request(self, do: str, **fields: Any) -> Mapping[str, Any]:
-        return {"do": do, "name": self._name, **({} if do in {"look", "forget"} else {"run": self._run}), **fields}
+        request = {"do": do, "name": self._name}
+        if do not in {"look", "forget"}:
+            request["run"] = self._run
+        return {**request, **fields}
 
 
 def _running(task: Task) -> str:

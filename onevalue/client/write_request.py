@@ -34,10 +34,18 @@ def write_request(  # noqa: PLR0913  # one per write option
     """
     conditions = {"If-Match": if_match, "If-None-Match": if_none_match}
     headers = {name: tag if tag == "*" else f'"{tag}"' for name, tag in conditions.items() if tag is not None}
-    query = {} if ack is None else {"ack": ack, "timeout": ack_s}
-    query |= {name: text for name, text in (("author", author), ("message", message)) if text}
-    query |= {"force": "true"} if force else {}
-    query |= {} if for_s is None else {"for": f"{for_s:.15g}"}
+    query: dict[str, object] = {}
+    if ack is not None:
+        query["ack"] = ack
+        query["timeout"] = ack_s
+    if author:
+        query["author"] = author
+    if message:
+        query["message"] = message
+    if force:
+        query["force"] = "true"
+    if for_s is not None:
+        query["for"] = f"{for_s:.15g}"
     method, _, path = route.partition(" ")
     path = f"{path or '/v1/value'}?{urlencode(query)}".removesuffix("?")
     return Request(method, path, body, {"Content-Type": "application/json", **headers})
@@ -58,7 +66,9 @@ def plan_write(
     body = text_of(value)
     request = write_request(method, body, if_match=if_match, ack=ack, ack_s=ack_s, author=author, message=message)
     proposed = failover.proposed_state(if_match, value) if method == "PUT" else None
-    return failover.write(urls, proposed, confirmed=needs_remote_acks(ack)), request, 0.0 if ack is None else ack_s
+    plan = failover.write(urls, proposed, confirmed=needs_remote_acks(ack))
+    more_s = 0.0 if ack is None else ack_s
+    return plan, request, more_s
 
 
 def needs_remote_acks(ack: int | str | None) -> bool:

@@ -53,7 +53,7 @@ def split_host_port(text: str, default_port: int) -> tuple[str, int]:
         host, _, port = text.partition(":")
         if not port:
             raise ValueError("has no port after the colon")
-    if not host or any(c.isspace() or c in "/[]" for c in host):
+    if not host or any(char.isspace() or char in "/[]" for char in host):
         raise ValueError("has no host")
     if ":" in host:
         try:
@@ -309,7 +309,8 @@ class HttpAddress:
 
 def http_at(host: str, port: int) -> HttpAddress:
     kind = "tcp6" if ":" in host else "tcp"
-    return HttpAddress(f"{kind}:{port}:interface={host.replace(':', chr(92) + ':')}", "http", host, port)
+    interface = host.replace(":", "\\:")
+    return HttpAddress(f"{kind}:{port}:interface={interface}", "http", host, port)
 
 
 @lru_cache(LOOPBACK_CACHE_MAX)

@@ -28,4 +28,7 @@ def ellipsized(text: str, length_max: int) -> str:
 
 def first_few(names: Sequence[str], count_max: int) -> str:
     """List some names, and count the rest: "a, b and 3 more"."""
-    return ", ".join(names[:count_max]) + (f" and {len(names) - count_max} more" if len(names) > count_max else "")
+    listed = ", ".join(names[:count_max])
+    if len(names) <= count_max:
+        return listed
+    return f"{listed} and {len(names) - count_max} more"

@@ -91,9 +91,8 @@ class Tokens:
         The token is compared with every token of the file in constant time, so timing reveals neither a partial match
         nor which token matched. Issued tokens are long and random, so a hash lookup of their digests is safe.
         """
-        if _problem_of(
-            token.decode("latin-1")
-        ):  # the file may have the digest of a string that is too short to be safe
+        # The file may have the digest of a string that is too short to be safe.
+        if _problem_of(token.decode("latin-1")):
             return b""
         digest = digest_of(token)
         found = digest if digest in self.issued else b""

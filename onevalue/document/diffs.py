@@ -145,7 +145,9 @@ def json_excerpt(text: bytes, start: int, size_max: int) -> str:
     if len(text) <= size_max:
         return text.decode()
     end = start + size_max
-    return ("…" if start else "") + text[start:end].decode(errors="ignore") + ("…" if end < len(text) else "")
+    before = "…" if start else ""
+    after = "…" if end < len(text) else ""
+    return before + text[start:end].decode(errors="ignore") + after
 
 
 def writer_at(path: Path, writers: Mapping[Path, T]) -> T | None:

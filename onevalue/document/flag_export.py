@@ -80,9 +80,10 @@ class ExportedFlag:
     def definition(self) -> dict[str, Value]:
         if self.kind is FLAGD:
             return definition_of(self.source, self.rules)
-        if self.audience is None:  # null selects the program's default
-            state, value = ("DISABLED", False) if self.value is None else ("ENABLED", self.value)
-            return {"state": state, "variants": {"value": value}, "defaultVariant": "value"}
+        if self.audience is None:
+            if self.value is None:  # this selects the program's default
+                return {"state": "DISABLED", "variants": {"value": False}, "defaultVariant": "value"}
+            return {"state": "ENABLED", "variants": {"value": self.value}, "defaultVariant": "value"}
         if self.enabled and self.audience.is_everyone:
             return {**_OFF, "defaultVariant": "on"}
         return _on_if_any(self.audience.tests if self.enabled else [])
@@ -98,12 +99,17 @@ class ExportedFlag:
     def problems(self) -> list[str]:
         """What is wrong with the flag. Unless it has a `fault`, it is served nevertheless."""
         if self.audience is not None:
-            is_boolean = isinstance(self.source.get("enabled"), bool)
-            return [*([] if is_boolean else ["it is off unless `enabled` is true"]), *self.audience.problems]
-        if self.kind is not FLAGD or self.fault:
-            return [*faults_of(self.source, self.rules)] if self.fault else []
-        fault = self.rules.fault(self.source.get("targeting"))
-        return [*filter(None, [f"targeting: {fault}" if fault else missing_variant(self.source, self.rules)])]
+            if isinstance(self.source.get("enabled"), bool):
+                return list(self.audience.problems)
+            return ["it is off unless `enabled` is true", *self.audience.problems]
+        if self.fault:
+            return list(faults_of(self.source, self.rules))
+        if self.kind is not FLAGD:
+            return []
+        if fault := self.rules.fault(self.source.get("targeting")):
+            return [f"targeting: {fault}"]
+        missing = missing_variant(self.source, self.rules)
+        return [missing] if missing else []
 
     @cached_property
     def text(self) -> str:
@@ -122,7 +128,9 @@ class ExportedFlag:
         repeated = self.rules.repeated_size(self.source.get("targeting")) if self.kind is FLAGD else 0
         if self._targeted is not None:
             repeated = sum(segment.short_size for segment in self._targeted.segments.values())
-        return repeated + 4 * len(_json(self.source)) + 500 if repeated else len(self.short_text)
+        if not repeated:
+            return len(self.short_text)
+        return repeated + 4 * len(_json(self.source)) + 500
 
     @cached_property
     def extra_size(self) -> int:
@@ -200,14 +208,18 @@ class Export:
             self._rules = before._rules  # noqa: SLF001  # as above
         self._by_path: dict[Path, ExportedFlag] = {}
         self._segments: dict[Path, Audience] = {}
-        self._old: tuple[Mapping[Path, ExportedFlag], Mapping[Path, Audience]]
-        self._old = ({}, {}) if before is None else (before._by_path, before._segments)  # noqa: SLF001  # as above
+        self._old_flags: Mapping[Path, ExportedFlag] = {}
+        self._old_segments: Mapping[Path, Audience] = {}
+        if before is not None:
+            self._old_flags = before._by_path  # noqa: SLF001  # as above
+            self._old_segments = before._segments  # noqa: SLF001  # as above
         self._private: set[Path] = set()  # flags with an audience, and their segments
         self._groups: list[tuple[str, Path, Value]] = []
         for key, item in document.items():
             self._add(key, (key,), item, 1)
         self._add_groups()
-        self._old = {}, {}
+        self._old_flags = {}
+        self._old_segments = {}
         self.metadata = labels(document.get("metadata")) if "flags" in document else {}
         self.named: dict[str, ExportedFlag] = {}
         self.shadowed: list[tuple[str, ExportedFlag]] = []
@@ -231,7 +243,7 @@ class Export:
             self._by_path[path] = self._leaf(name, path, kind, item, segments)
 
     def _leaf(self, name: str, path: Path, kind: Kind, item: Any, segments: dict[str, Audience]) -> ExportedFlag:
-        old = self._old[0].get(path)
+        old = self._old_flags.get(path)
         is_current = old is not None and is_same(old.source, item) and (kind is not FLAGD or old.rules is self._rules)
         if old and is_current and (old.audience is None or old.audience.segments == segments):
             return old
@@ -255,7 +267,7 @@ class Export:
             if place is None:
                 continue
             if place not in self._segments:
-                old = self._old[1].get(place)
+                old = self._old_segments.get(place)
                 source = find(self._document, place)
                 is_current = old is not None and is_same(old.entries, source)
                 self._segments[place] = old if old and is_current else Audience(source, name_of(place))
@@ -274,7 +286,7 @@ class Export:
             return {key: public(child, (*path, key)) for key, child in children.items()}
 
         for name, path, item in self._groups:
-            old = self._old[0].get(path)
+            old = self._old_flags.get(path)
             new = ExportedFlag(name, path, GROUP, item)
             new.value = public(item, path)
             is_current = old is not None and is_same(old.source, item) and is_same(old.value, new.value)

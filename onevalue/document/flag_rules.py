@@ -143,7 +143,8 @@ class Rules:
             alone = Rules({})  # shared rules cannot reference each other
             rule = self.shared[name]
             fault = alone.fault(rule, fatal=fatal)
-            self._cache[name, fatal] = fault, frozenset() if fault or fatal else alone.outcomes(rule)
+            outcomes = frozenset[str]() if fault or fatal else alone.outcomes(rule)
+            self._cache[name, fatal] = (fault, outcomes)
         return self._cache[name, fatal]
 
 
@@ -245,4 +246,6 @@ def _fault_of_buckets(found: Sequence[Value]) -> str:
 
 
 def _is_whole(value: Value) -> TypeGuard[int | float]:
-    return not isinstance(value, bool) and (isinstance(value, int) or (isinstance(value, float) and value.is_integer()))
+    if isinstance(value, float):
+        return value.is_integer()
+    return isinstance(value, int) and not isinstance(value, bool)

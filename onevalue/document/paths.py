@@ -42,7 +42,9 @@ def take_path(text: str) -> tuple[Path, str]:
         except ValueError:  # A bad escape, or a lone surrogate.
             break
         end = found.end()
-    return tuple(names), text[end:].removeprefix(".") if not names else text[end:]
+    if not names:
+        return (), text.removeprefix(".")
+    return tuple(names), text[end:]
 
 
 def path_of(text: str) -> Path:
@@ -55,14 +57,22 @@ def path_of(text: str) -> Path:
 
 def path_text(path: Path) -> str:
     """Format a path in dotted form. The inverse of `path_of`."""
-    plain = (name if _STEP.fullmatch(f".{name}") and not name.startswith('"') else _quoted(name) for name in path)
-    return "".join(f".{name}" for name in plain) or "."
+    return "".join(map(_step_text, path)) or "."
+
+
+def _step_text(name: str) -> str:
+    if _STEP.fullmatch(f".{name}") and not name.startswith('"'):
+        return f".{name}"
+    return f".{_quoted(name)}"
 
 
 def command_for(values: Mapping[Path, str], for_s: float = 0.0) -> str:
     """Return the command line that sets keys to the given JSON, with an optional TTL. An empty string removes a key."""
     words = (quote(f"{_target(path)}{text or 'null'}") for path, text in values.items())
-    return f"onevalue set {' '.join(words)}" + (f" --for {ceil(for_s)}s" if for_s else "")
+    command = f"onevalue set {' '.join(words)}"
+    if for_s:
+        command += f" --for {ceil(for_s)}s"
+    return command
 
 
 def _target(path: Path) -> str:

@@ -109,14 +109,7 @@ def _host_problems(name: str, hosts: Hosts) -> Iterator[Problem]:
         yield Problem(who, "give each its own --name and --data-dir", here=shared == name)
     disks = [_disk_problem(host, why) for host, why in hosts.stuck.items()]
     yield from _summarized(disks, "the disks of {} hosts are not writable", "free disk space on them")
-    failing = [
-        Problem(
-            f"a program on {host} failed to apply the value{why and f': {_clause(why)}'}",
-            "check its log on that host, or revert the change: onevalue undo",
-            here=host == name,
-        )
-        for host, why in hosts.failing.items()
-    ]
+    failing = [_failure_problem(host, why, here=host == name) for host, why in hosts.failing.items()]
     yield from _summarized(
         failing, "programs on {} hosts failed to apply the value", "revert the change: onevalue undo"
     )
@@ -175,6 +168,13 @@ def _disk_problem(host: str, why: str, *, here: bool = False) -> Problem:
     remedy = f"free disk space on {host}, or repair its disk; the node recovers automatically"
     # This must not begin with the host's name: scripts count such lines in the output of `onevalue members`.
     return Problem(f"the disk of {host} is not writable: {why.partition('. ')[0].rstrip('.')}", remedy, here)
+
+
+def _failure_problem(host: str, why: str, *, here: bool) -> Problem:
+    text = f"a program on {host} failed to apply the value"
+    if why:
+        text += f": {_clause(why)}"
+    return Problem(text, "check its log on that host, or revert the change: onevalue undo", here=here)
 
 
 def _check(host: str) -> str:
@@ -320,7 +320,9 @@ def coarse_duration(seconds: float | None) -> str:
     for unit, length, least in _UNITS:
         if seconds is not None and seconds >= least:
             whole = int(seconds / length)
-            return f"{whole - whole % 10 if unit == 's' else whole} {unit}"
+            if unit == "s":
+                whole -= whole % 10
+            return f"{whole} {unit}"
     return ""
 
 

@@ -149,7 +149,8 @@ class Fleet:
     def up(self) -> list[Member]:
         """Return the hosts that are up, including this one."""
         me = self._membership.local_name
-        return [m for m in self._membership.members() if (HTTP_TAG in m.tags or m.name == me) and m.is_present]
+        members = self._membership.members()
+        return [member for member in members if (HTTP_TAG in member.tags or member.name == me) and member.is_present]
 
     def members(self) -> list[Member]:
         """Return all members, including lost ones (failed and forgotten, but still redialled)."""

@@ -36,8 +36,10 @@ class Progress:
         self._began_s = None
         if ok and self._adapts and began_s is not None:
             self._limit_s = max(self._limit_s, 2 * (now - began_s))
-        if ok or self._failed_s is None:
-            self._failed_s = None if ok else now
+        if ok:
+            self._failed_s = None
+        elif self._failed_s is None:
+            self._failed_s = now
 
     @property
     def state(self) -> str:

@@ -71,5 +71,6 @@ class StatusResponder:
             is_ahead = generation_of(tag) < current.generation
         except RemoteProtocolError:
             return False
-        # A write may have overtaken the query, which briefly puts all hosts ahead. That is not a problem.
-        return self.seconds() - self._since_s >= FOLLOWING_S if is_ahead else tag != current.tag
+        if is_ahead:  # a write may have overtaken the query, which briefly puts all hosts ahead. That is not a problem
+            return self.seconds() - self._since_s >= FOLLOWING_S
+        return tag != current.tag

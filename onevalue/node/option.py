@@ -147,8 +147,11 @@ def option(text: str, read: Callable[[str], T], default: T, *, words: str = "", 
         words: a description of the default, if the value does not speak for itself.
     """
     usage, _, meaning = text.partition(": ")
-    meaning += f". Also `{also}`" if also else ""
-    shown = f"{words or _shown(default)}{f' ({read})' if isinstance(read, Within) else ''}"
+    if also:
+        meaning += f". Also `{also}`"
+    shown = words or _shown(default)
+    if isinstance(read, Within):
+        shown += f" ({read})"
     declared = Option(usage=usage, meaning=meaning, read=read, default=shown, also=also, **more)
     return field(default=default, metadata={"option": declared})
 
@@ -250,9 +253,10 @@ def schema_file(text: str) -> SchemaFile:
 def join_address(text: str) -> str:
     """Validate HOST[:PORT]. It is returned unresolved, because the node resolves it for each attempt."""
     if "://" in text:
-        raise ValueError(
-            f"is a URL: use {text.partition('://')[2].rpartition('@')[2].partition('/')[0].partition(':')[0]}"
-        )
+        after_scheme = text.partition("://")[2]
+        after_user = after_scheme.rpartition("@")[2]
+        authority = after_user.partition("/")[0]
+        raise ValueError(f"is a URL: use {authority.partition(':')[0]}")
     host, _ = split_host_port(text, GOSSIP_PORT_DEFAULT)
     if _NUMBERS.fullmatch(host):
         try:

@@ -133,10 +133,12 @@ def _collector(option: Option) -> Callable[..., None]:
         options[option.name] = ["yes"]
 
     _, _, what = option.usage.partition(" ")
-    meaning = _LINK.sub(r"\1", f"{option.meaning}.{f' [default: {option.default}]' if what else ''}")
-    method = collect if what else set_flag
-    method.__doc__ = f"{what}: {meaning}" if what else meaning
-    return method
+    if not what:
+        set_flag.__doc__ = _LINK.sub(r"\1", f"{option.meaning}.")
+        return set_flag
+    meaning = _LINK.sub(r"\1", f"{option.meaning}. [default: {option.default}]")
+    collect.__doc__ = f"{what}: {meaning}"
+    return collect
 
 
 for _option in OPTIONS.values():
@@ -199,7 +201,8 @@ def _with_own_tags(tags: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], 
     problem: Exception | None = None
     # User tags that fitted in an earlier release must not prevent startup.
     own = ((VERSION_TAG, __version__), MERGES_BY_KEY, CALLS_AT_GOSSIP)
-    for chosen in ((*tags, *own[dropped:]) for dropped in range(len(own) + 1)):
+    for dropped in range(len(own) + 1):
+        chosen = (*tags, *own[dropped:])
         try:
             encode_tags({**dict(chosen), HTTP_TAG: LONGEST_HTTP_TAG})
         except (ConfigError, LocalProtocolError) as error:

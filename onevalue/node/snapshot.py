@@ -70,12 +70,13 @@ class Snapshotter(RepeatingService):
     def _members_changed(self) -> None:
         if not self.running:
             return
-        others = [m for m in self._membership.members() if m.name != self._membership.local_name]
+        others = [member for member in self._membership.members() if member.name != self._membership.local_name]
         others += self._membership.lost()
         seen = {member.name: member for member in others}
         # Members that left are dropped; failed ones are kept indefinitely. A peer from the last run is kept until it is
         # seen as a member, and is dropped if that member is later forgotten.
-        peers = {m.name: self._peer(m) for m in islice((m for m in others if m.status is not Status.LEFT), PEERS_MAX)}
+        remaining = (member for member in others if member.status is not Status.LEFT)
+        peers = {member.name: self._peer(member) for member in islice(remaining, PEERS_MAX)}
         known = {**self._seen, **seen}
         peers |= {name: peer for name, peer in self._peers.items() if name not in known}
         self._seen = seen

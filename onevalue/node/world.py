@@ -24,7 +24,7 @@ class World:
         rng: randomness for choosing members and delays; never for keys or nonces.
         new_id: returns 16 random hex digits.
         transport: carries gossip. Unused with a Serf agent.
-        close_connections: closes those that `call_member` keeps open. It may return a Deferred.
+        close_connections: closes the connections that `call_member` keeps open. It may return a Deferred.
         save_keys: persists a changed keyring; None if it is not persisted.
         connections_max: the maximum number of client connections, across all protocols.
         spare_files: further connections that the file limit allows, for streams to programs.

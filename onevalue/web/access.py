@@ -152,7 +152,6 @@ class Access:
 
 
 def _bearer_of(request: IRequest) -> bytes | None:
-    """Return a request's bearer token; None if there are two headers, since a proxy might use the other one."""
     return _bearer_in(request.requestHeaders.getRawHeaders(b"Authorization", []))
 
 

@@ -188,7 +188,7 @@ def refuse_cross_site(request: IRequest) -> None:
     if sites is not None:
         same = all(site in _SAME_SITE for site in sites)
     else:
-        sources = headers.getRawHeaders(b"Origin") or [_origin(r) for r in headers.getRawHeaders(b"Referer", [])]
+        sources = headers.getRawHeaders(b"Origin") or [_origin(url) for url in headers.getRawHeaders(b"Referer", [])]
         same = not sources or all(source.lower() == _own_origin(request) for source in sources)
     if not same:
         raise ProblemError(403, "cross-site writes are not allowed; nothing was changed")

@@ -124,5 +124,6 @@ def _ack_fields(state: State, confirmed: Confirmed) -> dict[str, object]:
             f"{confirmed.held} of {confirmed.needed} nodes have the write so far; it is committed and still replicating"
         )
         raise ProblemError(504, detail, extras={"acks": acks, "written": state})
-    above = confirmed.superseded_by
-    return {"acks": acks} | ({} if above is None else {"superseded_by": above})
+    if confirmed.superseded_by is None:
+        return {"acks": acks}
+    return {"acks": acks, "superseded_by": confirmed.superseded_by}

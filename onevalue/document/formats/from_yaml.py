@@ -158,7 +158,8 @@ class _Builder:
             if not isinstance(name, str) or (isinstance(name, Ambiguous) and name.number is not None):
                 raise self._error(event, "a key must be a string: put it in quotes")
             is_merge = name == "<<" and _is_unquoted(event)
-            if merged is not None if is_merge else name in fields:
+            is_duplicate = (merged is not None) if is_merge else (name in fields)
+            if is_duplicate:
                 raise self._error(event, f'duplicate key "{shown(name)}"')
             value = self._value(next(self._events), depth)
             if is_merge:

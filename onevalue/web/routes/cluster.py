@@ -44,7 +44,11 @@ class ClusterRoutes:
         origin = text(request.args, "rtt_from") or membership.local_name
         if all(member.name != origin for member in members):
             raise ProblemError(404, f"rtt_from: no member is named {origin!r}")
-        listed = await self._listed(members, lambda m: {**_member(m), "rtt_s": membership.rtt_s(origin, m.name)})
+
+        def with_round_trip(member: Member) -> dict[str, object]:
+            return {**_member(member), "rtt_s": membership.rtt_s(origin, member.name)}
+
+        listed = await self._listed(members, with_round_trip)
         return respond_json_bytes(request, f'{{"rtt_from": {json.dumps(origin)}, "members": {listed}}}'.encode())
 
     async def targets(self, request: IRequest) -> bytes:
@@ -136,7 +140,8 @@ class ClusterRoutes:
     def _require_no_failed_members(self) -> None:
         """Raise ProblemError (409) if a member has failed, since that member might need the key to rejoin."""
         membership = self._membership
-        missing = [m.name for m in [*membership.members(), *membership.lost()] if m.status is Status.FAILED]
+        members = [*membership.members(), *membership.lost()]
+        missing = [member.name for member in members if member.status is Status.FAILED]
         if missing:
             names = ", ".join(missing[:MISSING_SHOWN_MAX])
             raise ProblemError(

@@ -54,7 +54,7 @@ class StatusRoutes:
             "ready": context.writer.not_ready is None,
             "not_ready": context.writer.not_ready,
             "learning": context.replicator.learning,
-            "members": {**counts, "suspect": sum(m.suspect for m in members)},
+            "members": {**counts, "suspect": sum(member.suspect for member in members)},
             "state": _shown(context.store.current),
             "changed": {**changed.facts(), "tag": changed.tag},
             "lost": serialize_conflicts(context.store.current),

@@ -126,8 +126,8 @@ class ValueRoutes:
         context = self._context
         if context.membership.problem() is not None:  # then the member list may be outdated
             return False
-        others = (m for m in context.membership.members() if m.name != context.name)
-        return not context.expects_others and all(m.status is Status.LEFT for m in others)
+        others = (member for member in context.membership.members() if member.name != context.name)
+        return not context.expects_others and all(member.status is Status.LEFT for member in others)
 
     def read_bare_value(self, request: IRequest) -> bytes:
         """Respond with the bare value, for programs that load their settings from a URL, or 304 if the ETag matches.
@@ -162,9 +162,8 @@ class ValueRoutes:
         refuse_mistaken_parameters(request)
         force = forced(request)
         draft = writer.drafts.read(request.content.read(), force=force)
-        return partial(writer.write, draft), WriteOptions(
-            condition_of(request), force=force, for_s=self._ttl_s(request)
-        )
+        options = WriteOptions(condition_of(request), force=force, for_s=self._ttl_s(request))
+        return partial(writer.write, draft), options
 
     def _patch(self, request: IRequest, writer: Operations) -> tuple[Write, WriteOptions]:
         require_json(request, MERGE_PATCH)

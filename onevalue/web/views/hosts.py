@@ -80,7 +80,9 @@ def _problem(context: Context, hosts: Hosts, name: str) -> str | None:
     if name == context.name:
         return context.journal.problem or context.health.warning() or None
     absence = hosts.absent.get(name, HAS_LEFT)
-    return hosts.stuck.get(name) or hosts.warnings.get(name) or (None if absence == HAS_LEFT else absence)
+    if reported := hosts.stuck.get(name) or hosts.warnings.get(name):
+        return reported
+    return None if absence == HAS_LEFT else absence
 
 
 def _member(context: Context, member: Member, condition: str) -> dict[str, object]:
