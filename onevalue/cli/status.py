@@ -88,9 +88,7 @@ def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, s
     if not isinstance(state, dict):
         raise RemoteProtocolError("invalid response: the state is missing")
     me = f"{cell(document.get('name'))}, version {cell(document.get('version'))}"
-    # Prefer this host's remedies: if it is partitioned, for example, its view of the others is unreliable.
-    first = [problem for problem in fleet.problems if problem.here and problem.remedy] or fleet.problems
-    remedies = "; ".join(dict.fromkeys(problem.remedy for problem in first if problem.remedy))
+    remedies = _remedies(fleet)
     overrides = override_lines(document.get("temporary") or [], time.time())
     is_terminal = out.isatty()  # in a pipe, the labels and the positions of lines are those that scripts know
     value_length_max = get_terminal_size().columns - LABEL_WIDTH if is_terminal else CELL_SHOWN_MAX
@@ -114,6 +112,12 @@ def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, s
     if fleet.programs and not is_terminal:
         lines["programs"] = fleet.programs
     return lines
+
+
+def _remedies(fleet: FleetReport) -> str:
+    # Prefer this host's remedies: if it is partitioned, for example, its view of the others is unreliable.
+    first = [problem for problem in fleet.problems if problem.here and problem.remedy] or fleet.problems
+    return "; ".join(dict.fromkeys(problem.remedy for problem in first if problem.remedy))
 
 
 def _health(fleet: FleetReport, out: TextIO) -> str:
