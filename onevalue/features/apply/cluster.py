@@ -24,6 +24,8 @@ STALE_MAX_S = 10
 
 
 class SetBy(NamedTuple):
+    """The write that last changed a key."""
+
     author: str
     time: float
     message: str = ""
@@ -60,7 +62,7 @@ def read_live(nodes: Nodes) -> Live:
     stage = state.state.stage
     return Live(
         state,
-        {tuple(each["names"]): each["until"] for each in overrides},
+        {tuple(override["names"]): override["until"] for override in overrides},
         () if stage is None else owned_registers(stage, state.value),
         has_schema=status.get("schema") is not None,
     )
@@ -79,12 +81,14 @@ def require_contact(nodes: Nodes, *, queries: bool = False) -> int:
         raise _out_of_contact(str(error)) from None
     expected = fleet_of(nodes, QUICK_SETTLE_TIME_S).expected
     members = members_of(nodes)
-    up = {each["name"] for each in members if "http" in each["tags"] and each["status"] in {"alive", "leaving"}}
-    reached = set() if queries else up
-    for _ in range(QUERIES_MAX if queries and expected > 1 else 0):
-        reached |= query_hosts(nodes).statuses.keys()
-        if 2 * len(reached) > expected:
-            break
+    up = {member["name"] for member in members if "http" in member["tags"] and member["status"] in {"alive", "leaving"}}
+    reached = up
+    if queries and expected > 1:
+        reached = set()
+        for _ in range(QUERIES_MAX):
+            reached |= query_hosts(nodes).statuses.keys()
+            if 2 * len(reached) > expected:
+                break
     if expected > 1 and 2 * len(reached) <= expected:
         raise _out_of_contact(f"{expected - len(reached)} of {expected} hosts are down or unreachable")
     return expected
@@ -101,14 +105,18 @@ def untouched(nodes: Nodes, live: Live, paths: Collection[Path]) -> tuple[list[P
     """Return those keys that no state in the node's history changes, and whether that history has every write."""
     states = [live.reading.state]
     with suppress(ClientError, RemoteProtocolError):
-        states += [each.state for each in entries_in(document_of(nodes.read(f"/v1/history?limit={LIMIT_MAX}")))]
-    counts = {each.count for each in states}
-    values = [each.value for each in states] + ([] if 0 in counts else [{}])  # or else the first write set every key
-    found = [path for path in paths if len({json_at(each, path) for each in values}) == 1]
+        history = document_of(nodes.read(f"/v1/history?limit={LIMIT_MAX}"))
+        states += [entry.state for entry in entries_in(history)]
+    counts = {state.count for state in states}
+    values = [state.value for state in states]
+    if 0 not in counts:
+        values.append({})  # or else the first write set every key
+    found = [path for path in paths if len({json_at(value, path) for value in values}) == 1]
     return found, len(counts - {0}) == max(counts)
 
 
 def last_writes(nodes: Nodes, paths: Collection[Path]) -> dict[Path, SetBy]:
+    """Return who last changed each of these keys, as far as the node's history says."""
     found: dict[Path, SetBy] = {}
     for query in ("", f"?limit={LIMIT_MAX}"):  # the recent entries are usually enough
         if len(found) < len(paths):
@@ -119,7 +127,7 @@ def last_writes(nodes: Nodes, paths: Collection[Path]) -> dict[Path, SetBy]:
 
 def _last_writes(nodes: Nodes, query: str, paths: Collection[Path]) -> dict[Path, SetBy]:
     entries = with_transitions(document_of(nodes.read(f"/v1/history{query}")))
-    messages = {(each.state.origin, each.generation): each.state.message for each, _ in entries}
+    messages = {(entry.state.origin, entry.generation): entry.state.message for entry, _ in entries}
     found: dict[Path, SetBy] = {}
     for entry, transition in entries:
         state = entry.state

@@ -84,7 +84,7 @@ def apply(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if (options.check or options.every) and not options.stages:
         raise UsageError("--check and --every require --stages")
     warnings = Warnings(err)
-    options.check = [split_command("--check", each, warnings) for each in options.check or ()]
+    options.check = [split_command("--check", command, warnings) for command in options.check or ()]
     nodes = nodes_of(options, writes=not options.dry_run)
     base = ABSENT if options.base is None else read_file(options.base, (), None, None)
     file = read_file(options.file, options.at, warnings, lambda: _types(nodes.whole().value, base))
@@ -134,7 +134,8 @@ class _Apply:
         raise _contended()
 
     def _plan(self) -> tuple[list[Step], Live]:
-        live, options = read_live(self.nodes), self.options
+        live = read_live(self.nodes)
+        options = self.options
         value = live.value_for(self.file)
         require_subtree(options.at, value, self.file)
         policy = Policy(
@@ -154,13 +155,10 @@ class _Apply:
         Raises:
             CommandError: most keys of the base are missing, and the history is too incomplete to say why.
         """
-        skipped = [
-            step.path
-            for step in steps
-            if not step.writes and step.file is not ABSENT and step.base is not ABSENT
-            if not is_same(step.live, step.base) and not overlaps(policy.held, [step.path])
-        ]
-        paths, is_certain = untouched(self.nodes, live, skipped) if skipped else ([], True)
+        skipped = [step.path for step in steps if _differs_from_base(step) and not overlaps(policy.held, [step.path])]
+        if not skipped:
+            return []
+        paths, is_certain = untouched(self.nodes, live, skipped)
         if is_certain:
             return paths
         missing = [path for path in paths if value_at(live.reading.value, path) is ABSENT]
@@ -179,7 +177,7 @@ class _Apply:
         for path in self.options.overwrite or ():
             if not any(is_within(step.path, [path]) for step in steps):
                 warnings.write(f"onevalue: --overwrite {printable(path_text(path))} matches no key of the plan\n")
-        if kept := [each for each in steps if not each.writes and each.file is ABSENT and each.base is not ABSENT]:
+        if kept := [step for step in steps if not step.writes and step.file is ABSENT and step.base is not ABSENT]:
             warnings.write(
                 "onevalue: without --prune, keys that the file has dropped stay in the cluster. To remove them, even"
                 f" after the base has moved, add --prune {_overwriting(kept)}\n"
@@ -205,10 +203,11 @@ class _Apply:
         """Validate a write if an option asks for that. Return the exit status, or None if the write may proceed."""
         if not (self.options.dry_run or self.options.warnings_as_errors):
             return None
+        response = refusal = None
         try:
-            response, refusal = write.dry_run(self.nodes), None
+            response = write.dry_run(self.nodes)
         except RefusedError as error:
-            response, refusal = None, str(error)
+            refusal = str(error)
         if response is None and refusal is None and self.options.dry_run:
             self.err.write("onevalue: the node is older than 0.4.0, so it could not check the whole plan\n")
             if report.live.has_schema and not write.force:
@@ -217,9 +216,11 @@ class _Apply:
             return self._finish(report, Exit.ERROR, f"the node would refuse this plan: {refusal}")
         old = report.live.value_for(self.file)
         known = set(flag_warnings(old))  # another team's mistake must not block this
-        added = [each for each in (response or {}).get("warnings") or flag_warnings(write.makes) if each not in known]
+        found = (response or {}).get("warnings") or flag_warnings(write.makes)
+        added = [warning for warning in found if warning not in known]
         warn_about_flags(write.makes, "planned", self.warnings, {"warnings": added}, old)
-        if (status := self._stop_at_warnings(report)) is not None or not self.options.dry_run:
+        status = self._stop_at_warnings(report)
+        if status is not None or not self.options.dry_run:
             return status
         return self._finish(report, Exit.DONE, f"Would write {_count(report.steps)}")
 
@@ -239,7 +240,8 @@ class _Apply:
         raise _contended()
 
     def _write(self, report: Report, live: Live) -> int:
-        before, options = live.reading, self.options
+        before = live.reading
+        options = self.options
         if before.state.stage is not None and not before.state.stage.id:
             raise CommandError(f"a rollout is in progress, and any write would end it. Wait for it, or run: {BACK}")
         new = result_of(live.value_for(self.file), report.steps)
@@ -247,8 +249,9 @@ class _Apply:
         patch = merge_patch_of(before.value, report.steps) if _held(report.steps, live) else None
         if patch is None:
             _require_visible(report.steps, "together with a null")
-        method, sent = ("PUT", new) if patch is None else ("PATCH", patch)
-        write = Write(sent, new, method, before.tag, message=options.message, force=options.force)
+            write = Write(new, new, "PUT", before.tag, message=options.message, force=options.force)
+        else:
+            write = Write(patch, new, "PATCH", before.tag, message=options.message, force=options.force)
         if (status := self._validate(report, write)) is not None:
             return status
         written, where = _deliver(write, self.nodes, self.host_count)
@@ -275,9 +278,8 @@ class _Apply:
             return status
         warn_about_flags(new, "rolling out", self.err, before=before.value)
         status = running.run()
-        return self._finish(
-            report, status, f"Wrote {_count(report.steps)}" if running.promoted else "", running.promoted
-        )
+        summary = f"Wrote {_count(report.steps)}" if running.promoted else ""
+        return self._finish(report, status, summary, running.promoted)
 
     def _finish(self, report: Report, status: int, summary: str, written: Reading | None = None) -> int:
         if self.options.json:
@@ -292,7 +294,8 @@ class _Apply:
         overwrite = _overwriting(conflicts)
         why = "the file and the cluster have both changed the keys marked !"
         if not self.options.prune and any(replaces_group(step.path, step.live, step.file) for step in conflicts):
-            why, overwrite = "the file replaces a group of keys with a single value", f"--prune {overwrite}"
+            why = "the file replaces a group of keys with a single value"
+            overwrite = f"--prune {overwrite}"
         elif all(overlaps(live.overrides, [step.path]) for step in conflicts):
             why = "the keys marked ! have temporary overrides"
         elif self.base is ABSENT:
@@ -320,6 +323,13 @@ def _deliver(write: Write, nodes: Nodes, host_count: int) -> tuple[Reading, str]
             is_short = fleet.have != (fleet.expected if wants_acks else fleet.asked)
             return written, f", on {fleet.count}" + (f". {OTHER_HOSTS}" if is_short else "")
     return written, ""
+
+
+def _differs_from_base(step: Step) -> bool:
+    """Return whether a key that the file and the base both have is skipped, with another value in the cluster."""
+    if step.writes or step.file is ABSENT or step.base is ABSENT:
+        return False
+    return not is_same(step.live, step.base)
 
 
 def _overwriting(steps: Sequence[Step]) -> str:

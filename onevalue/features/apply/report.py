@@ -38,8 +38,10 @@ class Report:
         width = max((len(name) for name in names if len(name) <= PATH_COLUMN_MAX), default=0)
         for step, name in zip(self.steps, names, strict=True):
             line = f"  {MARKS[step.action]} {name:{width}}  {self._summary(step)}".rstrip()
-            out.write((styled(line, _STYLES[step.action], out) if step.action in _STYLES else line) + "\n")
-            out.writelines(f"        {each}\n" for each in _details(step))
+            if step.action in _STYLES:
+                line = styled(line, _STYLES[step.action], out)
+            out.write(f"{line}\n")
+            out.writelines(f"        {detail}\n" for detail in _details(step))
 
     def to_json(self) -> dict[str, object]:
         return {"tag": self.live.reading.tag, "changes": [self._step_to_json(step) for step in self.steps]}
@@ -54,7 +56,7 @@ class Report:
             "until": self._deadline(step.path) or ABSENT,
             "in_rollout": overlaps(self.live.rolling_out, [step.path]) or ABSENT,
         }
-        known = {name: each for name, each in fields.items() if each is not ABSENT}
+        known = {name: field for name, field in fields.items() if field is not ABSENT}
         return {"action": step.action, "path": path_text(step.path), "names": list(step.path), **known}
 
     def _summary(self, step: Step) -> str:
@@ -62,7 +64,8 @@ class Report:
         if step.writes and is_same(step.live, step.file):
             return f"keeps its value permanently{note}"
         if step.writes:
-            return ("changes" if _has_details(step) else _change(step.live, step.file)) + _new_type(step) + note
+            change = "changes" if _has_details(step) else _change(step.live, step.file)
+            return change + _new_type(step) + note
         verb = "stays" if step.action is Action.KEEP else "is"
         live = "absent" if step.live is ABSENT else brief(step.live)
         if _has_details(step):
@@ -78,7 +81,8 @@ class Report:
         """Return who set a key and what holds it, such as " (set by ann 6 h ago: INC-412)"."""
         notes = []
         if (by := self.set_by.get(path)) is not None:
-            notes.append(f"{verb} by {by.author} {ago(time.time() - by.time)}{by.message and f': {by.message}'}")
+            message = f": {by.message}" if by.message else ""
+            notes.append(f"{verb} by {by.author} {ago(time.time() - by.time)}{message}")
         if (until := self._deadline(path)) is not None:
             notes.append(f"expires in {time_left(until - time.time())}")
         if overlaps(self.live.rolling_out, [path]):
@@ -90,6 +94,7 @@ class Report:
 
 
 def _in_file(step: Step) -> str:
+    """Say what the file wants for a key that is not written."""
     if step.file is ABSENT and step.action is not Action.KEEP:
         return "the file removes it"
     if step.file is ABSENT:
@@ -124,4 +129,4 @@ def _details(step: Step) -> Iterator[str]:
 
 
 def _change(old: Any, new: Any) -> str:
-    return " -> ".join(json_text(each) for each in (old, new) if each is not ABSENT)
+    return " -> ".join(json_text(side) for side in (old, new) if side is not ABSENT)
