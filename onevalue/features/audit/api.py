@@ -28,7 +28,7 @@ _TIME = number(0, TIME_MAX_S, "number")
 _PARAMETERS = {
     "path": ({**TEXT, "pattern": r"^(\.|$)"}, "only this key and those below it: .flags.checkout"),
     "author": (PARAMETERS["author"][1], "only this author; ann also matches ann@web1"),
-    "event": (words(each.value for each in Event), "only entries with this event; action selects token changes"),
+    "event": (words(event.value for event in Event), "only entries with this event; action selects token changes"),
     "since": (_TIME, "only entries from this Unix time on"),
     "until": (_TIME, "only entries before this Unix time"),
     "limit": (number(1, LIMIT_MAX, default=LIMIT_DEFAULT), "maximum number of entries"),
@@ -91,7 +91,7 @@ def _entry() -> Part:
             "id": TEXT,
             "time": SECONDS,
             "key": {**TEXT, "description": "a path, or the subject of an action"},
-            "event": words(each.value for each in Event),
+            "event": words(event.value for event in Event),
             "author": TEXT,
             "host": TEXT,
             "message": TEXT,
@@ -109,4 +109,4 @@ def _entry() -> Part:
 
 def _gap() -> Part:
     until = {**SECONDS_OR_NULL, "description": "the time of the last write that may be missing, if known"}
-    return record({"host": TEXT, "reason": words(each.value for each in Reason), "until": until, "text": TEXT})
+    return record({"host": TEXT, "reason": words(reason.value for reason in Reason), "until": until, "text": TEXT})

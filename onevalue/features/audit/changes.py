@@ -61,7 +61,8 @@ class _Effect(NamedTuple):
 
 def changes_of(write: OwnWrite) -> list[Change]:
     """Return what a write did to each key. Every write has at least one change."""
-    before, state = write.before, write.state
+    before = write.before
+    state = write.state
     if before is None:
         return [_change((), _Effect(Event.UNKNOWN, ABSENT, state.value), encloses=True)]
     if write.dismisses is not None:
@@ -71,14 +72,18 @@ def changes_of(write: OwnWrite) -> list[Change]:
     changes = []
     for depth in range(max((len(path) for _, paths in found for path in paths), default=0), -1, -1):
         changes = [change for effect, paths in found for change in _bounded(effect, paths, depth)]
-        if sum(len(f"{c.key}{c.old}{c.new}{c.details}".encode()) for c in changes) <= WRITE_SIZE_MAX:
+        if sum(map(_size_of, changes)) <= WRITE_SIZE_MAX:
             break
     return changes or [_change((), _Effect(Event.UNCHANGED, ABSENT, ABSENT), encloses=False)]
 
 
 def change_of(action: Action) -> Change:
-    old, new = (ABSENT if each is None else each for each in (action.old, action.new))
+    old, new = (ABSENT if side is None else side for side in (action.old, action.new))
     return _change((), _Effect(Event.ACTION, old, new), encloses=False)._replace(key=action.subject)
+
+
+def _size_of(change: Change) -> int:
+    return len(f"{change.key}{change.old}{change.new}{change.details}".encode())
 
 
 def _written(write: OwnWrite, before: State) -> dict[Path, _Effect]:
@@ -90,10 +95,12 @@ def _written(write: OwnWrite, before: State) -> dict[Path, _Effect]:
     effects = dict.fromkeys(_leaves(write.transition.differences), changed)
     for timer in write.transition.timers:
         if timer.new is not None:
-            event = Event.EXTEND if timer.old is not None and timer.keeps_value else Event.OVERRIDE
-            effect = _Effect(event, old, new, (("ttl", timer.new.for_s),))
+            is_renewed = timer.old is not None and timer.keeps_value
+            effect = _Effect(Event.EXTEND if is_renewed else Event.OVERRIDE, old, new, (("ttl", timer.new.for_s),))
+        elif timer.keeps_value and not intent.expires:
+            effect = changed._replace(event=Event.PERMANENT)
         else:
-            effect = changed._replace(event=Event.PERMANENT) if timer.keeps_value and not intent.expires else changed
+            effect = changed
         # An override of an object, such as its removal, applies to each key in it.
         below = _leaves(differences(value_at(old, timer.path), value_at(new, timer.path), timer.path))
         effects |= dict.fromkeys(below or [timer.path], effect)
@@ -126,9 +133,11 @@ def _hosts(stage: Stage) -> tuple[tuple[str, Value], ...]:
 
 
 def _grouped(effects: Mapping[Path, _Effect]) -> list[tuple[_Effect, list[Path]]]:
+    """Return each distinct effect with its keys. All effects must have the same documents."""
     groups: dict[object, tuple[_Effect, list[Path]]] = {}
     for path, effect in effects.items():
-        groups.setdefault((effect.event, effect.details), (effect, []))[1].append(path)
+        _, paths = groups.setdefault((effect.event, effect.details), (effect, []))
+        paths.append(path)
     return [*groups.values()]
 
 
@@ -151,7 +160,8 @@ def _bounded(effect: _Effect, paths: list[Path], depth: int) -> Iterator[Change]
     while len(kept) > KEYS_MAX:
         depth = max(map(len, kept)) - 1
         kept = {path[:depth]: None for path in kept}
-    enclosing = kept.keys() & {path[:end] for path in paths if path not in kept for end in range(len(path))}
+    dropped = [path for path in paths if path not in kept]
+    enclosing = kept.keys() & {path[:end] for path in dropped for end in range(len(path))}
     return (_change(path, effect, encloses=path in enclosing) for path in sorted(kept))
 
 
@@ -163,11 +173,11 @@ def _shortened(path: Path) -> Path:
 
 def _change(path: Path, effect: _Effect, *, encloses: bool) -> Change:
     values = value_at(effect.old, path), value_at(effect.new, path)
-    old, new = (None if each is ABSENT else canonical(each) for each in values)
+    old, new = (None if value is ABSENT else canonical(value) for value in values)
     texts = {"old_size": old or b"", "new_size": new or b""}
     sizes = {name: len(text) for name, text in texts.items() if len(text) > TEXT_SIZE_MAX}
     start = max(0, first_difference(*texts.values()) - _CONTEXT_SIZE) if sizes else 0
     details = json.dumps(dict(effect.details) | sizes) if effect.details or sizes else ""
-    encloses = encloses or any(isinstance(each, list) for each in values)
+    encloses = encloses or any(isinstance(value, list) for value in values)
     before, after = (None if text is None else json_excerpt(text, start, TEXT_SIZE_MAX) for text in (old, new))
     return Change(path_text(path), effect.event, before, after, details, encloses)

@@ -100,7 +100,8 @@ def audit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         raise UsageError("--since must be earlier than --until")
     if options.tokens and options.path:
         raise UsageError("--tokens takes no PATH")
-    count, gaps, hint = (_from_nodes if options.backup is None else _from_backup)(options, out)
+    read = _from_nodes if options.backup is None else _from_backup
+    count, gaps, hint = read(options, out)
     if not count and not options.json:
         err.write(f"onevalue: no matching changes{hint}\n")
     err.writelines(f"onevalue: {printable(line)}\n" for line in _gap_lines(gaps))
@@ -126,18 +127,20 @@ def _from_nodes(options: argparse.Namespace, out: TextIO) -> tuple[int, Iterable
             entries = [*islice(reader.entries_after(cursor), options.limit)]
             count = _print(entries, out, as_json=options.json)
             cursor.advance((entry["id"] for entry in entries), out)
-    return count, reader.gaps.values(), "" if count or options.json else _hint(options.path, nodes)
+    hint = "" if count or options.json else _hint(options.path, nodes)
+    return count, reader.gaps.values(), hint
 
 
 def _from_backup(options: argparse.Namespace, out: TextIO) -> tuple[int, Iterable[Document], str]:
     if options.cursor_file is not None:
         raise UsageError("--cursor-file needs a node, so it cannot be combined with --backup")
-    since, until = options.since or 0.0, TIME_MAX_S if options.until is None else options.until
+    since = options.since or 0.0
+    until = TIME_MAX_S if options.until is None else options.until
     query = Query(options.path, options.author or "", since, until, event=Event.ACTION if options.tokens else "")
     with TemporaryFile() as lines:  # print nothing before the whole file is verified
         gaps = read_backup(options.backup, lines.write)[1]
         lines.seek(0)
-        entries = (each for each in map(json.loads, lines) if "event" in each and query.selects(each))
+        entries = (record for record in map(json.loads, lines) if "event" in record and query.selects(record))
         count = _print(islice(entries, options.limit), out, as_json=options.json)
     return count, [gap for gap in gaps if (gap["until"] or TIME_MAX_S) >= since], ""
 
@@ -147,19 +150,28 @@ def _gap_lines(gaps: Iterable[Document]) -> Iterator[str]:
     for gap in gaps:
         by_reason.setdefault(gap["reason"], []).append(gap)
     for alike in by_reason.values():
-        is_many = len(alike) > HOSTS_SHOWN_MAX
-        for gap in [max(alike, key=lambda each: each.get("until") or TIME_MAX_S)] if is_many else alike:
-            period = f"writes until {utc(gap['until'])}" if gap.get("until") else "writes"
-            others = f". The same holds for {len(alike) - 1} other hosts" if is_many else ""
-            yield f"{period} may be missing: {gap['text']}{others}"
+        if len(alike) > HOSTS_SHOWN_MAX:
+            latest = max(alike, key=lambda gap: gap.get("until") or TIME_MAX_S)
+            yield f"{_gap_line(latest)}. The same holds for {len(alike) - 1} other hosts"
+        else:
+            yield from map(_gap_line, alike)
+
+
+def _gap_line(gap: Document) -> str:
+    period = f"writes until {utc(gap['until'])}" if gap.get("until") else "writes"
+    return f"{period} may be missing: {gap['text']}"
 
 
 def _hint(path: Path, nodes: Nodes) -> str:
     """Return a suggestion for a path that has no entries, or ""."""
     if path in {("token",), ("tokens",)}:
         return ". To list who created and revoked tokens: onevalue audit --tokens"
+    if not path:
+        return ""
     with suppress(ClientError, RemoteProtocolError):  # the audit itself succeeded
-        if path and find(value := nodes.whole().value, path) is ABSENT and (similar := similar_path(value, path)):
+        value = nodes.whole().value
+        similar = similar_path(value, path) if find(value, path) is ABSENT else None
+        if similar:
             return printable(f". The value has no {path_text(path)}; a similar key is {path_text(similar)}")
     return ""
 
@@ -170,7 +182,7 @@ class _Reader:
     def __init__(self, nodes: Nodes, filters: Mapping[str, object], limit: int) -> None:
         self.gaps: dict[tuple[str, str], Document] = {}
         self._nodes = nodes
-        self._filters = {name: each for name, each in filters.items() if each is not None}
+        self._filters = {name: value for name, value in filters.items() if value is not None}
         self._limit = limit
 
     def entries(self, **parameters: str) -> Iterator[Document]:
@@ -183,14 +195,16 @@ class _Reader:
     def entries_after(self, cursor: CursorFile) -> Iterator[Document]:
         """Yield each host's entries after the cursor's position, oldest first."""
         page = self._page(limit=1)
-        newest, positions = dict(map(split_id, page["newest"])), cursor.positions
+        newest = dict(map(split_id, page["newest"]))
+        positions = cursor.positions
         # For a host that did not respond, `newest` comes from a copy of its data directory.
         silent = {gap["host"] for gap in page["gaps"] if gap["reason"] not in {"missing", "no_journal", "pruned"}}
         cursor.rewind({host: last for host, last in newest.items() if host not in silent}, page.get("logs", {}))
         # A gap that ended before a host's last exported entry was reported by an earlier run.
         self.gaps = {key: gap for key, gap in self.gaps.items() if not _is_before(gap, positions.get(gap["host"], 0))}
         for host, last in newest.items():
-            if last > (position := positions.get(host, 0)):
+            position = positions.get(host, 0)
+            if last > position:
                 yield from self.entries(after=f"{position}@{host}")
 
     def _page(self, **parameters: object) -> Document:
@@ -209,6 +223,7 @@ def _is_before(gap: Document, position: int) -> bool:
 
 
 def _print(entries: Iterable[Document], out: TextIO, *, as_json: bool) -> int:
+    """Print entries as JSON lines or as a table, and return their number."""
     rows = []
     count = 0
     for count, entry in enumerate(entries, 1):  # noqa: B007  # it is returned
@@ -225,10 +240,11 @@ def _row(entry: Document) -> list[str]:
     old, new, note = _token_cells(entry) if entry["event"] == Event.ACTION else _key_cells(entry)
     message = " ".join(filter(None, (note and f"[{note}]", entry["message"])))
     cells = (entry["key"], old, new, entry["author"], entry["host"], message)
-    return [utc(entry["time"]), *(printable(each) or "-" for each in cells)]
+    return [utc(entry["time"]), *(printable(cell) or "-" for cell in cells)]
 
 
 def _key_cells(entry: Document) -> tuple[str, str, str]:
+    """Return the columns BEFORE and AFTER of a write, and the note about its event."""
     old, new = _abbreviated(entry.get("old_text", "-"), entry.get("new_text", "-"))
     hosts = entry.get("hosts", [])[:HOSTS_SHOWN_MAX]
     others = entry.get("hosts_count", 0) - len(hosts)
@@ -249,7 +265,7 @@ def _abbreviated(old: str, new: str) -> list[str]:
     """Shorten two values to VALUE_SHOWN_MAX characters each, keeping the place where they first differ."""
     start = first_difference(old, new) - VALUE_SHOWN_MAX // 4
     skips = start > 0 and max(len(old), len(new)) > VALUE_SHOWN_MAX
-    return [shortened(f"...{each[start:]}" if skips else each, VALUE_SHOWN_MAX) for each in (old, new)]
+    return [shortened(f"...{text[start:]}" if skips else text, VALUE_SHOWN_MAX) for text in (old, new)]
 
 
 AUDIT = Subcommand(add_audit_options, audit)

@@ -81,13 +81,16 @@ class KnownWrite(NamedTuple):
         if self.writer:
             return self.writer == run.writer and in_generations
         # A new consensus epoch gives the last write another generation.
-        return in_generations or run.first_time - _PRECISION_S <= (self.time or 0.0) <= run.last_time + _PRECISION_S
+        in_period = run.first_time - _PRECISION_S <= (self.time or 0.0) <= run.last_time + _PRECISION_S
+        return in_generations or in_period
 
 
 def unlogged(known: Iterable[KnownWrite], pages: Mapping[str, Page]) -> list[KnownWrite]:
+    """Return the known writes that no host's log has."""
     runs: dict[str, list[Run]] = {}
-    for run in (run for page in pages.values() for run in page.runs):
-        runs.setdefault(run.host, []).append(run)
+    for page in pages.values():
+        for run in page.runs:
+            runs.setdefault(run.host, []).append(run)
     return [write for write in known if not any(map(write.is_in, runs.get(write.host, ())))]
 
 
@@ -97,10 +100,10 @@ def known_writes(context: CausalContext | None, history: Sequence[KnownWrite], n
     `context` is None in a strict cluster.
     """
     if context is None:
-        return [each for each in history if not now - SETTLE_S < (each.time or 0.0) <= now]
+        return [write for write in history if not now - SETTLE_S < (write.time or 0.0) <= now]
     times = {(stamp.host, stamp.generation): stamp.wall_time for stamp in context.stamps.values()}
-    times |= {(each.host, each.generation): each.time for each in history if each.time}
-    found = [each for each in history if each.generation <= context.versions_floor]
+    times |= {(write.host, write.generation): write.time for write in history if write.time}
+    found = [write for write in history if write.generation <= context.versions_floor]
     for writer, generation in context.versions.items():
         host = Stamp(0.0, generation, writer).host
         later = (time for (_, other), time in times.items() if other > generation)
@@ -123,11 +126,13 @@ def gaps_of(query: Query, pages: Mapping[str, Page], silent: Sequence[Gap], know
         *(Gap(host, Reason.PRUNED, page.pruned_until) for host, page in pages.items() if page.pruned_until),
     ]
     for host in sorted(missing.keys() - {gap.host for gap in silent}):
-        page, times = pages.get(host), missing[host]
+        page = pages.get(host)
+        times = missing[host]
         reason = Reason.GONE
         if page is not None:
             reason = Reason.MISSING if page.durable else Reason.NO_JOURNAL
-        gaps.append(Gap(host, reason, None if None in times else max(filter(None, times), default=None)))
+        until = None if None in times else max(filter(None, times), default=None)
+        gaps.append(Gap(host, reason, until))
     since = query.since
     if query.after is not None:
         since = max(since, query.after[1] / POSITIONS_PER_S + _PRECISION_S)

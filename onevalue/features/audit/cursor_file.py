@@ -16,6 +16,7 @@ FILE_SIZE_MAX = 16 * 1024 * 1024  # Bytes of the file to read. A longer file is 
 
 
 def split_id(entry_id: str) -> tuple[str, int]:
+    """Return the host and the position in an entry's id."""
     position, _, host = entry_id.partition("@")
     return host, int(position)
 
@@ -76,6 +77,7 @@ def _read(path: Path) -> tuple[dict[str, int], dict[str, str]]:
     with suppress(ValueError, RecursionError):
         match json.loads(data):
             case {"audit": dict(positions), **rest} if all(type(n) is int and n >= 0 for n in positions.values()):
-                return positions, logs if isinstance(logs := rest.get("logs"), dict) else {}
+                logs = rest.get("logs")
+                return positions, logs if isinstance(logs, dict) else {}
     what = f"--cursor-file {path}: this file was not created by `onevalue audit`, or is damaged"
     raise UsageError(f"{what}. Choose another file, or remove it to start from the oldest entry")

@@ -96,12 +96,17 @@ class AuditLog:
         """Log the writes and actions of a transaction. This is the journal's hook."""
         if not (transaction.writes or transaction.actions):
             return
-        for statement in () if has_table(connection, "audit") else _SCHEMA:
-            connection.execute(statement)
+        if not has_table(connection, "audit"):
+            for statement in _SCHEMA:
+                connection.execute(statement)
         position = connection.execute("SELECT coalesce(max(position), 0) FROM audit").fetchone()[0]
-        for attempt in (write.retries for write in transaction.writes if write.retries is not None):
-            # The attempt was superseded before it took effect, and the client made only one write.
-            connection.execute("DELETE FROM audit WHERE time = ? AND tag = ?", (round(attempt.time, 6), attempt.tag))
+        for write in transaction.writes:
+            attempt = write.retries
+            if attempt is not None:
+                # The attempt was superseded before it took effect, and the client made only one write.
+                connection.execute(
+                    "DELETE FROM audit WHERE time = ? AND tag = ?", (round(attempt.time, 6), attempt.tag)
+                )
         [end] = connection.execute("SELECT start + size FROM audit ORDER BY position DESC LIMIT 1").fetchone() or [0]
         rows = []
         for time, author, message, tag, change in _changes_in(transaction):
@@ -131,9 +136,9 @@ class AuditLog:
             return Page([], False, [], 0.0, {}, self._durable)
         if query.before:  # SQLite starts its index scan at `until`
             query = query._replace(until=min(query.until, query.before[0] + 1))
-        end = (
-            None if query.after else connection.execute(_SCAN_END, (query.since, query.until, SCAN_ROWS_MAX)).fetchone()
-        )
+        end = None
+        if not query.after:
+            end = connection.execute(_SCAN_END, (query.since, query.until, SCAN_ROWS_MAX)).fetchone()
         entries, more = _select(connection, query._replace(since=end[0]) if end else query, found)
         if end and not more:
             return Search(query._replace(until=end[0]), entries)
@@ -149,8 +154,10 @@ def _changes_in(transaction: Transaction) -> Iterator[tuple[float, str, str, str
         yield transaction.writes[0].state.time, "", message, "", Change(".", Event.LOST, None, None, "", True)
     for write in transaction.writes:
         state = write.state
-        yield from ((state.time, state.author, state.message, state.tag, each) for each in changes_of(write))
-    yield from ((each.time, each.author, each.message, "", change_of(each)) for each in transaction.actions)
+        for change in changes_of(write):
+            yield state.time, state.author, state.message, state.tag, change
+    for action in transaction.actions:
+        yield action.time, action.author, action.message, "", change_of(action)
 
 
 def _insert(connection: sqlite3.Connection, rows: Sequence[Sequence[object]]) -> None:
@@ -162,10 +169,15 @@ def _insert(connection: sqlite3.Connection, rows: Sequence[Sequence[object]]) ->
 
 def _select(connection: sqlite3.Connection, query: Query, found: Sequence[Entry]) -> tuple[list[Entry], bool]:
     """Return `found` followed by the first entries that match, and whether more do."""
-    time, host, position = (0.0, *query.after) if query.after else query.before or (query.until, "", 0)
+    if query.after:
+        time = 0.0
+        host, position = query.after
+    else:
+        time, host, position = query.before or (query.until, "", 0)
     key = path_text(query.path)
     arguments = {**query._asdict(), "key": key, "time": time, "host": host, "position": position}
-    entries, size = [*found], len(json.dumps(found))
+    entries = [*found]
+    size = len(json.dumps(found))
     # An open cursor would block checkpoints.
     with closing(connection.execute(_OF_ONE_HOST if query.after else _NEWEST_FIRST, arguments)) as rows:
         for *fields, encloses, _, _ in rows:

@@ -36,10 +36,11 @@ def decode_query(body: bytes) -> Query:
             period = [obj.get("since"), obj.get("until")]
             before = obj.get("before")
             after = obj.get("after")
+            event = obj.get("event", "")
             if (
                 _is_row(path, [_TEXT] * len(path))
                 and _is_row(period, (_TIME, _TIME))
-                and isinstance(event := obj.get("event", ""), str)
+                and isinstance(event, str)
                 and 1 <= limit <= LIMIT_MAX
                 and (before is None or _is_row(before, (_TIME, _TEXT, _INTEGER)))
                 and (after is None or _is_row(after, (_TEXT, _INTEGER)))
@@ -70,13 +71,13 @@ def decode_page(host: str, body: bytes) -> Page | None:
             "newest": dict(newest),
             "durable": bool(durable),
         } if (
-            all(_is_row(each, _ENTRY) for each in entries)
-            and all(_is_row(each, _RUN) for each in runs)
+            all(_is_row(row, _ENTRY) for row in entries)
+            and all(_is_row(row, _RUN) for row in runs)
             and _is_row([*newest.values()], [_INTEGER] * len(newest))
             and (entries or not more)
         ):
-            parsed = [Entry(*each[: len(_ENTRY)]) for each in entries]
-            return Page(parsed, more, [Run(*each[: len(_RUN)]) for each in runs], pruned_until, newest, durable)
+            parsed = [Entry(*row[: len(_ENTRY)]) for row in entries]
+            return Page(parsed, more, [Run(*row[: len(_RUN)]) for row in runs], pruned_until, newest, durable)
     raise RemoteProtocolError("the audit response has a missing or invalid field")
 
 
@@ -85,6 +86,6 @@ def _is_row(row: object, types: Sequence[tuple[type, ...]]) -> TypeGuard[list[An
     return (
         isinstance(row, list)
         and len(row) >= len(types)
-        and all(type(each) in allowed for each, allowed in zip(row, types, strict=False))
-        and all(0 <= each < 2**63 for each in row if type(each) is int)
+        and all(type(field) in allowed for field, allowed in zip(row, types, strict=False))
+        and all(0 <= field < 2**63 for field in row if type(field) is int)
     )

@@ -69,6 +69,7 @@ class Entry(NamedTuple):
 
     @property
     def order(self) -> tuple[float, str, int]:
+        """The key by which the entries of all hosts are sorted."""
         return self[:3]
 
     @property
@@ -86,7 +87,8 @@ class Entry(NamedTuple):
         fields: dict[str, Value] = {"id": self.id, "time": self.time, "key": self.key, "event": self.event}
         for side, text in (("old", self.old), ("new", self.new)):
             if text is not None:
-                fields |= {} if f"{side}_size" in details else {side: json.loads(text)}
+                if f"{side}_size" not in details:  # an excerpt is not valid JSON
+                    fields[side] = json.loads(text)
                 fields[f"{side}_text"] = text
         return {**fields, "author": self.author, "host": self.host, "message": self.message, "tag": self.tag, **details}
 

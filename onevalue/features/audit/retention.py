@@ -36,8 +36,9 @@ _STEP_END = f"""SELECT position FROM (SELECT position, sum(size) OVER (ORDER BY 
 
 def prune(connection: sqlite3.Connection, size_max: int) -> None:
     """Delete entries until the log fits, and record its new size in the newest entry."""
-    for statement in () if has_table(connection, "audit_owners") else _SCHEMA:
-        connection.execute(statement)
+    if not has_table(connection, "audit_owners"):
+        for statement in _SCHEMA:
+            connection.execute(statement)
     [newest] = connection.execute("SELECT max(position) FROM audit").fetchone()
     while (total := connection.execute("SELECT sum(size) FROM audit_owners").fetchone()[0]) > size_max:
         owner, size, start = connection.execute("SELECT owner, max(size), pruned FROM audit_owners").fetchone()

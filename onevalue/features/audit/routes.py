@@ -52,14 +52,14 @@ def _query_of(args: Parameters) -> Query:
         raise ProblemError(400, str(error)) from None
     since, until = (seconds(args, name, 0, TIME_MAX_S) for name in ("since", "until"))
     limit = integer(args, "limit", 1, LIMIT_MAX) or LIMIT_DEFAULT
-    query = Query(
-        path, note(args, "author", AUTHOR_SIZE_MAX), since or 0.0, TIME_MAX_S if until is None else until, limit
-    )
+    author = note(args, "author", AUTHOR_SIZE_MAX)
+    query = Query(path, author, since or 0.0, TIME_MAX_S if until is None else until, limit)
     if event := text(args, "event"):
         if event not in {*Event}:
             raise ProblemError(400, f"event must be one of {', '.join(Event)}")
         query = query._replace(event=event)
-    cursor, after = text(args, "cursor"), text(args, "after")
+    cursor = text(args, "cursor")
+    after = text(args, "after")
     if cursor:
         if (found := CURSOR.fullmatch(cursor)) is None:
             raise ProblemError(400, "cursor must be the field `next` of the previous response")

@@ -69,11 +69,13 @@ class Trail:
 
     async def audit(self, query: Query) -> Audit:
         """Return the first page of entries that match a query. A host that does not respond becomes a gap."""
-        parts, reactor = self._parts, self._world.reactor
+        parts = self._parts
+        reactor = self._world.reactor
         name = parts.store.host
         context = parts.store.current.context
         history = []
-        merged, silent = _Merge(query), self._missing_hosts()
+        merged = _Merge(query)
+        silent = self._missing_hosts()
         try:
             history = await parts.journal.read(_history)
             merged.add(name, await self._read(query))
@@ -81,29 +83,38 @@ class Trail:
             silent.append(Gap(name, Reason.UNREACHABLE, error=str(error)))
         known = known_writes(context, history, self._world.wall_clock())
         actions = _known_actions(query, self._world.access.history)
-        body, deadline = encode_query(query, self._world.new_id()), reactor.seconds() + AUDIT_TIME_MAX_S
+        body = encode_query(query, self._world.new_id())
+        deadline = reactor.seconds() + AUDIT_TIME_MAX_S
 
         async def call(member: Member) -> None:
             page = await self._call(member, body, min(CALL_TIME_MAX_S, deadline - reactor.seconds()))
-            silent.append(page) if isinstance(page, Gap) else merged.add(member.name, page)
+            if isinstance(page, Gap):
+                silent.append(page)
+            else:
+                merged.add(member.name, page)
 
         slots = DeferredSemaphore(CALLS_MAX)
-        calls = [slots.run(lambda member: Deferred.fromCoroutine(call(member)), each) for each in self._callees(query)]
+        calls = [
+            slots.run(lambda member: Deferred.fromCoroutine(call(member)), callee) for callee in self._callees(query)
+        ]
         await DeferredList(calls, fireOnOneErrback=True, consumeErrors=True)
         if query.after is None:  # an export cannot place them in their host's log, so it gets only the gap
-            lost = (_entry_of(each.host, actions[each]) for each in unlogged(actions, merged.pages))
-            merged.add_entries([each for each in lost if query.before is None or each.order < query.before])
+            lost = (_entry_of(write.host, actions[write]) for write in unlogged(actions, merged.pages))
+            merged.add_entries([entry for entry in lost if query.before is None or entry.order < query.before])
         gaps = gaps_of(query, merged.pages, silent, [*known, *actions])
         logs = {host: page.runs[0].writer for host, page in merged.pages.items() if page.runs}
         return Audit(merged.entries, merged.more, gaps, merged.newest, logs)
 
     def _callees(self, query: Query) -> Sequence[Member]:
         """Return the other nodes to call. All may have entries, as actions and strict writes leave no other trace."""
-        present = [each for each in self._parts.membership.members() if each.is_present and HTTP_TAG in each.tags]
-        wanted = [each for each in present if query.after is not None and each.name == query.after[0]]
-        return [each for each in wanted or present if each.name != self._parts.store.host]
+        present = [
+            member for member in self._parts.membership.members() if member.is_present and HTTP_TAG in member.tags
+        ]
+        wanted = [member for member in present if query.after is not None and member.name == query.after[0]]
+        return [member for member in wanted or present if member.name != self._parts.store.host]
 
     def _missing_hosts(self) -> list[Gap]:
+        """Return a gap for each host that is expected, but not present."""
         membership = self._parts.membership
         reasons = {name: Reason.LEFT if why == HAS_LEFT else Reason.DOWN for name, why in membership.absent().items()}
         reasons |= {member.name: Reason.DOWN for member in membership.lost()}
@@ -115,9 +126,12 @@ class Trail:
         return [Gap(name, why) for name, why in reasons.items()]
 
     async def _call(self, member: Member, body: bytes, time_max_s: float) -> Page | Gap:
-        name, contact = member.name, self._parts.replicator.contact_of(member.name)
-        if contact is None or time_max_s <= 0:
-            return Gap(name, Reason.UNREACHABLE, error="it cannot be called" if contact is None else "timed out")
+        name = member.name
+        contact = self._parts.replicator.contact_of(member.name)
+        if contact is None:
+            return Gap(name, Reason.UNREACHABLE, error="it cannot be called")
+        if time_max_s <= 0:
+            return Gap(name, Reason.UNREACHABLE, error="timed out")
         try:
             # Not on a persistent connection: an audit must not leave one open to each host of a large fleet.
             calling = self._world.call_member(contact, body, once=True, path=PATH)
@@ -148,15 +162,16 @@ class _Merge:
         """Add entries. One that a copied data directory has duplicated is kept once."""
         # Beyond the end of an incomplete page, that host's entries are unknown, so the result must end there.
         ends = [entries[-1] for entries, is_cut in ((self.entries, self.more), (added, more)) if is_cut]
-        entries = self._sorted({each.id: each for each in (*added, *self.entries)}.values())
-        ids = [each.id for each in entries]
-        count = min([self._query.limit, *(ids.index(each.id) + 1 for each in ends)])
-        self.entries, self.more = entries[:count], bool(ends) or count < len(entries)
+        entries = self._sorted({entry.id: entry for entry in (*added, *self.entries)}.values())
+        ids = [entry.id for entry in entries]
+        count = min([self._query.limit, *(ids.index(entry.id) + 1 for entry in ends)])
+        self.entries = entries[:count]
+        self.more = bool(ends) or count < len(entries)
 
     def _sorted(self, entries: Iterable[Entry]) -> list[Entry]:
         if self._query.after is not None:
-            return sorted(entries, key=lambda each: each.position)
-        return sorted(entries, key=lambda each: each.order, reverse=True)
+            return sorted(entries, key=lambda entry: entry.position)
+        return sorted(entries, key=lambda entry: entry.order, reverse=True)
 
 
 def _known_actions(query: Query, history: Iterable[tuple[str, Action]]) -> dict[KnownWrite, Action]:
@@ -172,10 +187,12 @@ def _known_actions(query: Query, history: Iterable[tuple[str, Action]]) -> dict[
 
 
 def _entry_of(host: str, action: Action) -> Entry:
-    change, position = change_of(action), int(action.time * POSITIONS_PER_S)
+    change = change_of(action)
+    position = int(action.time * POSITIONS_PER_S)
     return Entry(round(action.time, 6), host, position, *change[:4], action.author, action.message, "", change.details)
 
 
 def _history(connection: sqlite3.Connection) -> list[KnownWrite]:
+    """Return the writes in this node's history whose origin is known."""
     rows = connection.execute("SELECT origin, generation, time FROM history WHERE length(origin) AND generation")
     return [KnownWrite(from_blob(origin), "", generation, time or None) for origin, generation, time in rows]
