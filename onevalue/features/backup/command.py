@@ -16,7 +16,7 @@ from onevalue.cli.prompts import confirm
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, path_in, printable, utc
 from onevalue.cli.terminal import write_json
 from onevalue.cli.writing import add_message_option, author
-from onevalue.client.responses import Document, Response, document_of, reading_of
+from onevalue.client.responses import Document, Reading, Response, document_of, reading_of
 from onevalue.document.diffs import differences
 
 TOKENS_PER_REQUEST = 50
@@ -32,7 +32,8 @@ Save the value, its overrides, the scoped tokens and the audit trail in one priv
 
 
 def backup(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    nodes, gaps = nodes_of(options, writes=True), dict[tuple[str, str], Document]()
+    nodes = nodes_of(options, writes=True)
+    gaps: dict[tuple[str, str], Document] = {}
     export = _document(nodes.read("/v1/backup"))
 
     def records() -> Iterator[Document]:
@@ -71,16 +72,48 @@ Restore the value, overrides and scoped tokens from a backup. Show the plan, and
 
 
 def restore(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    nodes, export = nodes_of(options, writes=True), read_backup(options.file)[0]
-    name, tokens = f"the backup of {utc(export['time'])}", [*export["tokens"].items()]
-    path = f"/v1/backup?{urlencode({'author': author(), 'message': options.message or f'restored {name}'})}"
-    state = json.dumps({field: export[field] for field in ("state", "deadlines")}).encode()
-    requests: list[Document] = [{"state": b64encode(zlib.compress(state)).decode(), "overwrite": options.overwrite}]
-    requests += ({"tokens": dict(tokens[at:][:TOKENS_PER_REQUEST])} for at in range(0, len(tokens), TOKENS_PER_REQUEST))
+    nodes = nodes_of(options, writes=True)
+    export = read_backup(options.file)[0]
+    name = f"the backup of {utc(export['time'])}"
+    message = options.message or f"restored {name}"
+    path = f"/v1/backup?{urlencode({'author': author(), 'message': message})}"
+    requests = _restore_requests(export, overwrite=options.overwrite)
+
+    plan, *token_plans = (_document(nodes.ask(path, {**request, "dry_run": True})) for request in requests)
+    token_notes = [note for token_plan in token_plans for note in token_plan["notes"]]
+    notes = dict.fromkeys([*plan["notes"], *token_notes])
+    current = reading_of(plan["current"])
+    has_effect = plan["writes"] or token_notes
+    _print_plan(name, plan, current, err)
+    err.writelines(f"{printable(note)}\n" for note in notes)
+    if has_effect and not options.yes:
+        _confirm_restore(current, err)
+
+    for request in requests:
+        done = _document(nodes.post(path, {**request, "tag": current.tag}, "the backup was restored"))
+        if "tokens" in request:
+            err.writelines(f"{printable(note)}\n" for note in done["notes"] if note not in notes)
+            notes |= dict.fromkeys(done["notes"])
+    if options.json:
+        write_json({"value": plan["value"], "notes": [*notes]}, out)
+    else:
+        out.write(f"restored {name}\n" if has_effect else "nothing to restore\n")
+    return Exit.DONE
+
+
+def _restore_requests(export: Document, *, overwrite: bool) -> list[Document]:
+    """Return the request that restores the state, followed by those that restore the tokens."""
     cluster = {"cluster_name": export["cluster_name"]}
-    plans = [_document(nodes.ask(path, {**cluster, **each, "dry_run": True})) for each in requests]
-    plan, notes = plans[0], dict.fromkeys(note for each in plans for note in each["notes"])
-    current, has_effect = reading_of(plan["current"]), plan["writes"] or any(each["notes"] for each in plans[1:])
+    state = json.dumps({field: export[field] for field in ("state", "deadlines")}).encode()
+    requests: list[Document] = [{**cluster, "state": b64encode(zlib.compress(state)).decode(), "overwrite": overwrite}]
+    tokens = [*export["tokens"].items()]
+    for start in range(0, len(tokens), TOKENS_PER_REQUEST):
+        batch = dict(tokens[start : start + TOKENS_PER_REQUEST])
+        requests.append({**cluster, "tokens": batch})
+    return requests
+
+
+def _print_plan(name: str, plan: Document, current: Reading, err: TextIO) -> None:
     if current.state.count:
         err.write(f"This cluster has a value. Restoring {name} changes it as follows:\n")
         err.write(diff(current.value, plan["value"], err) or "(no change)\n")
@@ -89,21 +122,14 @@ def restore(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if kept := change_lines(differences(plan["saved"], plan["value"])):
         err.write("These changes are kept. To revert them too, add --overwrite:\n")
         err.writelines(f"  {line}\n" for line in kept)
-    err.writelines(f"{printable(note)}\n" for note in notes)
-    if has_effect and not options.yes and (current.state.count or sys.stdin.isatty()):
-        if not sys.stdin.isatty():
-            raise CommandError("nothing was restored: confirmation needs a terminal. To skip it, add --yes")
+
+
+def _confirm_restore(current: Reading, err: TextIO) -> None:
+    """Ask on a terminal. Without one, only a cluster that nobody has written to may be restored."""
+    if sys.stdin.isatty():
         confirm("Restore?", err)
-    for each in requests:
-        done = _document(nodes.post(path, {**cluster, **each, "tag": current.tag}, "the backup was restored"))
-        if "tokens" in each:
-            err.writelines(f"{printable(note)}\n" for note in done["notes"] if note not in notes)
-            notes |= dict.fromkeys(done["notes"])
-    if options.json:
-        write_json({"value": plan["value"], "notes": [*notes]}, out)
-    else:
-        out.write(f"restored {name}\n" if has_effect else "nothing to restore\n")
-    return Exit.DONE
+    elif current.state.count:
+        raise CommandError("nothing was restored: confirmation needs a terminal. To skip it, add --yes")
 
 
 def _document(response: Response) -> Document:

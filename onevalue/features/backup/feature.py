@@ -39,7 +39,8 @@ class BackupRoutes:
         self._parts = parts
 
     def export_backup(self, request: IRequest) -> bytes:
-        parts, state = self._parts, self._parts.store.current
+        parts = self._parts
+        state = self._parts.store.current
         self._require_synced()
         if not state.count:  # a scheduled backup must not replace a good file with this
             raise ProblemError(409, "this node has only its initial value, so there is nothing to back up")
@@ -50,25 +51,31 @@ class BackupRoutes:
             "permanent": state.view.permanent,
             "state": json.loads(state.json_for(RULES)),
             "deadlines": {timer_id(timer): parts.countdown.until(timer) for timer in context_of(state).timers},
-            "tokens": {digest: text for each in parts.features for digest, text in each.export_tokens().items()},
+            "tokens": {digest: text for feature in parts.features for digest, text in feature.export_tokens().items()},
         }
         return respond_json(request, export)
 
     async def restore_backup(self, request: IRequest) -> bytes:
         """Restore a state, or else some tokens. A request has room for only a few hundred of those."""
-        body, parts = Body(request, (*_FIELDS,), TEXT_SIZE_MAX), self._parts
-        if (name := body.optional("cluster_name", (str,), "")) != parts.cluster_name:
-            ours, option = parts.cluster_name, f"with --cluster-name {name}" if name else "without --cluster-name"
-            raise ProblemError(
-                409, f"the backup is not of this cluster ({ours or 'unnamed'}). Start the nodes {option}"
-            )
+        body = Body(request, (*_FIELDS,), TEXT_SIZE_MAX)
+        parts = self._parts
+        name = body.optional("cluster_name", (str,), "")
+        if name != parts.cluster_name:
+            ours = parts.cluster_name or "unnamed"
+            option = f"with --cluster-name {name}" if name else "without --cluster-name"
+            raise ProblemError(409, f"the backup is not of this cluster ({ours}). Start the nodes {option}")
         self._require_synced()
-        client, dry_run = with_client(request, parts.access), body.optional("dry_run", (bool,), False)
+        client = with_client(request, parts.access)
+        dry_run = body.optional("dry_run", (bool,), False)
         if body.has("state"):
             return respond_json(request, await self._restore_state(body, client, dry_run=dry_run))
-        credit, tokens = (client.author, client.message), body.string_map("tokens")
-        hooks = (each.restore_tokens for each in parts.features if each.restore_tokens)
-        return respond_json(request, {"notes": [n for hook in hooks for n in await hook(tokens, credit, dry_run)]})
+        credit = (client.author, client.message)
+        tokens = body.string_map("tokens")
+        notes: list[str] = []
+        for feature in parts.features:
+            if feature.restore_tokens:
+                notes += await feature.restore_tokens(tokens, credit, dry_run)
+        return respond_json(request, {"notes": notes})
 
     async def _restore_state(self, body: Body, client: WriteOptions, *, dry_run: bool) -> dict[str, object]:
         parts = self._parts
@@ -78,7 +85,8 @@ class BackupRoutes:
             raise ProblemError(412, "someone has just written, so nothing was restored. Repeat the command")
         saved, left_s = _unpack(body.text("state"), now)
         plan = plan_restore(base, saved, left_s, now, overwrite=body.optional("overwrite", (bool,), False))
-        result, writer = base, parts.writer.dry_run() if dry_run else parts.writer
+        result = base
+        writer = parts.writer.dry_run() if dry_run else parts.writer
         if plan.writes:
             options = WriteOptions(Condition.of(base.tag), client.author, client.message, force=True)
             result = await writer.derive(lambda _: plan.draft, options, plan.intent)
@@ -86,7 +94,7 @@ class BackupRoutes:
             parts.programs.note_rebuild()
         if not dry_run:  # a new timer starts at its full TTL. Peers adopt the shorter time when they sync
             known = {*map(timer_id, context_of(base).timers)}
-            parts.countdown.shorten({name: each for name, each in left_s.items() if name not in known})
+            parts.countdown.shorten({name: seconds for name, seconds in left_s.items() if name not in known})
             parts.journal.save_countdown(parts.countdown.encoded())
         notes = [*notes_on(base, saved, result, left_s)]
         current = {**base.to_json(), "tag": base.tag}
@@ -105,14 +113,18 @@ def _unpack(text: str, now: float) -> tuple[State, dict[str, float]]:
         found = None
     if not isinstance(found, dict):
         raise ProblemError(400, "state must be the base64 of a zlib-compressed object with state and deadlines")
-    state, deadlines = state_from_json(found.get("state")), remainders_from_json(found.get("deadlines"))
+    state = state_from_json(found.get("state"))
+    deadlines = remainders_from_json(found.get("deadlines"))
     if refusal := refuse_pulled(state.generation):
         raise ProblemError(400, refusal)
-    return state, {timer_id(t): deadlines.get(timer_id(t), t.until) - now for t in context_of(state).timers}
+    return state, {
+        timer_id(timer): deadlines.get(timer_id(timer), timer.until) - now for timer in context_of(state).timers
+    }
 
 
 def _routes(handlers: BackupRoutes) -> list[Route]:
-    summary, export = "Internal: {} for `onevalue {}`; only for administrators", response("the export", OBJECT)
+    summary = "Internal: {} for `onevalue {}`; only for administrators"
+    export = response("the export", OBJECT)
     plan = response("the effects of the restore", record({"notes": listed(TEXT)}))
     return [
         Route(

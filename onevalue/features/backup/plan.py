@@ -33,28 +33,45 @@ class Plan(NamedTuple):
 
 def plan_restore(base: State, saved: State, left_s: Mapping[str, float], now: float, *, overwrite: bool) -> Plan:
     """Plan a restore onto `base`. `left_s` has the seconds until the deadline of each saved timer, by `timer_id`."""
-    live = frozenset(each for each in context_of(saved).overrides if left_s[timer_id(each.timer)] > 0)
+    live = frozenset(override for override in context_of(saved).overrides if left_s[timer_id(override.timer)] > 0)
     if live and base.is_strict:
         raise SchemaError("the backup has overrides, which a strict cluster cannot expire. Restore it without --voters")
-    wanted, start = Layers(saved.view.permanent, live), base
+    wanted = Layers(saved.view.permanent, live)
     can_merge = not (base.is_strict or saved.is_strict or saved.epoch < base.epoch)
-    if can_merge:
-        is_running = base.stage and saved.stage and base.stage.key == saved.stage.key
-        start = merge(base, saved if is_running else saved.without_stage)
-    old, held = context_of(base).overrides, context_of(start).overrides
+    start = _merged(base, saved) if can_merge else base
     if overwrite or not (can_merge or base.count):
-        layers = wanted._replace(overrides=frozenset(each if each in held else _renewed(each, left_s) for each in live))
+        layers = _overwriting(start, wanted, left_s)
     else:
-        timers = {*context_of(base).timers, *(each.timer for each in live)}
-        layers = Layers(start.view.permanent, frozenset(each for each in held if each.timer in timers))
+        layers = _keeping_later_changes(base, start, live)
     is_unchanged = is_same(layers.visible, start.value)  # rewriting the value would end a running rollout
     founded = 0.0 if base.count else max(now, context_of(saved).founded + TICK_S)
+    is_restored = is_same(layers.permanent, base.view.permanent) and layers.overrides == context_of(base).overrides
     return Plan(
         State(Generation(0), start.whole if is_unchanged else layers.visible),
         Intent(restores=layers, sets_stage=is_unchanged, onto=start, founded=founded),
         wanted.visible,
-        not (base.count and is_same(layers.permanent, base.view.permanent) and layers.overrides == old),
+        writes=not (base.count and is_restored),
     )
+
+
+def _merged(base: State, saved: State) -> State:
+    """Merge the backup into the state. Its rollout is dropped, unless that is still running."""
+    is_running = base.stage and saved.stage and base.stage.key == saved.stage.key
+    return merge(base, saved if is_running else saved.without_stage)
+
+
+def _overwriting(start: State, wanted: Layers, left_s: Mapping[str, float]) -> Layers:
+    """Return the backup's layers. An override that `start` lacks gets a new timer, for the time that it has left."""
+    held = context_of(start).overrides
+    renewed = {_renewed(override, left_s) for override in wanted.overrides - held}
+    return wanted._replace(overrides=(wanted.overrides & held) | renewed)
+
+
+def _keeping_later_changes(base: State, start: State, live: frozenset[Override]) -> Layers:
+    """Return the layers of the merge, without the backup's expired overrides."""
+    timers = {*context_of(base).timers, *(override.timer for override in live)}
+    overrides = frozenset(override for override in context_of(start).overrides if override.timer in timers)
+    return Layers(start.view.permanent, overrides)
 
 
 def _renewed(override: Override, left_s: Mapping[str, float]) -> Override:
@@ -64,13 +81,16 @@ def _renewed(override: Override, left_s: Mapping[str, float]) -> Override:
 
 def notes_on(base: State, saved: State, result: State, left_s: Mapping[str, float]) -> Iterator[str]:
     """Yield the effects of a restore that the value does not show."""
-    old, backed_up, new = (context_of(each).overrides for each in (base, saved, result))
-    for each in sorted((old ^ new) | (backed_up - old - new)):
-        remaining_s, subject = left_s.get(timer_id(each.timer), each.for_s), f"the override of {path_text(each.path)}"
-        if each in new:
-            step_s = next((each for each in (86400, 3600, 60) if remaining_s >= 10 * each), 1)
+    old, backed_up, new = (context_of(state).overrides for state in (base, saved, result))
+    for override in sorted((old ^ new) | (backed_up - old - new)):
+        remaining_s = left_s.get(timer_id(override.timer), override.for_s)
+        subject = f"the override of {path_text(override.path)}"
+        if override in new:
+            step_s = next((unit_s for unit_s in (86400, 3600, 60) if remaining_s >= 10 * unit_s), 1)
             yield f"{subject} returns {ttl_note(max(1, round(remaining_s / step_s)) * step_s)}"
-        elif each in old or remaining_s <= 0:
-            yield f"{subject} {'ends' if each in old else 'has expired since the backup'}"
+        elif override in old:
+            yield f"{subject} ends"
+        elif remaining_s <= 0:
+            yield f"{subject} has expired since the backup"
     if result.stage is None and (base.stage or saved.stage):
         yield "the running rollout ends" if base.stage else "the backup's pending rollout is dropped; start it again"
