@@ -39,6 +39,8 @@ _DATED = re.compile(r"\.\.\d{4}(_\d\d){5}\.\d{9}")
 
 
 class ValueDir(ValueFile):
+    """Keeps one file per top-level key in the directory at `path`."""
+
     name = "value directory"
 
     def write(self, state: State) -> None:
@@ -52,7 +54,7 @@ class ValueDir(ValueFile):
         data = self._path / DATA
         try:
             with os.scandir(data) as found:
-                files = sorted((each.name, fingerprint_of(each.stat())) for each in found)
+                files = sorted((entry.name, fingerprint_of(entry.stat())) for entry in found)
             return fingerprint_of(self._path.stat()), fingerprint_of(data.stat()), *files
         except FileNotFoundError:
             return None
@@ -109,7 +111,7 @@ def files_are_current(directory: Path, files: Mapping[str, bytes]) -> bool:
 
 def _files_in(directory: Path) -> Mapping[str, bytes] | None:
     with suppress(OSError):
-        return {each.name: each.read_bytes() for each in directory.iterdir()}
+        return {path.name: path.read_bytes() for path in directory.iterdir()}
     return None
 
 
@@ -162,5 +164,7 @@ def _old_in(directory: Path, files: Mapping[str, bytes]) -> Iterator[Path]:
     """Yield the entries to delete: links of removed keys, and all timestamped directories but the current one."""
     present = (directory / DATA).readlink().name
     for path in directory.iterdir():
-        if (path.name not in files and _is_link(path)) or (path.name != present and _DATED.fullmatch(path.name)):
+        is_removed_key = path.name not in files and _is_link(path)
+        is_old_version = path.name != present and _DATED.fullmatch(path.name)
+        if is_removed_key or is_old_version:
             yield path
