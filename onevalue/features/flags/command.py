@@ -64,7 +64,9 @@ def _typed(parse: Callable[[str], object]) -> Callable[[str], object]:
 
 
 def _setting(text: str) -> Value:
-    return text.lower() == "on" if text.lower() in {"on", "off"} else flag_switch.percentage(text)
+    if text.lower() in {"on", "off"}:
+        return text.lower() == "on"
+    return flag_switch.percentage(text)
 
 
 def flag(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
@@ -79,34 +81,43 @@ def flag(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         raise UsageError("--ack-timeout requires --ack")
     if both := {*options.add} & {*options.remove}:
         raise UsageError(f"cannot both add and remove {printable('='.join(min(both)))}")
-    (_change if writes else _show)(options, nodes_of(options, writes=writes), out, err)
+    nodes = nodes_of(options, writes=writes)
+    if writes:
+        _change(options, nodes, out, err)
+    else:
+        _show(options, nodes, out, err)
     return Exit.DONE
 
 
 def _overrides(nodes: Nodes, path: Path) -> list[Document]:
     pending = document_of(nodes.read("/v1/status")).get("temporary") or ()
-    return [each for each in pending if tuple(each.get("names", ())[: len(path)]) == path]
+    return [override for override in pending if tuple(override.get("names", ())[: len(path)]) == path]
 
 
 def _show(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO) -> None:
-    whole, path = nodes.whole(), options.path
-    key_in(here := nodes.place.read(whole).value, path)
-    found = flag_switch.flag_at(flags := export(here), path)
+    whole = nodes.whole()
+    path = options.path
+    here = nodes.place.read(whole).value
+    key_in(here, path)
+    flags = export(here)
+    found = flag_switch.flag_at(flags, path)
     notes = flag_switch.problems_of(flags, found)
     if options.user is not None or options.context:
         value, reason = _evaluate(found, options.user, flag_switch.attributes(options.context))
-        fields, line = {"value": value, "reason": reason}, f"{json_text(value)}: {reason}"
+        fields = {"value": value, "reason": reason}
+        line = f"{json_text(value)}: {reason}"
     else:
         line = flag_switch.describe(found)
         fields = {"on": flag_switch.is_on(found), "description": line, "value": found.source}
-        notes += override_lines(_overrides(nodes, path), time.time()) if out.isatty() else []
+        if out.isatty():
+            notes += override_lines(_overrides(nodes, path), time.time())
     if not is_same(find(whole.value, path), find(whole.state.newest, path)):
         notes.append("a rollout is changing this flag, so other hosts may differ")
     if options.json:
         write_json({"name": found.name, **fields}, out)
     else:
         out.write(printable(line) + "\n")
-    err.writelines(f"onevalue: {printable(each)}\n" for each in notes)
+    err.writelines(f"onevalue: {printable(note)}\n" for note in notes)
 
 
 def _evaluate(found: ExportedFlag, user: str | None, attributes: dict[str, Any]) -> tuple[Value, str]:
@@ -130,13 +141,16 @@ def _evaluate(found: ExportedFlag, user: str | None, attributes: dict[str, Any])
 
 def _change(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO) -> None:
     """Write the change. One that depends on what was read is conditional, and planned again after another write."""
-    path, asked = options.path, set[str]()
+    path = options.path
+    asked: set[str] = set()
     for attempts_left in reversed(range(ATTEMPTS_MAX)):
         before = nodes.whole()
         old = find(before.value, path, None)
         base, patch = _plan(options, before)
-        write = with_options(_write(before, path, patched(base, patch) if base else patch, is_new=bool(base)), options)
-        if (prompt_key := json.dumps([old, before.state.stage is None])) not in asked:
+        change = patched(base, patch) if base else patch
+        write = with_options(_write(before, path, change, is_new=bool(base)), options)
+        prompt_key = json.dumps([old, before.state.stage is None])
+        if prompt_key not in asked:
             if base:
                 _confirm_creation(options, before, write, nodes, out, err)
             elif isinstance(old, bool) and not (options.for_s or options.force):
@@ -161,8 +175,10 @@ def _change(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO)
 
 def _plan(options: argparse.Namespace, before: Reading) -> tuple[Value, Value]:
     """Return the flag to create permanently first, if any, and the merge patch of the flag."""
-    path, is_switched = options.path, isinstance(options.to, bool)
-    percent, old = None if is_switched else options.to, find(before.value, path, None)
+    path = options.path
+    is_switched = isinstance(options.to, bool)
+    percent = None if is_switched else options.to
+    old = find(before.value, path, None)
     entries = dict.fromkeys(options.add, True) | dict.fromkeys(options.remove, False)
     pending = find(before.state.newest, path, None)
     if old is None and pending is not None:
@@ -180,7 +196,10 @@ def _plan(options: argparse.Namespace, before: Reading) -> tuple[Value, Value]:
             what = "a flag in flagd's format" if found.kind is Kind.FLAGD else type_name(old)
             raise CommandError(f"{key_name(path)} is {what}, and has no audience. `onevalue edit` changes it")
         return None, flag_switch.switch(found, on=options.to, pending=pending)
-    return base, flag_switch.audience_patch(old, percent, entries) | ({"enabled": options.to} if is_switched else {})
+    patch = flag_switch.audience_patch(old, percent, entries)
+    if is_switched:
+        patch |= {"enabled": options.to}
+    return base, patch
 
 
 def _write(before: Reading, path: Path, patch: Value, *, is_new: bool = False) -> Write:
@@ -198,7 +217,8 @@ def _write(before: Reading, path: Path, patch: Value, *, is_new: bool = False) -
 def _confirm_creation(
     options: argparse.Namespace, before: Reading, write: Write, nodes: Nodes, out: TextIO, err: TextIO
 ) -> None:
-    flag_switch.flag_at(export(write.makes), path := options.path)
+    path = options.path
+    flag_switch.flag_at(export(write.makes), path)  # raises if programs would not get the flag
     if _overrides(nodes, path):
         raise CommandError(f"{key_name(path)} has an override, which this would make permanent. End it first")
     if options.yes or options.force:
@@ -214,16 +234,19 @@ def _confirm_creation(
 
 def _protect_hidden_flag(nodes: Nodes, path: Path) -> None:
     with suppress(ClientError, RemoteProtocolError):  # a kill switch must not depend on this check
-        if any(isinstance(each.get("back"), dict) for each in _overrides(nodes, path)):
+        if any(isinstance(override.get("back"), dict) for override in _overrides(nodes, path)):
             raise CommandError(f"this would drop the object that an override of {key_name(path)} hides. End it first")
 
 
 def _report(options: argparse.Namespace, old: Value, new: Value, out: TextIO, err: TextIO) -> None:
     """Say what programs get after the write, and where that may not be what the user meant."""
     path = options.path
-    if (found := (flags := export(new)).at(path)) is None:
+    flags = export(new)
+    found = flags.at(path)
+    if found is None:
         return
-    is_shown, state = out.isatty() and not options.json, flag_switch.describe(found)
+    is_shown = out.isatty() and not options.json
+    state = flag_switch.describe(found)
     if is_shown:
         out.write(f"{key_name(path)} is {printable(state)}\n")
     notes = [*key_warnings({path: True}, old, new_keys=not is_shown), *flag_switch.problems_of(flags, found)]
@@ -239,7 +262,7 @@ def _report(options: argparse.Namespace, old: Value, new: Value, out: TextIO, er
             notes.append(f"{kind} is an attribute of the context. Did you mean {kind}s?")
         if "," in name:
             notes.append(f"{json_text(name)} is one name. For several, repeat --add")
-    err.writelines(f"onevalue: written, and {printable(each)}\n" for each in notes)
+    err.writelines(f"onevalue: written, and {printable(note)}\n" for note in notes)
 
 
 FLAG = Subcommand(add_flag_options, flag)

@@ -45,7 +45,8 @@ class Flag:
     """
 
     def __init__(self, exported: ExportedFlag, metadata: Mapping[str, Value]) -> None:
-        self.exported, self._key = exported, exported.name
+        self.exported = exported
+        self._key = exported.name
         self.static: Response | None = None
         self.cost_s = 0.0
         self._by_result: dict[str, Response] = {}  # no errors, so a few entries per variant at most
@@ -62,6 +63,7 @@ class Flag:
             self.cost_s = RULES_TIME_MAX_S if has_loop else exported.size * BYTE_COST_S
 
     def evaluate(self, user: EvaluationContext) -> Response:
+        """Return the value of the flag for a user, or an OFREP error."""
         if self.static is not None:
             return self.static
         try:
@@ -80,12 +82,15 @@ class Flag:
 
     def _response_for(self, result: object) -> Response:
         """Return the response for a targeting rule's result, as flagd's library would."""
-        variants, variant = self._definition["variants"], self._definition["defaultVariant"]
+        variants = self._definition["variants"]
+        variant = self._definition["defaultVariant"]
         reason = "DEFAULT" if "targeting" in self._definition or variant is None else "STATIC"
         if self._definition["state"] == "DISABLED":
-            variant, reason = None, "DISABLED"
+            variant = None
+            reason = "DISABLED"
         elif result is not None:
-            variant, reason = str(result).lower() if isinstance(result, bool) else str(result), "TARGETING_MATCH"
+            variant = str(result).lower() if isinstance(result, bool) else str(result)
+            reason = "TARGETING_MATCH"
             if not variant or variant not in variants:
                 raise GeneralError(f"Resolved variant {variant} not in variants config.")
         # Without a value, the client uses the default in its code. The Python client needs a variant even then.
@@ -114,7 +119,7 @@ def evaluate_all(flags: Sequence[Flag], user: EvaluationContext) -> list[Respons
         if frame is not None and _is_interpreter_frame(frame) and time.thread_time() >= started_s + RULES_TIME_MAX_S:
             raise _TimeLimitError
 
-    rules = sorted((each for each in flags if each.static is None), key=lambda each: each.cost_s)
+    rules = sorted((flag for flag in flags if flag.static is None), key=lambda flag: flag.cost_s)
     if rules:
         signal.signal(signal.SIGPROF, end)
         signal.setitimer(signal.ITIMER_PROF, RULES_TIME_MAX_S, TICK_S)
@@ -130,7 +135,7 @@ def evaluate_all(flags: Sequence[Flag], user: EvaluationContext) -> list[Respons
                 found[flag] = error_response(GeneralError(why), flag.exported.name)
     finally:
         signal.setitimer(signal.ITIMER_PROF, 0)
-    return [found.get(each) or each.evaluate(user) for each in flags]
+    return [found.get(flag) or flag.evaluate(user) for flag in flags]
 
 
 def _is_interpreter_frame(frame: FrameType) -> bool:

@@ -58,7 +58,8 @@ class ExportGate(MultiService):
     def __init__(self, context: Context, *, has_peers: bool, join_timeout_s: float) -> None:
         super().__init__()
         self.freshness = Freshness(context.store, has_peers=has_peers)
-        self._clock, self._join_timeout_s = context.clock, join_timeout_s
+        self._clock = context.clock
+        self._join_timeout_s = join_timeout_s
         context.replicator.sync_messages.connect(self.freshness.message_received)
         context.replicator.observe_ready(self._initial_sync_ended)
 

@@ -22,15 +22,21 @@ class Freshness:
 
     def __init__(self, store: Store, *, has_peers: bool) -> None:
         self.became_fresh: Signal[[]] = Signal(store.on_error)
-        self.is_fresh = self._is_ready = self._is_behind = self._is_synchronized = self._has_own_value = False
-        self._store, self._has_peers = store, has_peers
+        self.is_fresh = False
+        self._is_ready = False
+        self._is_behind = False
+        self._is_synchronized = False
+        self._has_own_value = False
+        self._store = store
+        self._has_peers = has_peers
         store.observe(self._changed)
 
     def message_received(self, message: SyncMessage) -> None:
         """Record a member's sync message. It omits a large state of a lower generation, even a concurrent one."""
         is_merged = message.state is not None or message.tag == self._store.current.tag
         self._is_synchronized |= is_merged
-        self._is_behind = self._is_behind if message.learning else not is_merged
+        if not message.learning:
+            self._is_behind = not is_merged
         self._check()
 
     def initial_sync_ended(self) -> None:
@@ -45,11 +51,14 @@ class Freshness:
 
     def _changed(self, change: Change) -> None:
         if change.source in {Source.SET, Source.VOTE, Source.JOIN}:
-            self._has_own_value, self._is_behind = True, False
+            self._has_own_value = True
+            self._is_behind = False
         self._check()
 
     def _check(self) -> None:
+        if self.is_fresh or not self._is_ready:
+            return
         is_trusted = self._store.current.count > 0 and (self._is_synchronized or self._has_own_value)
-        if self._is_ready and not self.is_fresh and ((is_trusted and not self._is_behind) or not self._has_peers):
+        if not self._has_peers or (is_trusted and not self._is_behind):
             self.is_fresh = True
             self.became_fresh.send()

@@ -5,7 +5,8 @@ from itertools import chain, islice
 
 from onevalue.common.errors import RemoteProtocolError
 
-_VARINT, _LENGTH_DELIMITED = 0, 2
+_VARINT = 0
+_LENGTH_DELIMITED = 2
 _FIXED_SIZES = {1: 8, 5: 4}  # by wire type
 _INVALID = "the request is not a valid protobuf message"
 
@@ -14,7 +15,8 @@ EMPTY_METADATA = (2).to_bytes(5) + bytes([2 << 3 | _LENGTH_DELIMITED, 0])
 
 
 def encode_response(flags: bytes) -> bytes:
-    head, size = bytearray([1 << 3 | _LENGTH_DELIMITED]), len(flags)
+    head = bytearray([1 << 3 | _LENGTH_DELIMITED])
+    size = len(flags)
     while size >> 7:
         head.append(size & 0x7F | 0x80)
         size >>= 7
@@ -26,7 +28,8 @@ def parse_request(data: bytes) -> tuple[str, str]:
     """Return fields 1 and 2 of a request, `provider_id` and `selector`. Raise RemoteProtocolError if it is invalid."""
     if len(data) != 5 + int.from_bytes(data[:5]):
         raise RemoteProtocolError("the request must be one uncompressed gRPC message")
-    rest, strings = iter(data[5:]), {}
+    rest = iter(data[5:])
+    strings = {}
     for first in rest:
         number, kind = divmod(_varint(chain([first], rest)), 8)
         size = _varint(rest) if kind in {_VARINT, _LENGTH_DELIMITED} else _FIXED_SIZES.get(kind, len(data))

@@ -45,12 +45,18 @@ class FlagHealth:
 
     @property
     def export(self) -> Export:
-        if (state := self._store.here) is not self._state:
+        state = self._store.here
+        if state is not self._state:
             before = self._export
             # Parsing puts the keys in canonical order, so that all nodes serialize a response alike.
-            self._state, self._export = state, export(json.loads(state.text), before)
-            if new := [each for each in self._export.invalid.items() if each not in before.invalid.items()]:
-                problems = "; ".join(f"programs cannot use flag {shown(name)}: {why}" for name, why in new[:1])
+            self._export = export(json.loads(state.text), before)
+            self._state = state
+            new = [
+                (name, why) for name, why in self._export.invalid.items() if (name, why) not in before.invalid.items()
+            ]
+            if new:
+                name, why = new[0]
+                problems = f"programs cannot use flag {shown(name)}: {why}"
                 self._lines.error("the flags of {tag} are broken: {problems}", tag=state.tag, problems=problems)
         return self._export
 
@@ -68,19 +74,10 @@ class FlagHealth:
         return flag is not None and "flags" in self.export.named and flag.path[0] != "flags"
 
     def problems(self) -> Iterator[Problem]:
-        exported, value = self.export, self._store.current.value
-        wrong = [
-            f"flag {shown(name)} is {'invalid and not served' if flag.fault else 'partly invalid'}: {flag.problems[0]}"
-            for name, flag in exported.named.items()  # every node reports a missing default variant
-            if name == flag.name and flag.problems and not is_broken_flag(find(value, flag.path), flag.path)
-        ]
-        yield from _bounded(wrong, "correct it, or revert its last change: onevalue undo .PATH")
-        collisions = [
-            f"the flag name {shown(name)} means {_shown(winner.path)}, so programs cannot read {_shown(flag.path)}"
-            for name, flag in exported.shadowed
-            if not ((winner := exported.named[name]).kind is flag.kind is GROUP and is_entry(winner.path))
-        ]
-        yield from _bounded(collisions, "rename or remove one of the two keys")
+        exported = self.export
+        value = self._store.current.value
+        yield from _bounded([*_invalid(exported, value)], "correct it, or revert its last change: onevalue undo .PATH")
+        yield from _bounded([*_collisions(exported)], "rename or remove one of the two keys")
         if self._has_flagd:
             large = [f"flag {shown(name)} is too large for flagd's providers" for name in sorted(exported.oversized)]
             yield from _bounded(large, "shorten its segments or shared rules, or use them in fewer flags")
@@ -95,6 +92,25 @@ class FlagHealth:
                 f"programs on {self._store.host} request {', '.join(hidden[-NAMED_MAX:])}, but OFREP serves only .flags"
             )
             yield Problem(text, "move those keys into .flags, or remove .flags", here=True)
+
+
+def _invalid(exported: Export, value: Value) -> Iterator[str]:
+    for name, flag in exported.named.items():
+        if name != flag.name or not flag.problems:
+            continue
+        if is_broken_flag(find(value, flag.path), flag.path):  # every node reports a missing default variant
+            continue
+        what = "invalid and not served" if flag.fault else "partly invalid"
+        yield f"flag {shown(name)} is {what}: {flag.problems[0]}"
+
+
+def _collisions(exported: Export) -> Iterator[str]:
+    for name, flag in exported.shadowed:
+        winner = exported.named[name]
+        are_groups = winner.kind is GROUP and flag.kind is GROUP
+        if not (are_groups and is_entry(winner.path)):
+            hidden = _shown(flag.path)
+            yield f"the flag name {shown(name)} means {_shown(winner.path)}, so programs cannot read {hidden}"
 
 
 def _bounded(texts: Sequence[str], remedy: str) -> Iterator[Problem]:

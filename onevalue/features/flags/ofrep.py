@@ -51,6 +51,7 @@ class Refetch:
 
     @property
     def event(self) -> bytes:
+        """The change notification, in the format that OFREP specifies."""
         tag = self._last_change.tag
         return event(tag, json.dumps({"type": "refetchEvaluation", "etag": f'"{tag}"'}).encode())
 
@@ -121,8 +122,10 @@ class Ofrep:
             raise ParseError("the value is not a JSON object, so it has no flags")
         if (export := self._health.export) is not self._export:
             is_reusable = self._export is not None and repr(self._export.metadata) == repr(export.metadata)
-            old = {each.exported: each for each in self._flags.values() if is_reusable}
-            self._flags = {name: old.get(each) or Flag(each, export.metadata) for name, each in export.public.items()}
+            old = {flag.exported: flag for flag in self._flags.values()} if is_reusable else {}
+            self._flags = {
+                name: old.get(exported) or Flag(exported, export.metadata) for name, exported in export.public.items()
+            }
             self._export = export
         flags = state.value.get("flags", {}) if isinstance(state.value, dict) else {}
         if not self._flags and not isinstance(flags, dict) and flags != []:
@@ -135,7 +138,7 @@ def _responses(flags: Sequence[Flag], body: bytes) -> list[Response]:
     try:
         return evaluate_all(flags, user_of(body))
     except InvalidContextError as error:
-        return [each.static or error_response(error, each.exported.name) for each in flags]
+        return [flag.static or error_response(error, flag.exported.name) for flag in flags]
 
 
 def user_of(body: bytes) -> EvaluationContext:
@@ -153,9 +156,12 @@ def user_of(body: bytes) -> EvaluationContext:
         raise ParseError(f"the request is not valid JSON: {error}") from None
     except (RecursionError, ValueError):
         raise InvalidContextError("the context is nested too deeply, or has too long a number") from None
-    fields = found.get("context") or {} if isinstance(found, dict) else None
+    fields = None
+    if isinstance(found, dict):
+        fields = found.get("context") or {}
     if not isinstance(fields, dict):
         raise InvalidContextError('the body must be an object such as {"context": {"targetingKey": "ann"}}')
-    if isinstance(key := fields.pop("targetingKey", None), dict | list):
+    key = fields.pop("targetingKey", None)
+    if isinstance(key, dict | list):
         raise InvalidContextError("targetingKey must be a string or a number")
     return EvaluationContext(None if key is None else text_of(key), fields)
