@@ -152,7 +152,7 @@ def _members(context: Context, figures: EngineFigures) -> Iterator[Metric]:
         "Programs that have lacked a write for 30 s since their member failed.",
         sum(program.is_alarming for program in missing),
     )
-    suspects = sum(m.suspect for m in members)
+    suspects = sum(member.suspect for member in members)
     yield _gauge("onevalue_members_suspect", "Members that are alive, but suspected to have failed.", suspects)
     lost = len(membership.lost())
     yield _gauge("onevalue_members_lost", "Members that failed long ago, which this node still tries to reach.", lost)
@@ -245,7 +245,8 @@ def _features(features: Iterable[Extension]) -> Iterator[Metric]:
 
 
 def _clients(figures: ClientFigures) -> Iterator[Metric]:
-    server, meaning = figures.server, figures.meaning
+    server = figures.server
+    meaning = figures.meaning
     yield _gauge(f"onevalue_{server}_clients", f"Connected {meaning} clients.", figures.clients)
     yield _gauge(f"onevalue_{server}_clients_max", f"Maximum number of {meaning} clients.", figures.clients_max)
     yield _counters(f"onevalue_{server}_requests", "Requests by command.", "command", figures.requests)

@@ -35,7 +35,8 @@ def feature(_config: NodeConfig, _world: World, _parts: Parts) -> Feature:
 
 
 def _routes(context: Context, http: HttpParts) -> list[Route]:
-    handler, success = MetricsRoutes(context, http).metrics, text_response("the metrics")
+    handler = MetricsRoutes(context, http).metrics
+    success = text_response("the metrics")
     return [Route("GET /metrics", Level.READ, handler, "readMetrics", "Read the Prometheus metrics", success)]
 
 
