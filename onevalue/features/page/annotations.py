@@ -32,16 +32,20 @@ class Annotations:
             if isinstance(schema, dict):
                 self._subschemas.append((file, schema))
                 pending += self._referenced(file, schema.get("$ref"))
-                pending += [(file, each) for each in _keyword(schema, "allOf", list)]
+                pending += [(file, subschema) for subschema in _keyword(schema, "allOf", list)]
 
     def of(self, name: str) -> "Annotations":
+        """Return the annotations of a field of this object."""
         if not self._subschemas:
             return self
-        return Annotations(self._files, [(file, s) for file, schema in self._subschemas for s in _of(schema, name)])
+        subschemas: list[tuple[str, Any]] = []
+        for file, schema in self._subschemas:
+            subschemas += [(file, subschema) for subschema in _of(schema, name)]
+        return Annotations(self._files, subschemas)
 
     def get(self, keyword: str, kind: type) -> Any:
         """Return the most specific value of a keyword that has this type, or None."""
-        return next((s[keyword] for _, s in self._subschemas if isinstance(s.get(keyword), kind)), None)
+        return next((schema[keyword] for _, schema in self._subschemas if isinstance(schema.get(keyword), kind)), None)
 
     def _referenced(self, file: str, reference: object) -> Iterator[tuple[str, Any]]:
         if isinstance(reference, str):
@@ -52,7 +56,12 @@ class Annotations:
 
 
 def _of(schema: Mapping[str, Any], name: str) -> list[Any]:
-    found = [each for pattern, each in _keyword(schema, "patternProperties", dict).items() if _matches(pattern, name)]
+    """Return the subschemas of an object's schema that apply to a field."""
+    found = [
+        subschema
+        for pattern, subschema in _keyword(schema, "patternProperties", dict).items()
+        if _matches(pattern, name)
+    ]
     if name in _keyword(schema, "properties", dict):
         found.insert(0, schema["properties"][name])
     return found or [schema.get("additionalProperties")]
@@ -60,7 +69,8 @@ def _of(schema: Mapping[str, Any], name: str) -> list[Any]:
 
 def _keyword(schema: Mapping[str, Any], keyword: str, kind: type) -> Any:
     """Return a keyword's list or object, or an empty one. The validator ignores some subschemas, so they may be odd."""
-    return found if isinstance(found := schema.get(keyword), kind) else kind()
+    found = schema.get(keyword)
+    return found if isinstance(found, kind) else kind()
 
 
 def _matches(pattern: str, name: str) -> bool:

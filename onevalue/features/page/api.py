@@ -37,7 +37,8 @@ def description() -> Description:
 
 
 def routes(context: Context, http: HttpParts) -> list[Route]:
-    files, keys = PageRoutes(), KeyRoutes(context)
+    files = PageRoutes()
+    keys = KeyRoutes(context)
     return [
         Route(
             "GET /v1/live",

@@ -18,7 +18,8 @@ def serialize_change(transition: Transition, others: Mapping[Path, Stamp] | None
 
     If the state is a merge, `others` says which other write changed each key.
     """
-    before, found = transition.old, transition.newest_differences
+    before = transition.old
+    found = transition.newest_differences
     if before is None:
         return _serialize_differences(found)
     if step := transition.step:  # later stages and the promotion do not change the newest value, but should name keys
@@ -30,7 +31,8 @@ def serialize_change(transition: Transition, others: Mapping[Path, Stamp] | None
 
 
 def _serialize_timers(transition: Transition) -> dict[str, object]:
-    timers, fields = transition.timers, []
+    timers = transition.timers
+    fields = []
     for path, old, new, _ in timers[:DIFFERENCES_LISTED_MAX]:
         if old is not None and new is not None:
             note = "override extended" if new.until >= old.until else "override shortened"
@@ -51,7 +53,7 @@ def serialize_stage(state: State, *, whole: bool) -> dict[str, object]:
 
 def _serialize_differences(keys: Iterable[Difference], others: Mapping[Path, Stamp] | None = None) -> dict[str, object]:
     found = [*within_lists(keys)]
-    fields = [_serialize_difference(each, others) for each in found[:DIFFERENCES_LISTED_MAX]]
+    fields = [_serialize_difference(difference, others) for difference in found[:DIFFERENCES_LISTED_MAX]]
     return {"differences": fields, "differences_count": len(found)}
 
 
@@ -61,4 +63,7 @@ def _serialize_difference(difference: Difference, others: Mapping[Path, Stamp] |
     start = max(0, first_difference(encoded.get("old", b""), encoded.get("new", b"")) - DIFFERENCE_SIZE_MAX // 2)
     excerpts = {side: json_excerpt(text, start, DIFFERENCE_SIZE_MAX) for side, text in encoded.items()}
     stamp = writer_at(difference.path, others or {})
-    return {"path": path_text(difference.path), **excerpts, **({"by": stamp.author or stamp.host} if stamp else {})}
+    fields: dict[str, object] = {"path": path_text(difference.path), **excerpts}
+    if stamp:
+        fields["by"] = stamp.author or stamp.host
+    return fields

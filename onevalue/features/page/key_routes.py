@@ -57,9 +57,12 @@ class KeyRoutes:
         self._cached: _Rows | None = None
 
     async def list_rows(self, request: IRequest) -> bytes:
+        """Respond with a row for each key. All pages share the result for one state."""
         async with self._lock:
-            writer, state = self._context.writer, self._context.store.current
-            cached, clock = self._cached, self._context.clock
+            writer = self._context.writer
+            state = self._context.store.current
+            cached = self._cached
+            clock = self._context.clock
             if cached is None or not cached.is_valid(state, writer.schema, clock.seconds()):
                 until = inf if await self._last_writes.update(state) else clock.seconds() + RETRY_AFTER_S
                 schema = writer.schema
@@ -69,32 +72,34 @@ class KeyRoutes:
                     "strict": writer.voters is not None or state.is_strict,
                     "groups": serialize_groups(state, annotations, partial(self._last_writes.of, state)),
                 }
-                cached = self._cached = _Rows(
-                    state, schema, json.dumps(document, separators=(",", ":")).encode(), until
-                )
+                body = json.dumps(document, separators=(",", ":")).encode()
+                cached = self._cached = _Rows(state, schema, body, until)
             return respond_json_bytes(request, cached.body)
 
     async def preview(self, request: IRequest) -> bytes:
         """Respond with the merge patch for a change of one key, its effect, and what speaks against it."""
         body = Body(request, ("path", "action", "text", "base", "user"), BODY_SIZE_MAX)
-        path, state = _path_in(body), self._context.store.current
+        path = _path_in(body)
+        state = self._context.store.current
         if not isinstance(state.value, dict):
             raise ProblemError(409, "the value is not an object, so it has no keys")
         overwritten: list[Path] = []
         try:
-            action, text = body.text("action"), body.optional("text", (str,), "")
+            action = body.text("action")
+            text = body.optional("text", (str,), "")
             if action == "evaluate":
                 context = attributes(entry(line) for line in text.splitlines() if line.strip())
                 value, reason = explain(audience_flag(state.value, path), body.optional("user", (str,), ""), context)
                 return respond_json(request, {"value": value, "reason": reason})
-            if action == "set" and (base := body.optional("base", (str,), None)) is not None:
+            base = body.optional("base", (str,), None) if action == "set" else None
+            if base is not None:
                 patch, overwritten = _edit(state, path, base, text)
             else:
                 patch = _patch_for(state, path, action, text)
         except NoJsonError as error:
             raise ProblemError(400, error.what, extras={"excerpt": error.excerpt}) from None
         new = patched(state.value, patch)
-        named = [each for each, _ in leaves(patch)]
+        named = [key for key, _ in leaves(patch)]
         stage = state.stage
         refusal = None
         authorizer = self._context.access.dry_run_authorizer_of(request)
@@ -104,22 +109,21 @@ class KeyRoutes:
             refusal = error.reason
         found = [*within_lists(differences(value_at(state.value, path), value_at(new, path), path))]
         known = set(flag_warnings(state.value))
+        warnings = [
+            f"this overwrites someone's change of {path_text(key)}" for key in overwritten[:DIFFERENCES_SHOWN_MAX]
+        ]
+        warnings += [warning for warning in flag_warnings(new) if warning not in known]
         preview = {
             "path": path_text(path),
             "patch": canonical(patch).decode(),
             "differences": [*map(_serialize, found[:DIFFERENCES_SHOWN_MAX])],
             "differences_count": len(found),
             "refusal": refusal,
-            "warnings": [
-                *(
-                    f"this overwrites someone's change of {path_text(key)}"
-                    for key in overwritten[:DIFFERENCES_SHOWN_MAX]
-                ),
-                *(each for each in flag_warnings(new) if each not in known),
-            ],
+            "warnings": warnings,
             "ends_rollout": stage is not None and ends_rollout(stage, state.value, new, named),
         }
-        if isinstance(value_at(new, path), dict) and (flag := export(new).at(path)) and flag.kind is not Kind.GROUP:
+        flag = export(new).at(path) if isinstance(value_at(new, path), dict) else None
+        if flag and flag.kind is not Kind.GROUP:
             preview |= {"outcome": describe(flag), "named": [*map(path_text, named)]}
         return respond_json(request, preview)
 
@@ -160,7 +164,9 @@ def _edit(state: State, path: Path, base: str, text: str) -> tuple[Value, list[P
     before = parse_value(base.encode(), VALUE_SIZE_MAX) if base else ABSENT
     current = value_at(state.value, path)
     new, overwritten = rebased(before, parse_value(text.encode(), VALUE_SIZE_MAX), current, path)
-    return {} if is_same(new, current) else setting(state.value, path, new), overwritten
+    if is_same(new, current):
+        return {}, overwritten
+    return setting(state.value, path, new), overwritten
 
 
 def _serialize(difference: Difference) -> dict[str, str]:

@@ -53,7 +53,8 @@ class LiveTopic:
     version: int = 0
 
     def renew(self, event: bytes) -> None:
-        self.event, self.version = event, self.version + 1
+        self.event = event
+        self.version = self.version + 1
 
 
 class LiveFeed:
@@ -144,7 +145,8 @@ class LiveFeed:
                 if work is not None:
                     work.cancel()
             for topic in self._topics:
-                topic.event, topic.version = b"", 0
+                topic.event = b""
+                topic.version = 0
             self._recent.clear()
         return result
 
@@ -159,6 +161,7 @@ class LiveFeed:
     # Events ---------------------------------------------------------------------------------------------------------
 
     def _touch(self, *topics: LiveTopic) -> None:
+        """Schedule new events for these topics, if a page is open."""
         if self._pages:
             self._touched |= dict.fromkeys(topics)
             if self._making is None:
@@ -168,7 +171,8 @@ class LiveFeed:
     async def _make(self) -> None:
         await deferLater(self._context.clock, 0, lambda: None)
         while self._touched:
-            topics, self._touched = self._touched, {}
+            topics = self._touched
+            self._touched = {}
             if self._hosts in topics and not self._context.programs.tally().is_settled:
                 self._touched[self._hosts] = None  # receipts have no observer
             for topic in topics:
@@ -182,6 +186,7 @@ class LiveFeed:
         return named_event(topic.name, json.dumps(await self._compose[topic](), allow_nan=False).encode())
 
     def _log_failure(self, failure: Failure, topic: LiveTopic) -> None:
+        """Log the error, and continue with the other topics."""
         if failure.check(CancelledError) is not None:
             failure.raiseException()
         self._log.failure("cannot build the {topic} event of /v1/live", failure, topic=topic.name)
@@ -233,11 +238,12 @@ class LiveFeed:
             self._touch(self._history)
 
     def _arm(self) -> None:
+        """Schedule the next poll of the hosts' states."""
         cancel(self._next_poll)
         at = self._schedule.next_poll(len(self._context.fleet.up()))
-        self._next_poll = (
-            None if at is None else self._context.clock.callLater(max(0.0, at - self._context.now), self._poll)
-        )
+        self._next_poll = None
+        if at is not None:
+            self._next_poll = self._context.clock.callLater(max(0.0, at - self._context.now), self._poll)
 
     def _poll(self) -> None:
         self._next_poll = None

@@ -18,6 +18,7 @@ class PollSchedule:
         self._wanted_at = min(self._wanted_at, now + ASK_SOON_S)
 
     def next_poll(self, hosts: int) -> float | None:
+        """Return the reactor time of the next poll, or None if none is due."""
         if self._in_progress or hosts < 2:  # no other host to poll
             return None
         in_turn = inf if self._asked_at == -inf else self._asked_at + ASK_INTERVAL_S

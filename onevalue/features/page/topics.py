@@ -97,9 +97,10 @@ class RecentStates:
         """
         if not others or not self.pending:
             return False
-        seen, start_s = self._seen[-1], self._since_s
-        reports = [each for each in map(self._fleet.last_response, others) if each is not None]
-        since = [each.since for each in reports if each.status.tag == seen.state.tag and each.since is not None]
+        seen = self._seen[-1]
+        start_s = self._since_s
+        reports = [report for report in map(self._fleet.last_response, others) if report is not None]
+        since = [report.since for report in reports if report.status.tag == seen.state.tag and report.since is not None]
         if len(since) == len(others):
             seen.spread_s = round(max(start_s, *since) - min(start_s, *since), 4)
             self._spreads = dict([*self._spreads.items(), (seen.state.tag, seen.spread_s)][-HISTORY_SENT_MAX:])
@@ -130,11 +131,13 @@ class RecentStates:
         for before, seen in zip([None, *self._seen], self._seen, strict=False):
             if seen.differences is None:
                 transition = shared_transition(None if before is None else before.state, seen.state)
-                seen.differences, seen.transition = serialize_change(transition, seen.others), None
+                seen.differences = serialize_change(transition, seen.others)
+                seen.transition = None
                 return True
         return False
 
     def serialize(self) -> list[dict[str, object]]:
+        """Serialize the states, newest first."""
         newest = self._seen[: -HISTORY_SENT_MAX - 1 : -1]
         return [{**facts_of(seen.state), **(seen.differences or {}), "spread_s": seen.spread_s} for seen in newest]
 
@@ -145,16 +148,21 @@ TEXT_SHOWN_MAX = 300
 
 
 class RecentEvents:
+    """A ring buffer of recent events, each with its time, kind, text, and number of consecutive repeats."""
+
     def __init__(self) -> None:
         self._ring: deque[dict[str, object]] = deque(maxlen=EVENTS_MAX)
 
     def add(self, kind: str, text: str, wall_time: float) -> None:
-        times, what = 1, {"kind": kind, "text": text[:TEXT_SHOWN_MAX]}
+        """Add an event, or count it again if it is the same as the last one."""
+        times = 1
+        what = {"kind": kind, "text": text[:TEXT_SHOWN_MAX]}
         if self._ring and self._ring[-1].items() >= what.items():
             times += int(str(self._ring.pop()["times"]))
         self._ring.append({**what, "time": round(wall_time, 3), "times": times})
 
     def serialize(self) -> list[dict[str, object]]:
+        """Return all events, the newest first."""
         return list(self._ring)[::-1]
 
 
