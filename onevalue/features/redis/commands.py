@@ -42,8 +42,10 @@ class RedisSession(Listener):
         self.token = b""
         self._on_reset = on_reset
         self._right: Right | None = None
-        self._author = self._name = ""
-        self._in_transaction = self._has_refused = False  # inside MULTI; a command was rejected there
+        self._author = ""
+        self._name = ""
+        self._in_transaction = False  # inside MULTI
+        self._has_refused = False  # a command was rejected inside MULTI
         database.sessions += 1
         self._id = database.sessions
 
@@ -87,13 +89,13 @@ class RedisSession(Listener):
         return self._database.text if args[0] in KEYS else None
 
     def mget(self, args: Sequence[bytes]) -> Reply:
-        return [self.get([each]) for each in args]
+        return [self.get([key]) for key in args]
 
     def strlen(self, args: Sequence[bytes]) -> Reply:
         return len(self._database.text) if args[0] in KEYS else 0
 
     def exists(self, args: Sequence[bytes]) -> Reply:
-        return sum(each in KEYS for each in args)
+        return sum(key in KEYS for key in args)
 
     def type_of(self, args: Sequence[bytes]) -> Reply:
         return "string" if args[0] in KEYS else "none"
@@ -111,7 +113,8 @@ class RedisSession(Listener):
         cursor, *options = args
         if not cursor.isdigit():
             raise RefusalError("ERR invalid cursor")
-        key, kind = key_of(b"*"), b"string"
+        key = key_of(b"*")
+        kind = b"string"
         while options:
             match options[0].upper(), *options[1:]:
                 case b"MATCH", pattern, *options:
@@ -181,6 +184,7 @@ class RedisSession(Listener):
         return WriteOptions(author=self._author or self._name, authorizer=self._database.authorizer_for(self.token))
 
     def _equals(self, value: Value, text: bytes) -> bool:
+        """Return whether `text` denotes `value`, regardless of JSON formatting."""
         found = bare_text(value)
         if found == text:
             return True
@@ -202,7 +206,8 @@ class RedisSession(Listener):
 
     def multi(self, _args: Sequence[bytes]) -> Reply:
         """MULTI: reply OK, because clients expect that, but reject every following command up to EXEC."""
-        self._in_transaction, self._has_refused = True, False
+        self._in_transaction = True
+        self._has_refused = False
         return "OK"
 
     def exec(self, _args: Sequence[bytes]) -> Reply:
@@ -247,7 +252,8 @@ class RedisSession(Listener):
             right = tokens.right_of(args[-1])
             if right is None:
                 raise RefusalError("WRONGPASS invalid username-password pair or user is disabled.")
-            self._right, self._author = right, author_named(tokens.comment_of(args[-1]))
+            self._right = right
+            self._author = author_named(tokens.comment_of(args[-1]))
             self.token = digest_of(args[-1])
         return "OK"
 
@@ -298,9 +304,11 @@ class RedisSession(Listener):
         return []
 
     def reset(self, _args: Sequence[bytes]) -> Reply:
+        """RESET: restore the connection's initial state."""
         self.forget()
         self._in_transaction = False
-        self._right, self.token = None, b""
+        self._right = None
+        self.token = b""
         self._author = self._name = ""
         self._on_reset()
         return "RESET"
@@ -326,8 +334,8 @@ class Command:
 
 
 COMMANDS: Final[Mapping[bytes, Command]] = {
-    each.label.upper().encode(): each
-    for each in (
+    command.label.upper().encode(): command
+    for command in (
         Command("get", RedisSession.get, 1, 1),
         Command("set", RedisSession.set, 2, needs=Right.WRITE),
         Command("mget", RedisSession.mget, 1, NAMES_MAX),

@@ -63,5 +63,5 @@ class Database:
         if self._fields is None or self._fields[0] is not state:
             if not isinstance(state.value, dict):
                 raise RefusalError("WRONGTYPE the value is not a JSON object, so it has no fields")
-            self._fields = state, {name.encode(): bare_text(each) for name, each in state.value.items()}
+            self._fields = state, {name.encode(): bare_text(value) for name, value in state.value.items()}
         return self._fields[1]

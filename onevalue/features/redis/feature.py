@@ -36,6 +36,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
 
 
 def exposure(address: Address, access: Access) -> list[str]:
+    """Return a security warning if `address` is reachable from other hosts."""
     if is_loopback(address[0]) or address[0] == "localhost":
         return []
     where = f"the Redis protocol on {host_port(*address)}"

@@ -15,6 +15,8 @@ _SYNTAX = "ERR syntax error: CLIENT TRACKING ON|OFF [NOLOOP] [OPTIN|OPTOUT|BCAST
 
 
 class Listener:
+    """The part of a session that handles change notifications. `resp3` says whether the client speaks RESP 3."""
+
     def __init__(self, database: Database) -> None:
         self.resp3 = False
         self._database = database
@@ -27,12 +29,12 @@ class Listener:
     # Channels
 
     def subscribe(self, args: Sequence[bytes]) -> Reply:
-        if not all(each in KEYS for each in args):
+        if not all(channel in KEYS for channel in args):
             raise RefusalError(f"ERR the only channel is '{KEYS[0].decode()}'")
         return self._enter(b"subscribe", b"message", args)
 
     def psubscribe(self, args: Sequence[bytes]) -> Reply:
-        if not all(key_of(each) for each in args):
+        if not all(key_of(pattern) for pattern in args):
             raise RefusalError(f"ERR the pattern does not match the only channel, '{KEYS[0].decode()}'")
         return self._enter(b"psubscribe", b"pmessage", args)
 
@@ -54,7 +56,7 @@ class Listener:
 
     def _leave(self, command: bytes, kind: bytes, names: Sequence[bytes]) -> Reply:
         replies = Several()
-        for name in names or [name for each, name in self._channels if each == kind]:
+        for name in names or [name for subscribed, name in self._channels if subscribed == kind]:
             self._channels.pop((kind, name), None)
             replies.append(Push([command, name, len(self._channels)]))
         if not replies:  # every command needs a reply
@@ -69,7 +71,8 @@ class Listener:
 
         Reads are not tracked individually: every change sends an invalidation.
         """
-        chosen, prefixes = {args[0].upper()}, []
+        chosen = {args[0].upper()}
+        prefixes = []
         options = args[1:]
         while options:
             match options[0].upper(), *options[1:]:
@@ -125,7 +128,8 @@ class Listener:
 
     def take_notifications(self) -> Reply:
         """Return the pending notifications, possibly none, and mark them as sent."""
-        replies, last = Several(), self._database.last_change.tag
+        replies = Several()
+        last = self._database.last_change.tag
         if last != self._known:
             self._known = last
             if self._tracked and self.resp3 and last != self._own:
@@ -137,7 +141,8 @@ class Listener:
         """Revert to RESP 2, with no subscriptions or tracking."""
         self.resp3 = False
         self._channels.clear()
-        self._tracked, self._tracking = [], frozenset()
+        self._tracked = []
+        self._tracking = frozenset()
         self.close()
 
     def close(self) -> None:

@@ -48,13 +48,17 @@ def encode(reply: Reply, *, resp3: bool) -> bytes:
     if reply is None:
         return b"_\r\n" if resp3 else b"$-1\r\n"
     if isinstance(reply, dict):
-        items = [each for pair in reply.items() for each in pair]
+        items = [item for pair in reply.items() for item in pair]
         head = b"%%%d\r\n" % len(reply) if resp3 else b"*%d\r\n" % len(items)
     else:
         items = reply
-        head = b">%d\r\n" if resp3 and isinstance(reply, Push) else b"*%d\r\n"
-        head = b"" if isinstance(reply, Several) else head % len(items)
-    return head + b"".join([encode(each, resp3=resp3) for each in items])
+        if isinstance(reply, Several):
+            head = b""
+        elif resp3 and isinstance(reply, Push):
+            head = b">%d\r\n" % len(items)
+        else:
+            head = b"*%d\r\n" % len(items)
+    return head + b"".join([encode(item, resp3=resp3) for item in items])
 
 
 def encode_error(text: str) -> bytes:
@@ -63,8 +67,11 @@ def encode_error(text: str) -> bytes:
 
 
 class Requests:
+    """An incremental parser for a client's requests."""
+
     def __init__(self) -> None:
-        self._data, self._at = b"", 0  # bytes before `_at` have been consumed
+        self._data = b""
+        self._at = 0  # bytes before it have been consumed
         self._args: list[bytes] = []
         self._args_left = self._args_size = 0
 
@@ -92,15 +99,18 @@ class Requests:
                 if args and args[0].lower() in _HTTP:  # a web page could send commands in a request body
                     raise RemoteProtocolError("this is not an HTTP port")
                 return args
-            self._args, self._args_left = [], _number(line, ARGUMENTS_MAX, "arguments")
+            self._args = []
+            self._args_left = _number(line, ARGUMENTS_MAX, "arguments")
         return self._read_array()
 
     def _read_array(self) -> list[bytes] | None:
         """Continue parsing an array. Return its items, or None if some have not arrived."""
         data = self._data
         while self._args_left:
-            room, found = REQUEST_SIZE_MAX - self._args_size, _LENGTH.match(data, self._at)
-            if found is None or (length := int(found[1])) > room:
+            room = REQUEST_SIZE_MAX - self._args_size
+            found = _LENGTH.match(data, self._at)
+            length = 0 if found is None else int(found[1])
+            if found is None or length > room:
                 self._refuse_length(room)
                 return None
             end = found.end() + length
@@ -140,7 +150,8 @@ def _split(line: bytes) -> list[bytes]:
     """
     if b'"' not in line and b"'" not in line:
         return line.split()
-    args, at = [], 0
+    args = []
+    at = 0
     line = line.rstrip()
     while at < len(line):
         found = _INLINE_ARGUMENT.match(line, at)
@@ -148,7 +159,7 @@ def _split(line: bytes) -> list[bytes]:
             raise RemoteProtocolError("unbalanced quotes in request")
         double, single, plain = found.groups()
         if double is not None:
-            args.append(_ESCAPED.sub(lambda each: _unescaped(*each.groups()), double))
+            args.append(_ESCAPED.sub(lambda escape: _unescaped(*escape.groups()), double))
         else:
             args.append(plain if single is None else single.replace(b"\\'", b"'"))
         at = found.end()
@@ -160,6 +171,7 @@ def _unescaped(code: bytes | None, character: bytes) -> bytes:
 
 
 def _number(line: bytes, number_max: int, what: str) -> int:
+    """Parse the number that follows a line's type byte."""
     digits = line[1:]
     if not digits.isdigit():
         raise RemoteProtocolError("expected a number after * or $")

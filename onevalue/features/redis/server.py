@@ -60,7 +60,9 @@ class RedisService(ClientsService):
         database.store.observe(lambda _: self._fan_out.notify() if database.listeners else None)
 
     def tokens_changed(self) -> None:
-        before, self._tokens = self._tokens, self.database.tokens()
+        """Disconnect the clients whose token has been revoked or changed."""
+        before = self._tokens
+        self._tokens = self.database.tokens()
         for session, connection in list(self.connections.items()):
             if not agree(before, self._tokens, session.token):
                 connection.abort()
@@ -73,6 +75,7 @@ class RedisService(ClientsService):
     # Clients
 
     def buildProtocol(self, addr: IAddress | None) -> "Connection | None":
+        """Return the protocol for a new client, or None to reject it if there are too many."""
         return Connection(self) if self.admits(addr) else None
 
     def _notify(self, session: RedisSession) -> None:
@@ -173,7 +176,8 @@ class Connection(ClientConnection):
 
     def _serve(self) -> None:
         """Handle buffered requests until one has to wait or the time slice ends."""
-        turn, requests = self._service.turn, self._requests
+        turn = self._service.turn
+        requests = self._requests
         turn.begin_work()
         self._is_serving = True
         try:
@@ -293,6 +297,7 @@ class Connection(ClientConnection):
         self.abort()
 
     def _close(self) -> None:
+        """Close the connection once pending output is flushed."""
         if not self._ended:
             self._end()
             self.transport.unregisterProducer()
@@ -300,6 +305,7 @@ class Connection(ClientConnection):
             self.transport.loseConnection()
 
     def _end(self) -> None:
+        """Stop handling requests and sending notifications."""
         self._ended = True
         self._session.close()
         self._count_size()
