@@ -68,7 +68,7 @@ ends it."""
 def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if options.back == bool(options.value):
         raise UsageError("pass either a new value or --back")
-    options.check = [split_command("--check", each, err) for each in options.check or ()]
+    options.check = [split_command("--check", command, err) for command in options.check or ()]
     assignments = assignments_in(options.value)
     nodes = nodes_of(options, writes=True)
     if options.back:
@@ -116,7 +116,8 @@ def roll_back(nodes: Nodes, message: str | None) -> Reading:
                 return reading(nodes.write(request, proposed))
             except OutcomeOpenError:
                 with suppress(ClientError, RemoteProtocolError):
-                    if _is_rolled_back(whole.state, (after := nodes.whole()).state):  # no matter by whom
+                    after = nodes.whole()
+                    if _is_rolled_back(whole.state, after.state):  # no matter by whom
                         return after
                 raise
         time.sleep(QUERY_PAUSE_S)
@@ -136,7 +137,7 @@ def _warn(keys: dict[Path, Value], old: Value, new: Value, err: TextIO) -> None:
     missed = warn_about_missed_flags(keys, old, flags)
     err.write(flags.getvalue().replace(": onevalue set ", ", roll out "))
     others = {path: value for path, value in keys.items() if path not in missed}
-    err.writelines(f"onevalue: rolling out, and {each}\n" for each in key_warnings(others, old, new_keys=False))
+    err.writelines(f"onevalue: rolling out, and {warning}\n" for warning in key_warnings(others, old, new_keys=False))
     warn_of_types(old, new, "rolling out", err)
 
 

@@ -40,6 +40,7 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
 
 
 def hosts_of(store: Store) -> list[str] | None:
+    """Return the hosts that have the new value, or None if there is no rollout."""
     stage = store.current.stage
     return None if stage is None else [*stage.on]
 

@@ -28,9 +28,10 @@ class Replies(NamedTuple):
 
 
 def members_of(nodes: Nodes) -> list[Document]:
+    """Return the cluster's members. Raise RemoteProtocolError if the response is invalid."""
     found = document_of(nodes.read("/v1/members")).get("members")
     try:
-        return [each for each in found or () if each["name"] and each["status"] and each["tags"] is not None]
+        return [member for member in found or () if member["name"] and member["status"] and member["tags"] is not None]
     except (KeyError, TypeError):
         raise RemoteProtocolError("invalid response: expected a list of members") from None
 

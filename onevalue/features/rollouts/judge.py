@@ -145,11 +145,15 @@ class Judge:
         window_s = loop_window_s(self._programs, now)
         for group, added_s, streams in self._staged(rollout):
             since_s = max(added_s, now - window_s)
-            if may_be_looping(streams, since_s) and (exits := crash_loop(runs_of(streams), since_s, now)):
-                host, count = Counter(run.stream.stage_host for run in exits).most_common(1)[0]
-                yield f"{_shown(group)} on {host} has restarted {count} times with the new value"
-            if not frozen.isdisjoint(streams) and (stream := self._freeze(streams, frozen, added_s)):
-                yield f"{_shown(group)} on {stream.stage_host} has stopped responding with the new value"
+            if may_be_looping(streams, since_s):
+                exits = crash_loop(runs_of(streams), since_s, now)
+                if exits:
+                    host, count = Counter(run.stream.stage_host for run in exits).most_common(1)[0]
+                    yield f"{_shown(group)} on {host} has restarted {count} times with the new value"
+            if not frozen.isdisjoint(streams):
+                stream = self._freeze(streams, frozen, added_s)
+                if stream:
+                    yield f"{_shown(group)} on {stream.stage_host} has stopped responding with the new value"
 
     def _freeze(self, streams: Sequence[OwnStream], frozen: set[OwnStream], added_s: float) -> OwnStream | None:
         """Return one of a group's frozen programs, if half of those that used to respond are frozen."""

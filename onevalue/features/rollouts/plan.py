@@ -42,6 +42,8 @@ class EmptyStageError(OneValueError):
 
 @dataclass(frozen=True, slots=True)
 class Begin:
+    """Step: give the new value to these hosts."""
+
     on: tuple[str, ...]
 
 
@@ -77,6 +79,8 @@ class Finish:
 
 @dataclass(frozen=True, slots=True)
 class RollBack:
+    """Step: restore the old value on all hosts."""
+
     why: str
 
 
@@ -128,18 +132,23 @@ def check_stages(wanted: Sequence[str], hosts: Mapping[str, Mapping[str, str]]) 
         percent = _PERCENT.fullmatch(text)
         if not percent and re.fullmatch(r"[0-9.]+|[^=]*%.*", text) and not _matching(text, hosts):
             raise EmptyStageError(f"{text} is neither a host nor a whole percentage from 1% to 100%")
-        if (int(percent[1]) if percent else 99) < reached:
+        share = int(percent[1]) if percent else 99  # a tag or a name may follow any percentage but 100%
+        if share < reached:
             raise EmptyStageError(f"{text} comes after {reached}%. Stages are cumulative, so list the smallest first")
-        reached = int(percent[1]) if percent else reached
+        if percent:
+            reached = share
 
 
 def unmatched_stages(wanted: Sequence[str], hosts: Mapping[str, Mapping[str, str]]) -> list[str]:
+    """Return the tags and names in `wanted` that match no host. `stages_of` skips them."""
     return [text for text in dict.fromkeys(wanted) if not (_PERCENT.fullmatch(text) or _matching(text, hosts))]
 
 
 def _matching(text: str, hosts: Mapping[str, Mapping[str, str]]) -> set[str]:
     key, is_tag, tag = text.partition("=")
-    return {name for name, tags in hosts.items() if (tags.get(key) == tag if is_tag else name == text)}
+    if is_tag:
+        return {name for name, tags in hosts.items() if tags.get(key) == tag}
+    return {name for name in hosts if name == text}
 
 
 def plan(
@@ -281,6 +290,7 @@ def _problem(status: HostStatus | None, reports: bool, rollout_id: str) -> str:
     if status.rollout != rollout_id:
         return "does not have the new value"
     if status.works is None:
-        return "has not reported that it works with the new value" if reports or status.report is not None else ""
+        is_expected = reports or status.report is not None
+        return "has not reported that it works with the new value" if is_expected else ""
     # Omit the report's reason: it may come from a client without a token, and this text goes into the history.
     return "" if status.works else FAILS

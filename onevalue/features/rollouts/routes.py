@@ -47,7 +47,8 @@ class RolloutRoutes:
         return await self._respond(request, write, force=forced(request), is_dry_run=True)
 
     def _stage_write(self, request: IRequest, writer: Operations) -> Write:
-        body, context = Body(request, ("on", "next", "id", "old")), self._context
+        body = Body(request, ("on", "next", "id", "old"))
+        context = self._context
         if not body.strings("on") or not body.has("next"):
             raise ProblemError(400, "a stage needs host names in `on`, and the new value (an object) in `next`")
         rollout_id = _valid_id(body.text("id")) if body.has("id") or body.has("old") else ""
@@ -62,7 +63,8 @@ class RolloutRoutes:
     async def add_hosts(self, request: IRequest) -> bytes:
         """Add the hosts listed in the request's `on` field to the rollout with the given `id`."""
         body = Body(request, ("id", "on"))
-        rollout_id, hosts = _valid_id(body.text("id")), self._hosts(body)
+        rollout_id = _valid_id(body.text("id"))
+        hosts = self._hosts(body)
         if not (hosts and all(hosts)):
             raise ProblemError(400, "on must list the names of the hosts to add")
         write = partial(add_hosts, self._context.writer, rollout_id, hosts)
@@ -97,8 +99,9 @@ class RolloutRoutes:
         self, request: IRequest, write: Write, *, force: bool = False, is_dry_run: bool = False
     ) -> bytes:
         options = WriteOptions(condition_of(request), force=force)
+        perform = self._writes.dry_run if is_dry_run else self._writes.execute
         try:
-            return await (self._writes.dry_run if is_dry_run else self._writes.execute)(request, write, options)
+            return await perform(request, write, options)
         except (NoRolloutError, UnfitRolloutError) as error:
             status = 404 if isinstance(error, NoRolloutError) else 409
             raise ProblemError(status, str(error), extras={"current": self._context.store.current}) from None
@@ -112,23 +115,29 @@ class RolloutRoutes:
         return hosts
 
     def _can_read(self, names: Collection[str]) -> bool:
-        context, membership = self._context, self._context.membership
+        """Return whether a node runs on any of these hosts. One that does not respond counts too."""
+        context = self._context
+        membership = self._context.membership
         if context.name in names or context.writer.not_ready or membership.problem():
             return True  # it may not know the members yet; the writer reports why
-        return any(each.name in names and HTTP_TAG in each.tags for each in membership.members())
+        return any(member.name in names and HTTP_TAG in member.tags for member in membership.members())
 
     def applied(self, request: IRequest) -> bytes:
         """Record a local program's report on whether it works with the value."""
         body = Body(request, ("etag", "ok", "reason"))
-        etag, ok = body.text("etag"), body.optional("ok", (bool,), None)
+        etag = body.text("etag")
+        ok = body.optional("ok", (bool,), None)
         if not re.fullmatch(ETAG, etag):
             raise ProblemError(400, "etag must be the ETag returned by GET /v1/value.json")
         if ok is None:
             raise ProblemError(400, "ok is missing: true if the program has applied the value, otherwise false")
         reason = "".join(char if char.isprintable() else " " for char in body.optional("reason", (str,), ""))
-        context, tag = self._context, etag.removeprefix("W/").strip('"')
-        current, scope = context.store.current, context.access.scope_of(request)
-        stage, is_anonymous = current.stage, context.access.is_anonymous(request)
+        context = self._context
+        tag = etag.removeprefix("W/").strip('"')
+        current = context.store.current
+        scope = context.access.scope_of(request)
+        stage = current.stage
+        is_anonymous = context.access.is_anonymous(request)
         report = Report(tag, ok, shortened(reason, REASON_SIZE_MAX), is_anonymous, binds_later_rollouts=scope is None)
         if scope is not None and not ok:
             if stage is not None and context.name in stage.on:
