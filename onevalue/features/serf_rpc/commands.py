@@ -57,6 +57,8 @@ class HangUpError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Reply:
+    """The response to a command. `error` is "" on success, and `then` is called after the response has been written."""
+
     error: str = ""
     body: bytes = b""
     then: Callable[[], object] | None = None
@@ -143,11 +145,13 @@ class Commands:
 
     async def _encode_members(self, wanted: Callable[[SerfMember], bool]) -> Reply:
         """Encode a snapshot of the matching members, a few per scheduler step."""
-        members, encoded = self._side.members(), list[bytes]()
+        members = self._side.members()
+        encoded: list[bytes] = []
         for start in range(0, len(members), MEMBERS_PER_STEP):
             await next_turn(self._turns)
             for member in filter(wanted, members[start : start + MEMBERS_PER_STEP]):
-                encoded.append(rpc.encode(rpc_member(member, self._side.versions(member.name))))
+                versions = self._side.versions(member.name)
+                encoded.append(rpc.encode(rpc_member(member, versions)))
         return Reply("", rpc.encode_members(encoded))
 
     def _coordinate(self, body: rpc.GetCoordinate) -> MaybeReply:
@@ -243,7 +247,8 @@ class _ClientQuery:
 
     def begin(self) -> None:
         """Flush the buffered records and start streaming, now that the reply has been written."""
-        early, self._early = self._early or [], None
+        early = self._early or []
+        self._early = None
         for update in early:
             self._on_update(update)
 

@@ -41,6 +41,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
 
 
 def exposure(address: Address, *, has_key: bool) -> list[str]:
+    """Return a security warning if `address` is reachable from other hosts."""
     if is_loopback(address[0]) or address[0] == "localhost":
         return []
     where = f"the agent RPC on {host_port(*address)}"

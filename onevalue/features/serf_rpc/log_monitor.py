@@ -68,7 +68,11 @@ class LogMonitor:
                 watcher(line)
         key = object()
         self._watchers[key] = (least, watcher)
-        return lambda: self._watchers.pop(key, None) and None
+
+        def unsubscribe() -> None:
+            self._watchers.pop(key, None)
+
+        return unsubscribe
 
     def _add(self, line: tuple[int, str]) -> None:
         self._lines.append(line)

@@ -115,6 +115,7 @@ class RpcService(ClientsService):
         self.abort_all()
 
     def buildProtocol(self, addr: IAddress | None) -> "RpcConnection | None":  # noqa: ARG002  # Factory's signature
+        """Return the protocol for a new client, or None to reject it if there are too many."""
         if len(self.connections) >= CONNECTIONS_MAX or not self.running:
             self.events["clients_refused"] += 1
             return None
@@ -139,6 +140,8 @@ class RpcService(ClientsService):
 
 @implementer(IHalfCloseableProtocol)
 class RpcConnection(Protocol):
+    """The server side of one connection."""
+
     transport: Any  # ITransport lacks methods that every transport has
     _log = Logger()
 
@@ -205,7 +208,8 @@ class RpcConnection(Protocol):
 
     async def _handle(self, header: rpc.RequestHeader) -> None:
         """Handle one request. Even rejections go through the scheduler, since thousands could stall the reactor."""
-        kind, error = rpc.REQUESTS.get(header.command), self._why_refused(header.command)
+        kind = rpc.REQUESTS.get(header.command)
+        error = self._why_refused(header.command)
         if not error:
             body = None if kind is None else rpc.decode(kind, await self._incoming.next())
             self._service.requests[header.command] += 1
@@ -222,6 +226,7 @@ class RpcConnection(Protocol):
             self.close_when_flushed()
 
     def _why_refused(self, command: str) -> str:
+        """Return why the client may not send this command now, or ""."""
         if not self._handshake_done and command != "handshake":
             return rpc.ErrorText.HANDSHAKE_REQUIRED
         if self._service.key and not self._authenticated and command not in {"handshake", "auth"}:
@@ -247,7 +252,8 @@ class RpcConnection(Protocol):
     def _respond(self, header: rpc.RequestHeader, reply: Reply) -> None:
         if self._ended:
             return
-        self._service.events["refused"] += bool(reply.error)
+        if reply.error:
+            self._service.events["refused"] += 1
         self._outgoing.respond(rpc.encode(rpc.ResponseHeader(reply.error, header.seq)) + reply.body)
         if reply.then is not None:
             reply.then()

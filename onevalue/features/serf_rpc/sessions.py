@@ -30,6 +30,8 @@ Stop = Callable[[], None]  # ends a stream, monitor or query, so that it sends n
 
 
 class RpcSession:
+    """One client's streams, monitor and queries. `seconds` is the reactor's clock."""
+
     def __init__(self, send_record: Callable[[int, bytes], None], seconds: Callable[[], float]) -> None:
         self.send_record = send_record
         self._seconds = seconds
@@ -77,7 +79,8 @@ class RpcSession:
         if seq in self._streams:
             self._streams.pop(seq)()
         if self._monitor is not None and self._monitor[0] == seq:
-            (_, stop), self._monitor = self._monitor, None
+            _, stop = self._monitor
+            self._monitor = None
             stop()
 
     # Outgoing queries
@@ -91,14 +94,19 @@ class RpcSession:
         """Register a query, so that `close` ends it. Return a function to unregister the query when it completes."""
         key = object()
         self._queries[key] = stop
-        return lambda: self._queries.pop(key, None) and None
+
+        def unregister() -> None:
+            self._queries.pop(key, None)
+
+        return unregister
 
     # Incoming queries
 
     def receive(self, received: ReceivedQuery) -> int:
         """Register an incoming query, and return the id for responding to it before its deadline."""
         now = self._seconds()
-        for number in [each for each, old in self._received.items() if old is not None and old.deadline < now]:
+        expired = [number for number, old in self._received.items() if old is not None and old.deadline < now]
+        for number in expired:
             del self._received[number]
         if len(self._received) >= RECEIVED_MAX:
             del self._received[next(iter(self._received))]
@@ -186,14 +194,14 @@ class EventFilter:
 
     def __init__(self, text: str) -> None:
         self._wanted: dict[tuple[str, str], None] = {}
-        for each in (text or "*").split(","):
-            kind, colon, name = each.partition(":")
-            if kind not in {rpc.USER, rpc.QUERY} and (colon or each not in {"*", *rpc.MEMBER_EVENTS}):
+        for item in (text or "*").split(","):
+            kind, colon, name = item.partition(":")
+            if kind not in {rpc.USER, rpc.QUERY} and (colon or item not in {"*", *rpc.MEMBER_EVENTS}):
                 raise LocalProtocolError(rpc.ErrorText.INVALID_FILTER)
             self._wanted[kind, name] = None
 
     def matches(self, kind: str, name: str = "") -> bool:
-        return any(each in self._wanted for each in (("*", ""), (kind, ""), (kind, name)))
+        return any(key in self._wanted for key in (("*", ""), (kind, ""), (kind, name)))
 
 
 class MemberPatterns:
@@ -214,7 +222,7 @@ class MemberPatterns:
         return (
             (self._status is None or self._status.found_in(member.status.name.lower()))
             and (self._name is None or self._name.found_in(member.name))
-            and all(each.found_in(member.tags.get(tag, "")) for tag, each in self._tags.items())
+            and all(expression.found_in(member.tags.get(tag, "")) for tag, expression in self._tags.items())
         )
 
 
