@@ -41,7 +41,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         sleeps=config.task_voters == config.voters,
         copied=bool(world.home.differences(last_home)),
         admitted=partial(journal.save_home, world.home.text),
-        peers=lambda: [each.name for each in parts.fleet.up() if each.name != config.name],
+        peers=lambda: [member.name for member in parts.fleet.up() if member.name != config.name],
     )
     parts.health.checks.append(service.problems)
     return Feature(

@@ -11,12 +11,14 @@ from onevalue.health.checks import ObservedProblem
 
 def voter_problems(decider: Decider, is_present: Callable[[str], bool], pending: str | None) -> Iterator[Problem]:
     """Yield the problems of the task voters. `pending` is the reason why this voter is not voting yet, if any."""
-    host, readiness = decider.voting.me.name, decider.readiness
+    host = decider.voting.me.name
+    readiness = decider.readiness
     away = [name for name in decider.voting.names if name != host and not is_present(name)]
     if away:
         who = f"task voter {away[0]} is" if len(away) == 1 else f"task voters {', '.join(away)} are"
         yield Problem(f"{who} down", f"start {', '.join(away)}, or correct --task-voters")
-    if why := pending or (decider.votes and decider.running and decider.not_ready):
+    why = pending or (decider.votes and decider.running and decider.not_ready)
+    if why:
         yield Problem(f"tasks cannot run on {host}: {why}", here=True)
     elif decider.votes and decider.running:
         for name in readiness.silent:
@@ -26,6 +28,7 @@ def voter_problems(decider: Decider, is_present: Callable[[str], bool], pending:
 
 
 def capacity_problems(decider: Decider, now: float) -> Iterator[Problem]:
+    """Yield a problem if the task list that this voter has accepted is nearly full."""
     vote = decider.voting.vote
     state = vote.epoch.base if vote.proposal is None else vote.proposal.state
     if state is None or not isinstance(state.value, dict):

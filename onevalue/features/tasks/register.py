@@ -60,6 +60,7 @@ class Run(NamedTuple):
 
     @classmethod
     def of(cls, document: Document, name: str) -> Self | None:
+        """Return the last run of a task, or None if there is no such task."""
         entry = document.get(name)
         return cls(*entry[: len(cls._fields)]) if isinstance(entry, list) else None  # type: ignore[arg-type]  # written by `_with`
 
@@ -112,11 +113,12 @@ def decide(document: Document, request: TaskRequest, host: str, now: int) -> Doc
 
 
 def unexpired(document: Document, now: float) -> Document:
-    return {
-        name: entry
-        for name, entry in document.items()
-        if not ((run := Run.of(document, name)) and run.has_expired(now))
-    }
+    kept = {}
+    for name, entry in document.items():
+        run = Run.of(document, name)
+        if run is None or not run.has_expired(now):
+            kept[name] = entry
+    return kept
 
 
 def usage(document: Document) -> float:

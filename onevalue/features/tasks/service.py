@@ -143,6 +143,7 @@ class Tasks(Service):
             self._wake()
 
     def stopService(self) -> Deferred[None]:
+        """Stop voting, and fire when the journal is closed."""
         super().stopService()
         self._admission.stopService()
         if self.decider.running:
@@ -204,14 +205,18 @@ class Tasks(Service):
 
         A non-voter only learns that consensus is unavailable when it contacts a voter.
         """
-        if self.decider.votes and (why := self.decider.not_ready) is not None:
+        if not self.decider.votes:
+            return
+        why = self.decider.not_ready
+        if why is not None:
             raise NotReadyError(why, RETRY_AFTER_S)
 
     async def _commit(self, request: TaskRequest) -> Document:
         self._require_voters()
 
         def change(base: State) -> State:
-            before, now = _document(base.value), self._wall_clock()
+            before = _document(base.value)
+            now = self._wall_clock()
             after = decide(before, request, self._host, int(now))
             if after is before:
                 raise _UnchangedError(before)
@@ -252,7 +257,8 @@ class Tasks(Service):
         if not body.startswith(_SHOW):
             return await self.decider.receive(body)
         query = load_json(body, "a call")
-        if not isinstance(query, dict) or not isinstance(name := query.get("show"), str):
+        name = query.get("show") if isinstance(query, dict) else None
+        if not isinstance(name, str):
             raise RemoteProtocolError("show must be a task name")
         return canonical(_document(self._store.current.value).get(name))
 
