@@ -84,12 +84,13 @@ def token(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         write_json(document, out)
     else:
         head = ("NAME", "WRITE", "ROLLOUT", "EXPIRES", "CREATED", "BY")
-        out.write(table(head, [_row(each) for each in document["tokens"]]))
+        out.write(table(head, [_row(grant) for grant in document["tokens"]]))
     return Exit.DONE
 
 
 def _create(nodes: Nodes, options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    write, rollout = options.write or [], options.rollout or []
+    write = options.write or []
+    rollout = options.rollout or []
     value = nodes.whole().value
     scopes: dict[str, Value] = {"write": [*map(path_text, write)], "rollout": [*map(path_text, rollout)]}
     body = canonical({"name": options.name, **scopes, "expires_s": options.expires})
@@ -135,7 +136,9 @@ def _name_or_digest(name: str) -> str:
         if len(given.split()) != 1:
             raise UsageError("standard input must contain exactly one token")
         return BY_DIGEST + sha256(given.strip()).hexdigest()
-    return BY_DIGEST + sha256(name.encode()).hexdigest() if _TOKEN.fullmatch(name) else name
+    if _TOKEN.fullmatch(name):
+        return BY_DIGEST + sha256(name.encode()).hexdigest()
+    return name
 
 
 def _send(nodes: Nodes, route: str, body: bytes, message: str | None, done: str) -> Document:

@@ -35,10 +35,12 @@ class Grant:
     created_by: str = ""
 
     def has_expired(self, now: float) -> bool:
+        """Return whether the token has expired at this wall-clock time."""
         return self.expires is not None and self.expires <= now
 
     @property
     def scope_text(self) -> str:
+        """The scopes, as the options of `onevalue token create`."""
         scopes = (("--write", self.write), ("--rollout", self.rollout))
         return " ".join(f"{option} {path_text(path)}" for option, paths in scopes for path in paths) or "read-only"
 
@@ -54,6 +56,7 @@ class Grant:
 
     @property
     def text(self) -> str:
+        """The grant as it is stored and replicated."""
         return canonical(self.to_json()).decode()
 
 
@@ -70,7 +73,7 @@ def parse_grant(text: str) -> Grant | None:
                 "created_by": str(by),
                 **rest,
             } if NAME.fullmatch(name) and not rest:
-                writes, rollouts = (tuple(path_of(str(each)) for each in paths) for paths in (write, rollout))
+                writes, rollouts = (tuple(path_of(str(path)) for path in paths) for paths in (write, rollout))
                 return Grant(name=name, write=writes, rollout=rollouts, expires=expires, created=created, created_by=by)
     except (ValueError, PathError):
         pass

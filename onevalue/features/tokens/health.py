@@ -28,13 +28,14 @@ class TokenHealth:
         self._fleet = fleet
 
     def digests(self) -> Mapping[str, str]:
+        """Return the digest of this node's token file, for its status response."""
         return {TOKEN_FILE: _digest_of(self._access.tokens)} if self._registry.ledger.entries else {}
 
     def problems(self) -> Iterator[Problem]:
         """Yield a problem for hosts without a token file, and one for those whose file differs from most."""
         if not self._registry.ledger.entries:
             return
-        others = [each for each in self._fleet.up() if each.name != self._name]
+        others = [member for member in self._fleet.up() if member.name != self._name]
         files = {self._name: _digest_of(self._access.tokens)}
         for member in others:
             response = self._fleet.last_response(member.name)

@@ -6,7 +6,7 @@ A record is stored under its own hash. It is not a grant, so release 0.3 replica
 import json
 from hashlib import sha256
 
-from onevalue.document.values import canonical
+from onevalue.document.values import Value, canonical
 from onevalue.features.tokens.ledger import GRANT_SIZE_MAX, Entries
 from onevalue.store.journal.records import Action
 
@@ -17,11 +17,18 @@ def subject_of(name: str) -> str:
 
 def record_of(host: str, action: Action) -> Entries:
     """Return the ledger entry for an action. If it is too large, omit the scopes, and then also the message."""
-    old, new = (each | {"write": ["…"], "rollout": ["…"]} if isinstance(each, dict) else None for each in action[-2:])
-    brief = action._replace(old=old, new=new)
-    texts = (canonical([host, *each]) for each in (action, brief, brief._replace(message="…")))
-    text = next((each for each in texts if len(each) <= GRANT_SIZE_MAX), None)
-    return {} if text is None else {sha256(text).hexdigest(): text.decode()}
+    brief = action._replace(old=_without_scopes(action.old), new=_without_scopes(action.new))
+    for candidate in (action, brief, brief._replace(message="…")):
+        text = canonical([host, *candidate])
+        if len(text) <= GRANT_SIZE_MAX:
+            return {sha256(text).hexdigest(): text.decode()}
+    return {}
+
+
+def _without_scopes(permissions: Value) -> Value:
+    if not isinstance(permissions, dict):
+        return None
+    return permissions | {"write": ["…"], "rollout": ["…"]}
 
 
 def parse_record(text: str) -> tuple[str, Action] | None:

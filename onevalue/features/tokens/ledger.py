@@ -46,6 +46,7 @@ class Ledger:
         return f"{self._hash:016x}" if self.entries else ""
 
     def merge(self, entries: Mapping[str, str]) -> Entries:
+        """Merge entries into the ledger, and return those that changed it."""
         changed: Entries = {}
         for digest, text in entries.items():
             old = self.entries.get(digest)
@@ -60,6 +61,7 @@ class Ledger:
         return changed
 
     def hashes(self) -> dict[str, str]:
+        """Return the hash of each bucket that has entries."""
         return {bucket: f"{number:016x}" for bucket, number in self._buckets.items()}
 
     def differing(self, theirs: Mapping[str, str], known: Collection[tuple[str, str]] = ()) -> Entries:
@@ -69,7 +71,8 @@ class Ledger:
         size = 0
         # Whole buckets, in order: those that are exchanged become equal, and make room for the next ones.
         for digest in sorted(digest for digest in self.entries if digest[:_BUCKET_LENGTH] in buckets):
-            if (digest, text := self.entries[digest]) not in known:
+            text = self.entries[digest]
+            if (digest, text) not in known:
                 size += len(digest) + len(text.encode())
                 if size > BATCH_SIZE_MAX:
                     break

@@ -60,7 +60,8 @@ class Registry(Service):
         self._pace = pace
         self._changed = changed
         self._tokens: dict[str, IssuedToken] = {}
-        self._valid_from, self._valid_until = -inf, inf  # between these times, no token expires
+        self._valid_from = -inf  # no token expires between these two times
+        self._valid_until = inf
         self._timer: IDelayedCall | None = None
 
     def load(self, *, trusts_grants: bool = True) -> None:
@@ -108,7 +109,8 @@ class Registry(Service):
         for digest, text in changed.items():
             self.grants.pop(digest, None)
             self._tokens.pop(digest, None)
-            if text != REVOKED and (grant := parse_grant(text)) is not None:
+            grant = None if text == REVOKED else parse_grant(text)
+            if grant is not None:
                 self.grants[digest] = grant
                 right = Right.WRITE if grant.write or grant.rollout else Right.READ
                 # Each token has its own limit, so that one cannot suppress the lines about another.
@@ -128,15 +130,16 @@ class Registry(Service):
         valid = (digest for digest, grant in self.grants.items() if self.is_enabled and not grant.has_expired(now))
         self._access.issue({bytes.fromhex(digest): self._tokens[digest] for digest in valid})
         deadlines = [grant.expires for grant in self.grants.values() if grant.expires is not None]
-        self._valid_from = max((each for each in deadlines if each <= now), default=-inf)
-        self._valid_until = min((each for each in deadlines if each > now), default=inf)
+        self._valid_from = max((deadline for deadline in deadlines if deadline <= now), default=-inf)
+        self._valid_until = min((deadline for deadline in deadlines if deadline > now), default=inf)
         self._check_expiry()
 
     def _check_expiry(self) -> None:
         cancel(self._timer)
         if not self.running or (self._valid_from, self._valid_until) == (-inf, inf):
             return
-        if self._valid_from <= (now := self._wall_clock()) < self._valid_until:
+        now = self._wall_clock()
+        if self._valid_from <= now < self._valid_until:
             self._timer = self._reactor.callLater(min(self._valid_until - now, EXPIRY_CHECK_S), self._check_expiry)
         else:
             self._publish()

@@ -35,11 +35,14 @@ class TokenRoutes:
     def list_tokens(self, request: IRequest) -> bytes:
         now = self._context.wall_clock()
         grants = sorted(self._registry.grants.values(), key=lambda grant: (grant.name, grant.created))
-        return respond_json(request, {"tokens": [g.to_json() | {"expired": g.has_expired(now)} for g in grants]})
+        return respond_json(
+            request, {"tokens": [grant.to_json() | {"expired": grant.has_expired(now)} for grant in grants]}
+        )
 
     async def create_token(self, request: IRequest) -> bytes:
         """Create a token, and respond with it when the reachable hosts have stored its grant."""
-        now, client = self._context.wall_clock(), with_client(request, self._context.access)
+        now = self._context.wall_clock()
+        client = with_client(request, self._context.access)
         grant = _grant_in(Body(request, ("name", "write", "rollout", "expires_s")), now, client.author)
         self._require_ready()
         _check_scopes((*grant.write, *grant.rollout), self._context.store.current.value)
@@ -50,7 +53,7 @@ class TokenRoutes:
         if len(self._registry.ledger.entries) - len(self._registry.history) >= ISSUED_MAX:
             raise ProblemError(409, f"this cluster has created {ISSUED_MAX} tokens, which is the limit")
         expired = self._registry.named(grant.name)
-        if not all(each.has_expired(now) for each in expired.values()):
+        if not all(old.has_expired(now) for old in expired.values()):
             raise ProblemError(409, f"a token named {grant.name} exists. Revoke it first, or choose another name")
         token = PREFIX + secrets.token_hex(SECRET_SIZE)
         entries = {**dict.fromkeys(expired, REVOKED), digest_of(token.encode()).hex(): grant.text}
@@ -60,7 +63,8 @@ class TokenRoutes:
 
     async def revoke_token(self, request: IRequest, token_name: str) -> bytes:
         """Revoke the tokens with this name, digest or text, and respond with the hosts that do not know yet."""
-        now, client = self._context.wall_clock(), with_client(request, self._context.access)
+        now = self._context.wall_clock()
+        client = with_client(request, self._context.access)
         self._require_ready()
         is_digest = token_name.startswith(BY_DIGEST)
         digest = token_name.removeprefix(BY_DIGEST) if is_digest else digest_of(token_name.encode()).hex()
@@ -69,8 +73,8 @@ class TokenRoutes:
         if not grants:
             raise ProblemError(404, await self._not_found(token_name, digest))
         actions = [
-            Action(now, client.author, client.message, subject_of(g.name), g.permissions(), None)
-            for g in grants.values()
+            Action(now, client.author, client.message, subject_of(grant.name), grant.permissions(), None)
+            for grant in grants.values()
         ]
         unreached = await self._commit(dict.fromkeys(grants, REVOKED), actions, "")
         return respond_json(request, {"name": found.name if found else token_name, "unreached": unreached})
@@ -84,21 +88,24 @@ class TokenRoutes:
             return ["no token is restored: this node needs --key-file and --token-file. Add them, and restore again"]
         await self._sync.catch_up(self._peers())
         known = registry.ledger.entries
-        added = [grant for key, text in entries.items() if key not in known and (grant := parse_grant(text))]
-        valid = [grant for grant in added if not grant.has_expired(now)]
+        added = [parse_grant(text) for key, text in entries.items() if key not in known]
+        valid = [grant for grant in added if grant is not None and not grant.has_expired(now)]
         revoked = [registry.grants[key] for key, text in entries.items() if text == REVOKED and key in registry.grants]
         notes = [f"the token {grant.name} becomes valid ({grant.scope_text})" for grant in valid]
         notes += (f"the token {grant.name} is revoked" for grant in revoked)
         actions = [Action(now, *credit, subject_of(grant.name), None, grant.permissions()) for grant in valid]
         actions += (Action(now, *credit, subject_of(grant.name), grant.permissions(), None) for grant in revoked)
         missing = {key: text for key, text in entries.items() if known.get(key) not in {text, REVOKED}}
-        if missing and not dry_run and (unreached := await self._commit(missing, actions, "Repeat the restore")):
-            notes.append(f"the tokens have not reached {listed_hosts(unreached)} yet")
+        if missing and not dry_run:
+            unreached = await self._commit(missing, actions, "Repeat the restore")
+            if unreached:
+                notes.append(f"the tokens have not reached {listed_hosts(unreached)} yet")
         return notes
 
     async def _not_found(self, name: str, digest: str) -> str:
         """Explain why there is no token to revoke. Never repeat `name`, which may be a secret."""
-        registry, tokens = self._registry, self._context.access.tokens
+        registry = self._registry
+        tokens = self._context.access.tokens
         if self._is_administrator(name) or (tokens and digest in map(bytes.hex, tokens.rights)):
             return "nothing was revoked: this token is in the token file. Remove it there on every host, and reload"
         unconfirmed = self._with_missing_hosts(await self._sync.out_of_sync(self._peers()))
@@ -110,11 +117,14 @@ class TokenRoutes:
             return "the token is revoked already. All hosts have every revocation"
         similar = get_close_matches(name, {grant.name for grant in registry.grants.values()}, 1)
         advice = f"Did you mean {similar[0]}?" if similar else "See `onevalue token list`."
-        return f"nothing was revoked: no such token. {advice}" + (hosts and f" It may still exist on {hosts}.")
+        if hosts:
+            advice += f" It may still exist on {hosts}."
+        return f"nothing was revoked: no such token. {advice}"
 
     def _is_administrator(self, name: str) -> bool:
         """Return whether the writes of a token with this name would be listed as those of an administrator."""
-        tokens, names = self._context.access.tokens, {name.casefold(), name.casefold().partition("@")[0]}
+        tokens = self._context.access.tokens
+        names = {name.casefold(), name.casefold().partition("@")[0]}
         return tokens is not None and any(
             tokens.rights[digest] is Right.WRITE and comment.casefold() in names
             for digest, comment in tokens.comments.items()
@@ -142,13 +152,15 @@ class TokenRoutes:
         return self._with_missing_hosts(unreached)
 
     def _peers(self) -> list[str]:
+        """Return the other hosts that are up and support tokens."""
         context = self._context
-        return [each.name for each in context.fleet.up() if each.name != context.name and KEYS_TAG in each.tags]
+        return [member.name for member in context.fleet.up() if member.name != context.name and KEYS_TAG in member.tags]
 
     def _with_missing_hosts(self, names: Sequence[str]) -> list[str]:
         """Add the hosts that cannot confirm. One that was rolled back keeps its grants until its next upgrade."""
-        context, hosts = self._context, self._context.fleet.hosts()
-        older = {each.name for each in context.fleet.up()} - {context.name, *self._peers()}
+        context = self._context
+        hosts = self._context.fleet.hosts()
+        older = {member.name for member in context.fleet.up()} - {context.name, *self._peers()}
         return sorted({*names, *older, *hosts.down, *hosts.left, *hosts.absent})
 
 

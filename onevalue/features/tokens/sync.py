@@ -51,6 +51,7 @@ class LedgerSync(Service):
         return "this node is still learning the cluster's tokens" if any(self._reconciling.values()) else None
 
     def stopService(self) -> Deferred[Any]:
+        """Cancel all calls, and fire when they have ended."""
         super().stopService()
         return DeferredList(self._in_flight.cancel())
 
@@ -87,8 +88,10 @@ class LedgerSync(Service):
         if not self._registry.is_enabled:
             raise NotReadyError(NEEDS_KEY, 60.0)
         entries, hashes = _parse(body)
-        if entries and (error := await self._registry.merge(entries)) is not None and hashes is None:
-            raise error  # a push must not count as stored
+        if entries:
+            error = await self._registry.merge(entries)
+            if error is not None and hashes is None:
+                raise error  # a push must not count as stored
         ledger = self._registry.ledger
         if hashes is None:
             return canonical({"entries": {}})
@@ -128,4 +131,4 @@ def _parse(body: bytes) -> tuple[Entries, Mapping[str, str] | None]:
     if not isinstance(message, dict) or not isinstance(hashes := message.get("hashes"), dict | None):
         raise RemoteProtocolError("a message about tokens must be an object with entries and hashes")
     entries = parse_entries(message.get("entries"))
-    return entries, None if hashes is None else {bucket: str(each) for bucket, each in hashes.items()}
+    return entries, None if hashes is None else {bucket: str(digest) for bucket, digest in hashes.items()}
