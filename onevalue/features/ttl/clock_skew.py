@@ -14,6 +14,8 @@ SAMPLES_MAX = 5  # maximum number of peers whose last clock reading is kept
 
 
 class ClockSkew:
+    """Checks this host's wall clock. `seconds` is a monotonic clock, and `hosts` returns the hosts that are up."""
+
     def __init__(
         self,
         name: str,
@@ -29,6 +31,7 @@ class ClockSkew:
         self._epochs: dict[str, float] = {}
 
     def sample(self, peer: str, clock: float) -> None:
+        """Record what a peer's wall clock shows now."""
         self._epochs.pop(peer, None)
         self._epochs = dict([*self._epochs.items(), (peer, clock - self._seconds())][-SAMPLES_MAX:])
 

@@ -13,7 +13,8 @@ from onevalue.replication.sync_messages import SyncMessage
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:  # noqa: ARG001  # it has no option
     """Hook into sync messages and health checks, and return the services that expire overrides and save timers."""
-    reactor, countdown = world.reactor, parts.countdown
+    reactor = world.reactor
+    countdown = parts.countdown
     skew = ClockSkew(
         parts.store.host, reactor.seconds, world.wall_clock, lambda: [host.name for host in parts.fleet.up()]
     )

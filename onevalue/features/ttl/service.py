@@ -42,6 +42,7 @@ class Expirer(Service):
         countdown.on_change = self._tick_soon
 
     def startService(self) -> None:
+        """Resume the timers that were saved in the journal."""
         super().startService()
         self._tick_soon()
 
@@ -96,6 +97,7 @@ class CountdownSaver(RepeatingService):
             self._tick()
 
     def stopService(self) -> None:
+        """Save the remaining times once more before shutdown."""
         super().stopService()
         self._tick()
 
