@@ -64,15 +64,18 @@ export class AuditView {
   }
 
   async load(cursor) {
-    const requestId = (this.requestId += 1);
+    const requestId = ++this.requestId;
     const { page } = this;
-    [this.tag, this.isPaged, this.isLoading] = [page.state.tag, cursor !== null, true];
+    this.tag = page.state.tag;
+    this.isPaged = cursor !== null;
+    this.isLoading = true;
     const since = Number(route.days) > 0 ? Math.max(0, Math.floor(page.now() - route.days * 86400)) : "";
     const all = { path: route.key, author: route.author, since, cursor, limit: PAGE_SIZE };
     const query = new URLSearchParams(Object.entries(all).filter(([, value]) => value));
     const found = await fetchBody(`v1/audit?${query}`).then(JSON.parse, (error) => error);
     if (requestId !== this.requestId) return;
-    [this.isLoading, this.loadedAt] = [false, performance.now()];
+    this.isLoading = false;
+    this.loadedAt = performance.now();
     if (found instanceof Error) {
       if (found.status !== 400) this.tag = undefined; // so that `render` tries again
       return setText("audit-note", sentence(`cannot load the history: ${found.message}`));
@@ -95,10 +98,13 @@ export class AuditView {
 function row(entry, now) {
   const { key, old_text: old, new_text: next, author, host, message, event, hosts_count: hosts } = entry;
   const details = [EVENTS[event] ?? event, hosts && `on ${counted(hosts, "host")}`];
-  const what =
-    event === "action"
-      ? element("p", { text: `${key} ${next === undefined ? "revoked" : "created"}`, title: next ?? old })
-      : changeLine({ path: key, old, new: next }, key !== (route.key || "."));
+  let what;
+  if (event === "action") {
+    const verb = next === undefined ? "revoked" : "created";
+    what = element("p", { text: `${key} ${verb}`, title: next ?? old });
+  } else {
+    what = changeLine({ path: key, old, new: next }, key !== (route.key || "."));
+  }
   const who = author === "" ? [] : [element("a", { href: linkTo({ view: "history", author }), text: author }), " "];
   const rest = [`at ${host}`, details.filter(Boolean).join(" "), message].filter(Boolean).join(" · ");
   const about = element("p", { class: "muted small" }, ...who, rest);

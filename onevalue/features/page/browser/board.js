@@ -46,7 +46,8 @@ export class Board {
   prefix() {
     const { scope } = this.page.access;
     if (route.key !== "") return route.key.slice(1) + (this.isMissing ? "" : ".");
-    return scope?.write.length === 1 ? scope.write[0].map((name) => `${quoted(name)}.`).join("") : "";
+    if (scope?.write.length !== 1) return "";
+    return scope.write[0].map((name) => `${quoted(name)}.`).join("");
   }
 
   change(request) {
@@ -67,13 +68,17 @@ export class Board {
   onWritten(path, { tag, generation, superseded_by: winner }) {
     const note = winner === undefined ? "" : "Overwritten by a concurrent write";
     this.receipts.set(path, { tag, generation, note, have: 1, at: Date.now() });
-    for (const row of this.rows.values()) if (row.data.path === path && row.save !== undefined) row.reset();
+    for (const row of this.rows.values()) {
+      if (row.data.path === path && row.save !== undefined) row.reset();
+    }
     this.isStale = true;
     this.actions.redraw();
   }
 
   async load(state) {
-    [this.loadedFor, this.isStale, this.isLoading] = [state, false, true];
+    this.loadedFor = state;
+    this.isStale = false;
+    this.isLoading = true;
     try {
       this.keys = JSON.parse(await fetchBody("v1/page/keys"));
       this.problem = "";
@@ -95,7 +100,8 @@ export class Board {
       return;
     }
     const isOutdated = this.isStale || page.state !== this.loadedFor;
-    if (isOutdated && !this.isLoading && page.connection === "live" && !document.hidden) this.load(page.state);
+    const mayLoad = !this.isLoading && page.connection === "live" && !document.hidden;
+    if (isOutdated && mayLoad) this.load(page.state);
     setText("board-problem", this.problem ?? "");
     if (this.keys === null) return;
     this.count(page);
@@ -103,7 +109,7 @@ export class Board {
     const now = page.now();
     const tick = Math.floor(now / (page.state.temporary.length > 0 ? 1 : 10));
     const inputs = [this.keys, page.state, page.hosts, page.access, page.writable, JSON.stringify(route), tick];
-    if (inputs.every((each, at) => each === this.inputs?.[at])) return;
+    if (inputs.every((input, at) => input === this.inputs?.[at])) return;
     this.inputs = inputs;
     this.draw(page, now);
   }
@@ -131,11 +137,7 @@ export class Board {
     const sections = { switches: [], settings: [] };
     const rows = new Map();
     const visible = [];
-    const unavailable = page.writable
-      ? ""
-      : page.live
-        ? "This node is not accepting writes"
-        : "The page is not connected";
+    const unavailable = whyUnavailable(page);
     // With a scoped token, the groups that it can change come first.
     const isMine = (group) => group.rows.some(({ names }) => touchesScope(access, names));
     const groups = new Set([...this.keys.groups.filter(isMine), ...this.keys.groups]);
@@ -224,7 +226,9 @@ export class Board {
     setText("settings-count", counted(visible.length - switches, "key"));
     const missing = route.key === "" ? "No key matches." : `There is no key ${route.key.slice(1)}.`;
     const isEmpty = this.keys.groups.length === 0 && route.key === "";
-    setText("board-empty", visible.length > 0 ? "" : isEmpty ? "There are no keys yet." : missing);
+    let notice = "";
+    if (visible.length === 0) notice = isEmpty ? "There are no keys yet." : missing;
+    setText("board-empty", notice);
     byId("key-actions").hidden = route.key === "";
     byId("key-add").hidden = (this.single ?? around) !== undefined;
     enable(byId("key-add"), writable && access.write);
@@ -236,6 +240,12 @@ export class Board {
     const isPartial = locked !== "" && writable && touchesScope(access, data.names) && !inScope(access, data.names);
     setText("key-locked", sentence(isPartial ? "Your token changes only a part of this key" : locked));
   }
+}
+
+/** Why no key can be changed at the moment; "" if the node accepts writes. */
+function whyUnavailable({ live, writable }) {
+  if (writable) return "";
+  return live ? "This node is not accepting writes" : "The page is not connected";
 }
 
 /** Return a function that says whether a row belongs in the view that the URL describes. */

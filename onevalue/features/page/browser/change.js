@@ -85,7 +85,8 @@ export class Change {
     this.dialog.showModal();
     // On a phone, the keyboard would cover the button.
     const first = matchMedia("(pointer: coarse)").matches ? "change-heading" : "change-reason";
-    byId(action === "add" ? "change-path" : edits ? "change-text" : first).focus();
+    if (action === "add") byId("change-path").focus();
+    else byId(edits ? "change-text" : first).focus();
     if (action !== "add") this.check();
   }
 
@@ -115,7 +116,7 @@ export class Change {
 
   /** Get the preview, and show it. The button waits until the user has had a moment to see anything new. */
   async check() {
-    const requestId = (this.requestId += 1);
+    const requestId = ++this.requestId;
     const { current } = this;
     this.retryAt = Infinity;
     if (current.path.trim() === "" || current.text?.trim() === "") return this.clear();
@@ -126,17 +127,16 @@ export class Change {
     const failed = preview instanceof Error;
     const isSilent = failed && !(preview instanceof Refusal);
     if (isSilent) this.retryAt = performance.now() + RETRY_MS;
-    const [before, after] = [this.preview, preview].map((each) => JSON.stringify(each?.differences));
-    if (!failed && this.preview !== null && before !== after)
+    const isChanged = JSON.stringify(this.preview?.differences) !== JSON.stringify(preview?.differences);
+    if (!failed && this.preview !== null && isChanged) {
       setText("change-news", "Someone has changed this key in the meantime.");
+    }
     const isNew = failed || JSON.stringify(preview) !== JSON.stringify(this.preview);
     this.preview = failed ? null : preview;
     // Writes of other keys change nothing here, so they do not wipe out the error of a failed write.
     if (isNew) {
-      setText(
-        "change-problem",
-        sentence(failed ? preview.message : (preview.refusal ?? "")) + (isSilent ? RETRY_HINT : ""),
-      );
+      const problem = failed ? preview.message : (preview.refusal ?? "");
+      setText("change-problem", sentence(problem) + (isSilent ? RETRY_HINT : ""));
       setText("change-place", preview.response?.excerpt ?? "");
       byId("change-diff").replaceChildren(...(failed ? [] : this.lines(preview)));
       this.shownAt = performance.now();
@@ -149,7 +149,7 @@ export class Change {
     const unchanged = element("p", { class: "muted", text: "The value stays as it is." });
     const notes = preview.warnings.map(sentence);
     if (preview.ends_rollout) notes.push("This ends the rollout that is in progress.");
-    if (preview.differences.some((each) => each.new === '"DISABLED"'))
+    if (preview.differences.some((difference) => difference.new === '"DISABLED"'))
       notes.push("While a flag is disabled, programs use the default in their code.");
     const lines = preview.differences_count === 0 ? [unchanged] : changes(preview);
     if (preview.outcome) lines.unshift(element("p", { text: `The flag will be ${preview.outcome}.` }));
@@ -162,8 +162,12 @@ export class Change {
     const forces = Boolean(preview?.refusal);
     const waited = performance.now() - this.shownAt >= CONFIRM_DELAY_MS;
     const allowed = !forces || page.access.scope === undefined;
-    enable(byId("change-go"), preview !== null && preview.patch !== "{}" && waited && allowed && !busy && page.live);
-    setText("change-go", busy ? "Saving" : WORDS[request.action][1] + (forces && allowed ? " anyway" : ""));
+    const hasEffect = preview !== null && preview.patch !== "{}";
+    const canSend = !busy && page.live;
+    enable(byId("change-go"), hasEffect && waited && allowed && canSend);
+    let label = WORDS[request.action][1];
+    if (forces && allowed) label += " anyway";
+    setText("change-go", busy ? "Saving" : label);
     setText("change-override", this.effectOnOverride());
   }
 
@@ -171,7 +175,8 @@ export class Change {
   get override() {
     const { temporary } = this.page.state;
     const { path: key } = this.request;
-    const isWritten = ({ path }) => (this.preview?.named ?? [key]).some((each) => overlap(path, each));
+    const written = this.preview?.named ?? [key];
+    const isWritten = ({ path }) => written.some((writtenPath) => overlap(path, writtenPath));
     return temporary.find(({ path }) => path === key) ?? temporary.find(isWritten);
   }
 
@@ -188,7 +193,8 @@ export class Change {
     const { forS, override, page, request } = this;
     if (override === undefined || ["keep", "end", "add"].includes(request.action)) return "";
     if (forS === 0) return "This key has an override. Without a duration, your change is permanent.";
-    const [before, after] = [override.until, page.now() + forS].map((time) => clock(time, page.now()));
+    const before = clock(override.until, page.now());
+    const after = clock(page.now() + forS, page.now());
     return `The override will expire at ${after} instead of ${before}.`;
   }
 
@@ -197,7 +203,8 @@ export class Change {
     if (!this.dialog.open) return;
     // One request at a time: on a slow connection, a busy cluster would make each response obsolete.
     const isDue = page.state !== this.state || performance.now() > this.retryAt;
-    if (isDue && page.live && !this.busy && this.awaited !== this.requestId) {
+    const isWaiting = this.busy || this.awaited === this.requestId;
+    if (isDue && page.live && !isWaiting) {
       this.state = page.state;
       this.check();
     }

@@ -33,21 +33,20 @@ export class ConflictsView {
     const signature = JSON.stringify(conflicts);
     if (signature !== this.signature) {
       this.signature = signature;
-      byId("conflicts").replaceChildren(...conflicts.map((each) => this.row(each, page.now())));
+      byId("conflicts").replaceChildren(...conflicts.map((conflict) => this.row(conflict, page.now())));
       setText("conflicts-problem", "");
     }
     byId("conflicts").hidden = conflicts.length === 0;
     conflicts.forEach(({ names }, at) => {
       const usable = page.writable && whyLocked(page.access, names) === "";
-      for (const each of byId("conflicts").children[at].querySelectorAll("button")) enable(each, usable);
+      for (const control of byId("conflicts").children[at].querySelectorAll("button")) enable(control, usable);
     });
   }
 
   row(conflict, now) {
-    const { path, value, removed, stands, by, time, diff = [], hidden_until: until } = conflict;
-    const lost = value === undefined ? (removed ? "removed" : "set to a long value") : `set to ${brief(value)}`;
-    const won = stands === undefined ? "removed it" : `changed it to ${brief(stands)}`;
-    const [what, then] = diff.length > 0 ? ["changed", "set another value"] : [lost, won];
+    const { path, by, time, diff = [], hidden_until: until } = conflict;
+    const what = diff.length > 0 ? "changed" : losingChange(conflict);
+    const then = diff.length > 0 ? "set another value" : winningChange(conflict);
     const hides = until ? ` in an override, until ${clock(until, now)}. Restoring it sooner ends the override` : "";
     const who = authorOf(conflict);
     const age = ago(Math.max(0, now - time));
@@ -66,6 +65,14 @@ export class ConflictsView {
   }
 }
 
+function losingChange({ value, removed }) {
+  if (value !== undefined) return `set to ${brief(value)}`;
+  return removed ? "removed" : "set to a long value";
+}
+
+function winningChange({ stands }) {
+  return stands === undefined ? "removed it" : `changed it to ${brief(stands)}`;
+}
 async function dismiss({ names }) {
   const query = new URLSearchParams({ author: forDevice.get(AUTHOR) });
   const request = {

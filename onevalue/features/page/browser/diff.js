@@ -23,7 +23,7 @@ function enclose(lines, changed, shown) {
   const open = [];
   lines.forEach(([, line], at) => {
     open.length = Math.min(open.length, line.search(/\S/) / 2);
-    if (changed[at]) for (const each of open.slice(1)) shown[each] = true;
+    if (changed[at]) for (const opener of open.slice(1)) shown[opener] = true;
     open.push(at);
   });
 }

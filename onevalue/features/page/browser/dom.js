@@ -14,7 +14,7 @@ export function element(tag, attributes = {}, ...children) {
     else if (value !== null && value !== undefined && value !== false)
       node.setAttribute(name, value === true ? "" : value);
   }
-  node.append(...children.map((each) => (typeof each === "string" ? escaped(each) : each)));
+  node.append(...children.map((child) => (typeof child === "string" ? escaped(child) : child)));
   return node;
 }
 
@@ -41,7 +41,8 @@ export function setIfChanged(node, name, value) {
 
 /** Set an element's text, and hide it if empty. Unchanged text is left alone, so it is not announced twice. */
 export function setText(id, words) {
-  const [node, text] = [byId(id), escaped(words)];
+  const node = byId(id);
+  const text = escaped(words);
   if (node.textContent !== text) node.textContent = text;
   node.hidden = text === "";
 }
@@ -69,7 +70,7 @@ export function arrange(parent, children) {
 export function refresh(parent, children) {
   const old = [...parent.children];
   const reused = (child) => {
-    const at = old.findIndex((each) => each.isEqualNode(child));
+    const at = old.findIndex((node) => node.isEqualNode(child));
     return at < 0 ? child : old.splice(at, 1)[0];
   };
   arrange(parent, children.map(reused));

@@ -35,7 +35,7 @@ export class Editor {
   show(from) {
     const words = this.find.value.trim().toLowerCase();
     const text = this.text.value.toLowerCase();
-    const at = [text.indexOf(words, from), text.indexOf(words)].find((each) => each >= 0);
+    const at = [text.indexOf(words, from), text.indexOf(words)].find((index) => index >= 0);
     if (words === "" || at === undefined) return;
     // If the match is a key, select its value, which is what the user wants to change.
     const [, name, value] = /^([^\n]*?": )([^\n{[]+?),?(?:\n|$)/.exec(this.text.value.slice(at)) ?? [];

@@ -43,7 +43,8 @@ export class FlagView {
   /** Show the flag of a row, or nothing if `data` is undefined or not a flag. */
   render(data, page) {
     const before = this.data;
-    [this.data, this.page] = [data, page];
+    this.data = data;
+    this.page = page;
     byId("flag").hidden = data?.state === undefined;
     byId("audience").hidden = byId("trial").hidden = data?.audience === undefined;
     if (byId("flag").hidden) return;
@@ -100,8 +101,9 @@ export class FlagView {
   }
 
   async evaluate() {
-    const requestId = (this.requestId += 1);
-    const [user, text] = [byId("trial-user").value.trim(), byId("trial-attributes").value.trim()];
+    const requestId = ++this.requestId;
+    const user = byId("trial-user").value.trim();
+    const text = byId("trial-attributes").value.trim();
     if (user === "" && text === "") return setText("trial-result", "");
     const found = await previewOf({ path: this.data.path, action: "evaluate", user, text }).catch((error) => error);
     if (requestId !== this.requestId) return;

@@ -25,7 +25,7 @@ export class HistoryView {
       byId("events").replaceChildren(...events.map((event) => eventRow(event, now)));
       setText("events-host", page.hosts?.name ?? "this host");
     }
-    for (const each of byId("history").querySelectorAll("button")) enable(each, page.writable && page.access.write);
+    for (const undo of byId("history").querySelectorAll("button")) enable(undo, page.writable && page.access.write);
   }
 
   row(state, now) {
@@ -58,7 +58,7 @@ export function changeLine({ path, old, new: now, by, note }, named = path !== "
 
 /** One line for the rollout step, and one per changed key: its path, then the old and new JSON. */
 export function changes({ differences, differences_count: count, rollout }) {
-  const lines = differences.map((each) => changeLine(each));
+  const lines = differences.map((difference) => changeLine(difference));
   const more = count - differences.length;
   if (more > 0) lines.push(element("p", { class: "muted small", text: `and ${more} more` }));
   const step = rollout === "taken back" ? "rolled back" : rollout; // programs may depend on the node's words

@@ -44,26 +44,22 @@ export class HostsView {
     this.rendered = page.hosts;
     const { members, name, count, programs } = this.rendered;
     renderPrograms(programs, members);
-    const urgent = (host) => URGENT.includes(markOf(host));
-    const rank = (host) =>
-      urgent(host) ? URGENT.indexOf(markOf(host)) : host.name === name ? URGENT.length : OTHERS;
+    const rank = (host) => {
+      const urgency = URGENT.indexOf(markOf(host));
+      if (urgency >= 0) return urgency;
+      return host.name === name ? URGENT.length : OTHERS;
+    };
     const sorted = [...members].sort((a, b) => rank(a) - rank(b) || byName(a.name, b.name));
     const few = this.all || sorted.length <= ROWS_MAX;
-    const rows = few
-      ? sorted
-      : sorted.slice(
-          0,
-          Math.min(
-            ROWS_MAX,
-            sorted.findIndex((host) => rank(host) === OTHERS),
-          ),
-        );
+    const firstOther = sorted.findIndex((host) => rank(host) === OTHERS);
+    const rows = few ? sorted : sorted.slice(0, Math.min(ROWS_MAX, firstOther));
     const items = rows.map((host) => this.row(host));
     refresh(byId("hosts"), items);
     const dots = sorted.slice(rows.length).map((host) => element("li", {}, this.dot(host)));
     refresh(byId("dots"), dots);
     byId("dots").hidden = few;
-    setText("hosts-all", count <= ROWS_MAX ? "" : this.all ? "Show fewer" : `List all ${count}`);
+    const toggle = this.all ? "Show fewer" : `List all ${count}`;
+    setText("hosts-all", count <= ROWS_MAX ? "" : toggle);
     this.conditions = new Map(members.map((host) => [host.name, host.condition]));
     this.next(members, name);
   }
@@ -92,7 +88,9 @@ export class HostsView {
     const version = host.version ? [`runs ${host.version}`] : []; // only where it differs from that of this node
     const about = [host.address, ...tags, ...version, ...(here ? ["this\u00a0host"] : [])].join(" · ");
     const cell = element("div", {}, name, element("span", { class: "muted small", text: ` ${about}` }));
-    if (down && this.page.writable && this.page.access.write && this.page.access.scope === undefined) {
+    const { access, writable } = this.page;
+    const isAdministrator = access.write && access.scope === undefined;
+    if (down && writable && isAdministrator) {
       const attributes = { class: "link small", "aria-label": `Remove ${host.name}` };
       cell.append(button("Remove", () => this.open(host.name), attributes));
     }
@@ -135,14 +133,18 @@ export class HostsView {
 }
 
 /** A host's CSS class: "failed" if it has a problem and no more urgent condition. */
-const markOf = ({ condition, failed, trouble }) =>
-  (failed ?? trouble) !== undefined && !URGENT.includes(condition) ? "failed" : condition.replace(" ", "-");
+function markOf({ condition, failed, trouble }) {
+  const hasProblem = (failed ?? trouble) !== undefined;
+  if (hasProblem && !URGENT.includes(condition)) return "failed";
+  return condition.replace(" ", "-");
+}
 
 function statusOf(host, now) {
   const { condition, since, rtt_s: rtt } = host;
   if (markOf(host) === "failed") return host.trouble ? "unhealthy" : "program failed";
   if (condition === "down") return since === null ? "down" : `down since ${clock(since, now)}`;
   let word = WORDS[condition] ?? condition;
-  if (condition === IN_SYNC && host.in_stage !== undefined) word = host.in_stage ? "new value" : "old value";
-  return rtt !== null && rtt > SLOW_S && condition === IN_SYNC ? `${word} · ${duration(rtt)}` : word;
+  if (condition !== IN_SYNC) return word;
+  if (host.in_stage !== undefined) word = host.in_stage ? "new value" : "old value";
+  return rtt !== null && rtt > SLOW_S ? `${word} · ${duration(rtt)}` : word;
 }

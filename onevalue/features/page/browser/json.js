@@ -34,22 +34,27 @@ export function indented(tree, margin = "") {
   if (tree.members === undefined) return tree.text;
   if (tree.members.length === 0) return tree.open + tree.close;
   const inner = `${margin}  `;
-  const lines = tree.members.map((each) => `${inner}${each.name ? `${each.name}: ` : ""}${indented(each, inner)}`);
+  const lines = tree.members.map((child) => {
+    const name = child.name ? `${child.name}: ` : "";
+    return inner + name + indented(child, inner);
+  });
   return `${tree.open}\n${lines.join(",\n")}\n${margin}${tree.close}`;
 }
 
 /** The field with this name in a parsed response. */
-export const member = (tree, name) => tree.members.find((each) => each.name === `"${name}"`);
+export const member = (tree, name) => tree.members.find((field) => field.name === `"${name}"`);
 
 /** A copy of a tree with the key at `names` replaced, or removed if `text` is undefined. */
 export function withKey(tree, names, text) {
   if (names.length === 0) return { ...parsed(text), name: tree.name };
-  const [name, ...rest] = [JSON.stringify(names[0]), ...names.slice(1)];
-  const old = tree.members?.find((each) => each.name === name);
+  const name = JSON.stringify(names[0]);
+  const rest = names.slice(1);
+  const old = tree.members?.find((field) => field.name === name);
   const members = [...(tree.members ?? [])];
-  if (rest.length === 0 && text === undefined) return { ...tree, members: members.filter((each) => each !== old) };
+  if (rest.length === 0 && text === undefined) return { ...tree, members: members.filter((field) => field !== old) };
   const part = withKey(old ?? { name, open: "{", members: [], close: "}" }, rest, text);
-  members[old === undefined ? members.length : members.indexOf(old)] = { ...part, name }; // a moved key would be a diff
+  if (old === undefined) members.push({ ...part, name });
+  else members[members.indexOf(old)] = { ...part, name }; // a moved key would be a diff
   return { name: tree.name, open: "{", members, close: "}" };
 }
 
@@ -61,8 +66,8 @@ export function withFloats(before, text) {
       return isFloat ? { ...tree, text: `${tree.text}.0` } : tree;
     }
     if (old?.open !== tree.open) return tree;
-    const olds = new Map(old.members.map((each, at) => [each.name ?? at, each]));
-    return { ...tree, members: tree.members.map((each, at) => convert(olds.get(each.name ?? at), each)) };
+    const olds = new Map(old.members.map((child, at) => [child.name ?? at, child]));
+    return { ...tree, members: tree.members.map((child, at) => convert(olds.get(child.name ?? at), child)) };
   };
   const tree = parsed(text);
   const converted = convert(parsed(before), tree);
@@ -98,7 +103,8 @@ const COMPARED_MAX = 4_000_000; // pairs of lines, which take some 50 ms
 
 /** A line diff, as [sign, line]: "-" removed, "+" added, " " unchanged. */
 export function compared(before, after) {
-  const [a, b] = [before.split("\n"), after.split("\n")];
+  const a = before.split("\n");
+  const b = after.split("\n");
   let start = 0;
   while (start < a.length && start < b.length && a[start] === b[start]) start += 1;
   let end = 0;
@@ -120,7 +126,9 @@ function between(a, b) {
     }
   }
   const found = [];
-  for (let i = 0, j = 0; i < a.length || j < b.length;) {
+  let i = 0;
+  let j = 0;
+  while (i < a.length || j < b.length) {
     if (i < a.length && j < b.length && a[i] === b[j]) {
       found.push([" ", a[i]]);
       i += 1;
@@ -146,13 +154,13 @@ export function merged(base, mine, theirs) {
     if (same(own, was)) return other;
     if (same(other, was) || same(other, own)) return own;
     const sides = [was, own, other];
-    if (sides.some((each) => each?.open !== "{")) {
+    if (sides.some((side) => side?.open !== "{")) {
       hasConflict = true;
       return own;
     }
-    const [before, here, there] = sides.map(({ members }) => new Map(members.map((each) => [each.name, each])));
+    const [before, here, there] = sides.map(({ members }) => new Map(members.map((field) => [field.name, field])));
     const members = namesOf(here, there).map((name) => merge(before.get(name), here.get(name), there.get(name)));
-    return { ...own, members: members.filter((each) => each !== undefined) };
+    return { ...own, members: members.filter((field) => field !== undefined) };
   };
   const text = indented(merge(parsed(base), parsed(mine), parsed(theirs)));
   return { text, hasConflict };

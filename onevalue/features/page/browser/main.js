@@ -140,7 +140,7 @@ function frame() {
   setText("count", counted(hosts.expected, "host"));
   setText("seen", `seen from ${hosts.name}`);
   setText("version", `OneValue ${hosts.version}`);
-  setText("exposure", hosts.exposure.map((each) => `${each[0].toUpperCase()}${each.slice(1)}.`).join(" "));
+  setText("exposure", hosts.exposure.map((warning) => `${warning[0].toUpperCase()}${warning.slice(1)}.`).join(" "));
 }
 
 /** The headline. Problems of the page itself take precedence over the node's. */
@@ -163,8 +163,13 @@ function sentence() {
       text: "This page is outdated.",
       more: `The node runs ${hosts.version}. Reload the page.`,
     };
-  if (hosts.headline.level !== "wait") waitsSince = null;
-  else if (performance.now() - (waitsSince ??= performance.now()) < TRANSIENT_MS && shown !== null) return shown;
+  if (hosts.headline.level === "wait") {
+    waitsSince ??= performance.now();
+    const isTransient = performance.now() - waitsSince < TRANSIENT_MS;
+    if (isTransient && shown !== null) return shown;
+  } else {
+    waitsSince = null;
+  }
   shown = hosts.headline;
   return shown;
 }
@@ -179,7 +184,8 @@ function title(level, problem, text) {
   if (level === "bad") return `⚠ ${problem} · ${name}`;
   if (route.key !== "") return `${route.key.slice(1)} · ${name}`;
   if (connection !== "live") return name; // a suspended tab does not know the value
-  return text === "" || text.length > TITLE_VALUE_MAX || /^[{[]/.test(text) ? name : `${text} · ${name}`;
+  const isShortScalar = text !== "" && text.length <= TITLE_VALUE_MAX && !/^[{[]/.test(text);
+  return isShortScalar ? `${text} · ${name}` : name;
 }
 
 const HUES = [20, 45, 190, 220, 262, 325]; // no red and no green, which indicate health
@@ -195,7 +201,8 @@ export function hueOf(name) {
 
 document.addEventListener("keydown", (event) => {
   const typing = event.target.closest("input, select, textarea, dialog");
-  if (typing || event.ctrlKey || event.metaKey || event.altKey || event.repeat) return;
+  const hasModifier = event.ctrlKey || event.metaKey || event.altKey;
+  if (typing || hasModifier || event.repeat) return;
   const press = { e: edit, u: () => undo(), "/": () => byId("search").focus() }[event.key];
   if (press === undefined) return;
   event.preventDefault();
@@ -229,10 +236,12 @@ function announcementOf({ history, state }) {
   const { tag, differences: [first] = [], differences_count: count } = history?.states[0] ?? {};
   if (state.has_keys && tag === state.tag && first !== undefined) {
     const what = count > 1 ? `${count} keys changed` : `${first.path.slice(1)} is now ${first.new ?? "removed"}`;
-    return `${what}, written ${count === 1 && first.by ? `by ${first.by}` : who}.`;
+    const writer = count === 1 && first.by ? `by ${first.by}` : who;
+    return `${what}, written ${writer}.`;
   }
   if (state.has_keys) return "";
-  return `The value is now ${text === "" || text.length > 120 ? "too long to read out" : text}, written ${who}.`;
+  const value = text === "" || text.length > 120 ? "too long to read out" : text;
+  return `The value is now ${value}, written ${who}.`;
 }
 
 views.push({ render: announce });

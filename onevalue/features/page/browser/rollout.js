@@ -6,7 +6,11 @@ import { inView, route } from "./route.js";
 import { showAttribution } from "./value.js";
 import { describeHosts } from "./words.js";
 
-const inRoute = ({ path }) => inView(path);
+/** Whether a rollout may change the key that the URL names, if any. The node lists only its first differences. */
+function concernsView({ differences, differences_count: count }) {
+  if (route.key === "" || count > differences.length) return true;
+  return differences.some(({ path }) => inView(path));
+}
 
 export class RolloutView {
   /** `rollBack()` is called when the user wants to roll back. */
@@ -18,9 +22,7 @@ export class RolloutView {
   render(page) {
     const { state, hosts, writable } = page;
     const rollout = state?.rollout;
-    const concerns = () =>
-      rollout.differences_count > rollout.differences.length || rollout.differences.some(inRoute);
-    byId("rollout").hidden = rollout === undefined || hosts === null || (route.key !== "" && !concerns());
+    byId("rollout").hidden = rollout === undefined || hosts === null || !concernsView(rollout);
     if (byId("rollout").hidden) return;
     setText("rollout-where", describeHosts(rollout.on, hosts.expected));
     if (rollout.started) showAttribution("rollout-by", "Started", rollout.started, page.now());

@@ -42,7 +42,8 @@ export function followRoute(onChange) {
   window.addEventListener("popstate", navigated);
   document.addEventListener("click", (event) => {
     const link = event.target.closest("a[href^='?']");
-    if (link === null || event.ctrlKey || event.metaKey || event.shiftKey || event.button !== 0) return;
+    const opensElsewhere = event.ctrlKey || event.metaKey || event.shiftKey || event.button !== 0;
+    if (link === null || opensElsewhere) return;
     event.preventDefault();
     navigate(link.getAttribute("href"));
   });

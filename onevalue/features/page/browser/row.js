@@ -14,7 +14,7 @@ export class Row {
   constructor(data, board) {
     this.board = board;
     this.data = data;
-    this.id = `key-${(ids += 1)}`;
+    this.id = `key-${++ids}`;
     const name = element("a", { class: "name", href: linkTo({ key: data.path }), text: quoted(data.names.at(-1)) });
     this.badges = element("span", { class: "badges" });
     this.description = element("p", { class: "description", id: this.id });
@@ -80,8 +80,9 @@ export class Row {
     this.controlLocked = why;
     const { control } = this;
     // A control that asks for a sign-in must still get the tap.
+    const lockedAttribute = control.tagName === "INPUT" ? "readonly" : "disabled";
     if (control.tagName === "BUTTON") enable(control, why === "");
-    else setIfChanged(control, control.tagName === "INPUT" ? "readonly" : "disabled", why === "" ? undefined : "");
+    else setIfChanged(control, lockedAttribute, why === "" ? undefined : "");
     setIfChanged(this.cell, "title", why || undefined);
     setIfChanged(this.node, "data-locked", why !== "" && access.signed_in ? "" : undefined);
   }
@@ -100,9 +101,9 @@ export class Row {
     const { control, options = [], text } = this.data;
     const typed = this.control.value;
     if (control === "select") {
-      const label = (each) => (each.startsWith('"') ? JSON.parse(each) : each);
+      const label = (json) => (json.startsWith('"') ? JSON.parse(json) : json);
       const all = [...new Set([...options, text])];
-      this.control.replaceChildren(...all.map((each) => element("option", { value: each, text: label(each) })));
+      this.control.replaceChildren(...all.map((json) => element("option", { value: json, text: label(json) })));
     }
     this.shown = control === "string" ? JSON.parse(text) : text;
     this.control.value = isDirty ? typed : this.shown;
@@ -184,8 +185,8 @@ export class Row {
     this.written = receipt;
     const [mark, words, undo] = this.receipt.children;
     const { have, expected, isSample, programs } = receipt;
-    const spread =
-      expected === 1 ? "Saved" : `Saved on ${have} of ${counted(expected, isSample ? "sampled host" : "host")}`;
+    const hosts = counted(expected, isSample ? "sampled host" : "host");
+    const spread = expected === 1 ? "Saved" : `Saved on ${have} of ${hosts}`;
     const { total = 0, have: confirmed = 0, isIncomplete = false } = programs ?? {};
     let noun = isIncomplete ? "known program" : "program";
     if (isSample) noun = "sampled program";

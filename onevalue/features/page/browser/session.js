@@ -7,18 +7,18 @@ const startsWith = (names, prefix) => prefix.every((name, at) => names[at] === n
 
 /** Whether a key is in one of the scopes of a scoped token. */
 export const inScope = ({ scope }, names) =>
-  scope !== undefined && [...scope.write, ...scope.rollout].some((each) => startsWith(names, each));
+  scope !== undefined && [...scope.write, ...scope.rollout].some((path) => startsWith(names, path));
 
 /** Whether a key, or a key inside it, is in one of those scopes. */
 export const touchesScope = (access, names) =>
-  inScope(access, names) || (access.scope?.write.some((each) => startsWith(each, names)) ?? false);
+  inScope(access, names) || (access.scope?.write.some((path) => startsWith(path, names)) ?? false);
 
 /** Why the client may not change a key at once; "" if it may. */
 export function whyLocked(access, names) {
   if (!access.write) return access.signed_in ? "Your token is read-only" : "Sign in to change this";
   if (access.scope === undefined) return "";
   if (!inScope(access, names)) return "Outside your token's scope";
-  const staged = access.scope.rollout.some((each) => startsWith(names, each) || startsWith(each, names));
+  const staged = access.scope.rollout.some((path) => startsWith(names, path) || startsWith(path, names));
   return staged ? "Your token changes this only in a rollout" : "";
 }
 
@@ -60,7 +60,8 @@ export class Session {
     const denied = connection === "denied";
     byId("for-programs").hidden = token.text !== "" || denied; // a link sends no token
     if (!denied && !page.hasAccess) return;
-    const refused = token.text !== "" && (denied || (!access.write && !access.signed_in));
+    const isAnonymous = !access.write && !access.signed_in;
+    const refused = token.text !== "" && (denied || isAnonymous);
     if (this.submitted && !refused) this.wanted = false;
     this.submitted = false;
     const shown = denied || refused || this.wanted;
@@ -70,7 +71,8 @@ export class Session {
     setText("gate-why", refused ? "This token is unknown, has expired or was revoked." : "Paste your token.");
     if (opens) byId("gate-token").focus();
     const known = access.signed_in && !denied;
-    setText("user", known ? (access.author || "Signed in") + (access.write ? "" : " (read-only)") : "");
+    const user = (access.author || "Signed in") + (access.write ? "" : " (read-only)");
+    setText("user", known ? user : "");
     byId("sign-in").hidden = shown || known || access.write;
     byId("sign-out").hidden = !known || token.text === ""; // a login proxy may have added the token
   }

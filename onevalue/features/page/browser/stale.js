@@ -14,7 +14,7 @@ export class StaleView {
     const signature = JSON.stringify(stale);
     if (signature === this.signature) return;
     this.signature = signature;
-    const rows = stale.slice(0, NAMED_MAX).map((each) => row(each, page.now()));
+    const rows = stale.slice(0, NAMED_MAX).map((entry) => row(entry, page.now()));
     const more = stale.length - NAMED_MAX;
     if (more > 0) rows.push(element("li", { class: "muted", text: `${more} more stale switches.` }));
     byId("stale").replaceChildren(...rows);

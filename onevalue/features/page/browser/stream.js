@@ -70,7 +70,8 @@ export class Stream {
   async connect() {
     this.suspended = document.hidden; // a tab may open behind another, or learn of a new token while hidden
     if (this.suspended) return;
-    const abort = (this.abort = new AbortController());
+    const abort = new AbortController();
+    this.abort = abort;
     this.receivedAt = null;
     this.on.state("connecting");
     this.arm(SILENCE_MAX_MS);

@@ -18,14 +18,16 @@ export class TemporaryView {
   render(page) {
     const overrides = (page.state?.temporary ?? []).filter(({ path }) => inView(path));
     const signature = JSON.stringify(overrides.map(({ path }) => path));
-    if (signature !== this.signature) byId("temporary").replaceChildren(...overrides.map((each) => this.row(each)));
+    if (signature !== this.signature) {
+      byId("temporary").replaceChildren(...overrides.map((override) => this.row(override)));
+    }
     this.signature = signature;
     byId("temporary").hidden = overrides.length === 0;
-    overrides.forEach((each, at) => {
+    overrides.forEach((override, at) => {
       const row = byId("temporary").children[at];
-      setIfChanged(row.querySelector(".badge"), "text", `${countdown(each, page.now())} left`);
-      setIfChanged(row.querySelector(".what"), "text", sentence(each, page.now()));
-      const usable = page.writable && whyLocked(page.access, each.names) === "";
+      setIfChanged(row.querySelector(".badge"), "text", `${countdown(override, page.now())} left`);
+      setIfChanged(row.querySelector(".what"), "text", sentence(override, page.now()));
+      const usable = page.writable && whyLocked(page.access, override.names) === "";
       for (const control of row.querySelectorAll("button")) enable(control, usable);
     });
   }
@@ -49,9 +51,10 @@ function sentence({ back, until, author, origin }, now) {
 
 /** The overrides that end if the document `before` is replaced by `after`, both JSON, as entries of `timers`. */
 export function endedBy(temporary, before, after) {
-  const documents = [before, after].map((text) => JSON.parse(text));
+  const old = JSON.parse(before);
+  const next = JSON.parse(after);
   const at = (names, document) => JSON.stringify(names.reduce((value, name) => value?.[name], document));
-  const ended = temporary.filter(({ names }) => at(names, documents[0]) !== at(names, documents[1]));
+  const ended = temporary.filter(({ names }) => at(names, old) !== at(names, next));
   return ended.map(({ path }) => ({ path, change: "ended" }));
 }
 

@@ -36,7 +36,10 @@ export class Toolbar {
     enable(byId("edit"), writable && (access.write || !access.signed_in));
     setText("why-not", writable || !live ? "" : "This node is not accepting writes right now.");
     byId("crumbs").hidden = key === "";
-    if (key !== this.key) byId("crumbs").replaceChildren(...crumbs((this.key = key)));
+    if (key !== this.key) {
+      this.key = key;
+      byId("crumbs").replaceChildren(...crumbs(key));
+    }
   }
 }
 

@@ -60,7 +60,7 @@ export class ValueView {
     const height = whole.split("\n").length;
     byId("value").classList.toggle("few", height < 9);
     this.searched = route.q;
-    const scale = whole.length <= 12 ? "large" : whole.length <= 28 ? "middle" : "text";
+    const scale = scaleOf(whole);
     byId("value").dataset.size = scalar ? scale : "lines";
     byId("value").removeAttribute("tabindex");
     if (scalar && scale === "text") byId("value").tabIndex = 0; // it may scroll, also by keyboard
@@ -87,6 +87,12 @@ export class ValueView {
     byId("copy").textContent = "Copied";
     setTimeout(() => (byId("copy").textContent = "Copy"), 1500);
   }
+}
+
+/** The font size for a single value: the shorter its text, the larger. */
+function scaleOf(text) {
+  if (text.length <= 12) return "large";
+  return text.length <= 28 ? "middle" : "text";
 }
 
 /** Show a message instead of the value. */
@@ -123,7 +129,7 @@ function depthThatFits(tree) {
 
 function height({ members = [] }, depth) {
   if (members.length === 0 || depth === 0) return 1;
-  return members.reduce((sum, each) => sum + height(each, depth - 1), 2);
+  return members.reduce((sum, child) => sum + height(child, depth - 1), 2);
 }
 
 /** The tree filtered to the keys whose content or path contains all words; null if none match. */
@@ -131,7 +137,7 @@ function matching(tree, words) {
   const own = `${tree.name ?? ""} ${tree.text ?? ""}`.toLowerCase();
   const missing = words.filter((word) => !own.includes(word));
   if (missing.length === 0) return tree;
-  const members = (tree.members ?? []).map((each) => matching(each, missing)).filter((each) => each !== null);
+  const members = (tree.members ?? []).map((child) => matching(child, missing)).filter((child) => child !== null);
   return members.length === 0 ? null : { ...tree, members };
 }
 
@@ -144,7 +150,7 @@ function lines(tree, after, depth) {
   }
   if (tree.members.length === 0) return [element("div", {}, ...name, tree.open + tree.close + after)];
   const last = tree.members.length - 1;
-  const inner = tree.members.map((each, index) => lines(each, index === last ? "" : ",", depth - 1));
+  const inner = tree.members.map((child, index) => lines(child, index === last ? "" : ",", depth - 1));
   const most = depth === 1 ? LINES_FIRST - 2 : MEMBERS_FIRST;
   const first = inner.slice(0, inner.length <= most + 2 ? Infinity : most);
   const rest = inner.slice(first.length);

@@ -18,8 +18,10 @@ export function countdown({ until, for_s: forS }, now) {
   const left = Math.max(0, Math.floor(Math.min(forS, until - Math.floor(now))));
   if (left >= 48 * 3600) return duration(left);
   const two = (number) => String(number).padStart(2, "0");
-  const [hours, minutes] = [Math.floor(left / 3600), Math.floor(left / 60) % 60];
-  return `${hours > 0 ? `${hours}:${two(minutes)}` : minutes}:${two(left % 60)}`;
+  const hours = Math.floor(left / 3600);
+  const minutes = Math.floor(left / 60) % 60;
+  const seconds = two(left % 60);
+  return hours > 0 ? `${hours}:${two(minutes)}:${seconds}` : `${minutes}:${seconds}`;
 }
 
 /** The beginning of a long value. */

@@ -87,8 +87,12 @@ export class Writing {
   open(heading, undoes) {
     this.opened += 1;
     this.undoes = undoes; // the tag; null: the text is edited
-    this.base = this.wanted = null; // the state that is compared: {tag, text}; and the JSON to write
-    this.busy = this.delayed = this.forced = this.text.readOnly = false;
+    this.base = null; // the state that is compared: {tag, text}
+    this.wanted = null; // the JSON to write
+    this.busy = false;
+    this.delayed = false;
+    this.forced = false;
+    this.text.readOnly = false;
     this.rollsBack = false; // what is undone is a rollout
     this.forS = undefined; // the TTL of a change that is restored
     this.timers = undefined; // the effect of an undo on TTLs
@@ -140,7 +144,8 @@ export class Writing {
     // The current tag may be that of a merge, for which the node picks another write later, so it stays conditional.
     const isFixed = target !== "" && target !== current.tag;
     this.timers = timers;
-    this.byNode = timers || isFixed ? { isFixed, body: JSON.stringify(target ? { tag: target } : {}) } : undefined;
+    this.byNode = undefined;
+    if (timers || isFixed) this.byNode = { isFixed, body: JSON.stringify(target ? { tag: target } : {}) };
     const tree = parsed(response);
     // Only for a rollback does the node propose the current state without its stage as the one before.
     this.rollsBack = before.generation === current.generation && current.value?.$rollout !== undefined;
@@ -211,7 +216,7 @@ export class Writing {
     this.forced = false; // whether to write what the schema of the node has refused
     const shown = diffLines(this.base.text, indented(parsed(wanted)));
     const changes = this.timers ?? endedBy(this.page.state.temporary ?? [], this.base.text, wanted);
-    const timers = changes.map((each) => `${timerChange(each)}\n`);
+    const timers = changes.map((change) => `${timerChange(change)}\n`);
     if (this.forS !== undefined) timers.push(`This change will expire in ${duration(this.forS)}.\n`);
     this.same = !shown.some((line) => line.matches("del, ins")) && this.timers === undefined;
     byId("diff").replaceChildren(...(this.same ? ["Nothing would change."] : [...timers, ...shown]));
@@ -232,15 +237,25 @@ export class Writing {
   /** The button works only when it does what it says. */
   ready() {
     const { base, busy, delayed, page, same, step, wanted } = this;
-    const fits = step === "edit" ? syntaxErrorOf(this.text.value) === "" : wanted !== null && !delayed && !same;
+    const isReviewed = wanted !== null && !delayed && !same;
+    const fits = step === "edit" ? syntaxErrorOf(this.text.value) === "" : isReviewed;
     enable(this.submitButton, base !== null && !busy && page.live && fits);
     const rollout = step === "review" && !this.rollsBack ? page.state.rollout : undefined;
     const ends = rollout !== undefined && rollout.id === undefined;
-    setText("writing-ends", ends ? ENDS : rollout ? MAY_END : "");
-    const written = ends ? "End the rollout and save" : this.undoes === null ? "Save" : "Undo";
-    const action = this.rollsBack ? "Roll back" : this.forced ? "Save anyway" : written;
-    const label = busy ? "Saving" : step === "edit" ? "Review changes" : action;
+    const warning = ends ? ENDS : MAY_END;
+    setText("writing-ends", rollout ? warning : "");
+    const label = this.label(ends);
     if (this.submitButton.textContent !== label) this.submitButton.textContent = label;
+  }
+
+  /** The text of the submit button. */
+  label(endsRollout) {
+    if (this.busy) return "Saving";
+    if (this.step === "edit") return "Review changes";
+    if (this.rollsBack) return "Roll back";
+    if (this.forced) return "Save anyway";
+    if (endsRollout) return "End the rollout and save";
+    return this.undoes === null ? "Save" : "Undo";
   }
 
   /** Handle changes that arrive while the dialog is open. */
@@ -278,7 +293,11 @@ export class Writing {
       if (this.wanted !== null) setText("writing-news", `${notice} This is what would change now.`);
       return;
     }
-    if (this.base.text !== old.text) setText("writing-news", (this.notice = notice)); // else it was a rollout stage
+    // The text is the same after a rollout stage.
+    if (this.base.text !== old.text) {
+      this.notice = notice;
+      setText("writing-news", notice);
+    }
     this.join();
     if (this.step === "review") this.compare(this.text.value.trim());
   }
@@ -377,10 +396,8 @@ export class Writing {
     } else if (status === 412) {
       setText("writing-problem", "Not saved: the value changed in the meantime."); // the stream delivers that change
     } else {
-      setText(
-        "writing-problem",
-        status === 504 ? `${error.message}.` : `Not saved: ${error.response?.reason ?? error.message}.`,
-      );
+      const problem = status === 504 ? error.message : `Not saved: ${error.response?.reason ?? error.message}`;
+      setText("writing-problem", `${problem}.`);
       if (status === 422 && this.page.access.scope === undefined) {
         this.forced = true;
         this.delayConfirm();

@@ -9,7 +9,7 @@ from onevalue.features.page.files import DIRECTORY, HEADERS, MEDIA_TYPES, SECURI
 from tests.support.web_node import WebNode
 
 LINE_LENGTH_MAX = 120
-LINES_MAX = 400
+LINES_MAX = 450  # as for every other file (CONTRIBUTING.md)
 
 
 class ServedTests(SynchronousTestCase):
