@@ -1,6 +1,7 @@
 """Explain why hosts are missing. This covers `--join` hosts, and failed members whose messages are unreadable."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 
 from onevalue.common.addresses import is_loopback, split_host_port
 from onevalue.common.members import HAS_LEFT, NOT_FOUND, NOT_JOINED, Member, Status
@@ -20,34 +21,18 @@ def absent(targets: Sequence[Tried], members: Sequence[Member], unreadable: Mapp
     if not targets and not unreadable:
         return {}
     taken = {member.address for member in members if member.is_present}
-    # Match by address and by name, since a name may not resolve here. Only a few of all members are needed.
-    known: dict[Address | str, list[Member]] = {}
-    hosts = {host for target in targets for host, _ in target.addresses}
-    names = {split_host_port(target.text, GOSSIP_PORT_DEFAULT)[0] for target in targets}
-    for member in members:
-        if member.address in hosts or member.name in names:
-            known.setdefault(member.gossip_address, []).append(member)
-            known.setdefault(member.name, []).append(member)
-
-    def why(addresses: Sequence[Address]) -> str | None:
-        found = [unreadable.get(address) for address in addresses]
-        # A stream does not reveal its sender's gossip port, so the sender may be any node on that host.
-        found += [unreadable.get((host, ANY_PORT)) for host, _ in addresses if host not in taken]
-        # With encryption, a wrong label looks like a wrong key until that node opens a stream itself.
-        return OTHER_LABEL if OTHER_LABEL in found else next(filter(None, found), None)
-
+    known = _candidates(targets, members)
+    why = partial(_why_unreadable, unreadable, taken)
+    found = {}
     unreadable_hosts = {host for host, _ in unreadable}
-    found = {
-        member.name: text
-        for member in members
-        if member.address in unreadable_hosts
-        and member.status is Status.FAILED
-        and (text := why([member.gossip_address])) is not None
-    }
+    for member in members:
+        if member.address in unreadable_hosts and member.status is Status.FAILED:
+            reason = why([member.gossip_address])
+            if reason is not None:
+                found[member.name] = reason
     for target in targets:
         host, port = split_host_port(target.text, GOSSIP_PORT_DEFAULT)
-        keys: list[Address | str] = [host, *target.addresses]
-        there = [member for key in keys for member in known.get(key, [])]
+        there = _members_at(host, target.addresses, known)
         if any(member.status is not Status.LEFT for member in there) or _is_this_machine(target.addresses, taken):
             continue
         if there:
@@ -57,6 +42,36 @@ def absent(targets: Sequence[Tried], members: Sequence[Member], unreadable: Mapp
         elif not target.responded:  # a node that responds but is not a member at this address advertises another
             found[short(host, port)] = why(target.addresses) or NOT_JOINED
     return found
+
+
+def _why_unreadable(unreadable: Mapping[Address, str], taken: set[str], addresses: Sequence[Address]) -> str | None:
+    """Return why messages from these addresses are unreadable. `taken` has the hosts of the present members."""
+    reasons = [unreadable.get(address) for address in addresses]
+    # A stream does not reveal its sender's gossip port, so the sender may be any node on that host.
+    reasons += [unreadable.get((host, ANY_PORT)) for host, _ in addresses if host not in taken]
+    # With encryption, a wrong label looks like a wrong key until that node opens a stream itself.
+    if OTHER_LABEL in reasons:
+        return OTHER_LABEL
+    return next(filter(None, reasons), None)
+
+
+def _candidates(targets: Sequence[Tried], members: Sequence[Member]) -> dict[Address | str, list[Member]]:
+    """Index the members that may be join targets by address, and also by name, since a name may not resolve here."""
+    hosts = {host for target in targets for host, _ in target.addresses}
+    names = {split_host_port(target.text, GOSSIP_PORT_DEFAULT)[0] for target in targets}
+    known: dict[Address | str, list[Member]] = {}
+    for member in members:
+        if member.address in hosts or member.name in names:
+            known.setdefault(member.gossip_address, []).append(member)
+            known.setdefault(member.name, []).append(member)
+    return known
+
+
+def _members_at(host: str, addresses: Sequence[Address], known: Mapping[Address | str, list[Member]]) -> list[Member]:
+    members = list(known.get(host, []))
+    for address in addresses:
+        members += known.get(address, [])
+    return members
 
 
 def short(host: str, port: int) -> str:

@@ -90,6 +90,7 @@ class Driver:
             left.callback(None)
 
     def stop(self) -> None:
+        """Cancel the timer, and set no new one."""
         self.is_open = False
         cancel(self._timer)
         self._timer = None
@@ -128,7 +129,8 @@ class Driver:
         if deadline == self._timer_at and self._timer is not None:
             return
         cancel(self._timer)
-        self._timer, self._timer_at = None, deadline
+        self._timer = None
+        self._timer_at = deadline
         if deadline is not None and self.is_open:
             wait_s = max(self._timer_pause_s, deadline - self._reactor.seconds())
             self._timer = self._reactor.callLater(wait_s, self._timer_fired)

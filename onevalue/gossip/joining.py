@@ -111,6 +111,7 @@ class Joiner:
         return settled.addTimeout(SETTLING_TIME_MAX_S, self._reactor).addErrback(lambda _: None)
 
     def stop(self) -> None:
+        """Cancel all lookups, and begin no more push/pulls."""
         self._stopped = True
         self._lookups.cancel()
 
@@ -163,6 +164,7 @@ class Joiner:
 
 
 def _gathered(push_pulls: list[Deferred[Errors]]) -> Deferred[Errors]:
+    """Fire with the results of all push/pulls in one list."""
     results: Deferred[list[tuple[bool, Errors]]] = DeferredList(push_pulls, consumeErrors=True)
     return results.addCallback(lambda pairs: [error for success, errors in pairs if success for error in errors])
 

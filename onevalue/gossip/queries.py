@@ -155,6 +155,7 @@ class QueryManager:
         return done.addBoth(over)
 
     def stop(self) -> None:
+        """Fail all pending queries and key requests."""
         self._queries = {}
         for done in list(self._results):
             done.errback(Failure(LocalProtocolError("this node is stopping")))

@@ -61,7 +61,7 @@ def member_events(event: events.SerfEvent, lines: Sequence[Line], local_name: st
         return
     for line, fields in lines:
         name = local_name if isinstance(event, Refuted) else fields.get("name", "")
-        printable = {key: shown(each) if isinstance(each, str) else each for key, each in fields.items()}
+        printable = {key: shown(value) if isinstance(value, str) else value for key, value in fields.items()}
         yield MemberEvent(kind, line.format(**printable), "" if kind == "event" else str(name))
 
 
@@ -109,10 +109,10 @@ def _member_line(event: _MemberEvent) -> Line:
 
 
 def _user_event_lines(event: events.UserEvents) -> Iterator[Line]:
-    for each in event.events:
-        if each.name != EVENT_NAME:  # the store writes its own line about a new value
-            payload = each.payload[:PAYLOAD_SHOWN_MAX].decode(errors="replace")
-            fields: dict[str, object] = {"name": each.name, "ltime": each.ltime, "payload": payload}
+    for user_event in event.events:
+        if user_event.name != EVENT_NAME:  # the store writes its own line about a new value
+            payload = user_event.payload[:PAYLOAD_SHOWN_MAX].decode(errors="replace")
+            fields: dict[str, object] = {"name": user_event.name, "ltime": user_event.ltime, "payload": payload}
             yield "user event {name} at {ltime}: {payload}", fields
 
 
@@ -126,8 +126,8 @@ def unreached(serf: Serf, own: Sequence[Address], lacks: str | None = None) -> s
         return f"other nodes cannot reach {serf.name}: this host does not have {lacks}, the address of --bind"
     host, port = serf.swim.local.address
     members = serf.members()
-    speaks_ipv6 = any(":" in each for each, _ in own)
-    far = [] if speaks_ipv6 else [each.name for each in members if ":" in each.address and each.is_present]
+    speaks_ipv6 = any(":" in host for host, _ in own)
+    far = [] if speaks_ipv6 else [member.name for member in members if ":" in member.address and member.is_present]
     if far:
         more = f" and {len(far) - 1} more" if len(far) > 1 else ""
         return f"{serf.name} has only IPv4, and cannot reach the IPv6 address of {far[0]}{more}"

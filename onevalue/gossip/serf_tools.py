@@ -115,7 +115,8 @@ class SerfSide:
         return self._serf.swim.local.address
 
     def move(self, host: str, http_tag: str) -> None:
-        address, now = (host, self.address[1]), self._reactor.seconds()
+        address = (host, self.address[1])
+        now = self._reactor.seconds()
         self._serf.move(address, {**self.tags, HTTP_TAG: http_tag}, now)
         # Members that declared this node failed were probing its old address.
         self._serf.swim.refuted_before = self._serf.swim.counters["refutations"]
@@ -127,7 +128,8 @@ class SerfSide:
 
         The callbacks must not raise.
         """
-        self._joiner.about_to_join, self._joiner.has_joined = before, after
+        self._joiner.about_to_join = before
+        self._joiner.has_joined = after
 
     def force_leave(self, name: str, *, prune: bool) -> None:
         """Mark a failed member as left, and with `prune` forget it. A member that is still alive refutes the leave.
@@ -175,7 +177,11 @@ class SerfSide:
             return
         match event:
             case events.UserEvents(received):
-                new = [each.raw for each in received if not (each.by_push_pull and self._joins_without_replay)]
+                new = [
+                    user_event.raw
+                    for user_event in received
+                    if not (user_event.by_push_pull and self._joins_without_replay)
+                ]
                 self._notify_user_events(new)
             case _:
                 self._observers.send(event)

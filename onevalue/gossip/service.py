@@ -202,7 +202,8 @@ class GossipService(Observable, Service):
         """Do nothing: gossip already records contact with members."""
 
     def compare_digests(self, held: Callable[[], bytes], on_digest: Callable[[str, bytes], None]) -> None:
-        self._serf.held, self._serf.on_digest = held, on_digest
+        self._serf.held = held
+        self._serf.on_digest = on_digest
 
     def problem(self) -> str | None:
         return None
@@ -218,7 +219,8 @@ class GossipService(Observable, Service):
         self._serf.swim.screening.filter = member_filter
 
     def send_value_event(self, payload: bytes, direct: Sequence[Member]) -> None:
-        now, addresses = self._reactor.seconds(), _addresses(direct)
+        now = self._reactor.seconds()
+        addresses = _addresses(direct)
         raw = self._serf.user_event(EVENT_NAME, payload, coalesce=False, is_urgent=True, direct=addresses, now=now)
         self._newest_value_event = self.serf_side.sent(raw)
         self._driver.drain()
@@ -243,7 +245,9 @@ class GossipService(Observable, Service):
         self._queries.serve_query(name, handler)
 
     def change_keys(self, action: str, key: bytes, relay_factor: int) -> Deferred[KeyResult]:
-        return self._queries.change_keys(action, key, relay_factor) if self._driver.is_open else fail(_not_running())
+        if not self._driver.is_open:
+            return fail(_not_running())
+        return self._queries.change_keys(action, key, relay_factor)
 
     def force_leave(self, name: str, prune: bool) -> Deferred[None]:
         return maybeDeferred(self.serf_side.force_leave, name, prune=prune)

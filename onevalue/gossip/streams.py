@@ -134,7 +134,8 @@ class MessageReader(Protocol):
             self.transport.write(encoded)
 
     def _decode(self) -> None:
-        data, self._arrived = b"".join(self._arrived), []
+        data = b"".join(self._arrived)
+        self._arrived = []
         if self.size <= REACTOR_DECODE_MAX:
             try:
                 message = self._decoder.feed(data)
@@ -291,4 +292,5 @@ class StreamFactory(Factory):
         self._make = make
 
     def buildProtocol(self, addr: IAddress | None) -> Protocol | None:  # noqa: ARG002  # Twisted's signature
+        """Return the stream protocol for a new connection, or None to close it."""
         return self._make()

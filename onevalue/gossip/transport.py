@@ -134,7 +134,8 @@ class Sockets:
         except Exception:
             self._ports.pop().stopListening()
             raise
-        self._udp, self._connections = udp, connections
+        self._udp = udp
+        self._connections = connections
 
     def send(self, data: bytes, address: Address) -> None:
         if self._udp is not None:

@@ -49,12 +49,13 @@ class PendingAcks:
 
     @property
     def full(self) -> bool:
+        """Whether the limit on writes awaiting confirmation has been reached."""
         return len(self._waiting) >= CONFIRMATIONS_MAX
 
     @property
     def deadline(self) -> float | None:
         """The time of the next timeout or retry; None if nothing is pending."""
-        return min([*(each.until for each in self._waiting), *self._not_before.values()], default=None)
+        return min([*(waiting.until for waiting in self._waiting), *self._not_before.values()], default=None)
 
     def begin(
         self,
@@ -90,6 +91,7 @@ class PendingAcks:
         self._finish()
 
     def choose_targets(self, idle: Sequence[Contact], announced: Generation, now: float) -> list[Contact]:
+        """Choose which `idle` members to ask for confirmation now. `announced` is the generation in the request."""
         self._not_before = {name: at for name, at in self._not_before.items() if at > now and self._waiting}
         wanted = max((waiting.missing() for waiting in self._waiting), default=0)
         room = min(PARALLEL_MAX, wanted + SPARE) - len(self._queried)
@@ -105,7 +107,10 @@ class PendingAcks:
     def holds(self, name: str, message: SyncMessage, current: State) -> None:
         """Record that a member has stored the state from its sync message on disk. `current` is this node's state."""
         # An earlier release's digest never equals ours, so its tag must do.
-        is_same = message.digest == current.digest if message.rules == RULES else message.tag == current.tag
+        if message.rules == RULES:
+            is_same = message.digest == current.digest
+        else:
+            is_same = message.tag == current.tag
         known = current if is_same else message.state
         for waiting in self._waiting:
             if waiting.counts(name) and waiting.is_in(message, known):
@@ -117,10 +122,11 @@ class PendingAcks:
         announced = self._queried.pop(name, None)
         if announced is None:
             return
-        if any(each.counts(name) and each.state.generation <= announced for each in self._waiting):
+        if any(waiting.counts(name) and waiting.state.generation <= announced for waiting in self._waiting):
             self._not_before[name] = now + PAUSE_S
 
     def expire(self, now: float) -> None:
+        """End the waits that have timed out, each with its partial result."""
         self._end([waiting for waiting in self._waiting if now >= waiting.until])
 
     def _finish(self) -> None:

@@ -90,6 +90,7 @@ class Broadcaster(Service):
         self._rounds.start(self._interval_s, now=False).addErrback(self._failed, "an anti-entropy round")
 
     def stopService(self) -> Deferred[object]:
+        """Cancel all exchanges and timers, and fire when the exchanges have ended."""
         super().stopService()
         self._stop_waking()
         self._replicator.cancel_confirmations()
@@ -137,7 +138,8 @@ class Broadcaster(Service):
         """Carry out the actions that `Replicator` has decided on, and set the timer for its next deadline."""
         cancel(self._pumping)
         self._pumping = None
-        now, faultless = self._reactor.seconds(), True
+        now = self._reactor.seconds()
+        faultless = True
         try:
             self._replicator.handle_timer(now)
             for rumour in self._replicator.rumours_to_send(now):

@@ -48,7 +48,7 @@ def read_authorities(path: Path) -> Sequence[Certificate]:
         )
     try:
         found = load_pem_x509_certificates(certificates_in(data).encode())
-        return [Certificate.loadPEM(each.public_bytes(Encoding.PEM)) for each in found]
+        return [Certificate.loadPEM(certificate.public_bytes(Encoding.PEM)) for certificate in found]
     except ValueError:
         raise OptionError(
             "--ca-file",

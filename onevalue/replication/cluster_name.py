@@ -94,7 +94,9 @@ class ClusterName:
 
     def refuse_message(self, sender: str, token: str) -> str | None:
         """Return why a sync message is refused; None if it belongs to this cluster."""
-        return None if self._matches(sender, token, self.token) else f"{sender} {self._refuse(sender, sender, token)}"
+        if self._matches(sender, token, self.token):
+            return None
+        return f"{sender} {self._refuse(sender, sender, token)}"
 
     def refuse_member(self, member: Candidate) -> str | None:
         token = member.tags.get(CLUSTER_TAG, "")
@@ -107,14 +109,16 @@ class ClusterName:
 
     def refuse_members(self, members: Sequence[Candidate]) -> str | None:
         """See MemberFilter. Refuse a member list that has members of another cluster and no member of this cluster."""
-        others = [(each, each.tags.get(CLUSTER_TAG, "")) for each in members if each.name != self._node]
+        others = [(member, member.tags.get(CLUSTER_TAG, "")) for member in members if member.name != self._node]
         tokens = Counter(token for _, token in others if token)
-        has_old = any(HTTP_TAG in each.tags and KEYS_TAG not in each.tags for each, _ in others)
+        has_old = any(HTTP_TAG in member.tags and KEYS_TAG not in member.tags for member, _ in others)
         if self._is_new and (has_old or tokens) and all(token.endswith(LENIENT) for token in tokens):
             self._set_lenient(is_lenient=True)
         self._adopt(tokens)
-        foreign = [(each, token) for each, token in others if token and not self._matches(each.name, token, self.token)]
-        unnamed = {each.name for each, token in others if not token}
+        foreign = [
+            (member, token) for member, token in others if token and not self._matches(member.name, token, self.token)
+        ]
+        unnamed = {member.name for member, token in others if not token}
         if not foreign or len(foreign) < tokens.total() or unnamed & self._known:
             self._foreign -= unnamed
             return None
@@ -125,14 +129,15 @@ class ClusterName:
     def members_changed(self, members: Sequence[Member], lost: Sequence[Member]) -> None:
         """Record the current members, including this node, and the lost (failed and forgotten) members."""
         before = self.unenforced()
-        others = [each for each in members if each.name != self._node]
-        named = [each for each in others if CLUSTER_TAG in each.tags]
-        self._known = {each.name for each in (*others, *lost)}
-        self._is_new &= not any(HTTP_TAG in each.tags for each in others)
-        self._tokens = Counter(each.tags[CLUSTER_TAG] for each in named if each.status is not Status.LEFT)
-        has_one_name = all(_name_in(each.tags[CLUSTER_TAG]) == self._name for each in named)
+        others = [member for member in members if member.name != self._node]
+        named = [member for member in others if CLUSTER_TAG in member.tags]
+        self._known = {member.name for member in (*others, *lost)}
+        self._is_new &= not any(HTTP_TAG in member.tags for member in others)
+        self._tokens = Counter(member.tags[CLUSTER_TAG] for member in named if member.status is not Status.LEFT)
+        has_one_name = all(_name_in(member.tags[CLUSTER_TAG]) == self._name for member in named)
         self._is_uniform = has_one_name and all_merge_by_key(others, lost)
-        if (sentences := self.unenforced()) and sentences != before:
+        sentences = self.unenforced()
+        if sentences and sentences != before:
             self.on_mixed(sentences[0])
 
     def tick(self, now: float) -> None:

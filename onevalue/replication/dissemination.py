@@ -67,6 +67,7 @@ class Dissemination:
         self.patches = IncomingPatches(store, self._bases)
 
     def is_present(self, name: str) -> bool:
+        """Return whether a member is alive or leaving."""
         return any(member.name == name and member.is_present for member in self.members)
 
     def receive_events(self, events: Sequence[UserEvent], now: float) -> None:
@@ -108,7 +109,8 @@ class Dissemination:
         A state without a causal context counts as containing all earlier writes, so it reverts changes on every host.
         Accept such a state only if its context might never arrive, and never from an event replayed after a partition.
         """
-        state, current = item.state, self._store.current
+        state = item.state
+        current = self._store.current
         if item.basis is not None and not state.is_strict:
             derived = self._bases.derived(state, item.basis)
             if derived is None and state <= current:
@@ -191,7 +193,8 @@ class Dissemination:
         at_once: bool = False,
     ) -> bool:
         """Fetch the state with this tag from members that have it. Return whether it is the newest known state."""
-        current, count = self._store.current, len(self.members)
+        current = self._store.current
+        count = len(self.members)
         item = self.fetching.announced(tag, holders, source, current, count, now, value, at_once=at_once)
         if item:
             self._wake()

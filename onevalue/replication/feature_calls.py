@@ -22,6 +22,8 @@ RESPONSE_SIZE_MAX = 3 * VALUE_SIZE_MAX  # The largest response, in bytes. It may
 
 
 class CallMember(Protocol):
+    """The type of `call_member`, with its clients and signer bound."""
+
     def __call__(self, contact: Contact, body: bytes, *, once: bool, path: str = "/strict") -> "Deferred[bytes]":
         """See `call_member`."""
 
@@ -39,6 +41,7 @@ class MemberCalls:
         return self.call_member(contact, body, once=once)
 
     def is_present(self, name: str) -> bool:
+        """Return whether gossip lists the member as alive or leaving."""
         return self.replicator.is_present(name)
 
 

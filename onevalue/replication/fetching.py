@@ -135,9 +135,7 @@ class Fetcher:
                 needed.
         """
         generation = generation_of(tag)
-        if generation < current.generation or tag in {current.tag, self._compared}:
-            return False
-        if tag == self._given_up and now < self._given_up_until:
+        if self._is_settled(tag, generation, current, now):
             return False
         for known in (self._wanted, self._rival):
             if known is not None and known.tag == tag:
@@ -145,21 +143,38 @@ class Fetcher:
                 return False
         if self._wanted is not None and generation < self._wanted.generation:
             return False
-        wait_s = 0.0 if at_once else self._rng.uniform(0.0, min(WAIT_MAX_S, SPACING_S * members))
-        if has_patch:
-            wait_s += REORDER_S
-            if self._wanted is not None:  # a stream of patches must not postpone the fetch of their base indefinitely
-                wait_s = min(wait_s, self._wanted.next_at - now)
+        wait_s = self._wait_s(members, now, at_once=at_once, has_patch=has_patch)
         first = list(dict.fromkeys(name for name in holders if name))
         until = inf if value is None else now + wait_s + CONTEXT_TIMEOUT_S
         update = _Wanted(tag, generation, source, first, now + wait_s, value=value, until=until)
         if self._wanted is not None and generation == self._wanted.generation:
             self._rival = update
         else:
-            self._wanted, self._rival = update, None
+            self._wanted = update
+            self._rival = None
         if generation > current.generation and first:
             self.missed = Missed(generation, first[0], now if self.missed is None else self.missed.since_s)
         return True
+
+    def _is_settled(self, tag: str, generation: Generation, current: State, now: float) -> bool:
+        """Return whether this node has the state or a newer one, or has recently failed to fetch it."""
+        if generation < current.generation or tag in {current.tag, self._compared}:
+            return True
+        return tag == self._given_up and now < self._given_up_until
+
+    def _wait_s(self, members: int, now: float, *, at_once: bool, has_patch: bool) -> float:
+        """Return the delay before the first attempt to fetch a state."""
+        wait_s = 0.0 if at_once else self._rng.uniform(0.0, min(WAIT_MAX_S, SPACING_S * members))
+        if has_patch:
+            wait_s += REORDER_S
+            if self._wanted is not None:  # a stream of patches must not postpone the fetch of their base indefinitely
+                wait_s = min(wait_s, self._wanted.next_at - now)
+        return wait_s
+
+    def _promote_rival(self) -> None:
+        """Stop fetching the wanted state, and fetch its rival, if any."""
+        self._wanted = self._rival
+        self._rival = None
 
     def state_changed(self, current: State) -> None:
         """Record this node's new state, and drop the fetches that it makes obsolete."""
@@ -167,7 +182,7 @@ class Fetcher:
             self.missed = None
         for _ in range(2):  # the rival moves up, and may be obsolete too
             if self._wanted is not None and _is_over(self._wanted, current):
-                self._wanted, self._rival = self._rival, None
+                self._promote_rival()
 
     def overdue(self, now: float) -> State | None:
         """If a state's causal context has not arrived in time, stop waiting and return the state; otherwise None."""
@@ -177,8 +192,7 @@ class Fetcher:
             self._wanted.until = now + CONTEXT_TIMEOUT_S
             return None
         value = self._wanted.value
-        self._wanted = self._rival
-        self._rival = None
+        self._promote_rival()
         return value
 
     def choose_targets(self, idle: Sequence[Contact], now: float) -> tuple[Contact, Source] | None:
@@ -187,8 +201,9 @@ class Fetcher:
         if wanted is None or self._queried is not None or now < wanted.next_at:
             return None
         if wanted.attempts >= ATTEMPTS_MAX:
-            self._given_up, self._given_up_until = wanted.tag, now + GIVE_UP_S
-            self._wanted, self._rival = self._rival, None
+            self._given_up = wanted.tag
+            self._given_up_until = now + GIVE_UP_S
+            self._promote_rival()
             return self.choose_targets(idle, now)
         wanted.attempts += 1
         wanted.next_at = now + PAUSE_S
@@ -206,7 +221,7 @@ class Fetcher:
         wanted = self._wanted
         if wanted is not None and tag == wanted.tag:  # fetched, and compared with our state
             self._compared = wanted.tag
-            self._wanted, self._rival = self._rival, None
+            self._promote_rival()
         elif wanted is not None:
             wanted.next_at = now + PAUSE_S
 

@@ -23,7 +23,7 @@ class FirstJoin:
         if self._has_joined or self._store.current.generation:
             return None
         membership = self._membership
-        if membership.lost() or any(each.name != membership.local_name for each in membership.members()):
+        if membership.lost() or any(member.name != membership.local_name for member in membership.members()):
             self._has_joined = True
             return None
         for host, why in membership.absent().items():

@@ -169,11 +169,11 @@ def raise_reason(failure: Failure) -> NoReturn:
     if isinstance(error, ConnectingCancelledError):
         raise CancelledError from None
     if isinstance(error, RequestGenerationFailed | RequestTransmissionFailed | ResponseFailed):
-        for each in error.reasons:
-            if each.check(UndecipherableError):
-                each.raiseException()
-            if each.check(SSL.Error):
-                why = each.value.args and ", ".join(part for *_, part in each.value.args[0])
+        for reason in error.reasons:
+            if reason.check(UndecipherableError):
+                reason.raiseException()
+            if reason.check(SSL.Error):
+                why = reason.value.args and ", ".join(part for *_, part in reason.value.args[0])
                 raise RemoteProtocolError(f"no TLS connection: {why or 'the connection was closed'}")
         if error.reasons:
             error.reasons[0].raiseException()
@@ -220,7 +220,9 @@ def handle_sync_request(
 
 
 def _state_before(history: list[HistoryEntry] | Failure, write: str) -> State | None:
-    return None if isinstance(history, Failure) else state_before(states_with_overrides(history), write)
+    if isinstance(history, Failure):
+        return None
+    return state_before(states_with_overrides(history), write)
 
 
 def parse_sync_response(

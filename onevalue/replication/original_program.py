@@ -27,7 +27,8 @@ class TieWatch:
         A tie exists if our state beats it at the same generation.
         """
         if state.generation == current.generation and state < current and self._tag != current.tag:
-            self._tag, self._until = current.tag, now + self._timeout_s
+            self._tag = current.tag
+            self._until = now + self._timeout_s
 
     def take_due(self, current: State, now: float) -> list[State]:
         """Return the state to rewrite if the tie is due to be broken, and forget the tie."""

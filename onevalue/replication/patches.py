@@ -91,12 +91,12 @@ class IncomingPatches:
         if state is None:
             return PatchResult.WRONG
         is_news = self._store.merge(state, Source.EVENT) or state == self._store.current
-        is_last = all(each.generation <= patched.generation for each in self._kept)
+        is_last = all(kept.generation <= patched.generation for kept in self._kept)
         return PatchResult.NEWEST if is_news and is_last else PatchResult.SUPERSEDED
 
     def retry(self) -> None:
         """Apply the kept patches whose base state has now arrived. Do not call this from an observer of the store."""
-        while ready := next((each for each in self._kept if self._base_of(each) is not None), None):
+        while ready := next((kept for kept in self._kept if self._base_of(kept) is not None), None):
             self._kept.remove(ready)
             self.receive(ready)  # if it is wrong, the fetch that was scheduled on its arrival goes ahead
 
@@ -131,7 +131,7 @@ def apply_patch(old: Value, patch: Value) -> Value:
     """
     match patch, old:
         case dict(), dict():
-            changed = {key: apply_patch(old.get(key), each) for key, each in patch.items() if each is not None}
+            changed = {key: apply_patch(old.get(key), change) for key, change in patch.items() if change is not None}
             return {key: value for key, value in old.items() if key not in patch or key in changed} | changed
         case [int(start), int(count), list(items)], list():
             return [*old[:start], *items, *old[start + count :]]

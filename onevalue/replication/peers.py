@@ -89,24 +89,31 @@ class Contacts:
         self._in_flight: dict[str, Contact] = {}
 
     def update(self, members: Sequence[Member]) -> None:
-        seen, known = self._seen, self._known
-        self._known = {
-            m.name: known.get(m.name) if seen.get(m.name) is m else self._contact_of(m) if m.is_present else None
-            for m in members
-            if m.name != self._name
-        }
-        self._seen = {m.name: m for m in members}
+        known: dict[str, Contact | None] = {}
+        for member in members:
+            name = member.name
+            if name == self._name:
+                continue
+            if self._seen.get(name) is member:
+                known[name] = self._known.get(name)
+            else:
+                known[name] = self._contact_of(member) if member.is_present else None
+        self._known = known
+        self._seen = {member.name: member for member in members}
         contacts = [contact for contact in self._known.values() if contact is not None]
         self._own = [contact for contact in contacts if not contact.original]
-        self._plain = [contact for contact in contacts if contact.original] if not self._settings.encrypted else []
+        self._plain = []
+        if not self._settings.encrypted:
+            self._plain = [contact for contact in contacts if contact.original]
         self._contacts = {contact.name: contact for contact in (contacts if self._plain else self._own)}
-        self._confirmed = {name: c for name, c in self._confirmed.items() if self._contacts.get(name) == c}
+        self._confirmed = {name: old for name, old in self._confirmed.items() if self._contacts.get(name) == old}
         self._next_trial = {name: at for name, at in self._next_trial.items() if name in self._contacts}
 
     def tagged(self) -> list[Contact]:
         return list(self._own)
 
     def tagged_named(self, name: str) -> Contact | None:
+        """Return the member of this name if it runs OneValue and can be called."""
         contact = self._contacts.get(name)
         return None if contact is None or contact.original else contact
 
@@ -131,11 +138,12 @@ class Contacts:
 
         HTTP ports may be permanently blocked, whereas the gossip port must be open for the nodes to have joined.
         """
-        contacts = [self._contact_of(self._seen[each]) for each in (self._name, name) if each in self._seen]
+        contacts = [self._contact_of(self._seen[node]) for node in (self._name, name) if node in self._seen]
         return bool(contacts) and not any(contact and contact.sealed for contact in contacts)
 
     @property
     def originals(self) -> int:
+        """The number of members known to run the original Go program."""
         return len(self._confirmed)
 
     def pick(self, count: int, now: float, *, originals: bool = True) -> list[Contact]:
@@ -208,10 +216,12 @@ class PeerStates:
         return merged != newest
 
     def keep(self, names: Iterable[str]) -> None:
+        """Forget all members but these."""
         self._tags = {name: self._tags[name] for name in names if name in self._tags}
-        self._older_digests = {name: each for name, each in self._older_digests.items() if name in self._tags}
+        self._older_digests = {name: digest for name, digest in self._older_digests.items() if name in self._tags}
 
     def has(self, name: str, current: State) -> bool:
+        """Return whether the member reported this node's current state."""
         return self._tags.get(name, ("", ""))[0] == current.tag
 
     def lacks(self, name: str, current: State) -> bool:

@@ -19,9 +19,11 @@ class PendingExchanges:
 
     @property
     def queries(self) -> int:
+        """The number of members being queried for the initial sync."""
         return len(self._queries)
 
     def idle(self) -> list[Contact]:
+        """Return the OneValue members with which no exchange is scheduled or running."""
         return [contact for contact in self._contacts.tagged() if not self._contacts.busy(contact)]
 
     def want(self, contact: Contact, source: Source, *, confirm: bool = False) -> None:
@@ -39,6 +41,7 @@ class PendingExchanges:
         self._queries.pop(exchange.contact.name, None)
 
     def take_wanted(self, current: State) -> list[Exchange]:
+        """Return the exchanges to start now, given this node's state."""
         wanted, self._wanted = self._wanted, []
         if not current.is_integer:  # the original Go program accepts only integers
             for exchange in wanted:

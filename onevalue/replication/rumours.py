@@ -223,27 +223,38 @@ def encode_event(
         base_tag: names the base in a strict cluster, which has no `basis`.
     """
     named = {"cluster": canonical(cluster)} if cluster else {}
-
-    def whole(shorter: State) -> Iterator[bytes]:
-        source = {"from": canonical(sender)} if state.is_merged else {}
-        bases = [basis, basis.bare] if basis is not None and (basis.intent.also or basis.intent.named) else [basis]
-        for known in bases if len(state.text) <= OWN_EVENT_SIZE_MAX else ():
-            yield object_text(shorter.json_fields | source | named | ({} if known is None else basis_fields(known)))
-
-    def forms() -> Iterator[bytes]:
-        yield from whole(state)
-        yield from whole(state.changed(message=""))
-        has_base = state.is_strict or (basis is not None and basis.on and not state.is_merged)
-        if patch and has_base and not is_deeper(patch, VALUE_DEPTH_MAX):
-            facts = {name: text for name, text in state.json_fields.items() if name not in {"value", "generation"}}
-            base = {"after": canonical(base_tag)} if basis is None else basis_fields(basis)
-            yield object_text(facts | base | named | {"tag": canonical(state.tag), "patch": patch})
-        yield from whole(state.changed(message="", author=""))
-
-    if (payload := next((each for each in forms() if len(each) <= OWN_EVENT_SIZE_MAX), None)) is not None:
-        return payload
+    for payload in _payloads(state, sender, basis, patch, base_tag, named):
+        if len(payload) <= OWN_EVENT_SIZE_MAX:
+            return payload
     holder = canonical(sender if state.is_merged else state.origin)
     return object_text({"tag": canonical(state.tag), "origin": holder, "time": canonical(state.time), **named})
+
+
+def _payloads(
+    state: State, sender: str, basis: DeltaBase | None, patch: bytes, base_tag: str, named: dict[str, bytes]
+) -> Iterator[bytes]:
+    """Yield the first three forms of `encode_event`, best first. `named` is the field with the cluster's name."""
+    source = {"from": canonical(sender)} if state.is_merged else {}
+
+    def whole(shorter: State) -> Iterator[bytes]:
+        if len(state.text) > OWN_EVENT_SIZE_MAX:
+            return
+        fields = shorter.json_fields | source | named
+        if basis is None:
+            yield object_text(fields)
+            return
+        yield object_text(fields | basis_fields(basis))
+        if basis.intent.also or basis.intent.named:
+            yield object_text(fields | basis_fields(basis.bare))
+
+    yield from whole(state)
+    yield from whole(state.changed(message=""))
+    has_base = state.is_strict or (basis is not None and basis.on and not state.is_merged)
+    if patch and has_base and not is_deeper(patch, VALUE_DEPTH_MAX):
+        facts = {name: text for name, text in state.json_fields.items() if name not in {"value", "generation"}}
+        base = {"after": canonical(base_tag)} if basis is None else basis_fields(basis)
+        yield object_text(facts | base | named | {"tag": canonical(state.tag), "patch": patch})
+    yield from whole(state.changed(message="", author=""))
 
 
 def decode_event(payload: bytes, cluster: ClusterName | None = None) -> FullState | Patched | Announced:

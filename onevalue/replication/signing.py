@@ -29,6 +29,8 @@ _SIGNATURE = re.compile(r"[0-9a-f]{64}")
 
 
 class Direction(Enum):
+    """The signed byte that distinguishes a request from a response."""
+
     REQUEST = b"\x01"
     RESPONSE = b"\x02"
 
@@ -53,6 +55,7 @@ class Signer:
 
     @property
     def requires_signatures(self) -> bool:
+        """Whether unsigned requests and responses are rejected."""
         return self.envelope.requires_encryption
 
     def request(self, body: bytes) -> dict[str, str]:
@@ -123,5 +126,6 @@ class Signer:
         """Return the signing keys of the current keyring, the primary first."""
         ring = self.envelope.keyring
         if ring is not None and ring is not self._ring:
-            self._ring, self._keys = ring, ring.derived(PURPOSE)
+            self._ring = ring
+            self._keys = ring.derived(PURPOSE)
         return self._keys

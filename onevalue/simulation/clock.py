@@ -5,7 +5,8 @@ from collections.abc import Callable
 from typing import Any
 
 WALL_CLOCK_START_S = 1.7e9  # the Unix time at which the simulated wall clocks start
-_TIMERS_FIRST, _IN_TURN = 0, 1
+_TIMERS_FIRST = 0
+_IN_TURN = 1
 
 
 class Call:
@@ -113,4 +114,5 @@ class NodeClock:
         return call
 
     def wall_clock(self) -> float:
+        """Return this host's Unix time."""
         return WALL_CLOCK_START_S + self._clock.now + self.wall_offset_s

@@ -89,6 +89,16 @@ class SimNode:
 
 @dataclass(eq=False)
 class Host:
+    """A machine with a disk.
+
+    Attributes:
+        index: the host's number, starting at 0.
+        node: the running node, if any.
+        moves: how often its address has changed.
+        runs: how many node processes have run on it.
+        wall_offset_s: the skew of its wall clock.
+    """
+
     index: int
     disk: Disk
     node: SimNode | None = None
@@ -173,7 +183,8 @@ class Cluster:
             lag=LagProbe(cast("Reactor", clock)),
         )
         config = self._config(host, join)
-        embedded, store = embed(config, world), StoreService(config, world)
+        embedded = embed(config, world)
+        store = StoreService(config, world)
         parts = assemble(config, world, store, embedded.service)
         endpoint.http = partial(_notify, parts, signer, journal, clock)
         return SimNode(host.name, clock, endpoint, parts, embedded, service_tree(store, parts, [], []), self.clock.now)
@@ -194,9 +205,11 @@ class Cluster:
         host.node = None
 
     def power_on(self, host: Host) -> None:
+        """Power a host on again, without starting a node."""
         self.network.gone.pop(host.address, None)
 
     def stop(self, host: Host) -> Deferred[None]:
+        """Stop a host's node gracefully, and fire when it has stopped."""
         node = host.node
         assert node is not None, "the host runs no node"
 
@@ -208,7 +221,8 @@ class Cluster:
         return node.service.stopService().addCallback(stopped)
 
     def _config(self, host: Host, join: Sequence[str]) -> NodeConfig:
-        address, settings = host.address, self.settings
+        address = host.address
+        settings = self.settings
         return NodeConfig(
             name=host.name,
             bind=(address, GOSSIP_PORT_DEFAULT),
@@ -273,7 +287,8 @@ def _notify(
             return succeed((404, {}, b""))
         deciding = Deferred.fromCoroutine(handle_call(body))
         return deciding.addCallbacks(lambda response: (200, {}, response), lambda _: (503, {}, b""))
-    nonce, signature = headers.get(NONCE_HEADER), headers.get(SIGNATURE_HEADER)
+    nonce = headers.get(NONCE_HEADER)
+    signature = headers.get(SIGNATURE_HEADER)
     try:
         answering = handle_sync_request(parts.replicator, signer, journal, nonce, signature, body, clock.seconds())
     except UndecipherableError:

@@ -63,7 +63,8 @@ def run(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         except ImportError:
             err.write("onevalue: --plot needs matplotlib: pip install 'onevalue[plot]'\n")
             return 2
-    needed, present = BYTES_PER_PAIR * options.nodes**2 + BYTES_BASELINE, memory_bytes()
+    needed = BYTES_PER_PAIR * options.nodes**2 + BYTES_BASELINE
+    present = memory_bytes()
     if needed > present:
         err.write(f"onevalue: {options.nodes} nodes need {needed / 1e9:.0f} GB of memory, and this machine has")
         err.write(f" {present / 1e9:.0f}: use fewer --nodes\n")
@@ -151,8 +152,10 @@ def quiet() -> None:
 
 
 def table(outcome: SimulationResult) -> str:
-    plan, figures = outcome.plan, outcome.to_json()
-    spread, detect = figures["spread_s"], figures["detect_s"]
+    plan = outcome.plan
+    figures = outcome.to_json()
+    spread = figures["spread_s"]
+    detect = figures["detect_s"]
     assert isinstance(spread, dict)
     assert isinstance(detect, dict)
     known = "nobody known at the start" if plan.cold else "all known at the start"

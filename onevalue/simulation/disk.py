@@ -96,7 +96,8 @@ class Disk:
         if not self.syncs:
             self._in_doubt = contents
             raise InDoubtCommitError("disk I/O error")
-        self.contents, self._in_doubt = contents, None
+        self.contents = contents
+        self._in_doubt = None
 
 
 class _Thread:

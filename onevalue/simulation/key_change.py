@@ -32,7 +32,7 @@ def flag_document(size: int) -> dict[str, Value]:
     """Return a document with feature flags and a `counter` key, of at most `size` bytes of JSON if possible."""
 
     def flag(number: int) -> Value:
-        customers: list[Value] = [f"customer-{number:04}-{each}" for each in range(4)]
+        customers: list[Value] = [f"customer-{number:04}-{index}" for index in range(4)]
         return {
             "state": "ENABLED",
             "variants": {"on": True, "off": False},
@@ -59,7 +59,8 @@ def compare(plan: Plan, size: int, progress: Callable[[float], None] = lambda _:
 
     def spread_s(value: Value) -> float:
         clock.run_until(clock.now + PAUSE_S)
-        begun, text = clock.now, canonical(value)
+        begun = clock.now
+        text = canonical(value)
         rng.choice(cluster.nodes).parts.writer.write(value).addErrback(lambda _: None)
         while any(node.current.text != text for node in cluster.nodes):
             if clock.now - begun > SPREAD_TIME_MAX_S:

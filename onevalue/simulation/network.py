@@ -39,6 +39,7 @@ class Latency:
     sigma: float
 
     def draw(self, rng: Random) -> float:
+        """Return one delay in seconds."""
         return self.floor_s + rng.lognormvariate(log(self.median_s - self.floor_s), self.sigma)
 
     @property
@@ -170,6 +171,7 @@ class Network:
     # Packets
 
     def send(self, sender: Endpoint, data: bytes, address: Address) -> None:
+        """Send a packet, which may be lost or duplicated."""
         link = self.link
         rng = self._rng
         source = sender.host

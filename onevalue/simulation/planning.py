@@ -153,7 +153,8 @@ class _Run:
         return outcome
 
     def _start(self) -> None:
-        cluster, hosts = self._cluster, self._cluster.hosts
+        cluster = self._cluster
+        hosts = self._cluster.hosts
         if self._plan.cold:
             join = [host.address for host in hosts[:SEEDS_TO_JOIN]]
             for host in hosts:
@@ -193,7 +194,8 @@ class _Run:
         host.node.parts.writer.write(VALUE).addCallbacks(acknowledged, lambda _: None)
 
     def _write_more(self) -> None:
-        plan, nodes = self._plan, self._cluster.nodes
+        plan = self._plan
+        nodes = self._cluster.nodes
         node = nodes[self._rng.randrange(len(nodes))]
         node.parts.writer.write(self._rng.randrange(1000)).addErrback(lambda _: None)
         self._cluster.clock.call(1 / plan.writes_per_s, None, self._write_more)
@@ -220,7 +222,8 @@ class _Run:
             self._outcome.got_at.append(self._cluster.clock.now - written_at)
 
     def _on_event(self, node: SimNode, event: events.SerfEvent) -> None:
-        now, outcome = self._cluster.clock.now, self._outcome
+        now = self._cluster.clock.now
+        outcome = self._outcome
         if isinstance(event, events.UserEvents) and self._plan.plain:
             self._got()
         elif isinstance(event, events.MemberFailed):
@@ -242,7 +245,7 @@ class _Run:
     def _count(self) -> None:
         """Record one second of traffic from the nodes that are still running."""
         endpoints = {node.name: node.endpoint for node in self._cluster.nodes}
-        counted = {name: (each.packets, each.bytes_sent) for name, each in endpoints.items()}
+        counted = {name: (endpoint.packets, endpoint.bytes_sent) for name, endpoint in endpoints.items()}
         before, self._counted = self._counted, counted
         packets = sum(now - before.get(name, (0, 0))[0] for name, (now, _) in counted.items())
         size = sum(now - before.get(name, (0, 0))[1] for name, (_, now) in counted.items())

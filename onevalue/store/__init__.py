@@ -1,1 +1,9 @@
-"""The replicated document: its states, local writes and the journal. Start with `store.py` and `writer.py`."""
+"""The replicated document: its states, local writes and the journal.
+
+- A `State` (state.py) is one immutable version of the document. The `Store` (store.py) holds this node's current one.
+- A client's write enters at writer.py, which lists its steps. `Validator.validate` (validation.py) has every check in
+  order, and one of three committers (committers.py) then makes the result durable.
+- A state from another node is not validated. It enters at `Store.merge`, as does a committed write. The package crdt/
+  explains how two states merge.
+- The package journal/ keeps the current state and the history on disk.
+"""

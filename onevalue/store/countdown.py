@@ -42,7 +42,9 @@ class Countdown:
         self._due: dict[Timer, float] = {}
         self._others: dict[str, float] = {}  # the deadlines of timers that the state does not have, by id
         with suppress(ValueError, RemoteProtocolError):  # nothing saved, or damaged
-            self._others = {name: seconds() + each for name, each in remainders_from_json(json.loads(saved)).items()}
+            self._others = {
+                name: seconds() + left_s for name, left_s in remainders_from_json(json.loads(saved)).items()
+            }
         self._track()
         store.observe(lambda _: self._track())
         store.observe_explanations(lambda _: self._track())  # a merge of equal values changes only the context
@@ -52,6 +54,7 @@ class Countdown:
 
     @property
     def due(self) -> Mapping[Timer, float]:
+        """The deadline of each timer, on the monotonic clock."""
         return self._due
 
     def remaining_s(self, timer: Timer) -> float:
@@ -64,6 +67,7 @@ class Countdown:
         return self._wall_clock() + self.remaining_s(timer)
 
     def remainders(self) -> Remainders:
+        """Return the remaining seconds of the timers that expire soonest, to send to a peer."""
         return {timer_id(timer): self._rounded_up_s(due) for timer, due in self._due.items()}
 
     def encoded(self) -> str:
@@ -83,7 +87,8 @@ class Countdown:
         return ceil(max(0.0, due - self._seconds()) * 1000) / 1000
 
     def _track(self) -> None:
-        now, timers = self._seconds(), context_of(self._store.current).timers
+        now = self._seconds()
+        timers = context_of(self._store.current).timers
         if timers.keys() == self._due.keys():
             return
         for timer in sorted(timers.keys() - self._due.keys()):

@@ -34,14 +34,17 @@ def changed_keys(old: Any, new: Any, path: Path = ()) -> Iterator[tuple[Path, An
     """
     before, after = keys_in(old, path), keys_in(new, path)
     for name in differing_names(after, before):
-        yield (key := (*path, name)), (was := before.get(name, ABSENT)), (now := after.get(name, ABSENT))
+        key = (*path, name)
+        was = before.get(name, ABSENT)
+        now = after.get(name, ABSENT)
+        yield key, was, now
         if isinstance(was, (dict, list)) or isinstance(now, (dict, list)):
             yield from changed_keys(was, now, key)
 
 
 def keys_in(item: Any, path: Path) -> dict[str, Any]:
     if path == ("flags",) and isinstance(item, list):
-        return {name: each for _, name, each in entries_of_flags(item)}
+        return {name: flag for _, name, flag in entries_of_flags(item)}
     return item if kind_of(item, path) is GROUP else {}
 
 
@@ -53,18 +56,17 @@ def broken_flag(base: State, state: State) -> str | None:
         if not is_same(rules[0].shared, rules[1].shared):  # any flag may use them
             changes += [(key, item, item) for key, _, item in changed_keys({}, old) if find(new, key) == item]
         for path, before, after in changes:
-            if isinstance(before, dict) and (why := _damage(path, before, after, *rules)):
+            if not isinstance(before, dict):
+                continue
+            if why := _damage(path, before, after, *rules):
                 return f"this write would break the flag {_shown(path)}: {why}"
     if state.context is None or not state.context.overrides:
         return None
-    changed = [each.path for each in Layers.of(base).overrides ^ Layers.of(state).overrides]
+    changed = [override.path for override in Layers.of(base).overrides ^ Layers.of(state).overrides]
     paths = {path[: end + 1] for path in changed for end in range(len(path))}
     for path in sorted(paths | {path for path, _, _ in changed_keys(base.value, state.value)}):
-        if (
-            (why := _damage_by_expiry(state, path))
-            and not _damage_by_expiry(base, path)
-            and not _was_broken(base, path)
-        ):
+        why = _damage_by_expiry(state, path)
+        if why and not _damage_by_expiry(base, path) and not _was_broken(base, path):
             return f"the flag {_shown(path)} would break when an override expires: {why}"
     return None
 
@@ -82,16 +84,19 @@ def _damage(path: Path, old: Any, new: Any, old_rules: Rules, new_rules: Rules) 
 
 
 def _damage_by_expiry(state: State, path: Path) -> str:
-    if kind_of(flag := find(state.value, path), path) not in {AUDIENCE, FLAGD}:
+    flag = find(state.value, path)
+    if kind_of(flag, path) not in {AUDIENCE, FLAGD}:
         return ""
     permanent, overrides = Layers.of(state)
     is_stable = kind_of(find(permanent, path), path) is AUDIENCE  # then its many trials for customers do not matter
     own = [
-        each for each in overrides if each.path[: len(path)] == path and not (is_stable and each.path[len(path) + 1 :])
+        override
+        for override in overrides
+        if override.path[: len(path)] == path and not (is_stable and override.path[len(path) + 1 :])
     ]
     rules = rules_of(state.value)
-    for until in sorted({each.until for each in own}):
-        later = Layers(permanent, frozenset(each for each in own if each.until > until)).visible
+    for until in sorted({override.until for override in own}):
+        later = Layers(permanent, frozenset(override for override in own if override.until > until)).visible
         if why := _damage(path, flag, find(later, path), rules, rules):
             return why
     return ""
@@ -99,7 +104,8 @@ def _damage_by_expiry(state: State, path: Path) -> str:
 
 def _was_broken(base: State, path: Path) -> bool:
     """Return whether a flag in flagd's format is permanently invalid already, so that an override only repairs it."""
-    flag, rules = find(Layers.of(base).permanent, path), rules_of(base.value)
+    flag = find(Layers.of(base).permanent, path)
+    rules = rules_of(base.value)
     return kind_of(flag, path) is FLAGD and bool(any(faults_of(flag, rules)) or missing_variant(flag, rules))
 
 

@@ -98,11 +98,10 @@ class Schema:
             )
         from onevalue.document.schema_keywords import unknown_keywords  # noqa: PLC0415  # few nodes have a schema
 
-        self.warnings = [
-            f"{name}: {ellipsized(each, FAULT_LENGTH_MAX)}"
-            for name, schema in {path or "the schema": document, **files.schemas}.items()
-            for each in unknown_keywords(schema)
-        ]
+        self.warnings: list[str] = []
+        for name, schema in {path or "the schema": document, **files.schemas}.items():
+            for warning in unknown_keywords(schema):
+                self.warnings.append(f"{name}: {ellipsized(warning, FAULT_LENGTH_MAX)}")
         self.documents = {"": document, **files.schemas}
         text += b"".join(files.texts[name] for name in sorted(files.texts))
         title = document.get("title") if isinstance(document, dict) else None
@@ -119,7 +118,7 @@ class Schema:
             sides = [("", dict(stage.next)), ("the value before the rollout: ", plain(value))]
         for prefix, side in sides:
             if found := self._violations(side):
-                known = {key for each in earlier for key in self._violations(each)}
+                known = {key for document in earlier for key in self._violations(document)}
                 for key in (key for key in found if key not in known):
                     return f"{prefix}{ellipsized(self._why(found[key]), FAULT_LENGTH_MAX)} (schema)"
         return None
@@ -129,7 +128,9 @@ class Schema:
         if self._validator.is_valid(value):
             return {}
         found: dict[object, _Fault | None] = {}
-        for error in root.iter_errors(value) if (root := self._subschemas.get("#")) else ():
+        root = self._subschemas.get("#")
+        errors = root.iter_errors(value) if root else ()
+        for error in errors:
             detail: object = None
             instance: Any = error.instance
             match error.kind.name:
@@ -139,7 +140,7 @@ class Schema:
                     detail = error.kind.value.instance
                 case name if name not in _OF_KEYS:
                     detail = switched_off(canonical(instance))
-            found |= {(each[0], *error.schema_path, detail): each for each in _faults(error, ())}
+            found |= {(fault[0], *error.schema_path, detail): fault for fault in _faults(error, ())}
         return found or {switched_off(canonical(value)): None}
 
     def _why(self, fault: "_Fault | None") -> str:
@@ -153,16 +154,16 @@ class Schema:
             return "the value is invalid"
         faults = [fault]
         for _ in range(VALUE_DEPTH_MAX):
-            union = next((each for each in faults if _alternatives(each[1])), None)
+            union = next((fault for fault in faults if _alternatives(fault[1])), None)
             if union is None:
-                return ", or ".join(dict.fromkeys(_sentence(*each) for each in faults))
+                return ", or ".join(dict.fromkeys(_sentence(*fault) for fault in faults))
             path, error = union
             found = [self._first_fault(pointer, error.instance, path) for pointer in _alternatives(error)]
-            faults = [each for each in found if each is not None]
+            faults = [fault for fault in found if fault is not None]
             if len(faults) < len(found):
                 break
             depths = [len(path) - 1 if error.kind.name in _OF_KEYS else len(path) for path, error in faults]
-            faults = [each for each, depth in zip(faults, depths, strict=True) if depth == max(depths)]
+            faults = [fault for fault, depth in zip(faults, depths, strict=True) if depth == max(depths)]
         return f"{_where(path)} matches none of the schema's alternatives, or too many"
 
     def _first_fault(self, pointer: str, value: Any, path: Path) -> "_Fault | None":
@@ -190,7 +191,7 @@ def _with_opaque_unions(schema: Any) -> Any:
         return [*map(_with_opaque_unions, schema)]
     if not isinstance(schema, dict):
         return schema
-    found = {name: _with_opaque_unions(each) for name, each in schema.items()}
+    found = {name: _with_opaque_unions(subschema) for name, subschema in schema.items()}
     for name in ("anyOf", "oneOf"):
         if isinstance(found.get(name), list):  # otherwise it is a property of that name
             others = found.get("allOf", [])
@@ -201,7 +202,8 @@ def _with_opaque_unions(schema: Any) -> Any:
 
 def _faults(error: "ValidationError", root: Path) -> "list[_Fault]":
     """Return an error's location: each missing or unknown key, or else the offending value."""
-    path, names = (*root, *map(str, error.instance_path)), error.kind.value
+    path = (*root, *map(str, error.instance_path))
+    names = error.kind.value
     if error.kind.name not in _OF_KEYS:
         return [(path, error)]
     return [((*path, name), error) for name in ([names] if isinstance(names, str) else names)]
@@ -219,7 +221,8 @@ def _alternatives(error: "ValidationError") -> list[str]:
 
 def _sentence(path: Path, error: "ValidationError") -> str:
     """Describe one violation, e.g. `.percent must be at most 100, not 250`."""
-    name, limit = error.kind.name, error.kind.value
+    name = error.kind.name
+    limit = error.kind.value
     match name:
         case _ if name in _OF_KEYS:
             return f"{path_text(path)} is {_OF_KEYS[name]}"

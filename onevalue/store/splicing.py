@@ -15,7 +15,8 @@ def spliced_json(text: bytes, old: Value, new: Value) -> bytes | None:
     """
     if not (isinstance(old, dict) and isinstance(new, dict) and len(old) == len(new)):
         return None
-    if len(names := differing_names(new, old)) != 1:
+    names = differing_names(new, old)
+    if len(names) != 1:
         return None
     [key] = names
     before = old[key]

@@ -70,6 +70,7 @@ class Condition:
 
     @classmethod
     def of(cls, tag: str) -> Self:
+        """Return a condition that only the state with this tag satisfies."""
         return cls((tag,))
 
     def refusal(self, state: State) -> str | None:
@@ -153,14 +154,16 @@ class Store:
         new = current.changed(context=new.context)
         # Identical concurrent writes have one tag, so only origin and time show that this is the same write.
         if state == current and (not current.time or (state.origin, state.time) == (current.origin, current.time)):
-            author, message = current.author or state.author, current.message or state.message
+            author = current.author or state.author
+            message = current.message or state.message
             new = new.changed(origin=state.origin, time=state.time, author=author, message=message)
         if (new.author, new.message, new.context) != (current.author, current.message, current.context):
             self._set_current(new)
             self._explained.send(new)
 
     def _set_current(self, state: State) -> None:
-        self._current, self._here = state, state.on(self.host)
+        self._current = state
+        self._here = state.on(self.host)
 
 
 def writer_of(host: str, start: str) -> str:

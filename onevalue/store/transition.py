@@ -46,7 +46,8 @@ class Transition:
     @cached_property
     def step(self) -> str:
         """The rollout step: "on 2 hosts", "on all hosts" or "taken back"; "" for other writes."""
-        before, stage = None if self.old is None else self.old.stage, self.new.stage
+        before = None if self.old is None else self.old.stage
+        stage = self.new.stage
         if stage is not None:
             hosts = "host" if len(stage.on) == 1 else "hosts"
             return "" if is_same_stage(before, stage) else f"on {len(stage.on)} {hosts}"
@@ -95,8 +96,10 @@ def timer_changes(base: State, state: State) -> list[TimerChange]:
     """Return the keys whose TTL differs between two states, sorted by path."""
     if context_of(base).overrides == context_of(state).overrides:
         return []
-    before, after = ({(each.path, each.timer) for each in context_of(side).overrides} for side in (base, state))
-    old, new = (dict(sorted(each, key=lambda pair: pair[1].until)) for each in (before - after, after - before))
+    before, after = (
+        {(override.path, override.timer) for override in context_of(side).overrides} for side in (base, state)
+    )
+    old, new = (dict(sorted(timers, key=lambda pair: pair[1].until)) for timers in (before - after, after - before))
     return [
         TimerChange(path, old.get(path), new.get(path), json_at(base.value, path) == json_at(state.value, path))
         for path in sorted(old | new)

@@ -123,12 +123,13 @@ class Undo:
             found = next((state for state in history if state.tag == tag), None)
             if found is None:
                 raise UnknownStateError(f"the history of this node has no state {tag}; ask the node that wrote it")
-            write, before = found, await self._before(found, history)
+            write = found
+            before = await self._before(found, history)
         return self._reversal(current, write, before, history)
 
     def _reversal(self, current: State, write: State, before: State, history: Sequence[State]) -> Reversal:
         is_layered = changes_overrides(before, write, current)
-        old, new, now = (Layers.of(each) if is_layered else Layers(each.value) for each in (before, write, current))
+        old, new, now = (Layers.of(state) if is_layered else Layers(state.value) for state in (before, write, current))
         untouched = {} if is_layered else _untouched(differences(before.value, write.value), current.value)
         try:
             target = _with_shared_objects(old.permanent, new.permanent, now.permanent)
@@ -160,9 +161,9 @@ class Undo:
         encoded = {path: register_text(earlier, path) for path in written}
         value = restored(now.permanent, encoded)
         # Restore the concurrent changes that it overwrote: those are what the other hosts had before it.
-        for each in reversed(conflict_reports(current)):
-            if each.by.dot == newest.dot and each.lost.text is not None and not each.lost.for_s:
-                value = with_register(value, each.lost.path, each.lost.text)
+        for report in reversed(conflict_reports(current)):
+            if report.by.dot == newest.dot and report.lost.text is not None and not report.lost.for_s:
+                value = with_register(value, report.lost.path, report.lost.text)
         old = before_newest(before, current, newest, value)
         layers = undone(old, now, now, value, self._remaining_s)
         is_layered = bool(old.overrides or now.overrides)
@@ -212,7 +213,9 @@ def state_before(history: Sequence[State], write: str) -> State | None:
     With ANY_VALUE in the tag, any state of its generation counts as that write.
     """
     generation = generation_of(write)
-    if not any(each.tag == write or (each.generation == generation and write.endswith(ANY_VALUE)) for each in history):
+    if not any(
+        state.tag == write or (state.generation == generation and write.endswith(ANY_VALUE)) for state in history
+    ):
         return None
     return _largest(history).get(generation % EPOCH_SIZE - 1)
 
@@ -220,7 +223,8 @@ def state_before(history: Sequence[State], write: str) -> State | None:
 def _means_rollout(tag: str | None, history: Sequence[State]) -> bool:
     """Return whether the write with this tag (by default the last change) is a step of the running rollout."""
     current = history[0]
-    if (stage := current.stage) is None or not stage.id:
+    stage = current.stage
+    if stage is None or not stage.id:
         return stage is not None and tag in {None, current.tag}
     context = context_of(current)
     if tag is None and current.is_merged and context.latest == context.stamps.get(STAGE_PATH):
@@ -240,7 +244,7 @@ def _incoming_merge(
     """Return the tagged state and its predecessor in the local history, if the state has only other nodes' changes."""
     for state, before in pairwise(history):
         if state.tag == tag:
-            entry = next((each for each in entries if each.state == state), None)
+            entry = next((candidate for candidate in entries if candidate.state == state), None)
             changed = changed_registers(before.value, state.value)
             # The history keeps no causal contexts, but it records the author of each change in a merged state.
             if changed and (
@@ -275,13 +279,15 @@ def _with_shared_objects(before: Value, written: Value, current: Value) -> Value
     """
     if not (isinstance(before, dict) and isinstance(written, dict) and isinstance(current, dict)):
         return before
-    objects = (name for name, each in written.items() if isinstance(each, dict) and isinstance(current.get(name), dict))
+    objects = (
+        name for name, value in written.items() if isinstance(value, dict) and isinstance(current.get(name), dict)
+    )
     return {**{name: {} for name in objects if not is_same(written[name], current[name])}, **before}
 
 
 def _untouched(written: Iterable[Difference], current: Value) -> dict[str, Value]:
     """Return the previous value of each key that a write changed and no later write touched, by path."""
-    kept = (each for each in written if is_same(find(current, each.path), each.new))
+    kept = (change for change in written if is_same(find(current, change.path), change.new))
     return {path_text(path): None if old is ABSENT else old for path, old, _ in kept}
 
 

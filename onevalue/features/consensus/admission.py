@@ -61,7 +61,7 @@ class VoterAdmission(Service):
     ) -> None:
         self._reactor = reactor
         self._name = name
-        self._others = [each for each in voters if each != name]
+        self._others = [voter for voter in voters if voter != name]
         self._journal = journal
         self._calls = calls
         self._new_id = new_id
@@ -96,7 +96,8 @@ class VoterAdmission(Service):
         """Ask a member where its vote comes from. Raise as `Calls.call` does if it is unreachable or is not a voter."""
         call = self._calls.call(name, canonical({"ask": "lineage", "do": "look", "era": 0, "name": self._name}))
         body = await call.addTimeout(CALL_TIME_MAX_S, self._reactor)
-        response, fields = decode_reply(body, Epoch()), load_json(body, "a response", RESPONSE_SIZE_MAX)
+        response = decode_reply(body, Epoch())
+        fields = load_json(body, "a response", RESPONSE_SIZE_MAX)
         found = _lineage(response.disk, response.vote, copied=isinstance(fields, dict) and fields.get("copied") is True)
         held = response.state or response.vote.epoch.base
         return replace(found, has_open_value=held is not None and held.generation > 0 and not held.is_strict)
@@ -127,7 +128,8 @@ class VoterAdmission(Service):
         )
 
     def _why(self, missing: Sequence[str]) -> str:
-        stored, remove = self._messages.stored, self._messages.remove
+        stored = self._messages.stored
+        remove = self._messages.remove
         if missing:
             return f"{self._name} cannot verify its {stored} until more voters respond: {', '.join(missing)}"
         return (

@@ -30,7 +30,8 @@ from onevalue.store.journal.records import OwnWrite
 from onevalue.store.state import State
 from onevalue.store.store import Condition, Source, Store
 
-PAUSE_MIN_S, PAUSE_MAX_S = 0.005, 0.5
+PAUSE_MIN_S = 0.005
+PAUSE_MAX_S = 0.5
 """Upper bounds on the backoff: after the first failed round, and after many failed rounds."""
 
 FRESH_S = 1.0
@@ -110,6 +111,7 @@ class Decider(Service):
 
     @property
     def not_ready(self) -> str | None:
+        """Why consensus is unavailable on this node, or None."""
         return self.readiness.not_ready
 
     def submit(self, operation: Operation, *, taken: bool = False) -> Deferred[OperationResult]:
@@ -164,7 +166,8 @@ class Decider(Service):
                 base = self._store.current
                 if condition is not None and (refusal := condition.refusal(base)) is not None:
                     raise ConflictError(refusal)
-                draft, began_s = make(base), self._reactor.seconds()
+                draft = make(base)
+                began_s = self._reactor.seconds()
                 with suppress(ConflictError):
                     state = await self.write(draft, Condition.of(base.tag))
                     if self._lock.waiting and state.generation % PAUSE_EVERY == 0:
@@ -264,7 +267,7 @@ class Decider(Service):
     @property
     def _should_propose(self) -> bool:
         """Whether this voter should propose. Normally only the leader does, to avoid duelling proposers."""
-        must = not self._operations or any(each.stays for each in self._operations)
+        must = not self._operations or any(pending.stays for pending in self._operations)
         return self.votes and (must or self._forwarder.leader == self._name)
 
     @property
@@ -274,19 +277,24 @@ class Decider(Service):
 
     async def _round(self) -> bool:
         waiting = self._operations.for_round()
-        operations = [each.operation for each in waiting]
+        operations = [pending.operation for pending in waiting]
         proposer = self._proposer
         replaced, self._replaced = self._replaced, ()  # the next poll finds it again if it still applies
         if replaced or self._reactor.seconds() - self._decided_s > FRESH_S:
             proposer.require_prepare()
         held = self._store.current
-        running = proposer.decide(operations, replaced, held) if self.voting.vote.epoch.voters else proposer.begin()
+        if self.voting.vote.epoch.voters:
+            running = proposer.decide(operations, replaced, held)
+        else:
+            running = proposer.begin()
         self._begins = False
         chosen = await self._run(running)
         if chosen is None or proposer is not self._proposer:
             return False
         self._decided_s = self._reactor.seconds()
-        outcomes = {each: chosen.outcomes[each.operation] for each in waiting if each.operation in chosen.outcomes}
+        outcomes = {
+            pending: chosen.outcomes[pending.operation] for pending in waiting if pending.operation in chosen.outcomes
+        }
         own = self._complete(outcomes, chosen.state)
         if chosen.epoch is not None:
             # Notify all voters: if only this one knew and then failed, the others would be stuck.
@@ -315,14 +323,15 @@ class Decider(Service):
         """Merge the latest state and deliver the outcomes. Record this node's own writes, and return them."""
         own = [
             OwnWrite(outcome.before, outcome.state)
-            for each, outcome in outcomes.items()
-            if isinstance(outcome, OperationResult) and not (outcome.refusal or each.operation.reads or each.taken)
+            for pending, outcome in outcomes.items()
+            if isinstance(outcome, OperationResult)
+            and not (outcome.refusal or pending.operation.reads or pending.taken)
         ]
         if own:
             self._journal.learn_decided(own)
         self._store.merge(newest, Source.VOTE)
-        for each, outcome in outcomes.items():
-            self._operations.end(each, outcome)
+        for pending, outcome in outcomes.items():
+            self._operations.end(pending, outcome)
         return [write.state for write in own]
 
     # Timers -----------------------------------------------------------------------------------------------------------

@@ -41,8 +41,10 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         rng=world.rng,
         new_id=world.new_id,
     )
-    parts.writer.voters, parts.health.voters = decider, config.voters
-    admission, first = None, parts.store.current
+    parts.writer.voters = decider
+    parts.health.voters = config.voters
+    admission = None
+    first = parts.store.current
     if parts.copied is not None and parts.copied.awaits_voters:
         admission = _admission(config, world, parts, parts.copied, decider)
 
@@ -95,6 +97,9 @@ def override_warnings(first: State, current: State) -> list[str]:
     if not keys:
         return []
     command = command_for({key: (text_at(key, permanent) or b"").decode() for key in keys})
-    remedy = f"To revert: {command}" if len(command) <= COMMAND_SHOWN_MAX else "`onevalue audit` has the old values"
+    if len(command) <= COMMAND_SHOWN_MAX:
+        remedy = f"To revert: {command}"
+    else:
+        remedy = "`onevalue audit` has the old values"
     named = first_few([*map(path_text, keys)], OLD_SHOWN_MAX)
     return [f"the override of {named} will not expire: --voters makes it permanent. {remedy}"]

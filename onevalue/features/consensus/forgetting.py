@@ -34,7 +34,8 @@ def forget_voters(journal: Journal, members: Sequence[str] = ()) -> None:
     if newest is None or not newest.is_strict:
         return
     _check_alone(members)
-    state, text = newest.in_next_open_epoch(), contents.vote
+    state = newest.in_next_open_epoch()
+    text = contents.vote
     if contents.vote:  # saved first, and contains the state
         text = encode_vote(disk, Vote(Epoch(base=state)))
         journal.save_vote(text).addErrback(lambda failure: failure.trap(JournalError) and None)

@@ -57,8 +57,11 @@ class Forwarder:
 
     async def forward(self) -> tuple[dict[Waiting, OperationResult | Exception], State] | None:
         """Forward pending operations. Return their outcomes and the leader's state; None if the call failed."""
-        name, waiting = self.leader, self.operations.batch_to_forward()
-        forwarded = Forwarded(self.voting.me.name, self._nonces.get(name, ""), [each.operation for each in waiting])
+        name = self.leader
+        waiting = self.operations.batch_to_forward()
+        forwarded = Forwarded(
+            self.voting.me.name, self._nonces.get(name, ""), [pending.operation for pending in waiting]
+        )
         try:
             calling = self.calls.call(name, encode_forwarded(forwarded), once=True)
             response = await calling.addTimeout(FORWARD_TIME_MAX_S, self.reactor)
@@ -69,8 +72,8 @@ class Forwarder:
             if isinstance(error, ConnectError | NotReadyError):  # not delivered, or rejected without effect
                 self.operations.mark_undelivered(waiting)
             else:
-                for each in waiting:
-                    self.operations.give_up(each)
+                for pending in waiting:
+                    self.operations.give_up(pending)
             return None
         if outcomes is None:  # the voter rejected our nonce and did nothing
             self.operations.mark_undelivered(waiting)
@@ -78,7 +81,8 @@ class Forwarder:
         return dict(zip(waiting, outcomes, strict=True)), current
 
     async def serve(self, forwarded: Forwarded, submit: Callable[[Operation], Deferred[OperationResult]]) -> bytes:
-        expected, turn = self._expected_nonces.pop(forwarded.name, None), self.new_id()
+        expected = self._expected_nonces.pop(forwarded.name, None)
+        turn = self.new_id()
         self._expected_nonces[forwarded.name] = turn
         if len(self._expected_nonces) > NONCES_MAX:
             del self._expected_nonces[next(iter(self._expected_nonces))]

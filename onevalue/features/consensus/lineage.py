@@ -44,18 +44,25 @@ class Verdict(Enum):
 def verdict(own: Lineage, others: Sequence[Lineage], voters: int) -> Verdict:
     """Decide whether to keep or discard the stored vote, given the lineages of the other voters that have responded."""
     majority = voters // 2 + 1
-    related = [each for each in others if not set(own.disks).isdisjoint(each.disks)]
-    foreign = [each for each in others if each not in related and not each.empty]
-    # Copies cannot outvote a directory that has stayed in place.
-    against = Counter(disk for each in foreign if own.copied or not each.copied for disk in dict.fromkeys(each.disks))
-    still_open = sum(each.has_open_value for each in others if each not in related)
-    if max([still_open, *against.values()]) >= majority:
+    related = [voter for voter in others if not set(own.disks).isdisjoint(voter.disks)]
+    foreign = [voter for voter in others if voter not in related and not voter.empty]
+    still_open = sum(voter.has_open_value for voter in others if voter not in related)
+    if still_open >= majority or _largest_lineage(own, foreign) >= majority:
         return Verdict.DISCARD
     has_majority = len(related) + 1 >= majority
-    if has_majority and not all(each.copied for each in (own, *related)):
+    if has_majority and not all(voter.copied for voter in (own, *related)):
         return Verdict.KEEP
     if len(others) + 1 < voters:
         return Verdict.WAIT
-    if own.copied and not all(each.copied for each in foreign):
+    if own.copied and not all(voter.copied for voter in foreign):
         return Verdict.DISCARD
     return Verdict.KEEP if has_majority or not foreign else Verdict.WAIT
+
+
+def _largest_lineage(own: Lineage, foreign: Sequence[Lineage]) -> int:
+    """Return the largest number of foreign voters that share a disk id, and count against this voter."""
+    voters_by_disk = Counter[str]()
+    for voter in foreign:
+        if own.copied or not voter.copied:  # copies cannot outvote a directory that has stayed in place
+            voters_by_disk.update(set(voter.disks))
+    return max(voters_by_disk.values(), default=0)

@@ -42,6 +42,8 @@ _Object: TypeAlias = dict[str, Value]
 
 @dataclass(frozen=True, slots=True)
 class IncomingCall:
+    """A call, with the name and epoch of the caller."""
+
     name: str
     epoch: int
     call: Call
@@ -75,7 +77,8 @@ def encode_call(incoming: IncomingCall) -> bytes:
 
 def decode_call(body: bytes) -> IncomingCall | Forwarded:
     obj = _object(load_json(body, "a call"), "a call")
-    name, do = _string(obj, "name"), obj.get("do")
+    name = _string(obj, "name")
+    do = obj.get("do")
     if do == "hand":
         return Forwarded(name, _string(obj, "turn", least=0), _operations(obj.get("operations")))
     epoch = _number(obj, "era")
@@ -101,9 +104,10 @@ def encode_reply(reply: VoterReply, incoming: IncomingCall) -> bytes:
     if vote.epoch.number > incoming.epoch:
         return canonical({**obj, "begins": _epoch_json(vote.epoch)})
     obj |= {"promised": vote.promised, "ballot": vote.ballot}
-    obj["proposal"] = (
-        None if vote.proposal is None or isinstance(incoming.call, Accept) else _proposal_json(vote.proposal)
-    )
+    if vote.proposal is None or isinstance(incoming.call, Accept):
+        obj["proposal"] = None
+    else:
+        obj["proposal"] = _proposal_json(vote.proposal)
     return canonical(obj if reply.state is None else {**obj, "state": reply.state.to_json()})
 
 
@@ -113,8 +117,10 @@ def decode_reply(body: bytes, known: Epoch) -> VoterReply:
     number = _number(obj, "era")
     if number > known.number:
         epoch = _epoch(obj.get("begins"))
+    elif number == known.number:
+        epoch = known
     else:  # for an older epoch, only the number matters
-        epoch = known if number == known.number else Epoch(base=State(Generation(number * EPOCH_SIZE), None))
+        epoch = Epoch(base=State(Generation(number * EPOCH_SIZE), None))
     proposal = None if obj.get("proposal") is None else _proposal(obj["proposal"])
     promised, ballot = (0, 0) if number > known.number else (_number(obj, "promised"), _number(obj, "ballot"))
     state = state_from_json(obj["state"]) if "state" in obj else None
@@ -137,13 +143,15 @@ def encode_outcomes(turn: str, found: Sequence[OperationResult | Exception] | No
     """
     ends: list[Value] = []
     room = max(PATCHES_SIZE_MIN, VALUE_SIZE_MAX - len(current.text))
-    for each in found or ():
-        ends.append(end := _result_json(each))
-        if isinstance(each, OperationResult) and each.before is not None:
+    for result in found or ():
+        end = _result_json(result)
+        ends.append(end)
+        if isinstance(result, OperationResult) and result.before is not None:
             # Only the leader knows what the write replaced, and the write's origin must record that.
-            patch = patch_to_json(diff(each.state.whole, each.before.whole))
+            patch = patch_to_json(diff(result.state.whole, result.before.whole))
             if (size := len(canonical(patch))) <= room:
-                end["before"], room = patch, room - size
+                end["before"] = patch
+                room = room - size
     return canonical({"turn": turn, "outcomes": None if found is None else ends, "state": current.to_json()})
 
 
@@ -164,14 +172,15 @@ def decode_outcomes(
 ) -> tuple[str, Sequence[OperationResult | Exception] | None, State]:
     """Decode the leader's response to forwarded operations: the next nonce, their results, and the latest state."""
     obj = _object(load_json(body, "a response"), "a response")
-    current, found = state_from_json(obj.get("state")), obj.get("outcomes")
+    current = state_from_json(obj.get("state"))
+    found = obj.get("outcomes")
     if found is None:
         return _string(obj, "turn"), None, current
     if not isinstance(found, list) or len(found) != len(operations):
         raise RemoteProtocolError("expected one outcome per operation")
     ended = [
-        _result(_object(each, "an outcome"), operation, current)
-        for each, operation in zip(found, operations, strict=True)
+        _result(_object(fields, "an outcome"), operation, current)
+        for fields, operation in zip(found, operations, strict=True)
     ]
     return _string(obj, "turn"), ended, current
 
@@ -180,7 +189,8 @@ def _result(obj: _Object, operation: Operation, current: State) -> OperationResu
     if "generation" in obj:
         if operation.reads:
             return OperationResult(current)
-        state, patch = operation.state_at(Generation(_number(obj, "generation"))), obj.get("before")
+        state = operation.state_at(Generation(_number(obj, "generation")))
+        patch = obj.get("before")
         if not isinstance(patch, dict):
             return OperationResult(state)
         before = State(Generation(state.generation - 1), overlay(state.whole, patch_from_json(patch)))
@@ -211,7 +221,7 @@ def _operation_json(operation: Operation) -> Value:
 def _operations(obj: Value) -> list[Operation]:
     if not isinstance(obj, list) or len(obj) > OPERATIONS_MAX:
         raise RemoteProtocolError(f"operations must be a list of at most {OPERATIONS_MAX} items")
-    return [_operation(_object(each, "an operation")) for each in obj]
+    return [_operation(_object(item, "an operation")) for item in obj]
 
 
 def _operation(obj: _Object) -> Operation:
@@ -229,9 +239,9 @@ def _operation(obj: _Object) -> Operation:
 
 
 def _tags(obj: Value) -> tuple[str, ...]:
-    if not isinstance(obj, list) or len(obj) > TAGS_MAX or not all(is_text(each, ORIGIN_LENGTH_MAX) for each in obj):
+    if not isinstance(obj, list) or len(obj) > TAGS_MAX or not all(is_text(tag, ORIGIN_LENGTH_MAX) for tag in obj):
         raise RemoteProtocolError(f"a condition must be a list of at most {TAGS_MAX} tags")
-    return tuple(str(each) for each in obj)
+    return tuple(str(tag) for tag in obj)
 
 
 # The stored vote ----------------------------------------------------------------------------------------------------
@@ -255,7 +265,7 @@ def decode_vote(text: str) -> tuple[str, Vote]:
 
 def _epoch_json(epoch: Epoch) -> Value:
     return {
-        "voters": [list(each) for each in epoch.voters],
+        "voters": [list(voter) for voter in epoch.voters],
         "base": None if epoch.base is None else epoch.base.to_json(),
     }
 
@@ -269,13 +279,13 @@ def _epoch(obj: Value) -> Epoch:
 def _proposal_json(proposal: Proposal) -> Value:
     last: _Object = {}
     last |= proposal.last
-    return {"state": proposal.state.to_json(), "last": last, "closes": [list(each) for each in proposal.closes]}
+    return {"state": proposal.state.to_json(), "last": last, "closes": [list(pair) for pair in proposal.closes]}
 
 
 def _proposal(obj: Value) -> Proposal:
     found = _object(obj, "a proposal")
     last = _object(found.get("last"), "last")
-    if len(last) > VOTERS_MAX or not all(is_text(each, ORIGIN_LENGTH_MAX) for pair in last.items() for each in pair):
+    if len(last) > VOTERS_MAX or not all(is_text(text, ORIGIN_LENGTH_MAX) for pair in last.items() for text in pair):
         raise RemoteProtocolError(f"last must contain at most {VOTERS_MAX} round ids")
     rounds: Mapping[str, Any] = last
     return Proposal(state_from_json(found.get("state")), dict(rounds), _voters(found.get("closes")))
@@ -285,8 +295,8 @@ def _voters(obj: Value) -> tuple[Voter, ...]:
     if not isinstance(obj, list) or len(obj) > VOTERS_MAX:
         raise RemoteProtocolError(f"voters must be a list of at most {VOTERS_MAX} items")
     voters = []
-    for each in obj:
-        match each:
+    for item in obj:
+        match item:
             case [str(name), str(disk)] if is_text(name, ORIGIN_LENGTH_MAX) and is_text(disk, ORIGIN_LENGTH_MAX):
                 voters.append(Voter(name, disk))
             case _:

@@ -84,21 +84,21 @@ class Operations:
         """Return the next batch to forward, and mark its writes as possibly delivered."""
         found: list[Waiting] = []
         size = 0
-        for each in self.for_round():
-            size += size_of(each.operation)
+        for pending in self.for_round():
+            size += size_of(pending.operation)
             if found and size > FORWARD_SIZE_MAX:
                 break
-            found.append(each)
-            each.forwarded = not each.operation.reads
-            self._set_timeout(each, FORWARD_TIME_MAX_S)
+            found.append(pending)
+            pending.forwarded = not pending.operation.reads
+            self._set_timeout(pending, FORWARD_TIME_MAX_S)
         return found
 
     def mark_undelivered(self, forwarded: Sequence[Waiting]) -> None:
         """Mark operations as not delivered, and restore their original deadlines."""
-        for each in forwarded:
-            each.forwarded = False
-            if each in self._waiting:
-                self._set_timeout(each, max(0.0, each.until_s - self._reactor.seconds()))
+        for operation in forwarded:
+            operation.forwarded = False
+            if operation in self._waiting:
+                self._set_timeout(operation, max(0.0, operation.until_s - self._reactor.seconds()))
 
     def end(self, waiting: Waiting, outcome: OperationResult | Exception) -> None:
         """Deliver a result, unless the operation has already ended."""

@@ -66,7 +66,8 @@ class Readiness:
 
     async def poll(self, now: float) -> tuple[tuple[Voter, ...], bool]:
         """Return this epoch's voters with their current disks, and whether all voters responded."""
-        count, self._polled_s = len(self._voting.names), now
+        count = len(self._voting.names)
+        self._polled_s = now
         replies = await self._voting.call_all(QuorumCall(Read(), count, self._voting.vote.epoch))
         epoch = self._voting.vote.epoch
         disks = {name: reply.disk for name, reply in replies.items() if reply.vote.epoch.number == epoch.number}
@@ -80,11 +81,14 @@ class Readiness:
 
     @property
     def not_ready(self) -> str | None:
+        """Why consensus is unavailable on this node, or None."""
         return self.unverified() or self._why_undecidable()
 
     def _why_undecidable(self) -> str | None:
-        option, reset = self._messages.option, self._messages.reset
-        names, voters = self._voting.names, [voter.name for voter in self._voting.vote.epoch.voters]
+        option = self._messages.option
+        reset = self._messages.reset
+        names = self._voting.names
+        voters = [voter.name for voter in self._voting.vote.epoch.voters]
         if not self._store.current.is_strict:
             silent = [f"{name} is not responding" for name in self.silent if self._votes]
             who = "; ".join(self.mismatches + silent) or f"{', '.join(names)} must be running"

@@ -103,6 +103,8 @@ class Accept:
 
 @dataclass(frozen=True, slots=True)
 class EnterEpoch:
+    """A notification that a new epoch has started."""
+
     epoch: Epoch
 
 
@@ -151,6 +153,7 @@ OTHER_VOTERS = "it was started with --voters "
 
 
 def _refusal(vote: Vote, me: Voter, names: tuple[str, ...], epoch: int, call: Call) -> str:
+    """Return the reason for rejecting a call, or "" to grant it."""
     why = ""
     if epoch != vote.epoch.number:
         why = f"it is in epoch {vote.epoch.number}, not {epoch}"

@@ -39,6 +39,7 @@ class Operation:
     withdrawn: bool = field(default=False, repr=False)
 
     def state_at(self, generation: Generation) -> State:
+        """Return the state that this write produces."""
         return State(generation, self.value, self.origin, self.time, self.author, self.message)
 
 
@@ -121,8 +122,11 @@ class Proposer:
         contained = self._unresolved.get(base.last.get(self._me.name, ""), {})
         if base.closes:  # no write may follow a closing proposal, so complete it unchanged
             return (yield from self._accept(ballot, base, contained, needed))
-        state, outcomes = max(base.state, held or base.state), {}
-        operations = [each for each in operations if not each.withdrawn]  # some may have timed out while preparing
+        state = max(base.state, held or base.state)
+        outcomes = {}
+        operations = [
+            operation for operation in operations if not operation.withdrawn
+        ]  # some may have timed out while preparing
         for operation in operations:
             if operation in contained:  # that round was completed after all, so its result stands
                 outcomes[operation] = contained[operation]
@@ -182,7 +186,7 @@ class Proposer:
 
     def _learn_ballots(self, replies: Mapping[str, VoterReply]) -> None:
         """Ensure that the next ballot exceeds every ballot that these voters have promised in this epoch."""
-        promised = (each.vote.promised for each in replies.values() if each.vote.epoch.number == self.epoch.number)
+        promised = (reply.vote.promised for reply in replies.values() if reply.vote.epoch.number == self.epoch.number)
         self._ballot = max(self._ballot, *promised, 0)
 
 

@@ -148,9 +148,9 @@ class Voting:
             self.responding[name] = not isinstance(result, Failure)
             if not isinstance(result, Failure):
                 replies[name] = result
-            reasons = {each: reply.why for each, reply in replies.items()}
+            reasons = {voter: reply.why for voter, reply in replies.items()}
             self.mismatches = [
-                f"{each}: {why}" for each, why in reasons.items() if why.startswith((NEW_DISK, OTHER_VOTERS))
+                f"{voter}: {why}" for voter, why in reasons.items() if why.startswith((NEW_DISK, OTHER_VOTERS))
             ]
             yes = sum(reply.yes for reply in replies.values())
             known = yes >= request.needed or yes + left < request.needed

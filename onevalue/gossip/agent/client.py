@@ -113,6 +113,7 @@ class AgentLink:
         self._running = Deferred.fromCoroutine(self._run())
 
     def stop(self) -> None:
+        """Close all connections, and fail the pending requests."""
         self._stopped = True
         running, self._running = self._running, None
         self._dedicated.cancel()
@@ -125,7 +126,9 @@ class AgentLink:
     ) -> Deferred[Any]:
         """Send a request; see AgentConnection. Fail with AwayError while the agent is unavailable."""
         connection = self._connection
-        return fail(self._error()) if connection is None else connection.request(command, body, on_record=on_record)
+        if connection is None:
+            return fail(self._error())
+        return connection.request(command, body, on_record=on_record)
 
     def request_dedicated(self, command: str, body: object | None, time_max_s: float) -> Deferred[Any]:
         """Send a slow request on a dedicated connection, because an agent serves each connection serially."""
@@ -300,9 +303,9 @@ class AgentConnection(Protocol):
         self._waiting = {}
         self._followed = {}
         self.transport.abortConnection()
-        for each in waiting:
-            if not each.response.called:
-                each.response.errback(Failure(AwayError(why, _UNAVAILABLE)))
+        for pending in waiting:
+            if not pending.response.called:
+                pending.response.errback(Failure(AwayError(why, _UNAVAILABLE)))
         self.lost.callback(why)
 
     def connectionMade(self) -> None:

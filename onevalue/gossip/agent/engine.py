@@ -147,7 +147,10 @@ class AgentEngine(AgentRequests, Observable, Service):
         return {}
 
     def last_contact_s(self) -> float | None:
-        return None if self._last_contact_at is None else max(0.0, self._reactor.seconds() - self._last_contact_at)
+        if self._last_contact_at is None:
+            return None
+        now: float = self._reactor.seconds()
+        return max(0.0, now - self._last_contact_at)
 
     def exchanged(self, name: str) -> None:  # noqa: ARG002  # any member shows that this node is not alone
         self._last_contact_at = self._reactor.seconds()
@@ -271,7 +274,8 @@ class AgentEngine(AgentRequests, Observable, Service):
             self._last_contact_at = self._reactor.seconds()
 
     async def _keep_tag(self, connection: AgentConnection) -> None:
-        own, before = self._members.get(self.local_name), self._tag.problem
+        own = self._members.get(self.local_name)
+        before = self._tag.problem
         if own is not None and self.running:
             await self._tag.keep(connection, own, self._screened.tag)
         if self._tag.problem not in {None, before}:

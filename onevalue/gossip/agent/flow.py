@@ -48,6 +48,7 @@ class Incoming:
         self._wake()
 
     def close(self) -> None:
+        """Discard buffered objects, and mark the end of the input."""
         self._objects.clear()
         self.finish()
 

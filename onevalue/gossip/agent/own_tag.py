@@ -53,7 +53,8 @@ class OwnTag:
             own: this node's entry in the agent's member list.
             cluster: the value of CLUSTER_TAG; "" for none.
         """
-        tag, now = self._http_tag(own.address), self._seconds()
+        tag = self._http_tag(own.address)
+        now = self._seconds()
         present = own.tags.get(HTTP_TAG)
         has_optional = self._version.items() <= own.tags.items() and own.tags.get(CLUSTER_TAG, "") == cluster
         if present == tag and (has_optional or not self._version):
@@ -77,7 +78,8 @@ class OwnTag:
                 self._log.emit(LogLevel.warn, line, host=own.address)
             if self._contested < CONTESTED_MAX:
                 self._set_problem(None)
-        self._set, self._set_at = tag, now
+        self._set = tag
+        self._set_at = now
 
     async def _set_tags(self, connection: AgentConnection, http: str, cluster: str, own: Member) -> None:
         """Set the tags. Raise AgentError if the agent rejects the tag `http`."""

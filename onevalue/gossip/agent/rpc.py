@@ -68,7 +68,7 @@ class _Struct(schema.Struct[_T]):
     """Reads and writes a dataclass as a map with string keys."""
 
     def plain(self, value: _T) -> dict[Any, Any]:
-        return {key.decode(): each for key, each in super().plain(value).items()}
+        return {key.decode(): item for key, item in super().plain(value).items()}
 
 
 # Headers
@@ -157,6 +157,8 @@ class Stream:
 
 @dataclass(frozen=True, slots=True)
 class Monitor:
+    """A subscription to the agent's log messages of this level and above."""
+
     log_level: Text
 
 
@@ -190,6 +192,8 @@ class Respond:
 
 @dataclass(frozen=True, slots=True)
 class Key:
+    """Install, use or remove a key, in base64."""
+
     key: Text = field(repr=False)
 
 

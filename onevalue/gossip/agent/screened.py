@@ -6,6 +6,14 @@ from onevalue.common.members import HTTP_TAG, Candidate, Member, MemberFilter
 
 
 class ScreenedMembers:
+    """The agent's members that belong to this node's cluster.
+
+    Attributes:
+        filter: decides which members to accept. With None, all are accepted.
+        members: the accepted members, including this node.
+        refused: the reason why each refused member was refused, by name.
+    """
+
     def __init__(self, local_name: str, members: Sequence[Member]) -> None:
         self.filter: MemberFilter | None = None
         self.members = members
@@ -25,10 +33,12 @@ class ScreenedMembers:
                 Candidate(m.name, m.address, m.tags) for m in members if m.is_present and m.name != self._local_name
             ]
             whole = self.filter.refuse_members(others)
-            self.refused |= {each.name: why for each in others if (why := whole or self.filter.refuse_member(each))}
+            self.refused |= {
+                member.name: why for member in others if (why := whole or self.filter.refuse_member(member))
+            }
         self.members = tuple(m for m in members if m.name not in self.refused) if self.refused else members
 
     def absent(self) -> Mapping[str, str]:
         """Return the refused members if all peers were refused, which means that the agent joined the wrong cluster."""
-        has_peers = any(HTTP_TAG in each.tags and each.name != self._local_name for each in self.members)
+        has_peers = any(HTTP_TAG in member.tags and member.name != self._local_name for member in self.members)
         return {} if has_peers else self.refused

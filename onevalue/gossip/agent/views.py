@@ -79,27 +79,28 @@ class AgentMembers:
 
     def renew(self, listed: Sequence[RpcMember]) -> bool:
         """Replace the member list with the agent's. Return whether anything has changed."""
-        members = {each.name: self._member(each) for each in listed if each.status in _STATUS}
+        members = {entry.name: self._member(entry) for entry in listed if entry.status in _STATUS}
         members.setdefault(self._stand_in.name, self._stand_in)
         if members == self._members:
             return False
-        self._members, self._sorted = members, None
+        self._members = members
+        self._sorted = None
         for member in members.values():
             self._remember(member)
         return True
 
     def apply(self, record: StreamRecord) -> Iterator[MemberEvent]:
         """Apply an event's members, and yield a description of each change."""
-        for each in record.members:
+        for entry in record.members:
             kind, words = _MEMBER_EVENTS[record.event]
-            if record.event == REAP and each.name != self._stand_in.name:
-                self._members.pop(each.name, None)
-                self._to_join.pop(each.name, None)
-            elif each.status in _STATUS:
-                self._members[each.name] = self._member(each)
-                self._remember(self._members[each.name])
+            if record.event == REAP and entry.name != self._stand_in.name:
+                self._members.pop(entry.name, None)
+                self._to_join.pop(entry.name, None)
+            elif entry.status in _STATUS:
+                self._members[entry.name] = self._member(entry)
+                self._remember(self._members[entry.name])
             self._sorted = None
-            yield MemberEvent(kind, f"{words}: {shown(each.name)}", each.name)
+            yield MemberEvent(kind, f"{words}: {shown(entry.name)}", entry.name)
 
     def _member(self, listed: RpcMember) -> Member:
         """Convert an RPC member. An unchanged member keeps its object, so that observers find changes quickly.
@@ -121,7 +122,9 @@ class AgentMembers:
 
         Return nothing while the agent knows a peer that has not left.
         """
-        return [] if self._has_others else [replace(each, status=Status.FAILED) for each in self._to_join.values()]
+        if self._has_others:
+            return []
+        return [replace(member, status=Status.FAILED) for member in self._to_join.values()]
 
     def to_join(self, now: float) -> Sequence[str]:
         """Return the addresses that the agent should rejoin now; nothing while the agent knows another member.
@@ -176,4 +179,6 @@ class AgentStats:
 
 
 def _number(text: str | None) -> int:
-    return int(text) if text is not None and text.isascii() and text.isdecimal() and len(text) < 20 else 0
+    if text is not None and text.isascii() and text.isdecimal() and len(text) < 20:
+        return int(text)
+    return 0

@@ -57,6 +57,7 @@ class Broadcasts:
         self._urgent = BroadcastQueue(mult, 1)
 
     def add_intent(self, message: bytes, token: object | None = None) -> None:
+        """Queue a join or leave intent. `take_finished` returns its token once it has left the queue."""
         self._add(self._intents, message, token=token)
 
     def add_query(self, message: bytes) -> None:

@@ -114,7 +114,8 @@ class Serf:
             envelope=envelope,
         )
         saved = clocks or Clocks(LamportTime(0), LamportTime(0), LamportTime(0))
-        emit, timers = self._events.append, self._timers
+        emit = self._events.append
+        timers = self._timers
         self._common = common = SerfShared(name, settings, self.swim, self._roster, self._broadcasts, timers, rng, emit)
         self._queries = Queries(common, envelope, swim_settings.gossip_interval_s, saved.query)
         self._intake = Intake(common, self._queries, saved, held_events)
@@ -138,7 +139,8 @@ class Serf:
 
     def start(self, now: float, more_tags: Mapping[str, str] | None = None) -> None:
         """Start as the only member of a new cluster, and begin the periodic tasks. Add `more_tags` if they fit."""
-        now, meta = self.swim.advance(now), None
+        now = self.swim.advance(now)
+        meta = None
         with suppress(LocalProtocolError):
             meta = encode_tags({**decode_tags(self.swim.local.meta), **more_tags}) if more_tags else None
         self.swim.start(now, meta)
@@ -169,6 +171,7 @@ class Serf:
         self._settle(now)
 
     def handle_timer(self, now: float) -> None:
+        """Run the timers that are due."""
         now = self.swim.advance(now)
         self.swim.handle_timer(now)
         self._timers.run(now)
@@ -221,6 +224,7 @@ class Serf:
 
     @property
     def queue_lengths(self) -> dict[str, int]:
+        """Number of messages that wait to be gossiped, by queue."""
         return {**self._broadcasts.lengths(), "memberlist": self.swim.queue_length}
 
     def rtt_s(self, one: str, other: str) -> float | None:

@@ -153,7 +153,8 @@ class Intake:
             return None
 
     def _receive(self, raw: bytes, now: float) -> Relay | None:
-        match message := decode_serf(raw):
+        message = decode_serf(raw)
+        match message:
             case JoinIntent():
                 self._gossip_if_new(self._receive_join(message, now), raw)
             case LeaveIntent():

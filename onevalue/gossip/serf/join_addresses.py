@@ -215,7 +215,8 @@ class Dialler:
         self.own = (own, *self.own[1:])
         for target in self._targets.values():
             if self._is_waiting(target):
-                target.pause_s, target.next_at = self._settings.join_retry_min_s, now
+                target.pause_s = self._settings.join_retry_min_s
+                target.next_at = now
         self._set_deadline()
 
     def forget(self, address: Address) -> None:

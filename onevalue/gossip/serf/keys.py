@@ -32,6 +32,8 @@ KEYS_LISTED_MAX: Final = 1024  # the maximum number of distinct keys counted per
 
 
 class KeyAction(Enum):
+    """What to do with a key; the value is the name of Serf's query."""
+
     INSTALL = "_serf_install-key"
     USE = "_serf_use-key"
     REMOVE = "_serf_remove-key"
@@ -107,7 +109,8 @@ class KeyRequests:
     def _begin(self, now: float) -> None:
         """Emit the next keyring change for saving, after responding to earlier requests that change nothing."""
         while self._waiting:
-            change, ring = self._waiting[0], self._envelope.keyring
+            change = self._waiting[0]
+            ring = self._envelope.keyring
             assert ring is not None, "a keyring never loses its last key"
             try:
                 changed = change.action.change(ring, change.key)

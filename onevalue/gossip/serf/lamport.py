@@ -70,6 +70,8 @@ rejected as too old.
 
 
 class RingVerdict(Enum):
+    """The result of offering an entry to a LamportRing, such as new or too old."""
+
     NEW = "new"
     DUPLICATE = "duplicate"
     TOO_OLD = "too old"

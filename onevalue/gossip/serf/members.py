@@ -146,7 +146,8 @@ class Roster:
 
     def preload(self, members: Mapping[str, SerfMember]) -> None:
         """Add these alive members, for a start without joining."""
-        self._members, self._sorted = {**members, **self._members}, None
+        self._members = {**members, **self._members}
+        self._sorted = None
         self._by_status[Status.ALIVE] = dict.fromkeys(self._members)
 
     # memberlist's events, by the rules of 5.5
@@ -174,7 +175,10 @@ class Roster:
     def departed(self, name: str, now: float) -> SerfMember | None:
         """Mark a member as left if it was leaving, or else as failed. Return None if its status is unchanged."""
         old = self._members.get(name)
-        if old is None or (status := status_after_departure(old.status)) is old.status:
+        if old is None:
+            return None
+        status = status_after_departure(old.status)
+        if status is old.status:
             return None
         return self._put(replace(old, status=status, suspect=False, changed=now))
 
@@ -234,11 +238,10 @@ class Roster:
         for name in old:
             del self._recent[name]
         # Within each status, the names are ordered by the time since they departed.
-        over = [
-            name
-            for status in GONE
-            for name in takewhile(partial(self._is_over, now=now, keep_failed=keep_failed), self._by_status[status])
-        ]
+        is_over = partial(self._is_over, now=now, keep_failed=keep_failed)
+        over: list[str] = []
+        for status in GONE:
+            over += takewhile(is_over, self._by_status[status])
         return [self._lose(name) for name in over]
 
     def prune(self, name: str) -> SerfMember | None:
@@ -256,7 +259,8 @@ class Roster:
     def forget(self, name: str) -> SerfMember:
         """Forget a member and return it. Raises KeyError for an unknown name."""
         self._to_prune.pop(name, None)
-        member, self._sorted = self._members.pop(name), None
+        member = self._members.pop(name)
+        self._sorted = None
         del self._by_status[member.status][name]
         return member
 
@@ -267,7 +271,8 @@ class Roster:
                 del self._by_status[old.status][member.name]
             self._by_status[member.status][member.name] = None
         if old is not member:
-            self._members[member.name], self._sorted = member, None
+            self._members[member.name] = member
+            self._sorted = None
         return member
 
     def _lose(self, name: str) -> SerfMember:

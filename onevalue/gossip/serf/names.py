@@ -81,6 +81,12 @@ class _Claim:
 
 
 class Names:
+    """Handles name conflicts, and emits the new ones.
+
+    Attributes:
+        dispute: the dispute about the name of this node, if there is one.
+    """
+
     def __init__(self, common: SerfShared, healing: Healing) -> None:
         self.dispute: Dispute | None = None
         self._common = common
@@ -91,7 +97,8 @@ class Names:
 
     def conflict(self, conflict: NameConflict, now: float) -> None:
         """Handle a name conflict: reassert this node's own name, or probe the other member at its old address."""
-        name, other = conflict.existing.name, to_address(conflict.addr, conflict.port)
+        name = conflict.existing.name
+        other = to_address(conflict.addr, conflict.port)
         claim = self._claims.get((name, other)) or _Claim()
         claim.seen = now
         _remember(self._claims, (name, other), claim)
@@ -156,7 +163,8 @@ class Names:
         if self.dispute is None:
             self.dispute = Dispute(other, since=now, seen=now)
             self._announce(now)
-        self.dispute.other, self.dispute.seen = other, now
+        self.dispute.other = other
+        self.dispute.seen = now
 
     def _announce(self, now: float) -> None:
         """Keep gossiping this node's address until the dispute is over."""

@@ -143,9 +143,9 @@ class OwnQueries:
             raise LocalProtocolError(f"a query must expect at least 1 response, not {query.expected}")
         if len(query.filters) > FILTERS_MAX:
             raise LocalProtocolError(f"a query may have at most {FILTERS_MAX} filters, not {len(query.filters)}")
-        for each in query.filters:
-            if isinstance(each, TagFilter):
-                check_expression(each.expression)
+        for condition in query.filters:
+            if isinstance(condition, TagFilter):
+                check_expression(condition.expression)
         local = self._common.swim.local
         return Query(
             ltime=self._clock.time,

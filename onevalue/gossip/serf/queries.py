@@ -127,7 +127,7 @@ class Queries:
 
         DEPARTURE (direct-queries): Serf sends queries by gossip only, which takes a second to reach 100 members.
         """
-        named = {name for each in query.filters if isinstance(each, NodeFilter) for name in each.names}
+        named = {name for condition in query.filters if isinstance(condition, NodeFilter) for name in condition.names}
         others = [
             member.gossip_address
             for member in self._present()
@@ -176,7 +176,7 @@ class Queries:
 
     def _count_matching(self, query: OutgoingQuery) -> int:
         """Return the number of members that match; RESPONSES_MAX + 1 if counting them would take too long."""
-        by_tag = sum(isinstance(each, TagFilter) for each in query.filters)
+        by_tag = sum(isinstance(condition, TagFilter) for condition in query.filters)
         if self.present > MATCH_COUNT_MAX or self.present * by_tag > MATCHES_MAX:
             return RESPONSES_MAX + 1
         filters = tuple(map(encode_filter, query.filters))
@@ -208,6 +208,7 @@ class Queries:
         member = self._common.roster.get(name)
         known = None
         if member is not None:
-            status, versions = _STATUS_NUMBERS[member.status], self._common.swim.versions(name)
+            status = _STATUS_NUMBERS[member.status]
+            versions = self._common.swim.versions(name)
             known = ConflictMember(name, member.addr, member.port, member.tags, status, *versions)
         self._responder.respond(received, encode_conflict_answer(known), now)

@@ -48,10 +48,12 @@ _IN_PACKETS: Final = (
     *(MessageId.PING, MessageId.INDIRECT_PING, MessageId.ACK, MessageId.NACK),
     *(MessageId.SUSPECT, MessageId.ALIVE, MessageId.DEAD, MessageId.USER),
 )
-_KINDS: Final = {int(each): each.name.lower() for each in _IN_PACKETS}
+_KINDS: Final = {int(kind): kind.name.lower() for kind in _IN_PACKETS}
 
 
 class PacketCounts:
+    """Number of packets and bytes of UDP payload, by the kind of a packet's first message."""
+
     def __init__(self) -> None:
         self.packets = dict.fromkeys([*_KINDS.values(), UNREADABLE], 0)
         self.bytes = dict(self.packets)
@@ -64,6 +66,7 @@ class PacketCounts:
 
     @property
     def totals(self) -> tuple[int, int]:
+        """The total number of packets, and their total size in bytes."""
         return sum(self.packets.values()), sum(self.bytes.values())
 
     def rows(self) -> Iterable[tuple[str, int, int]]:

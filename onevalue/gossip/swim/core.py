@@ -104,7 +104,8 @@ class Swim:
         self._events: deque[SwimEvent] = deque()
         self._common = common = SwimShared(settings, rng, self._events.append, envelope or Envelope())
         local = MemberRecord(name, addr, port, meta, vsn, Incarnation(0), NodeStatus.DEAD, 0.0)
-        self.unreadable, self.screening = common.unreadable, common.screening
+        self.unreadable = common.unreadable
+        self.screening = common.screening
         self._states = states = MemberStates(local, common)
         self._outbox = outbox = Outbox(states, delegate, common)
         self._streams = streams = Streams(common)
@@ -152,7 +153,8 @@ class Swim:
         """Handle a packet. Never raises: invalid messages are counted as malformed."""
         if not self._started:
             return
-        now, source = self.advance(now), unmapped(source)
+        now = self.advance(now)
+        source = unmapped(source)
         try:
             plain = self._common.envelope.open_packet(data)
         except (MislabelledError, UndecipherableError) as error:
@@ -251,7 +253,8 @@ class Swim:
 
     def ping_by_stream(self, address: Address, name: str, done: Callable[[bool, float], None], now: float) -> None:
         """Ask the node at `address` whether its name is `name`; `done(is_there, now)` is called once."""
-        now, ping = self.advance(now), self._states.ping(self._sequencer.next(), name)
+        now = self.advance(now)
+        ping = self._states.ping(self._sequencer.next(), name)
 
         def over(_request_id: int, outcome: StreamOutcome, then: float) -> None:
             done(isinstance(outcome, Ack) and outcome.seq_no == ping.seq_no, then)

@@ -16,6 +16,8 @@ class MemberJoined:
 
 @dataclass(frozen=True, slots=True)
 class MemberUpdated:
+    """The metadata (Serf's tags) of an alive member has changed."""
+
     member: MemberRecord
 
 
@@ -29,6 +31,8 @@ class MemberSuspected:
 
 @dataclass(frozen=True, slots=True)
 class SuspicionEnded:
+    """A suspected member has refuted the suspicion, and is alive."""
+
     member: MemberRecord
 
 

@@ -52,7 +52,8 @@ class StallDetector:
         settings = self._common.settings
         if self._due is None or now - self._due < STALL_SHARE * settings.probe_timeout_s:
             return
-        late_s, self._due = now - self._due, now
+        late_s = now - self._due
+        self._due = now
         self._common.counters["stalls"] += 1
         self._states.awareness.adjust(math.ceil(late_s / settings.probe_interval_s))
         self._states.postpone_suspicions(now + settings.probe_timeout_s)

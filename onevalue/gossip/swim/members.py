@@ -89,6 +89,7 @@ class MemberRecord:
 
     @property
     def is_gone(self) -> bool:
+        """Whether the member is dead or has left."""
         return self.status in GONE
 
 
@@ -106,7 +107,7 @@ class KnownMembers:
 
     @classmethod
     def of(cls, records: Sequence[MemberRecord]) -> "KnownMembers":
-        return cls({each.name: each for each in records}, {each.address: each.name for each in records})
+        return cls({record.name: record for record in records}, {record.address: record.name for record in records})
 
 
 class MemberTable:
@@ -173,6 +174,7 @@ class MemberTable:
         return self._records[self._order[self._turn - 1]]
 
     def shuffle(self, rng: Rng) -> None:
+        """Begin a new round of probes in a new random order."""
         rng.shuffle(self._order)
         self._turn = 0
 

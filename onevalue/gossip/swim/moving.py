@@ -76,8 +76,8 @@ class Moving:
 
     def _announce(self, messages: Sequence[bytes], now: float) -> None:
         # After a network outage this node lists the others as dead, although they may be alive.
-        members = [each for each in self._states.table.records() if each.status is not NodeStatus.LEFT]
-        others = [each for each in members if each.name != self._states.local_name]
+        members = [member for member in self._states.table.records() if member.status is not NodeStatus.LEFT]
+        others = [member for member in members if member.name != self._states.local_name]
         self._backlog.add(len(others), lambda _: self._announcing(messages, others), now)
 
     def _announcing(self, messages: Sequence[bytes], members: Sequence[MemberRecord]) -> Work:

@@ -171,7 +171,8 @@ class Prober:
         if probe is None:
             return
         probe.sent_indirect = True
-        target, local = probe.target, self._states.local
+        target = probe.target
+        local = self._states.local
         helpers = self._states.table.choose(
             self._common.settings.indirect_checks,
             lambda record: record.status is NodeStatus.ALIVE and record.name not in {local.name, target.name},

@@ -60,7 +60,8 @@ def version_fault(remote: Sequence[NodeState], local: Sequence[MemberRecord]) ->
         (node.vsn for node in remote if node.status is NodeStatus.ALIVE and node.vsn),
         (record.vsn or _NO_VERSIONS for record in local if record.status is NodeStatus.ALIVE),
     )
-    low, high = [0, 0], [255, 255]
+    low = [0, 0]
+    high = [255, 255]
     for vsn in alive:
         low = [max(low[0], vsn[0]), max(low[1], vsn[3])]
         high = [min(high[0], vsn[1]), min(high[1], vsn[4])]
@@ -162,7 +163,8 @@ class PushPulls:
 
     def _own_state(self, join: bool) -> Callable[[], PushPull]:
         """Return a function that builds this node's push/pull. Records are immutable, so it can run in a thread."""
-        records, user_state = self._states.table.records(), self._delegate.user_state()
+        records = self._states.table.records()
+        user_state = self._delegate.user_state()
         return lambda: PushPull(join, tuple(map(as_entry, records)), user_state)
 
     def _correct(self, address: Address, outcome: StreamOutcome, now: float) -> None:

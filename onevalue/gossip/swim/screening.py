@@ -13,6 +13,12 @@ SAMPLED_MAX: Final = 2048
 
 
 class Screening:
+    """Applies a MemberFilter to alive messages and push/pulls.
+
+    Attributes:
+        filter: decides which members to accept. With None, all are accepted.
+    """
+
     def __init__(self) -> None:
         self.filter: MemberFilter | None = None
 
@@ -32,7 +38,7 @@ class Screening:
         if self.filter is None:
             return None
         sample = entries[:: 1 + len(entries) // SAMPLED_MAX]
-        live = (each for each in sample if each.status in {NodeStatus.ALIVE, NodeStatus.SUSPECT})
+        live = (entry for entry in sample if entry.status in {NodeStatus.ALIVE, NodeStatus.SUSPECT})
         return self.filter.refuse_members([_candidate(e.name, e.addr, e.meta) for e in live if is_addr(e.addr)])
 
 

@@ -116,7 +116,8 @@ class MemberStates:
     def suspect(self, update: Suspect, now: float) -> None:
         """Handle a suspect message: begin a suspicion, confirm a running one, refute, or ignore the message."""
         known = self.table.get(update.node)
-        local, suspected = update.node == self.local_name, update.node in self._suspicions
+        local = update.node == self.local_name
+        suspected = update.node in self._suspicions
         verdict = transition_for_suspect(known, update, local=local, suspected=suspected)
         if verdict is Transition.CONFIRM:
             self._confirm(update)
@@ -178,7 +179,8 @@ class MemberStates:
     # Suspicions, from the first accuser to the end
 
     def _begin_suspicion(self, record: MemberRecord, accuser: str, now: float) -> None:
-        nodes, settings = len(self.table), self._common.settings
+        nodes = len(self.table)
+        settings = self._common.settings
         min_s = timeout_min_s(settings.suspicion_mult, nodes, settings.probe_interval_s)
         suspicion = Suspicion(
             accuser,
@@ -233,7 +235,7 @@ class MemberStates:
         """
         if now < self._forget_at:
             return
-        gone = {each.name: self._forget_time(each) for each in self.table.records() if each.is_gone}
+        gone = {record.name: self._forget_time(record) for record in self.table.records() if record.is_gone}
         gone.pop(self.local_name, None)
         forgotten = [name for name, forget_at in gone.items() if forget_at <= now]
         self.table.forget(forgotten)
@@ -275,7 +277,7 @@ class MemberStates:
         local = self.local
         left = next_incarnation(local.incarnation, local.incarnation)
         record = replace(local, addr=addr, port=port, meta=meta, incarnation=next_incarnation(left, left))
-        known = [each for each in (*self._former, (local.addr, local.port)) if each != (addr, port)]
+        known = [address for address in (*self._former, (local.addr, local.port)) if address != (addr, port)]
         self._former = tuple(known[-FORMER_MAX:])
         self.table.put(record, self._common.rng)
         self._common.emit(MemberUpdated(record))

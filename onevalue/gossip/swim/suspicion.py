@@ -44,6 +44,8 @@ def timeout_s(confirmations: int, wanted: int, min_s: float, max_s: float) -> fl
 
 
 class Suspicion:
+    """The suspicion that one member has failed, with its confirmations and its deadline."""
+
     __slots__ = ("_accusers", "_max_s", "_min_s", "_not_before", "_postponements", "_refused", "_started", "_wanted")
 
     def __init__(self, accuser: str, *, wanted: int, min_s: float, max_s: float, now: float) -> None:
@@ -58,6 +60,7 @@ class Suspicion:
 
     @property
     def confirmations(self) -> int:
+        """The number of other members that have confirmed the suspicion."""
         return len(self._accusers) - 1
 
     @property
@@ -101,9 +104,11 @@ class Awareness:
 
     @property
     def score(self) -> int:
+        """The health score; 0 is best."""
         return self._score
 
     def adjust(self, delta: int) -> None:
+        """Add `delta` to the score, within its range."""
         self._score = min(max(self._score + delta, 0), self._score_max)
 
     def scale(self, interval_s: float) -> float:

@@ -72,6 +72,7 @@ class Envelope:
 
     @property
     def is_empty(self) -> bool:
+        """True if there is neither a label nor a key."""
         return not self.label and self.keyring is None
 
     @property
@@ -84,12 +85,14 @@ class Envelope:
 
     @property
     def packet_overhead(self) -> int:
+        """Bytes that label and encryption add to a packet."""
         label = 2 + len(self.label) if self.label else 0
         return label + (OVERHEAD if self.encrypts else 0)
 
     # Packets
 
     def seal_packet(self, plain: bytes) -> bytes:
+        """Encrypt and label these bytes, and return the datagram."""
         ring = self._sealing_ring()
         return join_label(self.label, plain if ring is None else ring.encrypt(plain, self.label))
 

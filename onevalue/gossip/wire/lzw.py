@@ -23,7 +23,8 @@ def compress(data: bytes) -> bytes:
     if not data:
         return _EMPTY
     out = bytearray()
-    pending, pending_bits = _CLEAR, _WIDTH_MIN
+    pending = _CLEAR
+    pending_bits = _WIDTH_MIN
     width = _WIDTH_MIN
     high = _EOF
     limit = 1 << _WIDTH_MIN

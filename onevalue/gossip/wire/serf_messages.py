@@ -75,6 +75,8 @@ class LeaveIntent:
 
 @dataclass(frozen=True, slots=True)
 class JoinIntent:
+    """Says that `node` has joined."""
+
     ltime: _LTime
     node: Name
 

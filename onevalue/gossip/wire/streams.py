@@ -119,7 +119,10 @@ def encode_stream(message: StreamMessage, *, compress: bool) -> bytes:
 
 
 def _encode_push_pull(message: PushPull) -> bytes:
-    state = message.user_state if isinstance(message.user_state, bytes) else encode_serf(message.user_state)
+    if isinstance(message.user_state, bytes):
+        state = message.user_state
+    else:
+        state = encode_serf(message.user_state)
     header = _PUSH_PULL_HEADER.pack(_PushPullHeader(len(message.nodes), len(state), message.join))
     nodes = b"".join(map(_NODE_STATE.pack, message.nodes))
     return bytes([MessageId.PUSH_PULL]) + header + nodes + state

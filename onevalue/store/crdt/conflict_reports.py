@@ -58,10 +58,12 @@ class ConflictReport(NamedTuple):
 
 def conflict_reports(state: State) -> list[ConflictReport]:
     reports = []
-    for lost in sorted(context_of(state).conflicts, key=lambda each: (each.stamp.key, each.path), reverse=True):
+    for lost in sorted(
+        context_of(state).conflicts, key=lambda conflict: (conflict.stamp.key, conflict.path), reverse=True
+    ):
         hiding = hiding_overrides(state.view, lost)
-        by = max((each.stamp for each in hiding), default=None) or last_write(state, lost.path)
-        until = max((each.until for each in hiding), default=0.0)
+        by = max((override.stamp for override in hiding), default=None) or last_write(state, lost.path)
+        until = max((override.until for override in hiding), default=0.0)
         repair = _repair(state.view, lost, is_hidden=bool(hiding))
         reports.append(ConflictReport(lost, json_at(state.value, lost.path), by, until, repair))
     return reports
@@ -71,18 +73,22 @@ def hiding_overrides(view: View, lost: Conflict) -> list[Override]:
     """Return the overrides after whose end a change takes effect; none if it was overwritten, or expires first."""
     if held_value(view, lost) is None:
         return []
-    near = [each for each in view.context.overrides if each.path[: len(lost.path)] == lost.path[: len(each.path)]]
+    near = [
+        override
+        for override in view.context.overrides
+        if override.path[: len(lost.path)] == lost.path[: len(override.path)]
+    ]
     if not lost.for_s:
         return near
-    until = next(each.until for each in near if each.stamp.key == lost.stamp.key)
-    later = [each for each in near if each.stamp.key > lost.stamp.key]
-    return later if all(each.until < until for each in later) else []
+    until = next(override.until for override in near if override.stamp.key == lost.stamp.key)
+    later = [override for override in near if override.stamp.key > lost.stamp.key]
+    return later if all(override.until < until for override in later) else []
 
 
 def _repair(view: View, lost: Conflict, *, is_hidden: bool) -> Patch:
     path = lost.path
     text = lost.text
-    overridden = {each.path for each in view.context.overrides}
+    overridden = {override.path for override in view.context.overrides}
     if text is None or (not path and isinstance(view.visible, dict)):
         return {}
     for parent in (path[:end] for end in range(len(path))):
@@ -90,12 +96,17 @@ def _repair(view: View, lost: Conflict, *, is_hidden: bool) -> Patch:
         if not isinstance(found, dict) and (found is not ABSENT or parent in overridden):
             # A key cannot be set without its object, which must then have all lost keys and those that it hides.
             keys = {
-                each.path: each.text
-                for each in sorted(view.context.conflicts, key=lambda each: (each == lost, each.stamp.key, each.path))
-                if each.text and each.for_s == lost.for_s and each.path != parent and is_within(each.path, {parent})
+                conflict.path: conflict.text
+                for conflict in sorted(
+                    view.context.conflicts, key=lambda conflict: (conflict == lost, conflict.stamp.key, conflict.path)
+                )
+                if conflict.text
+                and conflict.for_s == lost.for_s
+                and conflict.path != parent
+                and is_within(conflict.path, {parent})
             }
             return {parent: json_at(overlay(view.permanent, keys), parent)}
-    if text and not is_hidden and any(each != path and is_within(each, {path}) for each in overridden):
+    if text and not is_hidden and any(leaf != path and is_within(leaf, {path}) for leaf in overridden):
         # Assigning the whole object would name, and so end, the overrides inside it.
         return diff(value_at(view.permanent, path), json.loads(text), path)
     return {path: text}

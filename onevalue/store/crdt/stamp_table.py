@@ -30,6 +30,7 @@ class StampTable(dict[Path, Stamp]):
     _log: tuple[tuple[int, tuple[Path, ...]], ...] = ()  # for each update, the checksum before it and its paths
 
     def nearest(self, path: Path) -> Stamp:
+        """Return the entry of a key, or else that of its nearest ancestor with one."""
         while (found := self.get(path)) is None and path:
             path = path[:-1]
         return found or NO_STAMP
@@ -40,10 +41,13 @@ class StampTable(dict[Path, Stamp]):
         changes = dict[Path, Stamp | None]()
         gone = set[Path]()
         for path in sorted(stamps, key=len):  # parents first: an entry that would be inherited anyway is omitted
-            stamp, old = stamps[path], draft.pop(path, None)
-            if is_gone := value_at(permanent, path) is ABSENT:
+            stamp = stamps[path]
+            old = draft.pop(path, None)
+            is_gone = value_at(permanent, path) is ABSENT
+            if is_gone:
                 gone.add(path)
-            if stamp[:3] != (NO_STAMP if is_gone else draft.nearest(path[:-1]))[:3]:
+            implied = NO_STAMP if is_gone else draft.nearest(path[:-1])
+            if stamp[:3] != implied[:3]:
                 draft[path] = stamp
             if draft.get(path) != old or (old is not None and is_gone != (path in self.removed)):
                 changes[path] = draft.get(path)
@@ -95,7 +99,8 @@ class StampTable(dict[Path, Stamp]):
 
     def differences(self, earlier: "StampTable") -> set[Path]:
         """Return the paths whose entries differ. This is fast if the table was recently derived from the other."""
-        if (paths := self.changed_since(earlier.checksum) if self._log else None) is None:
+        paths = self.changed_since(earlier.checksum) if self._log else None
+        if paths is None:
             return {path for path, stamp in self.items() if earlier.get(path) != stamp} | (earlier.keys() - self.keys())
         return {path for path in paths if earlier.get(path) != self.get(path)}
 
@@ -104,8 +109,9 @@ class StampTable(dict[Path, Stamp]):
         if len(self) <= LOGGED_PATHS_MAX or "checksum" in vars(self):
             return self
         paths = self.differences(earlier) | (self.removed ^ earlier.removed)
-        is_similar = len(paths) <= LOGGED_PATHS_MAX
-        return earlier.updated({path: self.get(path) for path in sorted(paths)}, self.removed) if is_similar else self
+        if len(paths) > LOGGED_PATHS_MAX:
+            return self
+        return earlier.updated({path: self.get(path) for path in sorted(paths)}, self.removed)
 
     def to_json(self, paths: Iterable[Path] | None = None) -> dict[str, Any]:
         """Serialize all entries, or those of `paths`, by columns. causal_parser.py is the inverse.

@@ -36,7 +36,9 @@ class Backlog:
 
     def over(self, older: "Backlog") -> "Backlog":
         """Combine this backlog with an older backlog. Newer fields win, but sequences of changes are concatenated."""
-        newer = {each.name: value for each in fields(self) if (value := getattr(self, each.name)) is not None}
+        newer = {
+            attribute.name: value for attribute in fields(self) if (value := getattr(self, attribute.name)) is not None
+        }
         both = {"rows": older.rows + self.rows, "actions": older.actions + self.actions}
         decided = older.decided + self.decided
         dropped = older.dropped + self.dropped + max(0, len(decided) - DECIDED_MAX)
@@ -53,8 +55,10 @@ class Backlog:
 def attributed(written: State | None, entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
     """Annotate each history entry with the keys that other writes changed, if this node never saw those writes."""
     states = [entry.state for entry in entries]
-    return [
-        # An unchanged state is from `explain`: its entry and changes are already in the history.
-        entry if each.new == each.old else HistoryEntry(each.listed, entry.source, each.others)
-        for entry, each in zip(entries, map(shared_transition, [written, *states], states), strict=True)
-    ]
+    completed = []
+    for entry, transition in zip(entries, map(shared_transition, [written, *states], states), strict=True):
+        if transition.new == transition.old:  # from `explain`: its entry and changes are already in the history
+            completed.append(entry)
+        else:
+            completed.append(HistoryEntry(transition.listed, entry.source, transition.others))
+    return completed

@@ -18,6 +18,13 @@ HISTORY_READS_MAX = 16  # The most reads that may wait for the disk. Further one
 
 
 class HistoryReads:
+    """The reads in progress.
+
+    Args:
+        name: the journal's name, for errors.
+        timeout_message: the error for a read that exceeds `timeout_s`.
+    """
+
     def __init__(self, storage: Storage, reactor: Reactor, timeout_s: float, name: str, timeout_message: str) -> None:
         self._storage = storage
         self._reactor = reactor

@@ -123,6 +123,7 @@ class Journal:
 
     @property
     def durable(self) -> State | None:
+        """The greatest state that is known to survive a restart, if any."""
         return None if self._path is None else self._written
 
     @property
@@ -157,7 +158,8 @@ class Journal:
         assert self._vote_waiter is None, "one vote at a time"
         if self.refusal is not None:
             return fail(JournalError(self.refusal))
-        self._vote, self._vote_waiter = vote, Deferred()
+        self._vote = vote
+        self._vote_waiter = Deferred()
         saved = self._vote_waiter
         self._flush()
         return saved
@@ -165,7 +167,7 @@ class Journal:
     def learn(self, state: State, source: Source) -> None:
         """Schedule saving a state received from another node. If several are pending, only the greatest is saved."""
         known = [self._written, self._decided, None if self._backlog.received is None else self._backlog.received.state]
-        if all(each is None or each < state for each in known):
+        if all(other is None or other < state for other in known):
             self._add(Backlog(received=HistoryEntry(state, source)))
 
     def learn_decided(self, writes: Sequence[OwnWrite]) -> None:
@@ -182,6 +184,7 @@ class Journal:
             self._add(Backlog(received=HistoryEntry(state, waiting.source)))
 
     def save_peers(self, peers: Sequence[Peer]) -> None:
+        """Schedule saving the first PEERS_MAX of `peers`, in place of the stored ones."""
         self._add(Backlog(peers=tuple(peers[:PEERS_MAX])))
 
     def save_clocks(self, clocks: LamportClocks) -> None:
@@ -192,6 +195,7 @@ class Journal:
         self._backlog = Backlog(home=home).over(self._backlog)
 
     def save_countdown(self, countdown: str) -> None:
+        """Schedule saving the remaining time of each TTL."""
         self._add(Backlog(countdown=countdown))
 
     def save_enforced(self, name: str) -> None:
@@ -208,7 +212,8 @@ class Journal:
 
     def doubt(self) -> None:
         """Mark the stored state as untrusted, so that even a lower-sorting state replaces it at the next write."""
-        self._written, self._replaces = None, True
+        self._written = None
+        self._replaces = True
 
     def trust(self, state: State) -> None:
         """Reverse `doubt`: mark the previously stored `state` as valid again."""
@@ -310,9 +315,11 @@ class Journal:
         An empty transaction probes whether the disk has recovered.
         """
         cancel(self._timer)
-        self._timer, self._is_due = None, False
+        self._timer = None
+        self._is_due = False
         entries = [HistoryEntry(state, Source.SET) for state in self._states]
-        writes, self._writes = self._writes if entries else (), ()
+        writes = self._writes if entries else ()
+        self._writes = ()
         self._in_progress = self._next_commit
         self._states = ()
         self._next_commit = None

@@ -140,7 +140,10 @@ def _write_entries(connection: sqlite3.Connection, entries: Sequence[HistoryEntr
     credited: list[State] = []
     others: list[State] = []
     for entry in entries:
-        is_above = current < entry.state if current is not None else _is_above_current(connection, entry.state)
+        if current is not None:
+            is_above = current < entry.state
+        else:
+            is_above = _is_above_current(connection, entry.state)
         if is_above:
             current = entry.state
         if is_above or entry.source is Source.SET or (entry.source is Source.VOTE and not _is_known(connection, entry)):

@@ -75,7 +75,10 @@ class FileStorage:
 
     def close(self) -> Deferred[None]:
         # In the thread, because SQLite checkpoints its write-ahead log when the connection closes.
-        closed = deferToThreadPool(self._reactor, self._pool, self._disconnect) if self._pool.started else succeed(None)
+        if self._pool.started:
+            closed = deferToThreadPool(self._reactor, self._pool, self._disconnect)
+        else:
+            closed = succeed(None)
         return closed.addBoth(self._stop)
 
     def _start(self) -> None:
@@ -152,7 +155,8 @@ class OpenFiles:
             sqlite3.OperationalError: stat failed.
         """
         for path in (self._path, self._write_ahead_log):
-            found, known = self._identity(path), self._known.get(path)
+            found = self._identity(path)
+            known = self._known.get(path)
             if found is None and known is not None:
                 raise GoneError(f"{path.name} was removed while the node had it open")
             if found is not None and self._known.setdefault(path, found) != found:

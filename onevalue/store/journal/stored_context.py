@@ -36,7 +36,9 @@ _LOG = (
 
 def write_context(connection: sqlite3.Connection, states: Sequence[State]) -> None:
     row = connection.execute("SELECT tag FROM current").fetchone()
-    state = next((each for each in reversed(states) if each.context is not None and row == (each.tag,)), None)
+    state = next(
+        (candidate for candidate in reversed(states) if candidate.context is not None and row == (candidate.tag,)), None
+    )
     if state is None:
         return
     context = context_of(state)
@@ -66,9 +68,13 @@ def with_stored_context(connection: sqlite3.Connection, state: State) -> State:
 
 def _with_context(connection: sqlite3.Connection, state: State, table: str) -> State:
     query = f"SELECT {table} FROM {table} WHERE tag = ?"  # noqa: S608  # a constant name
-    if not (has_table(connection, table) and (row := connection.execute(query, (state.tag,)).fetchone())):
+    row = None
+    if has_table(connection, table):
+        row = connection.execute(query, (state.tag,)).fetchone()
+    if not row:
         raise ValueError("no context is stored")
-    context = context_from_json(obj := json.loads(row[0]))
+    obj = json.loads(row[0])
+    context = context_from_json(obj)
     if "stamp_log" in obj:
         stamps = _read_log(connection)
         is_intact = str(stamps.checksum) == obj["stamp_log"]
@@ -88,7 +94,8 @@ def _append_to_log(connection: sqlite3.Connection, stamps: StampTable) -> None:
     paths = stamps.changed_since(int(checksum)) if str(checksum).isdecimal() else None
     if paths is None or entries > LOG_GROWTH_MAX * len(stamps):
         connection.execute("DELETE FROM stamp_log")
-        entries, paths = 0, set(stamps)
+        entries = 0
+        paths = set(stamps)
     if paths:
         row = entries + len(paths) + ROW_OVERHEAD, str(stamps.checksum), canonical(stamps.to_json(paths)).decode()
         connection.execute("INSERT INTO stamp_log VALUES (?, ?, ?)", row)
