@@ -43,7 +43,10 @@ def campaign(seeds: Sequence[int], jobs: int, out: TextIO, *, rollouts: bool = F
         The verdicts with violations.
     """
     _note_missing_release(seeds, out)
-    failed, settled, steps, began = [], [], 0, time.monotonic()
+    failed = []
+    settled = []
+    steps = 0
+    began = time.monotonic()
     reported_at = began
     with get_context("spawn").Pool(jobs, prepare) as pool:
         for done, verdict in enumerate(pool.imap_unordered(partial(simulate, rollouts=rollouts), seeds), 1):
@@ -54,7 +57,9 @@ def campaign(seeds: Sequence[int], jobs: int, out: TextIO, *, rollouts: bool = F
                 failed.append(verdict)
                 print(f"seed {verdict.scenario.seed}: {verdict.violation}", file=out)
                 print(f"  {verdict.scenario}", file=out)
-                how = f"--seed {verdict.scenario.seed}{' --rollouts' * rollouts}"
+                how = f"--seed {verdict.scenario.seed}"
+                if rollouts:
+                    how += " --rollouts"
                 print(f"  replay: python -m tests.simulation {how}", file=out, flush=True)
             if time.monotonic() - reported_at >= PROGRESS_S or done == len(seeds):
                 reported_at = time.monotonic()

@@ -69,7 +69,7 @@ class Checker:
 
     def starting(self, node: SimNode, host: Host, join: Sequence[Host]) -> None:
         """Watch a node that is about to start. `join` are the hosts whose nodes it will ask."""
-        others = [each.node for each in join if each.node is not None]
+        others = [seed.node for seed in join if seed.node is not None]
         stable_peers = tuple(other for other in others if self._cluster.clock.now - other.started_at > STABLE_S)
         self._watched[node.clock] = _Watched(node, host, node.current, 0, stable_peers)
         acknowledged = self._acknowledged.get(host.name)
@@ -97,7 +97,8 @@ class Checker:
         stable = self._held[0] if len(self._held) == STABLE_S else None
         if stable is None:
             return None
-        running, stable_peers = self._cluster.nodes, self._watched[node.clock].stable_peers
+        running = self._cluster.nodes
+        stable_peers = self._watched[node.clock].stable_peers
         return stable if any(elder in running and stable <= elder.current for elder in stable_peers) else None
 
     def acknowledged(self, node: SimNode, host: Host, state: State, known: State | None) -> None:
@@ -115,7 +116,7 @@ class Checker:
     def confirmed(self, node: SimNode, state: State, confirmed: Confirmed) -> None:
         """Check that enough disks hold the confirmed write, or a state that has since won against it."""
         now = self._cluster.clock.now
-        held = [each for each in self._durable.values() if state <= each]
+        held = [durable for durable in self._durable.values() if state <= durable]
         wiped = [name for name, at in self._wiped.items() if now - at <= WIPED_S]
         if self._cluster.settings.with_journal and confirmed.held > len(held) + len(wiped):
             line = f"{node.name} says that {confirmed.held} hold {_shown(state)}, and {len(held)} disks do"
@@ -197,7 +198,7 @@ class Checker:
         running = {host.name: host.address for host in self._cluster.hosts if host.node is not None}
         for node in self._cluster.nodes:
             members = node.embedded.service.members()  # those of an old release have its own `Status`
-            alive = {each.name: each.address for each in members if each.status.value == Status.ALIVE.value}
+            alive = {member.name: member.address for member in members if member.status.value == Status.ALIVE.value}
             if alive != running:
                 return f"{node.name} {_difference(alive, running)}"
         return None

@@ -158,7 +158,8 @@ class Faults:
         self._for(self._rng.uniform(2, 30), lambda: without.pop(address, None) and None)
 
     def _loss(self) -> None:
-        network, before = self._cluster.network, self._scenario.link
+        network = self._cluster.network
+        before = self._scenario.link
         network.link = replace(before, loss=self._rng.uniform(0.1, 0.6))
 
         def over() -> None:

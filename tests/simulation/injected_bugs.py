@@ -52,9 +52,14 @@ SEEDS = 600
 
 _Patch = tuple[Any, str, Any]
 
-_merge, _commit, _rule, _over = Store.merge, Journal.commit, serf_members.leave_rule, Dialler.over
+_merge = Store.merge
+_commit = Journal.commit
+_rule = serf_members.leave_rule
+_over = Dialler.over
 _response_to = Replicator.response_to
-_schedule, _problem, _stages_of = AutoRollback._schedule, plan._problem, plan.stages_of
+_schedule = AutoRollback._schedule
+_problem = plan._problem
+_stages_of = plan.stages_of
 _set_current = Store._set_current
 
 
@@ -119,7 +124,8 @@ def _end_any_rollout(writer: Writer, _next_tag: str | None, options: WriteOption
 
 
 def _keep_here(self: Store, state: State) -> None:
-    here, rolls = self.here, self.here is not self.current
+    here = self.here
+    rolls = self.here is not self.current
     _set_current(self, state)
     if rolls and self.here is state:
         self._here = here

@@ -43,7 +43,8 @@ from onevalue.simulation.network import LATENCIES, HttpResponse, Link
 from tests.simulation.run import own_traceback
 from tests.simulation.seeds import parser_for, run_seeds
 
-HOSTS, VOTERS = 5, 3
+HOSTS = 5
+VOTERS = 3
 
 TASKS: dict[str, str] = {}
 """The headers of calls about tasks."""
@@ -69,7 +70,8 @@ class Calls:
     node: SimNode
 
     def call(self, name: str, body: bytes, *, once: bool = False) -> Deferred[bytes]:  # noqa: ARG002  # as in the simulator
-        contact, endpoint = self.node.parts.replicator.contact_of(name), self.node.endpoint
+        contact = self.node.parts.replicator.contact_of(name)
+        endpoint = self.node.endpoint
         if contact is None or endpoint.network.is_cut(endpoint.host, contact.host):
             lost: Deferred[bytes] = Deferred()
             self.node.clock.callLater(CALL_TIME_MAX_S, lost.errback, ConnectError())
@@ -129,7 +131,7 @@ class Run:
     def _start(self, host: Host) -> None:
         if host.node is None:
             self.cluster.power_on(host)
-            self.cluster.start(host, [each.address for each in self.cluster.hosts])
+            self.cluster.start(host, [peer.address for peer in self.cluster.hosts])
 
     def _starting(self, node: SimNode, host: Host) -> None:
         """Add the tasks to a node, as `--task-voters` does."""
@@ -138,7 +140,7 @@ class Run:
             reactor=node.clock,
             wall_clock=node.clock.wall_clock,
             name=host.name,
-            voters=[each.name for each in self.cluster.hosts[:VOTERS]],
+            voters=[voter.name for voter in self.cluster.hosts[:VOTERS]],
             journal=self._disks[host.index].open(node.clock),
             calls=Calls(self.cluster, node),
             rng=entropy,
@@ -166,27 +168,28 @@ class Run:
 
         If the host that claimed the task is lost, all hosts call again with --again.
         """
-        name, rng = f"task-{number}", self.rng
+        name = f"task-{number}"
+        rng = self.rng
         takes_s = rng.choice((0.0, rng.uniform(0, 3), rng.uniform(0, 40)))
         clients = [self._client(name, host, takes_s) for host in self.cluster.hosts]
         for _ in range(rng.randrange(1, 4)):
             at_s = rng.choice((0.0, rng.uniform(0, CALLED_S), CALLED_S + rng.uniform(0, 0.05), rng.uniform(0, takes_s)))
             self.cluster.clock.call(at_s, None, getattr(self, f"_{rng.choice(FAULTS)}"), clients)
         self._run_clients(name, clients)
-        ran = [each for each in clients if each.began_s is not None]
-        killed = [each for each in clients if each.was_killed]
+        ran = [client for client in clients if client.began_s is not None]
+        killed = [client for client in clients if client.was_killed]
         self._require(len(ran) == 1 or (killed and not ran), f"{name} has run {len(ran)} times", clients)
-        statuses = dict.fromkeys(each.status for each in clients if not each.was_killed)
+        statuses = dict.fromkeys(client.status for client in clients if not client.was_killed)
         may_fail = not ran or ran[0].was_silent
-        self._require(all(each == STATUS or (each == FAILED and may_fail) for each in statuses), name, clients)
+        self._require(all(status == STATUS or (status == FAILED and may_fail) for status in statuses), name, clients)
         if FAILED in statuses:
             self.lost += 1
             self._pass(30)  # all nodes are there
             clients = [self._client(name, host, takes_s, again=True) for host in self.cluster.hosts]
             self._run_clients(name, clients)
-            ran = [each for each in clients if each.began_s is not None]
+            ran = [client for client in clients if client.began_s is not None]
             self._require(len(ran) == 1, f"{name} has run {len(ran)} times again", clients)
-            self._require(all(each.status == STATUS for each in clients), f"{name}: wrong statuses again", clients)
+            self._require(all(client.status == STATUS for client in clients), f"{name}: wrong statuses again", clients)
         self.runs += len(ran)
         self._pass(rng.uniform(0, 10))
 
@@ -194,21 +197,22 @@ class Run:
         for client in clients:
             self.cluster.clock.call(CALLED_S + self.rng.uniform(0, 0.01), client.clock, self._advance, client)
         until = self.cluster.clock.now + ROUND_S
-        while any(each.status is None and not each.was_killed for each in clients):
+        while any(client.status is None and not client.was_killed for client in clients):
             self._pass(1.0)
             if self.cluster.clock.now > until:
                 self._require(False, f"{name}: a client has not ended", clients)
                 return
 
     def _client(self, name: str, host: Host, takes_s: float, *, again: bool = False) -> Client:
-        clock, run = NodeClock(self.cluster.clock), self.rng.randbytes(6).hex()
+        clock = NodeClock(self.cluster.clock)
+        run = self.rng.randbytes(6).hex()
         turn = TaskAttempt(name, run, clock.seconds, Random(run), again=again)
         return Client(name, host, turn.steps(), clock, takes_s)
 
     def _require(self, holds: object, what: str, clients: list[Client]) -> None:
         """Record a violation unless the condition holds."""
         if not holds and self.violation is None:
-            output = "; ".join(f"{each.host.name} {each.status}: {' '.join(each.output)}" for each in clients)
+            output = "; ".join(f"{client.host.name} {client.status}: {' '.join(client.output)}" for client in clients)
             self.violation = f"at {self.cluster.clock.now:.3f} s: {what}. {output}"
 
     # Clients ----------------------------------------------------------------------------------------------------------

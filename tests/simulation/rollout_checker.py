@@ -56,7 +56,8 @@ class RolloutChecker:
 
     def reported(self, node: SimNode, value: Value, *, ok: bool) -> None:
         """Record what a program reports about a value."""
-        stage, release = node.current.stage, _key(value, RELEASE)
+        stage = node.current.stage
+        release = _key(value, RELEASE)
         if ok:
             self._works.add((node.name, release))
         elif stage is not None and stage.next.get(RELEASE) == release:
@@ -81,7 +82,7 @@ class RolloutChecker:
 
         The write sets the key `off`. Another write of the same generation may have won.
         """
-        if any(each.generation == switch.generation and each != switch for each in self._written):
+        if any(written.generation == switch.generation and written != switch for written in self._written):
             return None
         for node in self._cluster.nodes:
             if _key(node.parts.store.here.value, "off") != _key(switch.value, "off"):

@@ -71,7 +71,9 @@ HOLD_S = 10
 REFUSED = "refused: "
 """The prefix of the outcome of a rollout that has written nothing."""
 
-FINISHED, KILLED, INTERRUPTED = "finished", "killed", "interrupted"
+FINISHED = "finished"
+KILLED = "killed"
+INTERRUPTED = "interrupted"
 
 
 class Program:
@@ -147,7 +149,8 @@ class Operator:
             self.outcome = f"{REFUSED}the value is not an object, or a rollout is in progress"
             return
         self._new = {**before.value, **changes}
-        self._old, self._tag = before.value, before.tag
+        self._old = before.value
+        self._tag = before.tag
         try:
             self.outcome = await self._follow(await self._prepare(wanted), every_s)
         except EmptyStageError as error:
@@ -215,7 +218,8 @@ class Operator:
         else:
             start = Stamp(self._node.clock.wall_clock(), 0, self._node.parts.store.writer)
             begin = begin_stage(writer, Stage(on, self._new, self.id, start), old=self._old)
-        self._on, self._tag = on, (await self._write(self._node, begin)).tag
+        self._on = on
+        self._tag = (await self._write(self._node, begin)).tag
         return self._tag
 
     async def _finish(self) -> str:
@@ -317,7 +321,8 @@ class Rollouts:
         for _ in range(self._rng.randrange(12)):
             yield
         written: list[State] = []
-        node, number = self._any_node(), self._number()
+        node = self._any_node()
+        number = self._number()
         switch = self._patch(node, number) if self._rng.random() < 0.5 else node.parts.writer.write({"off": number})
         self._trace(f"{node.name} writes the kill switch {number}")
         self._spawn(self._write(node, switch), written.append)
@@ -345,7 +350,7 @@ class Rollouts:
             yield
         why = self._checker.unsettled()
         for _ in range(int(RETRY_MAX_S)):  # a journal may still rest after the last failure of its disk
-            if why is None or not any(each.parts.journal.problem for each in self._cluster.nodes):
+            if why is None or not any(peer.parts.journal.problem for peer in self._cluster.nodes):
                 break
             yield
             why = self._checker.unsettled()
@@ -354,7 +359,8 @@ class Rollouts:
 
     def _good_value(self) -> Iterator[None]:
         """Roll out a value that works everywhere while another key changes every second, and expect both everywhere."""
-        number, other = self._number(), self._any_node()
+        number = self._number()
+        other = self._any_node()
         operator = self._operator(self._any_node(), f"r{number}")
         self._spawn(operator.roll_out({RELEASE: number, FAILS_ON: []}, self._rng.choice(STAGES), 1.0))
         written: list[State] = []
@@ -432,7 +438,8 @@ class Rollouts:
 
     def _read_modify_write(self, node: SimNode) -> None:
         """Do a conditional read-modify-write, as a program would."""
-        store, number = node.parts.store, self._number()
+        store = node.parts.store
+        number = self._number()
         rolls = store.current.stage is not None
         value: Value = {**store.here.value, "seen": number} if isinstance(store.here.value, dict) else {"seen": number}
 

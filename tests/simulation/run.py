@@ -31,7 +31,8 @@ from tests.simulation.upgrade import UpgradingCluster, is_old
 SETTLE_S: Mapping[str, float] = {"local": 150.0, "lan": 150.0, "wan": 400.0}
 """Virtual seconds after the last fault within which all nodes must agree, by profile."""
 
-EAGER, EAGER_S = 0.8, 0.01
+EAGER = 0.8
+EAGER_S = 0.01
 """This fraction of starting nodes gets a write within this many seconds, as from a client that was waiting."""
 
 STARTS_S = 2.0
@@ -126,7 +127,8 @@ class Run:
         )
 
     def _run(self) -> None:
-        scenario, clock = self.scenario, self.cluster.clock
+        scenario = self.scenario
+        clock = self.cluster.clock
         for host in self.cluster.hosts:
             clock.call(self._rng.uniform(0, STARTS_S), None, self._start, host)
         clock.call(STARTS_S, None, self._faults.begin)

@@ -34,7 +34,8 @@ PARTS = 0.5
 UPGRADES = range(70, 100)
 """Seeds with these last two digits have a rolling upgrade, unless they have rollouts."""
 
-NODES_MIN, NODES_MAX = 5, 30
+NODES_MIN = 5
+NODES_MAX = 30
 
 KEY = bytes(range(32))
 
@@ -96,7 +97,9 @@ class Scenario:
 
 def draw(seed: int, *, rollouts: bool = False) -> Scenario:
     """Return the scenario of a seed. `rollouts` forces it to include rollouts."""
-    rng, of_writes, of_rollouts = Random(f"{seed} scenario"), Random(f"{seed} writes"), Random(f"{seed} rollouts")
+    rng = Random(f"{seed} scenario")
+    of_writes = Random(f"{seed} writes")
+    of_rollouts = Random(f"{seed} rollouts")
     style = rng.choices(list(STYLES), list(STYLES.values()))[0]
     profile = rng.choices(("lan", "local", "wan"), (12, 6, 1))[0]
     latency = LATENCIES["wan" if profile == "wan" or rng.random() < 0.15 else "lan"]
@@ -104,15 +107,19 @@ def draw(seed: int, *, rollouts: bool = False) -> Scenario:
     copies = rng.choice((0.0, 0.0, 0.05, 0.3))
     faults: list[str] = []
     if style == "quiet":
-        link, pauses_s = Link(latency, copies=copies), (1.0, 1.0)
+        link = Link(latency, copies=copies)
+        pauses_s = (1.0, 1.0)
     elif style == "restarts":
-        link, pauses_s = Link(latency, loss=rng.choice((0.0, 0.0, 0.01, 0.05)), copies=copies), (0.5, 3.0)
+        link = Link(latency, loss=rng.choice((0.0, 0.0, 0.01, 0.05)), copies=copies)
+        pauses_s = (0.5, 3.0)
         usual = rng.choice(("wipe", "crash", "move"))
         others = [kind for kind in (*RESTARTS, *OTHER_FAULTS) if kind != usual]
         faults = [usual, *rng.sample(others, rng.randrange(3))]
     else:
-        loss, spikes = rng.choice((0.0, 0.0, 0.01, 0.05, 0.1, 0.2)), rng.choice((0.0, 0.0, 0.01, 0.1))
-        link, pauses_s = Link(latency, loss=loss, copies=copies, spikes=spikes), (1.0, 8.0)
+        loss = rng.choice((0.0, 0.0, 0.01, 0.05, 0.1, 0.2))
+        spikes = rng.choice((0.0, 0.0, 0.01, 0.1))
+        link = Link(latency, loss=loss, copies=copies, spikes=spikes)
+        pauses_s = (1.0, 8.0)
         faults = rng.sample(FAULTS, rng.randrange(2, 9))
     rollouts = of_rollouts.random() < ROLLOUTS or rollouts
     scenario = Scenario(

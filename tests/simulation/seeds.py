@@ -33,7 +33,8 @@ def run_seeds(
     began = time.monotonic()
     with get_context("spawn").Pool(options.jobs, prepare) as pool:
         for seed, violation, *counts in pool.imap_unordered(simulate, range(first, first + options.seeds)):
-            one, other = one + counts[0], other + counts[1]
+            one = one + counts[0]
+            other = other + counts[1]
             if violation is not None:
                 failed += 1
                 print(f"seed {seed}: {violation}", flush=True)

@@ -55,8 +55,8 @@ class VoterFaults(Faults):
         }
         if len(deciders) < len(self.voters):
             return False  # the disk of a host that is down could be in any epoch
-        disks = [each.voting.me for name, each in deciders.items() if each is not None and name != lost.name]
-        votes = [each.voting.vote for each in deciders.values() if each is not None]
+        disks = [voter.voting.me for name, voter in deciders.items() if voter is not None and name != lost.name]
+        votes = [voter.voting.vote for voter in deciders.values() if voter is not None]
         epochs = [vote.epoch for vote in votes]
         epochs += [vote.proposal.next_epoch for vote in votes if vote.proposal is not None and vote.proposal.closes]
         return all(epoch.voters and sum(disk in epoch.voters for disk in disks) >= epoch.majority for epoch in epochs)
@@ -127,7 +127,8 @@ class Run:
         self._request_later()
         self._pass(12.0 + self.scenario.faults_s)
         self._faults.stop()
-        stopped, observed = clock.now, self._observed
+        stopped = clock.now
+        observed = self._observed
         self._pass(SETTLE_S / 2)  # clients keep running
         if self._observed <= observed:
             raise Violation(f"{SETTLE_S / 2:g} s after the last fault no write has succeeded")
@@ -149,7 +150,7 @@ class Run:
 
     def _start(self, host: Host) -> None:
         if host.node is None:
-            self.cluster.start(host, [each.address for each in self.cluster.hosts[: self.scenario.seeds]])
+            self.cluster.start(host, [seed.address for seed in self.cluster.hosts[: self.scenario.seeds]])
 
     # Clients
 
@@ -166,7 +167,9 @@ class Run:
 
     def _call(self, node: SimNode) -> None:
         self._number += 1
-        number, floor, decider = self._number, self._observed, node.parts.writer.voters
+        number = self._number
+        floor = self._observed
+        decider = node.parts.writer.voters
         assert decider is not None
         self._in_flight[number] = node
         if self._rng.random() < 0.2:

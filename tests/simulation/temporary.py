@@ -39,13 +39,17 @@ class Run:
     """One run, in which hosts make permanent writes and overrides. `made` counts those that were acknowledged."""
 
     def __init__(self, seed):
-        drawn, self._rng = draw(seed), Random(f"{seed} temporary")
+        drawn = draw(seed)
+        self._rng = Random(f"{seed} temporary")
         faults = tuple(self._rng.sample(FAULTS, self._rng.randrange(7)))
         self.scenario = replace(drawn, nodes=self._rng.choice((4, 5, 7)), seeds=1, profile="lan", faults=faults)
         self.cluster = Cluster(seed, self.scenario.nodes, self.scenario.link, self.scenario.settings)
         self._faults = Faults(self.scenario, self.cluster, Wiped(), self._start, lambda _: None)
-        self._number, self._permanent, self._writing = 0, {None}, True
-        self._begun, self._early = {}, []  # the true time at which each timer first appeared on any node
+        self._number = 0
+        self._permanent = {None}
+        self._writing = True
+        self._begun = {}  # the true time at which each timer first appeared on any node
+        self._early = []
         self.made = self.overrides_attempted = 0
 
     def simulate(self):
@@ -69,7 +73,8 @@ class Run:
 
     def _calm(self):
         """Write all keys permanently, override some, and write some of those permanently again."""
-        clock, rng = self.cluster.clock, self._rng
+        clock = self.cluster.clock
+        rng = self._rng
         wanted = {part: f"calm {part}" for part in PARTS}
         self._write(rng.choice(self.cluster.nodes), wanted, 0.0)
         clock.run_until(clock.now + 1)

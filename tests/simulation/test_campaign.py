@@ -7,7 +7,10 @@ import subprocess
 import sys
 
 import pytest
+from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.simulation.cluster import Cluster, Settings
+from onevalue.simulation.network import LATENCIES, Link
 from tests.simulation.__main__ import main
 from tests.simulation.campaign import campaign, simulate
 from tests.simulation.run import Run
@@ -23,7 +26,7 @@ EXTENDED_SEEDS = (0, 1, 3, 5, 11, 12, 15, 17)
 @pytest.mark.parametrize(
     "seed",
     [
-        *(pytest.param(seed, marks=[pytest.mark.smoke] * (seed in SMOKE_SEEDS)) for seed in SEEDS),
+        *(pytest.param(seed, marks=pytest.mark.smoke if seed in SMOKE_SEEDS else ()) for seed in SEEDS),
         *(pytest.param(seed, marks=pytest.mark.extended) for seed in EXTENDED_SEEDS),
     ],
 )
@@ -45,18 +48,36 @@ def test_a_rolling_upgrade_loses_nothing(seed: int, *, is_finished: bool) -> Non
 
 def test_first_writes_after_a_restart_merge_by_key() -> None:
     """A new cluster restarts before its first write, so that its nodes know each other's names but not their tags."""
-    assert simulate(122534617).violation is None
+    cluster = Cluster(0, 2, Link(LATENCIES["lan"]), Settings())
+    addresses = [host.address for host in cluster.hosts]
+    for host in cluster.hosts:
+        cluster.start(host, addresses)
+    cluster.clock.run_until(60.0)
+    for host in cluster.hosts:
+        cluster.crash(host)
+    for host in cluster.hosts:  # each writes while the other is down
+        writer = cluster.start(host, addresses).parts.writer
+        cluster.clock.run_until(cluster.clock.now + 60.0)
+        written = writer.write({"fleet": {"switches": {host.name: 1}}})
+        cluster.clock.run_until(cluster.clock.now + 1.0)
+        assert SynchronousTestCase().successResultOf(written).generation == 1
+        cluster.crash(host)
+    for host in cluster.hosts:
+        cluster.start(host, addresses)
+    cluster.clock.run_until(cluster.clock.now + 60.0)
+    expected = {"fleet": {"switches": {host.name: 1 for host in cluster.hosts}}}
+    assert [node.current.value for node in cluster.nodes] == [expected, expected]
 
 
 def test_the_seeds_have_all_kinds_of_faults_and_none() -> None:
     scenarios = [draw(seed) for seed in range(200)]
-    assert sorted({kind for each in scenarios for kind in each.faults}) == sorted(FAULTS)
-    assert any(each.fault_free for each in scenarios)
-    assert {each.profile for each in scenarios} == {"lan", "local", "wan"}
-    assert {each.encrypted for each in scenarios} == {each.heads for each in scenarios} == {True, False}
-    assert 30 < sum(each.rollouts for each in scenarios) < 70
-    assert 30 < sum(each.old > 0 for each in scenarios) < 70
-    assert (min(each.nodes for each in scenarios), max(each.nodes for each in scenarios)) == (5, 30)
+    assert sorted({kind for scenario in scenarios for kind in scenario.faults}) == sorted(FAULTS)
+    assert any(scenario.fault_free for scenario in scenarios)
+    assert {scenario.profile for scenario in scenarios} == {"lan", "local", "wan"}
+    assert {scenario.encrypted for scenario in scenarios} == {scenario.heads for scenario in scenarios} == {True, False}
+    assert 30 < sum(scenario.rollouts for scenario in scenarios) < 70
+    assert 30 < sum(scenario.old > 0 for scenario in scenarios) < 70
+    assert (min(scenario.nodes for scenario in scenarios), max(scenario.nodes for scenario in scenarios)) == (5, 30)
 
 
 def test_a_seed_is_deterministic_across_processes() -> None:

@@ -1,13 +1,17 @@
 """Bugs injected into the node, each with a seed that detects it."""
 
 from itertools import starmap
+from types import SimpleNamespace
 
 import pytest
 
+from onevalue.store.store import Source, Store
 from tests.simulation import injected_bugs as injected
+from tests.simulation.rollout_checker import RolloutChecker
 from tests.simulation.run import Run
 from tests.simulation.scenario import Scenario, draw
 from tests.support.campaign_seeds import SEEDS
+from tests.support.writes import EMPTY, write
 
 KNOWN = {
     "compares only generations": 9004,
@@ -36,14 +40,16 @@ KNOWN = {
 }
 SIMULATED = [draw(seed) for seed in SEEDS]
 """Scenarios that test_campaign.py runs, without any bug."""
-SCENARIOS = [each for each in dict.fromkeys(starmap(injected.scenario_of, KNOWN.items())) if each not in SIMULATED]
+SCENARIOS = [
+    scenario for scenario in dict.fromkeys(starmap(injected.scenario_of, KNOWN.items())) if scenario not in SIMULATED
+]
 CI_SEEDS = {1, 2, 8, 13, 121}
 """Seeds of small clusters. Most find several bugs, or are run by test_campaign.py anyway."""
 
 
 def case(*values: object, seed: int) -> object:
     """Return the parameters of a test, which CI omits unless its seed is in CI_SEEDS."""
-    return pytest.param(*values, marks=[pytest.mark.extended] * (seed not in CI_SEEDS))
+    return pytest.param(*values, marks=() if seed in CI_SEEDS else pytest.mark.extended)
 
 
 @pytest.mark.parametrize(("bug", "seed"), [case(bug, seed, seed=seed) for bug, seed in KNOWN.items()])
@@ -52,7 +58,7 @@ def test_an_injected_bug_causes_a_violation(bug: str, seed: int) -> None:
 
 
 @pytest.mark.parametrize(
-    "scenario", [case(each, seed=each.seed) for each in SCENARIOS], ids=lambda scenario: str(scenario.seed)
+    "scenario", [case(scenario, seed=scenario.seed) for scenario in SCENARIOS], ids=lambda scenario: str(scenario.seed)
 )
 def test_without_the_bug_there_is_no_violation(scenario: Scenario) -> None:
     assert Run(scenario).simulate().violation is None
@@ -62,6 +68,16 @@ def test_each_bug_has_its_seed() -> None:
     assert sorted(KNOWN) == sorted(injected.BUGS)
 
 
-def test_a_kill_switch_merged_with_the_end_of_a_rollout_is_not_a_violation() -> None:
-    """Both are written within 15 ms, and both survive."""
-    assert Run(injected.scenario_of("a return ends any rollout", 463652323)).simulate().violation is None
+def test_a_kill_switch_merged_with_a_concurrent_write_is_not_a_violation() -> None:
+    """The switch arrives while a node commits a write of the same generation, so that write only appears merged."""
+    store = Store(EMPTY, "b")
+    node = SimpleNamespace(name="b", parts=SimpleNamespace(store=store))
+    violations = []
+    checker = RolloutChecker(SimpleNamespace(hosts=[node], nodes=[node]), (), violations.append)
+    checker.starting(node)
+    switch = write(EMPTY, {"off": 1, "other": 1}, "a", time=1.0)
+    store.merge(switch, Source.EVENT)
+    store.merge(write(EMPTY, {"off": 2}, "b", time=2.0), Source.SET)
+    assert store.current.is_merged
+    assert checker.holds(switch) is None
+    assert violations == []

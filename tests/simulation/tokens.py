@@ -20,7 +20,8 @@ from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.write_options import WriteOptions
 from tests.simulation.seeds import parser_for, run_seeds
 
-HOSTS, STEPS = 4, 60
+HOSTS = 4
+STEPS = 60
 
 SETTLE_S = 120.0
 """Enough for the members of both sides of a partition to find each other again."""
@@ -49,28 +50,31 @@ class Run:
         for host in self.cluster.hosts:
             self.cluster.power_on(host)
             if host.node is None:
-                self.cluster.start(host, [each.address for each in self.cluster.hosts])
+                self.cluster.start(host, [peer.address for peer in self.cluster.hosts])
 
     def wait(self, seconds):
         self.cluster.clock.run_until(self.cluster.clock.now + seconds)
 
     def service(self, node, kind):
-        return next(each for feature in node.parts.features for each in feature.services if isinstance(each, kind))
+        return next(
+            service for feature in node.parts.features for service in feature.services if isinstance(service, kind)
+        )
 
     def change(self, node, entries):
         """Do what the routes do."""
         self.service(node, Registry).merge(entries)
-        others = [each.name for each in node.parts.fleet.up() if each.name != node.name]
+        others = [peer.name for peer in node.parts.fleet.up() if peer.name != node.name]
         Deferred.fromCoroutine(self.service(node, LedgerSync).push(entries, others))
 
     def step(self):
-        cluster, rng = self.cluster, self.rng
+        cluster = self.cluster
+        rng = self.rng
         host = rng.choice(cluster.hosts)
         node = host.node
         match rng.choice(("create", "create", "revoke", "revoke", "write", "crash", "wipe", "cut", "heal", "disk")):
             case _ if node is None:
                 cluster.power_on(host)
-                cluster.start(host, [each.address for each in cluster.hosts])
+                cluster.start(host, [peer.address for peer in cluster.hosts])
             case "create":
                 token = rng.randbytes(16).hex().encode()
                 self.tokens[digest_of(token).hex()] = token
@@ -87,7 +91,7 @@ class Run:
                 host.disk.wipe()
                 self.stored[host.name].clear()
             case "cut":
-                side = {each.address: rng.random() < 0.5 for each in cluster.hosts}
+                side = {peer.address: rng.random() < 0.5 for peer in cluster.hosts}
                 cluster.network.cuts = {(a, b): None for a, b in permutations(side, 2) if side[a] != side[b]}
             case "heal":
                 self.heal()
@@ -126,7 +130,8 @@ class Run:
 
 def simulate(seed):
     """Return the seed, its violation if any, and the numbers of tokens and revocations."""
-    run, violation = Run(seed), None
+    run = Run(seed)
+    violation = None
     try:
         run.simulate()
     except AssertionError as error:

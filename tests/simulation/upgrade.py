@@ -95,7 +95,8 @@ class UpgradingCluster(Cluster):
             return super()._build(host, join)
         module = old_module("simulation.cluster")
         old = module.Cluster(self.seed, 0, self.network.link, _old_settings(self.settings))
-        old.clock, old.network = self.clock, self.network
+        old.clock = self.clock
+        old.network = self.network
         node: Any = old._build(host, join)
         self._old_nodes.append(node)
         return node
@@ -107,8 +108,8 @@ def _old_settings(settings: Any) -> Any:
         return settings
     name = type(settings).__name__
     kind = getattr(old_module(type(settings).__module__.removeprefix("onevalue.")), OLD_CLASSES.get(name, name))
-    names = [each.name for each in fields(kind)]
-    return kind(**{each: _old_settings(getattr(settings, NEW_FIELDS.get(each, each))) for each in names})
+    names = [field.name for field in fields(kind)]
+    return kind(**{name: _old_settings(getattr(settings, NEW_FIELDS.get(name, name))) for name in names})
 
 
 def _converted_contents(old: Any) -> Contents:

@@ -16,8 +16,11 @@ from tests.simulation.merging.model import BrokenError
 from tests.simulation.merging.nodes import Node
 from tests.simulation.merging.schedules import simulate
 
-_merge, _winner, _start = merging.merge, merging._winner, Node.start
-_bounded, _context_after = CausalContext.bounded, local_writes._context_after
+_merge = merging.merge
+_winner = merging._winner
+_start = Node.start
+_bounded = CausalContext.bounded
+_context_after = local_writes._context_after
 
 
 @dataclass(frozen=True)
@@ -38,7 +41,7 @@ def _without_generation(one: State, other: State) -> State:
 def _winner_by_generation(small: View, big: View, path: Any) -> View:
     def timeless(side: View) -> View:
         stamps = side.context.stamps.updated(
-            {key: each._replace(time=0.0) for key, each in side.context.stamps.items()}
+            {key: stamp._replace(time=0.0) for key, stamp in side.context.stamps.items()}
         )
         return side._replace(context=replace(side.context, stamps=stamps))
 
@@ -65,7 +68,7 @@ def _same_name(self: Node) -> None:
 
 
 def _after_all_stamps(base: State, state: State, stamp: Any, intent: Intent) -> CausalContext:
-    time = local_writes._after(stamp.time, [each.time for each in context_of(base).stamps.values()])
+    time = local_writes._after(stamp.time, [earlier.time for earlier in context_of(base).stamps.values()])
     return _context_after(base, state, stamp if intent.at else stamp._replace(time=time), intent)
 
 

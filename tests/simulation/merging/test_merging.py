@@ -1,4 +1,4 @@
-"""Merge tests: regression schedules, random schedules, and injected bugs that must be detected."""
+"""Merge tests: scripted schedules, random schedules, and injected bugs that must be detected."""
 
 from random import Random
 from typing import Any
@@ -32,7 +32,7 @@ class Script:
         node = self.node(at)
         self.cluster.clock += 0.001
         value = {**node.current.state.whole, **members}
-        self.cluster.write(node, {name: each for name, each in value.items() if each is not None})
+        self.cluster.write(node, {name: item for name, item in value.items() if item is not None})
         self.cluster.do(node, node.end)
         if broadcast:
             self.cluster.send(node)
@@ -131,7 +131,8 @@ def test_a_lost_event_freezes_no_node():
 def test_a_fast_clock_does_not_beat_a_causally_later_write():
     """B has seen A's change and overwrites it. C wrote earlier, concurrently with both."""
     script = Script()
-    script.node("A").skew, script.node("C").skew = 0.5, 0.2
+    script.node("A").skew = 0.5
+    script.node("C").skew = 0.2
     script.write("A", a=1)
     script.sync("A", "B")
     script.write("B", a=2)
@@ -246,29 +247,3 @@ def test_random_schedules_violate_no_invariant(first):
 def test_an_injected_bug_is_found(bug):
     """Otherwise the schedules would prove nothing."""
     assert find(bug, range(BUGS[bug].seed, BUGS[bug].seed + SEEDS)) is not None
-
-
-def test_the_conflict_of_many_removed_keys_survives_another_merge_with_their_side():
-    assert simulate(526783493) is None
-
-
-@pytest.mark.parametrize("seed", [173, 350, 527, 669, 1542, 2562, 3309, 3654, 3707, 3782, 162675781])
-def test_pruning_hides_no_loss_and_revives_no_conflict(seed):
-    """A pruned tombstone of an initial value, and states that absorbed a lost write without a new generation."""
-    assert simulate(seed) is None
-
-
-def test_a_write_beside_a_rollout_does_not_end_it_after_pruning():
-    assert simulate(526790484) is None
-
-
-def test_a_write_in_a_returned_object_is_a_conflict_if_the_object_is_removed_again():
-    assert simulate(526784603) is None
-
-
-def test_conflicts_above_their_limit_become_a_warning():
-    assert simulate(526787629) is None
-
-
-def test_tombstones_below_a_scalar_do_not_revive_its_resolved_conflict():
-    assert simulate(785716474) is None

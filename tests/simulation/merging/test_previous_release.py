@@ -60,19 +60,19 @@ def settled(states):
 def test_writes_of_different_keys_all_survive(first):
     """Each host writes, removes and overrides only its own keys and its own flag."""
     for seed in range(first, first + 20):
-        rng, expected = Random(seed), {}
+        rng = Random(seed)
+        expected = {}
         start = write_at(to_old(EMPTY), {f"h{at}": {"flag": FLAG} for at in range(3)}, "first", 1.0)
-        states, starts = [start] * 3, [0] * 3
+        states = [start] * 3
+        starts = [0] * 3
         for step in range(60):
             at, other = rng.sample(range(3), 2)
             if (kind := rng.random()) < 0.45:
                 path = f"h{at}", *rng.choice([("a",), ("b",), ("flag", "state"), ("flag", "note"), ("ttl",)])
                 value, for_s = (step, 3600.0) if "ttl" in path else (rng.choice([step, step, None]), 0.0)
                 patch = {path[0]: {path[1]: value if len(path) == 2 else {path[2]: value}}}
-                states[at], expected[path] = (
-                    write_at(states[at], patch, f"h{at}~{starts[at]}", 2.0 + step, for_s),
-                    value,
-                )
+                states[at] = write_at(states[at], patch, f"h{at}~{starts[at]}", 2.0 + step, for_s)
+                expected[path] = value
             elif kind < 0.9:
                 states[at] = take(states[at], states[other])
             else:
@@ -80,8 +80,10 @@ def test_writes_of_different_keys_all_survive(first):
                 starts[at] += 1
         final = settled(states)
         found = {path: value_at(final.value, path) for path in expected}
-        assert {path: each if isinstance(each, int) else None for path, each in found.items()} == expected, seed
-        assert {each.path for each in context_of(final).overrides} == {path for path in expected if "ttl" in path}, seed
+        assert {path: value if isinstance(value, int) else None for path, value in found.items()} == expected, seed
+        assert {override.path for override in context_of(final).overrides} == {
+            path for path in expected if "ttl" in path
+        }, seed
 
 
 def test_a_switch_that_an_old_merge_has_dropped_is_restored():
@@ -98,7 +100,8 @@ def test_a_switch_that_an_old_merge_has_dropped_is_restored():
 
 
 def test_the_ttls_of_release_0_2_become_overrides_of_single_keys():
-    state, merging = module_of(TWO_LEVEL, "store.state"), module_of(TWO_LEVEL, "store.merging")
+    state = module_of(TWO_LEVEL, "store.state")
+    merging = module_of(TWO_LEVEL, "store.merging")
     first = merging.built(
         merging.rooted(state.State(0, {})), state.State(1, {"log": {"level": {"app": 0, "db": 0}}}, "a", 1.0), "a"
     )
