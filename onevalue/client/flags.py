@@ -1,17 +1,22 @@
 """Evaluate boolean feature flags in the program, from a document in memory (docs/feature-flags.md)."""
 
 import logging
+import re
 from abc import ABC, abstractmethod
+from collections.abc import Set as AbstractSet
+from enum import Enum
 from typing import Any
 
-from onevalue.document.audiences import Audience
+from onevalue.document.flag_audience import FlagAudience
 from onevalue.document.flag_export import Export, export
 from onevalue.document.values import Value
 
 NAMES_MAX = 10_000  # maximum number of flag names that are cached, and for which a warning is logged
 _LOG = logging.getLogger("onevalue")
+_ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+>")  # as in <shop.User object at 0x7f5c>
+_JSON_SCALARS = {str, int, float, bool, type(None)}
 
-_Check = bool | Audience | None  # None selects the caller's default
+_Check = bool | FlagAudience | None  # None selects the caller's default
 
 
 class FlagReader(ABC):
@@ -32,6 +37,9 @@ class FlagReader(ABC):
     def enabled(self, name: str, /, user: object = None, *, default: bool = False, **attributes: object) -> bool:
         """Return whether a flag such as "shop.checkout" is on for a user with the given attributes.
 
+        `targetingKey=` is another name for `user`. Bytes are read as UTF-8, an enum as its value, a tuple or a set as a
+        list, and any other object as `str` prints it.
+
         Return `default`, and log a warning once, if the flag is missing, is not a boolean, or has flagd's rules.
         """
         document, flags, checks = self._prepared
@@ -48,14 +56,47 @@ class FlagReader(ABC):
                 checks[name] = check
         if check is None:
             return default
-        return check if isinstance(check, bool) else check.matches(user, attributes)
+        if isinstance(check, bool):
+            return check
+        if user is None:
+            user = attributes.get("targetingKey")
+        if type(user) is not str:
+            user = self._scalar(user)
+        return check.matches(user, attributes, self._attribute)
+
+    def _attribute(self, attribute: object) -> object:
+        if type(attribute) in _JSON_SCALARS:
+            return attribute
+        if isinstance(attribute, list | tuple | AbstractSet):
+            return [self._scalar(element) for element in attribute]
+        return self._scalar(attribute)
+
+    def _scalar(self, given: object) -> object:
+        """Convert a user or an attribute. One that would differ from request to request counts as absent."""
+        if isinstance(given, Enum):
+            given = given.value
+        if type(given) in _JSON_SCALARS:
+            return given
+        if isinstance(given, bytes | bytearray):
+            return given.decode(errors="backslashreplace")
+        if not _ADDRESS.search(str(given)):
+            return given
+        type_name = type(given).__qualname__
+        if self._is_first_warning(type_name, "prints as an address"):
+            _LOG.warning("ignoring a %s in a flag's context: it prints as its memory address. Pass its id", type_name)
+        return None
+
+    def _is_first_warning(self, subject: str, problem: str) -> bool:
+        if (subject, problem) in self._warned or len(self._warned) >= NAMES_MAX:
+            return False
+        self._warned.add((subject, problem))
+        return True
 
     def _prepare(self, name: str, flags: Export, *, has_document: bool) -> _Check:
         check = _check_of(name, flags) if has_document else "is unknown, because no node has sent a value"
         if not isinstance(check, str):
             return check
-        if (name, check) not in self._warned and len(self._warned) < NAMES_MAX:
-            self._warned.add((name, check))
+        if self._is_first_warning(name, check):
             reason = None if has_document else self._why_no_document()
             if reason:
                 check += f": {reason}"
@@ -74,7 +115,7 @@ class FixedFlags(FlagReader):
         return self.value
 
 
-def _check_of(name: str, flags: Export) -> bool | Audience | str:
+def _check_of(name: str, flags: Export) -> bool | FlagAudience | str:
     """Return a flag's value for all users, or its audience, or else why it has neither."""
     flag = flags.flags.get(name) or flags.flags.get(name.removeprefix("."))
     if flag is None:

@@ -1,6 +1,7 @@
 """Audiences: the users for whom a flag is on, as in `{"percent": 10, "users": {"acme": true}, "plan": {"pro": true}}`.
 
 Any one entry suffices, and an invalid entry matches nobody. An attribute that is a list matches if any element does.
+audience_spellings.py reads the entries, and flag_audience.py combines a flag's two audiences.
 `Audience.matches` and the JsonLogic of `Audience.tests` select the same users.
 
 flagd's providers disagree about `fractional`: some hash the bucketing string, and others its CBOR encoding. The string
@@ -18,6 +19,7 @@ from typing import TypeGuard
 from onevalue.common.caching import cached_property
 from onevalue.common.escaping import first_few
 from onevalue.document.audience_rules import any_element_listed, as_text, numbers_among, text_listed
+from onevalue.document.audience_spellings import BUILT_IN_LISTS, ENABLED_FOR, names_of, percent_of, text_of
 from onevalue.document.flag_rules import PERCENT, shown
 from onevalue.document.values import Value
 
@@ -54,7 +56,15 @@ except ImportError:
 
 
 def is_audience_flag(item: object) -> TypeGuard[dict[str, Value]]:
-    return isinstance(item, dict) and "enabled_for" in item
+    return isinstance(item, dict) and ENABLED_FOR in item
+
+
+Convert = Callable[[object], object]
+"""Turns an attribute of a program's own type, such as an enum, into one of JSON's."""
+
+
+def unchanged(attribute: object) -> object:
+    return attribute
 
 
 class _Listing:
@@ -96,46 +106,59 @@ class _Listing:
 
 
 class Audience:
-    """A flag's `enabled_for`, or a segment.
+    """A flag's `enabled_for` or `disabled_for`, or a segment.
 
     Args:
         name: the name of the flag or segment. It seeds the percentage, so that different flags select different users.
         segments: the segments that `entries` names and that exist. None for a segment, which cannot name others.
+        is_exclusion: whether this is a `disabled_for`, which has no percentage.
     """
 
-    def __init__(self, entries: Value, name: str, segments: Mapping[str, "Audience"] | None = None) -> None:
+    def __init__(
+        self, entries: Value, name: str, segments: Mapping[str, "Audience"] | None = None, *, is_exclusion: bool = False
+    ) -> None:
         self.entries = entries
         self.percent: float = 0
         self.lists: dict[str, frozenset[str]] = {}  # by attribute, or "users"
         self.segments: dict[str, Audience] = {}
         self.problems: list[str] = []
+        self._name = name
         if isinstance(entries, dict):
             for key, given in sorted(entries.items()):
-                self.problems += self._add(key, given, segments)
+                if key == "percent":
+                    self.problems += self._add_percent(given, is_exclusion=is_exclusion)
+                else:
+                    self.problems += self._add_list(key, given, segments)
         else:
-            self.problems.append('an audience must be an object such as {"percent": 10}')
-        self._seed = hashlib.sha256(name.encode()).hexdigest()[:8]
+            example = '{"users": ["ann"]}' if is_exclusion or isinstance(entries, list) else '{"percent": 10}'
+            self.problems.append(f"an audience must be an object such as {example}")
         self._share = round(self.percent * BUCKETS / PERCENT)
         self._listings = [_Listing(key, names) for key, names in self.lists.items()]
 
-    def _add(self, key: str, given: Value, segments: Mapping[str, "Audience"] | None) -> Iterator[str]:
-        if key == "percent":
-            if isinstance(given, int | float) and not isinstance(given, bool) and 0 <= given <= PERCENT:
-                self.percent = given
-            else:
-                yield "percent must be a number from 0 to 100"
-        elif not isinstance(given, dict):
-            yield f'{shown(key)} must be an object such as {{"name": true}}'
-        elif not _ATTRIBUTE.fullmatch(key):
-            yield f"{shown(key)} cannot be the name of an attribute"
+    @cached_property
+    def _seed(self) -> str:
+        return hashlib.sha256(self._name.encode()).hexdigest()[:8]
+
+    def _add_percent(self, given: Value, *, is_exclusion: bool) -> Iterator[str]:
+        percent = percent_of(given)
+        if is_exclusion:
+            yield f"percent belongs in {ENABLED_FOR}"
+        elif percent is None:
+            yield 'percent must be from 0 to 100, as in 10 or "10%"'
         else:
-            wrong = sorted(name for name, listed in given.items() if not name or not isinstance(listed, bool))
-            yield from (f"{shown(key)}.{shown(name)} must have a name, and be true or false" for name in wrong[:1])
-            names = frozenset(name for name, listed in given.items() if name and listed is True)
-            if key == "segments":
-                yield from self._add_segments(sorted(names), segments)
-            elif names:
-                self.lists[key] = names
+            self.percent = percent
+
+    def _add_list(self, key: str, given: Value, segments: Mapping[str, "Audience"] | None) -> Iterator[str]:
+        if not _ATTRIBUTE.fullmatch(key):
+            yield f"{shown(key)} cannot be the name of an attribute"
+            return
+        names, problem = names_of(key, given)
+        if problem:
+            yield problem
+        if key == "segments":
+            yield from self._add_segments(sorted(names), segments)
+        elif names:
+            self.lists[key] = names
 
     def _add_segments(self, names: list[str], segments: Mapping[str, "Audience"] | None) -> Iterator[str]:
         for name in names:
@@ -147,17 +170,19 @@ class Audience:
             else:
                 yield f"segment {shown(name)} does not exist"
 
-    def matches(self, user: object, attributes: Mapping[str, object]) -> bool:
+    def matches(self, user: object, attributes: Mapping[str, object], convert: Convert = unchanged) -> bool:
         """Return whether a user is in the audience. Numbers match as strings."""
         user = user if type(user) is str else text_of(user)
         if self._share and self._is_in_share(user):
             return True
-        if self._listings and self._listed_in(user, attributes):
+        if self._listings and self._listed_in(user, attributes, convert):
             return True
-        return bool(self.segments) and any(segment.matches(user, attributes) for segment in self.segments.values())
+        if not self.segments:
+            return False
+        return any(segment.matches(user, attributes, convert) for segment in self.segments.values())
 
     def reason(self, user: object, attributes: Mapping[str, object]) -> str | None:
-        if key := self._listed_in(text_of(user), attributes):
+        if key := self._listed_in(text_of(user), attributes, unchanged):
             return "the user is listed" if key == "users" else f"the {shown(key)} is listed"
         for name, segment in self.segments.items():
             if segment.matches(user, attributes):
@@ -173,13 +198,13 @@ class Audience:
         encoded = b"xH" + text if user.isascii() else _cbor_header(len(text)) + text
         return (_hash(encoded) & _MASK) * BUCKETS >> 32 < self._share
 
-    def _listed_in(self, user: str, attributes: Mapping[str, object]) -> str | None:
+    def _listed_in(self, user: str, attributes: Mapping[str, object], convert: Convert) -> str | None:
         for listing in self._listings:
             steps = listing.steps
             found = user if steps[0] == _USER else attributes.get(steps[0])
             for step in steps[1:]:
                 found = found.get(step) if isinstance(found, Mapping) else None
-            is_listed = found in listing.names if type(found) is str else listing.accepts(found)
+            is_listed = found in listing.names if type(found) is str else listing.accepts(convert(found))
             if is_listed:
                 return listing.key
         return None
@@ -187,6 +212,10 @@ class Audience:
     @property
     def is_everyone(self) -> bool:
         return self._share == BUCKETS or any(segment.is_everyone for segment in self.segments.values())
+
+    @property
+    def is_nobody(self) -> bool:
+        return not self._share and not self._listings and all(segment.is_nobody for segment in self.segments.values())
 
     @cached_property
     def tests(self) -> list[Value]:
@@ -215,15 +244,24 @@ class Audience:
     @cached_property
     def extra_size(self) -> int:
         """How many bytes longer `tests` is than `short_tests`. Each segment is measured once, for all its flags."""
-        own_size = sum(_size_of(listing.test) - _size_of(listing.short_test) for listing in self._listings)
-        return own_size + sum(segment.extra_size for segment in self.segments.values())
+        return self.own_extra_size + sum(segment.extra_size for segment in self.segments.values())
+
+    @property
+    def own_short_size(self) -> int:
+        """`short_size` without the segments."""
+        return _size_of([*(listing.short_test for listing in self._listings), *self._percent_tests()])
+
+    @cached_property
+    def own_extra_size(self) -> int:
+        """`extra_size` without the segments."""
+        return sum(_size_of(listing.test) - _size_of(listing.short_test) for listing in self._listings)
 
     def describe(self) -> str:
         """Return a phrase such as "25% of users, and the user acme"."""
         parts = [f"{self.percent:g}% of users"] if self.percent else []
         for key, names in self._named():
             listed = first_few([*map(shown, sorted(names))], NAMES_SHOWN_MAX)
-            if key in {"users", "segments"}:
+            if key in BUILT_IN_LISTS:
                 parts.append(f"the {_noun(key, len(names))} {listed}")
             else:
                 parts.append(f"users with {shown(key)} {listed}")
@@ -233,7 +271,7 @@ class Audience:
         """Return a label such as "25% + 2 users"."""
         parts = [f"{self.percent:g}%"] if self.percent else []
         for key, names in self._named():
-            if key in {"users", "segments"}:
+            if key in BUILT_IN_LISTS:
                 parts.append(f"{len(names)} {_noun(key, len(names))}")
             else:
                 parts.append(shown(key))
@@ -254,12 +292,3 @@ def _cbor_header(size: int) -> bytes:
 
 def _size_of(rule: Value) -> int:
     return len(json.dumps(rule, separators=(",", ":")))
-
-
-def text_of(value: object) -> str:
-    """Convert a user or an attribute to a string, as `cat` does in Python's evaluator."""
-    if isinstance(value, list):
-        return ",".join(map(text_of, value))
-    if isinstance(value, float):
-        return f"{value:.15g}"
-    return "" if value is None else str(value)

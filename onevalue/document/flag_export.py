@@ -13,6 +13,7 @@ from typing import Any
 
 from onevalue.common.caching import cached_property
 from onevalue.document.audiences import Audience, is_audience_flag
+from onevalue.document.flag_audience import FlagAudience, segment_path, segments_named_by
 from onevalue.document.flag_definitions import definition_of, faults_of, is_whole_flag, labels, missing_variant
 from onevalue.document.flag_rules import Rules
 from onevalue.document.flag_shares import Need, divide
@@ -31,6 +32,7 @@ EXTRA_SIZE_MAX = 512 * 1024
 FLAG_SET_PREFIX = "flagSetId="
 
 _WRAPPER_SIZE_MAX = 72  # bytes that an entry of `flagd_json` adds to the name and value of a plain flag
+_RULE_WRAPPER_SIZE_MAX = 150  # bytes that a definition adds to the tests of an audience
 _json = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode  # ASCII: providers read files in any encoding
 _OFF: dict[str, Value] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
 
@@ -65,7 +67,7 @@ class ExportedFlag:
     """
 
     enabled = False
-    audience: Audience | None = None
+    audience: FlagAudience | None = None
     rules = Rules({})
     fault = ""
 
@@ -86,14 +88,14 @@ class ExportedFlag:
             return {"state": "ENABLED", "variants": {"value": self.value}, "defaultVariant": "value"}
         if self.enabled and self.audience.is_everyone:
             return {**_OFF, "defaultVariant": "on"}
-        return _on_if_any(self.audience.tests if self.enabled else [])
+        return _OFF if self._targeted is None else {**_OFF, "targeting": self._targeted.rule()}
 
-    @property
-    def _targeted(self) -> Audience | None:
+    @cached_property
+    def _targeted(self) -> FlagAudience | None:
         """The audience, if the flag's value depends on the user."""
-        if self.enabled and self.audience is not None and not self.audience.is_everyone:
-            return self.audience
-        return None
+        if self.audience is None or not self.enabled or self.audience.is_everyone or self.audience.is_nobody:
+            return None
+        return self.audience
 
     @cached_property
     def problems(self) -> list[str]:
@@ -120,14 +122,14 @@ class ExportedFlag:
         """`text` with the audience's short rules."""
         if self._targeted is None or not self.extra_size:
             return self.text
-        return _json(_on_if_any(self._targeted.short_tests))
+        return _json({**_OFF, "targeting": self._targeted.rule(is_short=True)})
 
     @cached_property
     def size(self) -> int:
         """An upper bound on the length of `short_text`. Segments and shared rules can be large, so are not expanded."""
+        if self._targeted is not None and self._targeted.segments:
+            return self._targeted.segments_size + self._targeted.own_size + _RULE_WRAPPER_SIZE_MAX
         repeated = self.rules.repeated_size(self.source.get("targeting")) if self.kind is FLAGD else 0
-        if self._targeted is not None:
-            repeated = sum(segment.short_size for segment in self._targeted.segments.values())
         if not repeated:
             return len(self.short_text)
         return repeated + 4 * len(_json(self.source)) + 500
@@ -136,12 +138,6 @@ class ExportedFlag:
     def extra_size(self) -> int:
         """How many bytes longer `text` is than `short_text`."""
         return 0 if self._targeted is None else self._targeted.extra_size
-
-
-def _on_if_any(tests: list[Value]) -> dict[str, Value]:
-    if not tests:
-        return _OFF
-    return {**_OFF, "targeting": {"if": [{"or": tests}, "on", "off"]}}
 
 
 class _Entries:
@@ -236,7 +232,7 @@ class Export:
         elif kind is GROUP:
             for key, child in item.items():
                 self._add(f"{name}.{key}", (*path, key), child, depth + 1)
-        segments = self._segments_of(path, item["enabled_for"]) if kind is AUDIENCE else {}
+        segments = self._segments_of(path, item) if kind is AUDIENCE else {}
         if is_named and kind is GROUP:
             self._groups.append((name, path, item))
         elif is_named:
@@ -250,20 +246,18 @@ class Export:
         flag = ExportedFlag(name, path, kind, item)
         if kind is AUDIENCE:
             flag.enabled = item.get("enabled") is True
-            flag.audience = Audience(item["enabled_for"], name, segments)
+            flag.audience = FlagAudience(item, name, segments)
         elif kind is FLAGD:
             flag.rules = self._rules
             flag.fault = next(faults_of(item, self._rules), "")
         return flag
 
-    def _segments_of(self, path: Path, entries: Value) -> dict[str, Audience]:
+    def _segments_of(self, path: Path, flag: Mapping[str, Value]) -> dict[str, Audience]:
         """Return the segments that a flag uses. Each is in the nearest enclosing `segments` that has its name."""
         self._private.add(path)
-        names = find(entries, ("segments",))
         found = {}
-        for name, listed in names.items() if isinstance(names, dict) else ():
-            places = ((*path[:end], "segments", name) for end in reversed(range(len(path))))
-            place = next((candidate for candidate in places if find(self._document, candidate, None) is not None), None)
+        for name, is_listed in segments_named_by(flag).items():
+            place = segment_path(self._document, path, name)
             if place is None:
                 continue
             if place not in self._segments:
@@ -272,7 +266,7 @@ class Export:
                 is_current = old is not None and is_same(old.entries, source)
                 self._segments[place] = old if old and is_current else Audience(source, name_of(place))
                 self._private.update([place] if isinstance(source, dict | list) else ())
-            if listed is True:
+            if is_listed:
                 found[name] = self._segments[place]
         return found
 

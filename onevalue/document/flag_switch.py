@@ -13,9 +13,11 @@ from contextlib import suppress
 from typing import Any
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.document.audience_spellings import DISABLED_FOR, ENABLED_FOR, names_of, percent_of
 from onevalue.document.flag_export import Export, ExportedFlag, Kind
 from onevalue.document.flag_rules import PERCENT
-from onevalue.document.paths import Path, find, path_text
+from onevalue.document.near_misses import COMPARISON, entry_mistake, near_misses
+from onevalue.document.paths import Path, find, patched, path_text
 from onevalue.document.values import Value, canonical, parse_json
 
 Entry = tuple[str, str]
@@ -24,19 +26,26 @@ Entry = tuple[str, str]
 
 def percentage(text: str) -> Value:
     """Parse a percentage such as `25%` or `0.5%`, or raise RemoteProtocolError."""
-    if re.fullmatch(r"([0-9]{1,3}(\.[0-9]+)?|\.[0-9]+) ?%", text):
-        number = float(text[:-1])
-        if number <= PERCENT:
-            return int(number) if number.is_integer() else number
+    number = percent_of(text)
+    if number is not None:
+        return int(number) if number == int(number) else number
     raise RemoteProtocolError(f"{text!r} is not a percentage from 0% to 100%, such as 25% or 0.5%")
 
 
 def entry(text: str) -> Entry:
     """Parse `users=acme`, or raise RemoteProtocolError. The name is literal, whatever its characters."""
     kind, _, name = (part.strip() for part in text.partition("="))
+    if not name and re.search("[<>]", kind):
+        raise RemoteProtocolError(f"{text!r} cannot be listed: {COMPARISON}")
     if not (kind and name) or re.search("[\ud800-\udfff]", text):
         raise RemoteProtocolError(f"{text!r} is not of the form users=acme, segments=staff or plan=pro")
     return kind, name
+
+
+def require_literal(added: Entry) -> None:
+    """Raise RemoteProtocolError if an entry that is to be added looks like a pattern or a comparison, or has a slip."""
+    if mistake := entry_mistake(*added):
+        raise RemoteProtocolError(mistake)
 
 
 def attributes(entries: Iterable[Entry]) -> dict[str, Value]:
@@ -59,6 +68,8 @@ def flag_at(flags: Export, path: Path) -> ExportedFlag:
     every = (*flags.named.values(), *(other for _, other in flags.shadowed))
     if fault := next((other.fault for other in every if other.path == path), ""):
         raise RemoteProtocolError(f"{path_text(path)} is invalid, so programs use the default in their code: {fault}")
+    if flag is not None and (mistakes := near_misses(flag.source, path)):
+        raise RemoteProtocolError(f"{path_text(path)} is not a flag: {mistakes[0]}")
     why = "missing, inside a flag or a list, or nested too deeply"
     if flag or path == ("flags",):
         why = "a group of keys"
@@ -66,10 +77,12 @@ def flag_at(flags: Export, path: Path) -> ExportedFlag:
 
 
 def problems_of(flags: Export, flag: ExportedFlag) -> list[str]:
-    """Return why a valid flag may not do what it seems to."""
-    found = []
+    """Return why a flag, or a group that is almost one, may not do what it seems to."""
+    found = [flag.fault] if flag.fault else []
     if flag.audience is not None:
-        found = [f"{problem}, so it matches nobody" for problem in flag.audience.problems]
+        included = flag.audience.included.problems
+        found = [f"{problem}, so it matches nobody" if problem in included else problem for problem in flag.problems]
+    found += near_misses(flag.source, flag.path)
     if (winner := flags.named[flag.name]) is not flag:
         found.append(f"programs that ask for {flag.name} get {path_text(winner.path)} instead")
     return found
@@ -78,18 +91,19 @@ def problems_of(flags: Export, flag: ExportedFlag) -> list[str]:
 def explain(flag: ExportedFlag, user: str | None, context: Mapping[str, Value]) -> tuple[bool, str]:
     """Return the value of a flag with an audience for a user, and the reason."""
     audience: Any = flag.audience
-    match = audience.reason(user, context)
-    if match:
-        reason = match
-    elif not audience.percent:
-        reason = "not listed"
-    elif user:
-        reason = f"not listed, and not in the first {audience.percent:g}%"
-    else:
-        reason = "not listed, and a percentage needs a user"
+    is_match = audience.matches(user, context)
+    reason = audience.reason(user, context)
     if flag.enabled:
-        return bool(match), reason
-    return False, f"the flag is off; when on, {'true' if match else 'false'}: {reason}"
+        return is_match, reason
+    return False, f"the flag is off; when on, {'true' if is_match else 'false'}: {reason}"
+
+
+def labels_of(flag: ExportedFlag) -> tuple[str, str]:
+    """Return a flag's description and owner. Either may be empty."""
+    labels = find(flag.source, ("metadata",)) if flag.kind is Kind.FLAGD else flag.source
+    if not isinstance(labels, dict):
+        return "", ""
+    return str(labels.get("description") or ""), str(labels.get("owner") or "")
 
 
 def rules_of(flag: Mapping[str, Any]) -> tuple[Any, bool]:
@@ -185,13 +199,66 @@ def _variant_name(variants: Mapping[str, Value], *, on: bool) -> str:
     return name
 
 
-def audience_patch(flag: Value, percent: Value, entries: Mapping[Entry, bool]) -> dict[str, Value]:
-    """Return the merge patch of a flag that sets its percentage, unless None, and adds (True) or removes entries."""
-    patch: dict[str, Any] = {} if percent is None else {"percent": percent}
-    for (kind, name), is_added in entries.items():
-        listed = find(flag, ("enabled_for", kind), {})
-        if kind == "percent" or not isinstance(listed, dict):
-            raise RemoteProtocolError(f'{path_text(("enabled_for", kind))} is not a list of the form {{"acme": true}}')
-        if is_added or listed:  # a removal creates no list
-            patch.setdefault(kind, {})[name] = is_added or None
-    return {"enabled_for": patch} if patch else {}
+def as_object(*, on: bool) -> dict[str, Value]:
+    """Return the flag that means the same as a plain switch, and can have exclusions, a description and an owner."""
+    return {"enabled": on, ENABLED_FOR: {"percent": PERCENT}}
+
+
+def labels_patch(kind: Kind, description: str | None, owner: str | None) -> dict[str, Value]:
+    """Return the merge patch that labels a flag that is an object. None keeps a label, and "" removes it."""
+    given = {"description": description, "owner": owner}
+    patch: dict[str, Value] = {name: text or None for name, text in given.items() if text is not None}
+    if patch and kind is Kind.FLAGD:
+        return {"metadata": patch}
+    return patch
+
+
+def audience_patch(
+    flag: Value, percent: Value, entries: Mapping[Entry, bool], exclusions: Mapping[Entry, bool] | None = None
+) -> dict[str, Value]:
+    """Return the merge patch of a flag that sets its percentage, unless None, and adds (True) or removes entries.
+
+    `entries` are those of `enabled_for`, and `exclusions` those of `disabled_for`. The patch includes their
+    `conversion_patch`.
+    """
+    patch: Any = conversion_patch(flag, entries, exclusions)
+    converted = patched(flag, patch)
+    if percent is not None:
+        patch.setdefault(ENABLED_FOR, {})["percent"] = percent
+    for field, changes in ((ENABLED_FOR, entries), (DISABLED_FOR, exclusions or {})):
+        for (kind, name), is_added in changes.items():
+            if is_added or find(converted, (field, kind), None):  # a removal creates no list
+                patch.setdefault(field, {}).setdefault(kind, {})[name] = is_added or None
+    return dict(patch)
+
+
+def conversion_patch(
+    flag: Value, entries: Mapping[Entry, bool], exclusions: Mapping[Entry, bool] | None = None
+) -> dict[str, Value]:
+    """Return the merge patch that puts the lists of these entries into object form, without changing their meaning.
+
+    It repeats the names that were read, so write it conditionally. Write it permanently before an override, so that
+    only the changed name expires.
+    """
+    patch: dict[str, Any] = {}
+    for field, changes in ((ENABLED_FOR, entries), (DISABLED_FOR, exclusions or {})):
+        for kind, _ in changes:
+            if kind == "percent":
+                raise RemoteProtocolError("percent is not a list of names. Set a percentage such as 25% instead")
+            given = find(flag, (field, kind), None)
+            if given is None or isinstance(given, dict):
+                continue
+            names, problem = names_of(kind, given)
+            if problem:  # converting would drop what could not be read
+                raise RemoteProtocolError(f"correct {field} first: {problem}")
+            patch.setdefault(field, {})[kind] = dict.fromkeys(sorted(names), True)
+    return patch
+
+
+def listed_names(flag: Value, field: str) -> dict[str, list[str]]:
+    """Return the sorted names in each list of `enabled_for` or `disabled_for`, including segments that do not exist."""
+    entries = find(flag, (field,))
+    if not isinstance(entries, dict):
+        return {}
+    lists = {kind: sorted(names_of(kind, entries[kind]).listed) for kind in sorted(entries) if kind != "percent"}
+    return {kind: names for kind, names in lists.items() if names}

@@ -46,6 +46,7 @@ _FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?"
 _NOT_FINITE = re.compile(r"[-+]?\.(?:inf|Inf|INF|nan|NaN|NAN)")
 _GROUPED = re.compile(r"[-+]?[0-9]{1,3}(?:_[0-9]{3})+(?:\.[0-9]+)?")
 _OLD_BOOLEAN = re.compile("y|n|yes|no|on|off|true|false", re.IGNORECASE)
+_LITERAL_KEY = re.compile(r"[-+.~\w]+", re.ASCII)  # covers every spelling of a number or a constant
 _SEPARATING_TAB = re.compile(r"(^[ \t]+|\\\t)|\t", re.MULTILINE)  # neither indentation nor an escape
 
 _ODD_SPACE = re.compile(r"(?:^|(?<=:)|(?<=^-))[^\S \t\n]|[^\S \t\n]$|[\u200b\u2060\ufeff]")
@@ -124,9 +125,7 @@ class _Builder:
 
     def _value(self, event: Any, depth: int) -> Value:
         """Return the value that starts with `event`, inside `depth` lists and objects."""
-        self._nodes += 1
-        if self._nodes > NODES_MAX:
-            raise self._error(event, f"the file has more than {NODES_MAX} keys and values")
+        self._count(event)
         if isinstance(event, events.AliasEvent):
             return self._aliased(event, depth)
         if event.tag is not None:
@@ -154,9 +153,7 @@ class _Builder:
         fields: dict[str, Value] = {}
         merged: dict[str, Value] | None = None
         for event in self._children():
-            name = self._value(event, depth)
-            if not isinstance(name, str) or (isinstance(name, Ambiguous) and name.number is not None):
-                raise self._error(event, "a key must be a string: put it in quotes")
+            name = self._key(event, depth)
             is_merge = name == "<<" and _is_unquoted(event)
             is_duplicate = (merged is not None) if is_merge else (name in fields)
             if is_duplicate:
@@ -165,8 +162,23 @@ class _Builder:
             if is_merge:
                 merged = self._merged(event, value)
             else:
-                fields[str(name)] = value
+                fields[name] = value
         return {**(merged or {}), **fields}
+
+    def _key(self, event: Any, depth: int) -> str:
+        """Return a key. One that looks like a number or a constant, such as 1001, is the string that was written."""
+        if _is_unquoted(event) and event.tag is None and event.anchor is None and _LITERAL_KEY.fullmatch(event.value):
+            self._count(event)
+            return str(event.value)
+        name = self._value(event, depth)
+        if not isinstance(name, str) or (isinstance(name, Ambiguous) and name.number is not None):
+            raise self._error(event, "a key must be a string: put it in quotes")
+        return str(name)
+
+    def _count(self, event: Any) -> None:
+        self._nodes += 1
+        if self._nodes > NODES_MAX:
+            raise self._error(event, f"the file has more than {NODES_MAX} keys and values")
 
     def _merged(self, event: Any, value: Value) -> dict[str, Value]:
         """Return the fields that a merge key adds. Of several objects, the first takes precedence."""

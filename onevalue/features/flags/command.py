@@ -257,9 +257,7 @@ def _report(options: argparse.Namespace, old: Value, new: Value, out: TextIO, er
     for kind, name in options.remove:
         if find(old, (*path, "enabled_for", kind, name)) is ABSENT:
             notes.append(f"{kind} has no {json_text(name)}, so nothing was removed")
-    for kind, name in options.add:
-        if kind in {"user", "segment"}:
-            notes.append(f"{kind} is an attribute of the context. Did you mean {kind}s?")
+    for _, name in options.add:
         if "," in name:
             notes.append(f"{json_text(name)} is one name. For several, repeat --add")
     err.writelines(f"onevalue: written, and {printable(note)}\n" for note in notes)

@@ -16,7 +16,7 @@ from openfeature.exception import FlagNotFoundError, InvalidContextError, OpenFe
 from twisted.internet.defer import Deferred
 
 from onevalue.common.tokens import Right
-from onevalue.document.audiences import text_of
+from onevalue.document.audience_spellings import text_of
 from onevalue.document.flag_export import Export
 from onevalue.features.flags.evaluation import Flag, Response, error_response, evaluate_all
 from onevalue.features.flags.health import FlagHealth

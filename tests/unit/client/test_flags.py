@@ -2,6 +2,7 @@
 
 import logging
 from unittest import TestCase, mock
+from uuid import UUID
 
 import onevalue
 from onevalue.client import flags as module
@@ -29,6 +30,25 @@ class EnabledTests(TestCase):
         assert not flags.enabled("nav", user="8", plan="free", default=True)
         flags.value = {"nav": {**nav, "enabled": False}}
         assert evaluations(flags, "nav") == [False, False]
+
+    def test_an_object_that_prints_as_its_address_is_absent_and_logged_once(self):
+        flags = onevalue.FixedFlags({"nav": {"enabled": True, "enabled_for": {"percent": 99, "plan": "pro"}}})
+        with self.assertLogs("onevalue", logging.WARNING) as logs:
+            users = [object() for _ in range(20)]
+            assert not any(flags.enabled("nav", user, plan=user) for user in users)
+        (line,) = logs.output
+        assert "memory address" in line
+
+    def test_other_objects_count_as_they_print(self):
+        flags = onevalue.FixedFlags({"nav": {"enabled": True, "enabled_for": {"percent": 50}}})
+        for user in [*(UUID(int=number) for number in range(20)), *(("acme", number) for number in range(20))]:
+            assert flags.enabled("nav", user) == flags.enabled("nav", str(user))
+
+    def test_an_attribute_that_no_entry_names_is_not_touched(self):
+        flags = onevalue.FixedFlags({"nav": {"enabled": True, "enabled_for": {"plan": "pro"}}})
+        lazy_query = mock.MagicMock()
+        assert flags.enabled("nav", plan="pro", orders=lazy_query)
+        assert lazy_query.mock_calls == []
 
     def test_a_flag_in_flagds_format_needs_no_provider_without_rules_or_while_it_is_off(self):
         off = {**VARIANTS, "targeting": {"if": [True, "off", RULE]}}

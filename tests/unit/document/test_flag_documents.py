@@ -141,7 +141,7 @@ class DocumentTests(SynchronousTestCase):
         assert "it has no name" in flag_warnings(ON)[0]
 
     def test_invalid_entries_of_an_audience(self) -> None:
-        audience = {"percent": 101, "users": ["ann"], "segments": {"staff": True}, "plan": {"pro": 1}, "": {}}
+        audience = {"percent": 101, "users": [["ann"]], "segments": {"staff": True}, "plan": {"pro": 1}, "": {}}
         for warning in flag_warnings({"nav": {"enabled": "yes", "enabled_for": audience}}):
             check_wording(warning)
 

@@ -182,7 +182,7 @@ class AudienceTests(SynchronousTestCase):
         assert [Audience({"percent": each}, "a").matches(None, {}) for each in (99.9, 100)] == [False, True]
 
     def test_an_invalid_entry_matches_nobody_and_leaves_the_others(self):
-        audience = Audience({"percent": "100", "users": {"ann": True, "bob": 1}, "plan": ["pro"]}, "a")
+        audience = Audience({"percent": "100", "users": {"ann": True, "bob": 1}, "plan": [["pro"]]}, "a")
         assert [audience.matches(user, {"plan": "pro"}) for user in ("ann", "bob")] == [True, False]
         assert len(audience.problems) == 3
 

@@ -155,10 +155,9 @@ class YamlTests(SynchronousTestCase):
             "b: -.inf": "range",
             "b: 1e999": "range",
             "b: 1e-999": "range",
-            "1.10: b": "key must be a string",
+            "b: {404: c, '404': d}": "duplicate key",
             "'a': 2": "duplicate key",
             "b: {<<: {}, <<: {}}": "duplicate key",
-            "404: b": "key must be a string",
             "b: {{ name }}": "key must be a string",
             "b: !Ref c": "remove !Ref",
             "b: !!set {c}": "remove !!set",
@@ -168,6 +167,11 @@ class YamlTests(SynchronousTestCase):
             "b:\n\xa0\xa0c: 1": "U+00A0",
         }
         check_refusals("a.yaml", "a: 1", cases)
+
+    def test_a_key_is_the_string_that_was_written(self) -> None:
+        keys = ["1001", "007", "1.10", "+49", "0x1F", "1e999", "1_000", "true", "NO", "null", "~", ".inf", "9" * 30]
+        text = "".join(f"{key}: 1\n" for key in keys)
+        assert json.loads(json_of(text.encode(), "a.yaml")) == dict.fromkeys(keys, 1)
 
     def test_syntax_errors_have_a_line(self) -> None:
         cases = {"b: c: d": "invalid YAML", "b: [1": "invalid YAML", 'b: "c': "invalid YAML", "b:\n\tc: 1": "tabs"}

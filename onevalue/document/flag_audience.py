@@ -1,0 +1,125 @@
+"""Who gets a flag: the users in its `enabled_for` who are not in its `disabled_for`.
+
+No mistake and no lack of room lets an excluded user in. A `disabled_for` with an invalid entry or a missing segment
+could mean anyone, so it excludes everyone. Exclusions are always exported as full rules, never as short ones.
+"""
+
+from collections.abc import Mapping
+
+from onevalue.common.caching import cached_property
+from onevalue.document.audience_spellings import DISABLED_FOR, ENABLED_FOR, segment_names, text_of
+from onevalue.document.audiences import Audience, Convert, unchanged
+from onevalue.document.paths import Path, find
+from onevalue.document.values import Value
+
+
+class FlagAudience:
+    """The two audiences of a flag.
+
+    Args:
+        segments: the segments that the flag lists and that exist.
+
+    Attributes:
+        is_blocked: whether a mistake in `disabled_for` makes the flag false for everyone.
+    """
+
+    def __init__(self, flag: Mapping[str, Value], name: str, segments: Mapping[str, Audience]) -> None:
+        self.segments = segments
+        self.included = Audience(flag[ENABLED_FOR], name, segments)
+        exclusions = flag.get(DISABLED_FOR)
+        self.excluded = Audience({} if exclusions is None else exclusions, name, segments, is_exclusion=True)
+        self.is_blocked = bool(self.excluded.problems)
+        self.has_exclusions = self.is_blocked or not self.excluded.is_nobody
+
+    @property
+    def problems(self) -> list[str]:
+        exclusions = [f"{DISABLED_FOR}: {problem}, so the flag is false" for problem in self.excluded.problems]
+        return [*exclusions, *self.included.problems]
+
+    @property
+    def is_everyone(self) -> bool:
+        return self.included.is_everyone and not self.has_exclusions
+
+    @property
+    def is_nobody(self) -> bool:
+        return self.is_blocked or self.included.is_nobody or self.excluded.is_everyone
+
+    def matches(self, user: object, attributes: Mapping[str, object], convert: Convert = unchanged) -> bool:
+        """Return whether a user gets the flag. `convert` receives each attribute that is read and is not a string."""
+        if self.has_exclusions and (self.is_blocked or self.excluded.matches(user, attributes, convert)):
+            return False
+        return self.included.matches(user, attributes, convert)
+
+    def reason(self, user: object, attributes: Mapping[str, object]) -> str:
+        """Say why `matches` is true or false."""
+        if self.is_blocked:
+            return f"{DISABLED_FOR} is invalid"
+        if exclusion := self.excluded.reason(user, attributes):
+            return f"excluded: {exclusion}"
+        if inclusion := self.included.reason(user, attributes):
+            return inclusion
+        if not self.included.percent:
+            return "not listed"
+        if text_of(user):
+            return f"not listed, and not in the first {self.included.percent:g}%"
+        return "not listed, and a percentage needs a user"
+
+    def rule(self, *, is_short: bool = False) -> Value:
+        """Return the JsonLogic that selects the variant "on" or "off"."""
+        branches: list[Value] = []
+        if self.has_exclusions:
+            branches += [{"or": self.excluded.tests}, "off"]
+        if self.included.is_everyone:
+            return {"if": [*branches, "on"]}
+        tests = self.included.short_tests if is_short else self.included.tests
+        return {"if": [*branches, {"or": tests}, "on", "off"]}
+
+    @cached_property
+    def segments_size(self) -> int:
+        """How many bytes the segments add to the short rule."""
+        included_size = sum(segment.short_size for segment in self.included.segments.values())
+        excluded_size = sum(segment.short_size + segment.extra_size for segment in self.excluded.segments.values())
+        return included_size + excluded_size
+
+    @cached_property
+    def own_size(self) -> int:
+        """An upper bound on the bytes that the flag's own entries add to the short rule."""
+        return self.included.own_short_size + self.excluded.own_short_size + self.excluded.own_extra_size
+
+    @property
+    def extra_size(self) -> int:
+        """How many bytes longer the full rule is than the short one."""
+        return 0 if self.included.is_everyone else self.included.extra_size
+
+    def describe(self) -> str:
+        """Return a phrase such as "25% of users, except the user acme"."""
+        if self.is_blocked:
+            return f"nobody, because {DISABLED_FOR} is invalid"
+        if self.has_exclusions:
+            return f"{self.included.describe()}, except {self.excluded.describe()}"
+        return self.included.describe()
+
+    def summary(self) -> str:
+        """Return a label such as "25% + 2 users, except 1 user"."""
+        if self.is_blocked:
+            return "nobody"
+        if self.has_exclusions:
+            return f"{self.included.summary()}, except {self.excluded.summary()}"
+        return self.included.summary()
+
+
+def segments_named_by(flag: Mapping[str, Value]) -> dict[str, bool]:
+    """Return the segments that a flag names, and whether either of its audiences lists each."""
+    named = segment_names(flag.get(ENABLED_FOR))
+    for name, is_listed in segment_names(flag.get(DISABLED_FOR)).items():
+        named[name] = is_listed or named.get(name, False)
+    return named
+
+
+def segment_path(document: Value, flag_path: Path, name: str) -> Path | None:
+    """Find a segment. For `.shop.nav`, it is looked up in `.shop.segments`, then in `.segments`."""
+    for end in reversed(range(len(flag_path))):
+        path = (*flag_path[:end], "segments", name)
+        if find(document, path, None) is not None:
+            return path
+    return None

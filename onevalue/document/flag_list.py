@@ -1,0 +1,82 @@
+"""List a document's flags for people: its switches, its flags with an audience, and those in flagd's format."""
+
+from enum import Enum
+from typing import NamedTuple
+
+from onevalue.document.flag_export import AUDIENCE, FLAGD, GROUP, Export, ExportedFlag
+from onevalue.document.flag_switch import describe, is_on, labels_of, problems_of, rules_of
+from onevalue.document.near_misses import is_almost_flag
+from onevalue.document.paths import Path
+
+
+class FlagState(Enum):
+    """What programs get, taking all users together."""
+
+    ON = "on"
+    OFF = "off"
+    PARTLY_ON = "partly on"
+    INVALID = "invalid"  # programs use the default in their code
+
+
+class FlagSummary(NamedTuple):
+    """One row of the list.
+
+    Attributes:
+        audience: who gets the flag while its switch is on, such as "25% of users, except the user acme".
+    """
+
+    name: str
+    path: Path
+    state: FlagState
+    audience: str
+    description: str
+    owner: str
+    problems: list[str]
+
+
+def list_flags(flags: Export, group: Path = ()) -> list[FlagSummary]:
+    """Return the flags in a group, sorted by path. Groups that are almost flags are included as invalid."""
+    every = [*flags.named.values(), *(flag for _, flag in flags.shadowed)]
+    by_path = {flag.path: flag for flag in every if flag.path[: len(group)] == group}
+    return [summary_of(flags, by_path[path]) for path in sorted(by_path) if _is_listed(by_path[path])]
+
+
+def _is_listed(flag: ExportedFlag) -> bool:
+    if flag.kind in {AUDIENCE, FLAGD}:
+        return True
+    if "segments" in flag.path[:-2] or flag.path[0] == "$evaluators":  # such as .segments.staff.users.ann
+        return False
+    if flag.kind is GROUP:
+        return is_almost_flag(flag.source)
+    return isinstance(flag.source, bool)
+
+
+def summary_of(flags: Export, flag: ExportedFlag) -> FlagSummary:
+    description, owner = labels_of(flag)
+    problems = problems_of(flags, flag)
+    return FlagSummary(flag.name, flag.path, state_of(flag), _audience_of(flag), description, owner, problems)
+
+
+def state_of(flag: ExportedFlag) -> FlagState:
+    if flag.fault or flag.kind is GROUP:
+        return FlagState.INVALID
+    if not is_on(flag):
+        return FlagState.OFF
+    if flag.audience is not None:
+        if flag.audience.is_nobody:
+            return FlagState.OFF
+        return FlagState.ON if flag.audience.is_everyone else FlagState.PARTLY_ON
+    if flag.kind is FLAGD and rules_of(flag.source)[0]:
+        return FlagState.PARTLY_ON
+    return FlagState.ON
+
+
+def _audience_of(flag: ExportedFlag) -> str:
+    if flag.fault or flag.kind is GROUP:
+        return "programs use their default"
+    if flag.audience is not None:
+        return "everyone" if flag.audience.is_everyone else flag.audience.describe()
+    if flag.kind is FLAGD and rules_of(flag.source)[0]:
+        return "its targeting rules decide"
+    description = describe(flag)
+    return "everyone" if description in {"on", "off"} else description
