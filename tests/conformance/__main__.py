@@ -10,6 +10,7 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from itertools import islice
 from pathlib import Path
 
@@ -54,13 +55,20 @@ def run(scenario, programs, quick):
             traceback.print_exc()
             for name in columns_of(scenario, world):
                 world.problems[name].append("the scenario did not finish")
-    problems = [f"  {name}: {problem}" for name in columns_of(scenario, world) for problem in world.problems[name]]
-    if problems:
-        print(f"FAILED {scenario.name} (logs in {directory})", *problems, sep="\n", flush=True)
+    if problems := problems_of(scenario, world):
+        print(*problems, sep="\n", flush=True)
     else:
         print(f"ok {scenario.name}", flush=True)
         shutil.rmtree(directory)
     return world
+
+
+def problems_of(scenario, world):
+    """Return the lines that say what went wrong; none if the scenario passed."""
+    problems = [f"  {name}: {problem}" for name in columns_of(scenario, world) for problem in world.problems[name]]
+    if not problems:
+        return []
+    return [f"FAILED {scenario.name} (logs in {world.directory})", *problems]
 
 
 def run_steps(steps, world):
@@ -131,6 +139,17 @@ def idle_s(scenario):
     return sum(step.seconds for step in scenario.steps if isinstance(step, Idle))
 
 
+def run_all(scenarios, arguments):
+    """Return each scenario with its finished world."""
+    run_one = partial(run, programs=arguments.programs, quick=arguments.quick)
+    longest_first = sorted(scenarios, key=idle_s, reverse=True)
+    with ThreadPoolExecutor(arguments.jobs) as pool:
+        running = {scenario.name: pool.submit(run_one, scenario) for scenario in longest_first if not scenario.is_alone}
+    worlds = {name: future.result() for name, future in running.items()}
+    worlds |= {scenario.name: run_one(scenario) for scenario in scenarios if scenario.is_alone}
+    return [(scenario, worlds[scenario.name]) for scenario in scenarios]
+
+
 def main():
     arguments = parse_arguments()
     programs = arguments.programs
@@ -149,11 +168,11 @@ def main():
         sys.exit(f"no scenario matches {' or '.join(words)}")
 
     began = time.monotonic()
-    with ThreadPoolExecutor(arguments.jobs) as pool:
-        longest_first = sorted(chosen, key=idle_s, reverse=True)
-        running = {scenario.name: pool.submit(run, scenario, programs, arguments.quick) for scenario in longest_first}
-    worlds = [(scenario, running[scenario.name].result()) for scenario in chosen]
+    worlds = run_all(chosen, arguments)
     print_table(worlds, [*programs, COUNT])
+    for scenario, world in worlds:
+        for line in problems_of(scenario, world):  # again, so that the end of a long log has the reasons
+            print(line)
     passes = [not world.problems[name] for scenario, world in worlds for name in columns_of(scenario, world)]
     print(f"\nfinished in {time.monotonic() - began:.0f} s")
     print(f"conformance: {passes.count(True)} passed, {passes.count(False)} failed")

@@ -39,6 +39,7 @@ class Scenario:
         goes_back: a known exception. These programs read a killed switch as on again, and the steps expect that.
         final_count: the last step of an audited scenario.
         is_slow: whether `--quick` leaves it out.
+        is_alone: whether it runs after all others, because its times depend on the CPU that the providers get.
     """
 
     row: str
@@ -48,6 +49,7 @@ class Scenario:
     goes_back: tuple = ()
     final_count: count.AllCounted = count.AllCounted()  # noqa: RUF009  # it is frozen
     is_slow: bool = False
+    is_alone: bool = False
 
     @property
     def is_audited(self):
@@ -205,6 +207,7 @@ CHANGE = (
             *switch_off(CHECKOUT, within_s=40, measured=True),  # the Go provider works through every document
             do.StayedOff(CHECKOUT),
         ),
+        is_alone=True,
     ),
 )
 

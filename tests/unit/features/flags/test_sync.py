@@ -375,13 +375,36 @@ class PacingTests(SyncTestCase):
         self.run_for(60)
         assert self.numbers(self.java) == [0, 1, 2, 3]
 
-    def test_a_long_burst_skips_to_its_last_document_and_repeats_it_once(self):
+    def test_a_long_burst_skips_to_its_last_document_and_repeats_it_three_times(self):
         self.burst(20)
         assert self.numbers(self.java) == [0, 1, 2, 3]
         self.run_for(1.5)
         assert self.numbers(self.java) == [0, 1, 2, 3, 20]
-        self.run_for(60)
-        assert self.numbers(self.java) == [0, 1, 2, 3, 20, 20]
+        self.run_for(200)
+        assert self.numbers(self.java) == [0, 1, 2, 3, 20, 20, 20, 20]
+
+    def test_a_provider_that_needs_half_a_minute_for_a_document_gets_the_last_write(self):
+        queue = []
+        parsed = []
+        received = 1
+        for second in range(1, 200):
+            if second <= 10:
+                self.write({"number": second})
+            self.run_for(1)
+            numbers = self.numbers(self.java)
+            queue = [*queue, *numbers[received:]][:5]
+            received = len(numbers)
+            if second % 30 == 0 and queue:
+                parsed.append(queue.pop(0))
+        assert parsed == [1, 2, 3, 4, 5, 10]
+
+    def test_single_writes_after_a_burst_do_not_renew_its_repetitions(self):
+        self.burst(20)
+        for number in range(21, 26):
+            self.run_for(20)
+            self.write({"number": number})
+        self.run_for(200)
+        assert self.numbers(self.java)[4:] == [20, 20, 20, 21, 22, 23, 24, 25, 25]
 
     def test_a_single_write_after_a_burst_is_not_delayed(self):
         self.burst(20)
