@@ -202,7 +202,8 @@ class ProgramCount:
 
     def gaps(self, hosts: Hosts) -> list[str]:
         """Return a clause for each reason why programs may be uncounted. Poll the hosts first."""
-        gaps = [tally.gap for tally in (self._programs.tally(), *self._by_member().values()) if tally.gap]
+        gaps = [self._programs.gap(), *(tally.gap for tally in self._by_member().values())]
+        gaps = [gap for gap in gaps if gap]
         recently_left = [name for name, for_s in hosts.left.items() if for_s is not None and for_s < REMEMBERED_S]
         down = {*hosts.down, *hosts.absent, *recently_left}
         gaps += _clause(down, "{} is down", "{} are down")

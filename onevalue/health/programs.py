@@ -233,31 +233,43 @@ class Programs:
 
     # Results ----------------------------------------------------------------------------------------------------------
 
-    def behind(self) -> list[tuple[float, OwnStream]]:
-        """Return each connected program that lacks the value, after the time since which it has."""
+    def behind(self) -> Iterator[tuple[Version, OwnStream]]:
+        """Yield each connected program that lacks the value, after the version that it has.
+
+        Just after a write that is all of them, and a list so long would start a garbage collection.
+        """
         current = self.version
-        return [
-            (stream.version.superseded_s, stream)
-            for stream in self._open.values()
-            if stream.version is not current and stream.version is not None
-        ]
+        for stream in self._open.values():
+            if stream.version is not current and stream.version is not None:
+                yield stream.version, stream
 
     def tally(self) -> Tally:
         """Count the connected programs."""
         now = self._seconds()
         have = [stream.version for stream in self._open.values()].count(self.version)
-        behind = self.behind()
-        since_s, slowest = min(behind, key=lambda entry: entry[0], default=(now, None))
+        lacking = 0
+        overdue = 0
+        since_s = now
+        slowest = None
+        for version, stream in self.behind():
+            lacking += 1
+            if now - version.superseded_s >= OVERDUE_AFTER_S:
+                overdue += 1
+            if slowest is None or version.superseded_s < since_s:
+                slowest = stream
+                since_s = version.superseded_s
         return Tally(
-            connected=have + len(behind),
+            connected=have + lacking,
             have=have,
-            overdue=sum(now - superseded_s >= OVERDUE_AFTER_S for superseded_s, _ in behind),
+            overdue=overdue,
             behind_s=now - since_s,
             slowest="" if slowest is None else slowest.program,
-            gap=self._gap(now),
+            gap=self.gap(),
         )
 
-    def _gap(self, now: float) -> str:
+    def gap(self) -> str:
+        """Return why some of this node's programs may be uncounted; "" if all are counted."""
+        now = self._seconds()
         if now - self._refused_s < REFUSAL_SHOWN_S:
             return f"{self._store.host} has refused programs"
         if self._uncounted or now - self.table.overflowed_s < REMEMBERED_S:

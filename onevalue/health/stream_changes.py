@@ -85,9 +85,9 @@ class ChangeLog:
     def versions(self) -> tuple[str, dict[str, str]]:
         """Return `tag` and `behind` of `Changes`."""
         behind = {}
-        for _, stream in self._programs.behind():
-            if stream.id in self._entries and stream.version is not None:
-                behind[stream.id] = stream.version.tag
+        for version, stream in self._programs.behind():
+            if stream.id in self._entries:
+                behind[stream.id] = version.tag
             if len(behind) > BEHIND_LISTED_MAX:
                 return "", {}
         return self._programs.version.tag, behind

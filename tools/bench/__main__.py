@@ -12,7 +12,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
 
-from tools.bench import checks, flag_delivery, footprint, latency, peers, receipts, sync_peer, throughput
+from tools.bench import checks, flag_delivery, footprint, latency, overhead, peers, receipts, sync_peer, throughput
 from tools.bench.tables import with_tables
 
 PAGE = Path(__file__).parents[2] / "docs" / "benchmarks.md"
@@ -28,6 +28,7 @@ BENCHMARKS: dict[str, Callable[..., str]] = {
     "programs": flag_delivery.programs,
     "fanout": flag_delivery.fanout,
     "receipts": receipts.receipts,
+    "overhead": overhead.overhead,
     "flagd": sync_peer.flagd,
     "idle": sync_peer.idle,
     "footprint": footprint.footprint,

@@ -1,6 +1,7 @@
 """Start nodes and other servers on loopback addresses, send them requests, and read their resource usage."""
 
 import mmap
+import os
 import random
 import subprocess
 import sys
@@ -56,11 +57,16 @@ def addresses(count: int) -> list[str]:
 
 
 @contextmanager
-def running(command: Sequence[str], host: str, directory: Path) -> Iterator[Server]:
-    """Run a server that listens at `host`. If the benchmark fails, show the end of the server's output."""
+def running(command: Sequence[str], host: str, directory: Path, code: Path | None = None) -> Iterator[Server]:
+    """Run a server that listens at `host`. If the benchmark fails, show the end of the server's output.
+
+    Args:
+        code: a directory from which the server imports OneValue, instead of the installed one.
+    """
+    environ = None if code is None else os.environ | {"PYTHONPATH": str(code)}
     log = directory / f"{Path(command[0]).name}-{host}.log"
     with log.open("wb") as output:
-        process = subprocess.Popen(command, stdout=output, stderr=output, cwd=directory)
+        process = subprocess.Popen(command, stdout=output, stderr=output, cwd=directory, env=environ)
     try:
         yield Server(host, process)
     except Exception as error:
@@ -79,7 +85,7 @@ def node(host: str, name: str, directory: Path, *options: str) -> list[str]:
 
 @contextmanager
 def cluster(
-    count: int, directory: Path, *options: str, strict: bool = False, flagd_port: int = 0
+    count: int, directory: Path, *options: str, strict: bool = False, flagd_port: int = 0, code: Path | None = None
 ) -> Iterator[list[Server]]:
     """Run a cluster, and wait until all nodes are ready. With `strict`, all nodes are voters."""
     hosts, names = addresses(count), [f"n{number}" for number in range(count)]
@@ -91,11 +97,11 @@ def cluster(
                 join = ["--join", ",".join(hosts), "--voters", ",".join(names)]
             command = node(host, name, directory, "--advertise", host, *join, *options)
             command += ["--flagd", f"{host}:{flagd_port}"] if flagd_port else []
-            nodes.append(stack.enter_context(running(command, host, directory)))
+            nodes.append(stack.enter_context(running(command, host, directory, code)))
             if not strict:  # a voter is not ready before a majority runs
                 nodes[-1].wait_for("/readyz")
-        for each in nodes:
-            each.wait_for("/readyz")
+        for server in nodes:
+            server.wait_for("/readyz")
         yield nodes
 
 

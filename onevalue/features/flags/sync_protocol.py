@@ -191,7 +191,10 @@ class SyncConnection:
     @property
     def awaits_client(self) -> bool:
         """Whether the client has yet to confirm, or to read, something that was sent."""
-        return any(call.pinged is not None or call.unsent for call in self.calls.values())
+        for call in self.calls.values():  # noqa: SIM110  # this runs twice per stream and write, and any() is slower
+            if call.pinged is not None or call.unsent:
+                return True
+        return False
 
     def keeps_stalled(self) -> bool:
         """Return whether to keep this connection although its client does not read."""
