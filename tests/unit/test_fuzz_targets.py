@@ -81,6 +81,7 @@ class FailureTests(SynchronousTestCase):
         self._break(fuzz_node, "DATAGRAM_SIZE_MAX", 64)
         self._check_detects("node")
 
+    @takes_long
     def test_a_stale_cached_response_is_detected(self) -> None:
         self._break(ResponseCache, "clear", lambda _: None)
         self._check_detects("reads")

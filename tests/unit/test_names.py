@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.client import aio
 from onevalue.common import errors
+from tests.support.skips import takes_long
 
 ROOT = Path(__file__).parents[2]
 
@@ -25,6 +26,7 @@ class NameTests(SynchronousTestCase):
         for name in ("get", "set", "patch", "watch"):
             assert getattr(reexported, name) is getattr(aio, name)
 
+    @takes_long
     def test_campaigns_and_figures_keep_their_commands(self) -> None:
         for words in (["-m", "onevalue.simulation"], ["tools/figures.py"]):
             result = subprocess.run([sys.executable, *words, "--help"], cwd=ROOT, capture_output=True, check=True)

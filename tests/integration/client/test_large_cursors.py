@@ -22,6 +22,7 @@ from onevalue.store.state import context_of
 from onevalue.store.store import Source
 from tests.support.blocking_client import BlockingClientTestCase, stream_of
 from tests.support.scripted_node import raw_response, state_json
+from tests.support.skips import takes_long
 from tests.support.whole_node import WholeNodeTestCase, reactor
 from tests.support.writes import EMPTY, write
 
@@ -67,6 +68,7 @@ class FailoverTests(WholeNodeTestCase):
         assert watched.value == {**self.ahead.value, "price": 2}
         assert "keeping .checkout." in watched.trouble
 
+    @takes_long
     @inlineCallbacks
     def test_the_blocking_client_takes_exactly_the_new_write(self):
         watched = onevalue.Nodes(self.urls).watch()

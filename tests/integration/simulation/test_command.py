@@ -73,6 +73,7 @@ class JsonTests(SynchronousTestCase):
         assert (alone["spread_s"], alone["detect_s"]) == (nothing, {"first": None, "last": None})
         assert figures("--nodes", "3", "--duration", "4")["detect_s"] == {"first": None, "last": None}
 
+    @takes_long
     def test_a_cold_cluster_converges(self) -> None:
         for latency in ("lan", "wan"):
             replicator = figures("--nodes", "6", "--cold", "--latency", latency, "--duration", "60")["spread_s"]

@@ -20,6 +20,7 @@ from onevalue.store.state import State, context_of
 from onevalue.store.store import Source, Store
 from onevalue.web.cursor_events import Cursors
 from onevalue.web.state_events import NewestState
+from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY
 from tests.support.writes import EMPTY, write
 
@@ -209,6 +210,7 @@ def check_schedule(seed):
 
 
 class PropertyTests(SynchronousTestCase):
+    @takes_long
     @settings(PROPERTY, max_examples=60)
     @given(st.integers(0, 2**32))
     def test_a_key_without_concurrent_writes_reads_as_in_a_merge_of_all_received_states(self, seed):

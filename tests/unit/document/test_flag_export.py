@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.document.audiences import Audience, murmur3
 from onevalue.document.flag_export import AUDIENCE, EXPORT_SIZE_MAX, FLAGD, GROUP, PLAIN, export
 from onevalue.document.values import VALUE_SIZE_MAX, canonical
+from tests.support.skips import takes_long
 
 ON = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 SELECTED = [3, 16, 38, 39, 45, 56]
@@ -102,6 +103,7 @@ class SizeTests(SynchronousTestCase):
             assert served(found, "shop") == served(export(own))
             assert found.oversized
 
+    @takes_long
     def test_the_oversized_flags_are_those_left_out_at_any_limit(self):
         names = [f"é{n}" for n in range(10)]
         for value in (None, False, 10**18, "é", [], {"a": None}, ON):

@@ -17,6 +17,7 @@ from onevalue.gossip.wire.memberlist_messages import Dead, User
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, decode_serf
 from tests.support.serf_net import SerfNet, deliver, emitted, make_serf, member, receive_alive, time_of
+from tests.support.skips import takes_long
 from tests.support.swim_net import PORT, VSN
 
 SECOND: Address = ("10.0.0.99", PORT)
@@ -142,6 +143,7 @@ class DuplicateNameTests(SynchronousTestCase):
             for each in names
         ]
 
+    @takes_long
     def test_all_nodes_list_the_conflicting_machines_until_they_are_renamed(self) -> None:
         net = self.begin("raspberrypi", "raspberrypi", "raspberrypi", "web-4")
         self.run_on(net, 12.0)

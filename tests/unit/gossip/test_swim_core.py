@@ -15,6 +15,7 @@ from onevalue.gossip.swim.core import PINGS_PER_PACKET_MAX, STREAM_USER_SIZE_MAX
 from onevalue.gossip.swim.events import MemberGone, UserMessage
 from onevalue.gossip.wire.memberlist_messages import Ack, Alive, Dead, Err, NodeStatus, Ping, PushPull, Suspect, User
 from onevalue.gossip.wire.packets import COMPOUND_PARTS_MAX, encode_message, encode_packet
+from tests.support.skips import takes_long
 from tests.support.swim_bench import UNKNOWN_ADDRESS, Bench, addr_of, address_of, alive
 from tests.support.swim_net import PORT, VSN, decode_stream, make_swim
 
@@ -270,6 +271,7 @@ class MalformedInputTests(SynchronousTestCase):
         bench.swim.receive_datagram(data, UNKNOWN_ADDRESS, 1.0)
         assert _members(bench) == before
 
+    @takes_long
     @given(st.lists(_MESSAGES, max_size=12), st.integers(0, 3))
     def test_arbitrary_messages_do_not_crash_the_node(
         self, messages: list[Ping | Ack | Alive | User], seed: int

@@ -25,6 +25,7 @@ from onevalue.replication.sync_messages import (
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.replication_node import Node, member, members, state
+from tests.support.skips import takes_long
 
 LARGE = "x" * (STATE_SENT_SIZE_MAX + 1)
 
@@ -213,6 +214,7 @@ class EventTests(SynchronousTestCase):
         node.run(WAIT_MAX_S)
         assert node.asked == []
 
+    @takes_long
     def test_fetches_are_jittered(self) -> None:
         for count in (10, 5000):
             longest = min(WAIT_MAX_S, SPACING_S * (count + 2))

@@ -15,6 +15,7 @@ from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.records import EMPTY
 from onevalue.store.state import State
 from tests.support.simulated_settings import SETTINGS
+from tests.support.skips import takes_long
 
 IMAGE = DirectoryIdentity("image").text
 
@@ -126,6 +127,7 @@ class CopyTests(SynchronousTestCase):
         self.start(second)
         assert self.held() == [(5, 1)]
 
+    @takes_long
     def test_of_several_copies_the_newest_counts(self) -> None:
         for seed in range(20):
             hosts = self.build(4, seed)

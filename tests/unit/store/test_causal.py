@@ -18,6 +18,7 @@ from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.stamp_table import LOG_LENGTH_MAX, StampTable
 from onevalue.store.crdt.stamps import Conflict, Stamp
 from onevalue.store.state import State
+from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY, strings
 from tests.support.writes import EMPTY, received, write
 
@@ -48,6 +49,7 @@ contexts = st.builds(
 
 
 class TableTests(SynchronousTestCase):
+    @takes_long
     @PROPERTY
     @given(updates)
     def test_the_incremental_checksum_equals_that_of_a_parsed_copy(self, changes):
@@ -55,6 +57,7 @@ class TableTests(SynchronousTestCase):
         copy = table_from_json([json.loads(json.dumps(table.to_json()))])
         assert (copy, copy.removed, copy.checksum) == (table, table.removed, table.checksum)
 
+    @takes_long
     @PROPERTY
     @given(updates)
     def test_the_log_leads_from_every_earlier_table_to_the_last(self, changes):
@@ -85,6 +88,7 @@ class TableTests(SynchronousTestCase):
 
 
 class JsonTests(SynchronousTestCase):
+    @takes_long
     @PROPERTY
     @given(contexts)
     def test_round_trip(self, context):

@@ -22,6 +22,7 @@ from onevalue.store.crdt.registers import diff, overlay, patch_from_json, patch_
 from onevalue.store.state import State, context_of, with_context
 from onevalue.store.transition import Transition
 from tests.support import writes
+from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY, values
 from tests.support.writes import EMPTY, received
 
@@ -222,6 +223,7 @@ class OverrideTests(SynchronousTestCase):
         with pytest.raises(TooLargeError, match="overrides plus the permanent document"):
             write(state, {"more": "z" * 30_000})
 
+    @takes_long
     def test_a_merge_keeps_more_timers_than_writes_may_make(self):
         sides = dict.fromkeys("lr", write(EMPTY, {"x": 0}))
         for number in range(TIMERS_MAX):

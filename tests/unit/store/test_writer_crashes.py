@@ -23,6 +23,7 @@ from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 from tests.support.fakes import FakeMembership, at_once
 from tests.support.replication_node import state
+from tests.support.skips import takes_long
 
 CRASHES = 40
 """Moments of a run at which a crash is tried."""
@@ -73,6 +74,7 @@ class Host:
 
 
 class CrashTests(SynchronousTestCase):
+    @takes_long
     def test_acknowledged_writes_survive(self) -> None:
         seen: set[tuple[str | None, int | None]] = set()
         for seed in range(RUNS):
@@ -117,6 +119,7 @@ def note(failure: Failure, values: list[int], value: int) -> None:
 
 
 class HistoryTests(SynchronousTestCase):
+    @takes_long
     def test_the_history_has_all_acknowledged_writes_and_no_rejected_ones(self) -> None:
         ends = {"made": 0, "refused": 0}
         for seed in range(RUNS):

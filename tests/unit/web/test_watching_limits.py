@@ -12,6 +12,7 @@ from onevalue.web.server.connection import HELD_SIZE_MAX
 from onevalue.web.server.factory import SWEEP_INTERVAL_S
 from onevalue.web.watch import WATCHERS_PERCENT_MAX
 from tests.support.fakes import TurnClock
+from tests.support.skips import takes_long
 from tests.support.web_node import (
     LAST_CHUNK,
     WATCH,
@@ -27,6 +28,7 @@ from tests.support.web_node import (
 
 
 class SlowTests(WatchTestCase):
+    @takes_long
     def test_a_slow_client_costs_little_and_gets_the_latest(self) -> None:
         wire, quick = self.stall(), self.watch()
         for value in range(5000):

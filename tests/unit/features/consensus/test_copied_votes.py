@@ -10,6 +10,7 @@ from onevalue.features.consensus.register import Epoch, Vote
 from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.records import EMPTY, Contents
 from onevalue.store.state import State
+from tests.support.skips import takes_long
 from tests.support.strict_cluster import StrictCluster
 
 ELSEWHERE = DirectoryIdentity("elsewhere").text
@@ -115,6 +116,7 @@ class CopiedVoteTests(StrictCluster):
         assert {node.current for node in self.cluster.nodes} == {before}
         self.written(0, "next")
 
+    @takes_long
     def test_a_moved_voter_needs_only_a_majority(self) -> None:
         """One voter that has stayed in place confirms its vote."""
         self.cluster.crash(self.cluster.hosts[1])

@@ -12,6 +12,7 @@ from onevalue.store.stage import Stage
 from onevalue.store.state import State
 from onevalue.store.store import Condition
 from onevalue.store.write_options import WriteOptions
+from tests.support.skips import takes_long
 from tests.support.strict_cluster import StrictCluster
 
 
@@ -30,6 +31,7 @@ class ContentionTests(StrictCluster):
         node.clock.callLater(0, lambda: Deferred.fromCoroutine(change(with_member(name))).chainDeferred(done))
         return done
 
+    @takes_long
     def test_a_busy_node_does_not_starve_the_changes_of_another(self):
         def flood(_=None):
             self.change(1, "ads").addCallback(flood)

@@ -18,6 +18,7 @@ from onevalue.document.flag_rules import OPERATORS
 from onevalue.document.values import Value
 from onevalue.features.flags.evaluation import REQUEST_TIME_MAX_S, RULES_TIME_MAX_S, evaluate_all
 from tests.support.flags import flags_of
+from tests.support.skips import takes_long
 
 ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 PRO: Any = {"and": [{"==": [{"var": "plan"}, "pro"]}, {"$ref": "ours"}]}
@@ -121,6 +122,7 @@ class WarningTests(SynchronousTestCase):
         special = {"if", "?:", "and", "or", "filter", "reduce", "map", "all", "some", "none"}
         assert OPERATORS.keys() == OPERATORS_OF_LIBRARY.keys() | special
 
+    @takes_long
     def test_a_flag_without_warnings_evaluates_for_every_user(self) -> None:
         assert flag_warnings(DOCUMENT) == []
         silent = 0

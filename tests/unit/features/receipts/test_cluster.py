@@ -15,6 +15,7 @@ from onevalue.health.program_count import SHARING_MEMBERS_MAX
 from onevalue.health.streams import REMEMBERED_S, Ending
 from onevalue.simulation.cluster import known_to_all
 from tests.support.program_cluster import ProgramCluster
+from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY
 
 
@@ -78,6 +79,7 @@ class FailureTests(ClusterTestCase):
         self.cluster.run_for(15)
         assert self.text().startswith("1 of 2 ")
 
+    @takes_long
     def test_a_missing_program_is_forgotten_in_the_end(self):
         self.cluster.crash(self.first)
         self.cluster.write(1, "off")
@@ -189,11 +191,13 @@ class OrdinaryOperationTests(ClusterTestCase):
         self.cluster.write(1, "off")
         assert self.text().startswith("1 of 2 have the value; worker on n00000 has not been seen")
 
+    @takes_long
     def test_a_member_stops_sending_once_its_streams_are_forgotten(self):
         self.cluster.exit(self.cluster.connect(0))
         self.cluster.run_for(REMEMBERED_S + 2)
         assert not self.cluster.parts(0).program_count.shared
 
+    @takes_long
     def test_a_large_cluster_shares_nothing_and_never_alarms_about_a_program_that_can_move(self):
         cluster = ProgramCluster(SHARING_MEMBERS_MAX + 1)
         cluster.start_all()
@@ -323,6 +327,7 @@ def check_history(seed):
 
 
 class PropertyTests(SynchronousTestCase):
+    @takes_long
     @settings(PROPERTY, max_examples=15)
     @given(st.integers(0, 2**32))
     def test_recycled_namesakes_neither_hide_a_missing_program_nor_invent_one(self, seed):

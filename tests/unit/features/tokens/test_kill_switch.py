@@ -197,6 +197,7 @@ class PropertyTests(SynchronousTestCase):
         for seed in range(3):
             simulate(seed, is_strict=False)
 
+    @takes_long
     def test_the_same_holds_in_a_strict_cluster(self):
         for seed in range(3):
             simulate(seed, is_strict=True)
@@ -255,6 +256,7 @@ class LimitTests(SynchronousTestCase):
         assert fleet.shop.patch({"flag": {"defaultVariant": "on"}}, "?for=60")
         assert [fleet.shop.patch({"flag": each}) for each in ({"state": "DISABLED"}, {"note": ""})] == [True, False]
 
+    @takes_long
     def test_each_token_has_a_reserve_of_timers(self):
         fleet = Fleet()
         fleet.ads.fill_timers()

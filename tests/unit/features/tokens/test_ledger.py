@@ -19,6 +19,7 @@ from onevalue.replication.sync_messages import decode_sync_message, encode_sync_
 from onevalue.store.journal.journal import Journal
 from tests.support.journals import HeldStorage
 from tests.support.secured_node import SecuredNode
+from tests.support.skips import takes_long
 from tests.support.strategies import PROPERTY
 
 
@@ -34,6 +35,7 @@ batches = st.lists(st.dictionaries(st.integers(0, 5).map(digest), st.sampled_fro
 
 
 class LedgerTests(SynchronousTestCase):
+    @takes_long
     @PROPERTY
     @given(batches, st.randoms())
     def test_any_order_gives_the_same_ledger_and_revocations_win(self, merged, random):

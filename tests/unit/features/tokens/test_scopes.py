@@ -22,6 +22,7 @@ from tests.support.golden import check_wording
 from tests.support.local_voters import LocalVoters
 from tests.support.redis_node import TurnReactor, connect, make_service
 from tests.support.secured_node import ADMIN, READER, VALUE, SecuredNode
+from tests.support.skips import takes_long
 
 BANNER, CHECKOUT, RELEASE = {"shop": {"banner": "b"}}, {"shop": {"checkout": False}}, {"shop": {"release": "v2"}}
 RPS = {"pay": {"rps": 1}}
@@ -149,6 +150,7 @@ class TableTests(ScopeTestCase):
     def test_http(self):
         self.check_table(WRITES)
 
+    @takes_long
     def test_a_strict_cluster(self):
         self.node.context.writer.voters = LocalVoters(self.node.store)
         self.check_table(row for row in WRITES if "for=" not in repr(row))
