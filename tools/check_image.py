@@ -96,7 +96,7 @@ def check_node(container: str, buildah: tuple[str, ...]) -> str:
     """Run tools/node_of_image.py in the container, in its own network namespace. Return the node's version."""
     run(*buildah, "run", "--isolation=chroot", "--user=0:0", container, "--", "sh", "-c", MAKE_SECRET)
     config = json.loads(run(*buildah, "inspect", container))["Docker"]["config"]
-    words = [json.dumps(each) for each in (config["Entrypoint"], config["Healthcheck"]["Test"][1:])]
+    words = [json.dumps(command) for command in (config["Entrypoint"], config["Healthcheck"]["Test"][1:])]
     isolated = ("unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh")
     flags = ("--isolation=chroot", f"--volume={CLONE / 'tools'}:/tools:ro")
     return run(
@@ -106,7 +106,7 @@ def check_node(container: str, buildah: tuple[str, ...]) -> str:
 
 def main() -> None:
     """Run all checks in a temporary directory. A missing command skips them, except in CI, where it is an error."""
-    missing = [each for each in COMMANDS if shutil.which(each) is None]
+    missing = [command for command in COMMANDS if shutil.which(command) is None]
     if missing or os.geteuid() != 0:
         why = f"the image was not tested: it needs {' and '.join(missing) or 'root'}"
         sys.exit(why if os.environ.get("CI") else print(why))

@@ -86,7 +86,7 @@ def checks(directory: Path, *, quick: bool) -> str:
             except ModuleNotFoundError:
                 continue
         rounds = [{name: _cost_us(name, check, users) for name, check in clients.items()} for _ in range(ROUNDS)]
-    costs = {name: statistics.median(each[name] for each in rounds) for name in clients}
+    costs = {name: statistics.median(one_round[name] for one_round in rounds) for name in clients}
     cheapest = min((cost for name, cost in costs.items() if name != "OneValue"), default=None)
     ratio = cheapest and f"{costs['OneValue'] / cheapest:.2f} of the cheapest"
     return table(["CPU microseconds", *CLIENTS, "Ratio"], [["a percentage check", *map(costs.get, CLIENTS), ratio]])

@@ -71,8 +71,8 @@ def programs(directory: Path, *, quick: bool) -> str:
             random.choice(writers).request("PATCH", "/v1/value", b'{"counter": %d}' % value)
             for name, arrival_s in arrivals_s(selector, value).items():
                 times_ms.setdefault(name, []).append(1000 * (arrival_s - start_s))
-    [node_ms] = [statistics.median(each) for name, each in times_ms.items() if name not in commands]
-    medians = {name: statistics.median(each) for name, each in times_ms.items()}
+    [node_ms] = [statistics.median(samples) for name, samples in times_ms.items() if name not in commands]
+    medians = {name: statistics.median(samples) for name, samples in times_ms.items()}
     rows = [(name, median, max(times_ms[name]), median / node_ms) for name, median in medians.items()]
     return table((f"`PATCH` at one of {NODES} nodes to a receiver on another, ms", "Median", "Worst", "Ratio"), rows)
 
@@ -81,8 +81,8 @@ def fanout(directory: Path, *, quick: bool) -> str:
     """One change to 1,000 sync streams of one node, compared with as many watchers."""
     size = len(export(json.loads(SMALL)).flagd_json())
     with cluster(1, directory) as [plain], cluster(1, directory, flagd_port=FLAGD_PORT) as [node]:
-        for each in (plain, node):
-            each.request("PUT", "/v1/value", SMALL)
+        for server in (plain, node):
+            server.request("PUT", "/v1/value", SMALL)
         with watchers(plain, STREAMS) as watching, streams(node, FLAGD_PORT, sync_request(), STREAMS, size) as syncing:
             rounds = [  # alternate, so that other load on the machine affects both
                 (fan_out_ms(plain, watching, value, len(SMALL)), fan_out_ms(node, syncing, value, size))

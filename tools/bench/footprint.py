@@ -32,7 +32,10 @@ def footprint(directory: Path, *, quick: bool) -> str:
         figures["idle: UDP sent, bytes per second"] = udp
         with watchers(nodes[0], WATCHERS):
             figures[f"resident memory with {WATCHERS:,} watchers, MiB"] = [nodes[0].rss_mib()]
-    rows = [(name, statistics.median(each), max(each) if len(each) > 1 else None) for name, each in figures.items()]
+    rows = [
+        (name, statistics.median(samples), max(samples) if len(samples) > 1 else None)
+        for name, samples in figures.items()
+    ]
     return table(("One node", "Median", "Worst"), rows)
 
 

@@ -35,7 +35,7 @@ def key(directory: Path, *, quick: bool) -> str:
         for _ in range(1 if quick else 6):  # alternate, so that other load on the machine affects both
             for name, document in documents.items():
                 times_ms[name] += _propagation_ms(nodes, document, WRITES_PER_ROUND)
-    rows = [(name, statistics.median(each), max(each)) for name, each in times_ms.items()]
+    rows = [(name, statistics.median(samples), max(samples)) for name, samples in times_ms.items()]
     return table((f"`PATCH` of one key to the last of {NODES} nodes, ms", "Median", "Worst"), rows)
 
 
@@ -51,7 +51,7 @@ def delivery(directory: Path, *, quick: bool) -> str:
             times_ms[f"{WATCHERS:,} watchers of one node"] = [
                 fan_out_ms(node, selector, value, len(SMALL)) for value in range(1, 4 if quick else 11)
             ]
-    rows = [(name, statistics.median(each), max(each)) for name, each in times_ms.items()]
+    rows = [(name, statistics.median(samples), max(samples)) for name, samples in times_ms.items()]
     return table(("`PATCH` of one key in 60 flags to the last receiver, ms", "Median", "Worst"), rows)
 
 
@@ -69,7 +69,7 @@ def _propagation_ms(nodes: Sequence[Server], document: bytes, writes: int) -> li
             writer = random.choice(nodes)
             writer.request("PATCH", "/v1/value", b'{"counter": %d}' % value)
             start_s = time.monotonic()
-            _poll([each for host, each in connections.items() if host != writer.host], b"%d" % value)
+            _poll([connection for host, connection in connections.items() if host != writer.host], b"%d" % value)
             times_ms.append(1000 * (time.monotonic() - start_s))
     time.sleep(WRITE_INTERVAL_S)
     return times_ms
@@ -86,7 +86,7 @@ def _poll(connections: list[HTTPConnection], expected: bytes) -> None:
         next_s = time.monotonic() + POLL_INTERVAL_S
         for connection in connections:
             connection.request("GET", COUNTER_PATH)
-        connections = [each for each in connections if each.getresponse().read() != expected]
+        connections = [connection for connection in connections if connection.getresponse().read() != expected]
 
 
 def watchers(node: Server, count: int) -> AbstractContextManager[selectors.BaseSelector]:

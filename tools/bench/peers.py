@@ -143,7 +143,7 @@ def cluster_with_serf_agents(count: int, directory: Path) -> Iterator[list[Serve
             options = ["--engine", "agent", "--agent", host, "--http", f"tcp:{HTTP_PORT}:interface={host}"]
             nodes.append(stack.enter_context(running(node(host, f"n{number}", directory, *options), host, directory)))
             nodes[-1].wait_for("/readyz")
-        until(lambda: all(_known_nodes(each) == count for each in nodes), "all nodes to know each other")
+        until(lambda: all(_known_nodes(node) == count for node in nodes), "all nodes to know node other")
         yield nodes
 
 

@@ -20,7 +20,7 @@ ROOT = Path(__file__).resolve().parents[2]
 DIRECTORY = ROOT / "build" / "simulation"
 PAGE = ROOT / "build" / "simulation.md"
 
-SECTIONS = {each.SECTION.title: each.SECTION for each in (spread, detect, stalls, traffic, growth)}
+SECTIONS = {module.SECTION.title: module.SECTION for module in (spread, detect, stalls, traffic, growth)}
 
 QUICK_NODES_MAX = 32
 QUICK_S = 20.0

@@ -40,7 +40,9 @@ def detect_plan(point: Point) -> Plan:
 def detect_tables(results: Results) -> str:
     """Return the time until the last node knows, by size and by loss."""
     rows = []
-    for nodes, loss in [*((each, 0.0) for each in DETECT_NODES), *((DETECT_LOSSES_AT, each) for each in DETECT_LOSSES)]:
+    by_size = [(nodes, 0.0) for nodes in DETECT_NODES]
+    by_loss = [(DETECT_LOSSES_AT, loss) for loss in DETECT_LOSSES]
+    for nodes, loss in by_size + by_loss:
         cells = [detect_cell(results, Point(kind, nodes, loss, True)) for kind in KINDS]
         rows.append([str(nodes), f"{100 * loss:g}%", *cells, number(None if loss else REAL_SERF_S.get(nodes), 2)])
     head = ["nodes", "loss", "process killed", "host gone", "real Serf"]
@@ -66,7 +68,7 @@ def detect_draw(results: Results, path: Path) -> None:
             curve(over_size, points, lasts, color=color, linestyle=style, label=label)
             for loss in (0.0, *DETECT_LOSSES):
                 last = values(results, Point(kind, DETECT_LOSSES_AT, loss, lifeguard), "last_s")
-                dots = [each for each in last if each is not None]
+                dots = [time_s for time_s in last if time_s is not None]
                 mark = "o" if lifeguard else "x"
                 shift = (0.4 if lifeguard else 1.2) * (-1 if kind == "killed" else 1)
                 over_loss.plot([100 * loss + shift] * len(dots), dots, mark, color=color, ms=3, alpha=0.6)

@@ -157,7 +157,7 @@ def save(path: Path, section: Section, results: Results) -> None:
     for point, by_seed in sorted(results.items()):
         seeds = sorted(by_seed)
         runs = {name: [by_seed[seed][name] for seed in seeds] for name in section.figures}
-        medians = {name: median(each) for name, each in runs.items()}
+        medians = {name: median(samples) for name, samples in runs.items()}
         lines.append(json.dumps({**point._asdict(), "seeds": seeds, "medians": medians, "runs": runs}))
     head = json.dumps({"section": section.title, "machine": machine(), "latency": "lan", "hop_ms": round(HOP_MS, 4)})
     text = head[:-1] + ', "points": [\n' + ",\n".join(lines) + "\n]}\n"
@@ -166,10 +166,10 @@ def save(path: Path, section: Section, results: Results) -> None:
 
 def load(path: Path, section: Section) -> Results:
     results: Results = {}
-    for each in json.loads(path.read_text())["points"]:
-        point = Point(**{name: each[name] for name in Point._fields})
+    for entry in json.loads(path.read_text())["points"]:
+        point = Point(**{name: entry[name] for name in Point._fields})
         results[point] = {
-            seed: {name: each["runs"][name][i] for name in section.figures} for i, seed in enumerate(each["seeds"])
+            seed: {name: entry["runs"][name][i] for name in section.figures} for i, seed in enumerate(entry["seeds"])
         }
     return results
 

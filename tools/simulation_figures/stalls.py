@@ -41,7 +41,7 @@ def stalls_plan(point: Point) -> Plan:
 
 def rate(results: Results, point: Point, name: str) -> float | None:
     """Return the incidents per node and hour."""
-    incidents = [each for each in values(results, point, name) if each is not None]
+    incidents = [incident for incident in values(results, point, name) if incident is not None]
     return 3600 * sum(incidents) / (len(incidents) * point.nodes * point.duration_s) if incidents else None
 
 
