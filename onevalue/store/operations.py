@@ -69,8 +69,9 @@ class Operations:
         The leaves in `named` count as written even if they do not change. `compute` receives the value without any
         rollout stage.
 
-        Local writes are serialized, so none overwrites another. If a greater state arrives from another node during the
-        commit, the value is recomputed, up to CHANGE_ATTEMPTS_MAX times.
+        Local writes are serialized, so none overwrites another. A concurrent state of another node is merged with the
+        write. Only if it replaces this node's state whole, as that of a release before 0.2 does, is the value
+        recomputed, up to CHANGE_ATTEMPTS_MAX times.
 
         Raises:
             WriteRefusedError: as for `write`; in a strict cluster, also ConflictError if every attempt lost a race.
@@ -116,6 +117,7 @@ class Operations:
             return base
 
         forced = replace(options, force=True)
+        # The draft is the whole base, with its rollout. SETS_STAGE keeps that rollout from being rebased onto itself.
         await self._commit(ClientWrite(make=make, options=forced, size=0, intent=SETS_STAGE, dismisses=path))
         return bases[0]
 

@@ -51,7 +51,7 @@ class Change:
 
     @property
     def is_merge(self) -> bool:
-        """Whether `new` combines two states, each with changes that the other lacked."""
+        """Whether `new` combines two states, each with changes to the value that the other lacked."""
         return self.new != self.got
 
 

@@ -44,7 +44,7 @@ class ClientWrite:
         make: given the preceding state, returns a draft of the next state. Only the draft's value is used.
         size: about how many bytes of JSON the write holds while it waits.
         intent: the keys that the write names, and its TTL.
-        retries: how often to repeat the write, if a write on another node supersedes it.
+        retries: how often to repeat the write, if another node's state replaces it whole instead of merging.
         dismisses: the path at or below which conflicts are dismissed; None for an ordinary write.
         is_whole_value: whether `make` ignores the preceding state.
     """

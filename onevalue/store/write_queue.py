@@ -122,7 +122,10 @@ class WriteQueue:
         return self._idle.wait() if self._busy else succeed(None)
 
     def _fail(self, waiting: WaitingWrite, error: Exception) -> None:
-        """Fail a write with this error. If an earlier attempt is already on disk, acknowledge that attempt instead."""
+        """Fail a write with this error. If an earlier attempt is already on disk, acknowledge that attempt instead.
+
+        It was accepted, and then overwritten, which `is_intact` (crdt/merging.py) lets the response say.
+        """
         if waiting.made is not None:
             self._acknowledge(waiting, waiting.made)
             return

@@ -24,6 +24,9 @@ class StampTable(dict[Path, Stamp]):
 
     An existing key without an entry inherits the stamp of its parent. A stamp without a writer stands for an unknown
     write at or before its generation.
+
+    Attributes:
+        removed: the keys whose entries are tombstones.
     """
 
     removed: frozenset[Path] = frozenset()
