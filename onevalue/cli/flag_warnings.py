@@ -31,17 +31,17 @@ def warn_about_flags(
             are configured.
     """
     reported = (response or {}).get("warnings")
-    items = [*map(str, reported if isinstance(reported, list) else _mistakes(value))]
+    items = [*map(str, reported if isinstance(reported, list) else _mistakes(value, before))]
     items += islice(replaced_flags(before, value), REPLACED_FLAGS_MAX)
     err.writelines(f"onevalue: {done}, but {shortened(printable(item), WARNING_LENGTH_MAX)}\n" for item in items)
 
 
-def _mistakes(value: Value) -> Sequence[str]:
+def _mistakes(value: Value, before: Value) -> Sequence[str]:
     if not isinstance(value, dict):
         return ()
     from onevalue.document.flag_documents import flag_warnings  # noqa: PLC0415  # slow, and not needed for scalars
 
-    return flag_warnings(value)
+    return flag_warnings(value, before=before)
 
 
 def replaced_flags(before: Value, after: Value) -> Iterator[str]:

@@ -30,7 +30,7 @@ RUN = "run"  # The subcommand that starts a node. It shares the options of `twis
 SUBCOMMANDS: dict[str, tuple[str, str, str]] = {
     "get": ("onevalue.cli.get", "GET", "print the value, or one key"),
     "set": ("onevalue.cli.set", "SET", "write the value, or some keys"),
-    "flag": ("onevalue.features.flags.command", "FLAG", "show, evaluate or change a feature flag"),
+    "flag": ("onevalue.features.flags.command", "FLAG", "list, evaluate or change feature flags"),
     "edit": ("onevalue.cli.edit", "EDIT", "change the value in your editor"),
     "undo": ("onevalue.cli.undo", "UNDO", "revert a write"),
     "status": ("onevalue.cli.status", "STATUS", "show the cluster's health, and which hosts are in sync"),

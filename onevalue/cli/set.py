@@ -145,7 +145,7 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     write = with_options(write, options)
     if before is not None:
         confirm_rollout_end(write, before, err)
-    send_and_report(write, before, nodes, out, err, as_json=options.json)
+    send_and_report(write, before, nodes, out, err, as_json=options.json, old=old)
     warn_of_types(old, write.makes, "written", err)
     if before is not None:
         missed = warn_about_missed_flags(keys, before.value, err, options.for_s or 0.0)

@@ -3,14 +3,14 @@
 import argparse
 import io
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 from typing import TextIO
 
 from onevalue.cli.changes import brief
 from onevalue.cli.prompts import confirm
 from onevalue.cli.value_arguments import key_name, type_name
-from onevalue.document.diffs import differences, within_lists
+from onevalue.document.diffs import Difference, differences, within_lists
 from onevalue.document.json_patch import is_json_patch
 from onevalue.document.paths import ABSENT, Path, find, similar_path
 from onevalue.document.values import Value
@@ -93,14 +93,28 @@ def _similar(path: Path, keys: Mapping[Path, Value], before: Value) -> Path | No
     return None if similar in keys else similar
 
 
-def warn_of_types(old: Value, new: Value, done: str, err: TextIO) -> None:
-    """Warn about keys whose type changes. Typed clients, such as OpenFeature's, then return their default."""
-    err.writelines(f"onevalue: {done}, and {change}\n" for change in islice(_type_changes(old, new), TYPE_WARNINGS_MAX))
+def warn_of_types(old: Value, new: Value, done: str, err: TextIO, notes: TextIO | None = None) -> None:
+    """Warn about keys whose type changes. Typed clients, such as OpenFeature's, then return their default.
+
+    A switch that gets an audience is still a boolean flag. That is reported to `notes`, which does not fail a pipeline.
+    """
+    changes = [*within_lists(differences(old, new))]
+    err.writelines(f"onevalue: {done}, and {change}\n" for change in islice(_type_changes(changes), TYPE_WARNINGS_MAX))
+    converted = [path for path, before, after in changes if path and _is_conversion(before, after)]
+    for path in converted[:TYPE_WARNINGS_MAX]:
+        risk = "programs that read raw JSON take that object for true"
+        (notes or err).write(f"onevalue: {done}, and the switch {key_name(path)} has an audience; {risk}\n")
 
 
-def _type_changes(before: Value, after: Value) -> Iterator[str]:
-    for path, old, new in within_lists(differences(before, after)):
-        if not path or old is None or old is ABSENT or new is ABSENT or _is_flag(path, old, new):
+def _is_conversion(old: Value, new: Value) -> bool:
+    return isinstance(old, bool) and isinstance(new, dict) and "enabled_for" in new
+
+
+def _type_changes(changes: Iterable[Difference]) -> Iterator[str]:
+    for path, old, new in changes:
+        if not path or old is None or old is ABSENT or new is ABSENT:
+            continue
+        if _is_flag(path, old, new) or _is_conversion(old, new):
             continue
         if type_name(old) != type_name(new):
             yield f"{key_name(path)} changed from {type_name(old)} to {type_name(new)}"

@@ -150,13 +150,22 @@ def replacement(value: Value, current: Reading, message: str | None = None, *, f
 
 
 def send_and_report(
-    write: Write, before: Reading | None, nodes: Nodes, out: TextIO, err: TextIO, *, as_json: bool = False
+    write: Write,
+    before: Reading | None,
+    nodes: Nodes,
+    out: TextIO,
+    err: TextIO,
+    *,
+    as_json: bool = False,
+    old: Value = None,
 ) -> Reading:
     """Send a write, and print and return the new state: its tag, or a summary on a terminal.
 
-    `before` is the last state read, if any. Raises the errors of `Write.send` and `check_overwritten`.
+    `before` is the last state read, if any. Without it, `old` may give the previous value, for the flag warnings.
+    Raises the errors of `Write.send` and `check_overwritten`.
     """
-    old = None if before is None else before.value
+    if before is not None:
+        old = before.value
     try:
         written = write.send(nodes)
     except UnconfirmedError as error:  # the write was still applied

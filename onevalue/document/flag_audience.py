@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from onevalue.common.caching import cached_property
 from onevalue.document.audience_spellings import DISABLED_FOR, ENABLED_FOR, segment_names, text_of
 from onevalue.document.audiences import Audience, Convert, unchanged
+from onevalue.document.flag_rules import PERCENT
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
 
@@ -43,6 +44,11 @@ class FlagAudience:
     @property
     def is_nobody(self) -> bool:
         return self.is_blocked or self.included.is_nobody or self.excluded.is_everyone
+
+    @property
+    def has_percentage(self) -> bool:
+        """Whether the result can depend on the hash of the user."""
+        return any(0 < audience.percent < PERCENT for audience in (self.included, *self.segments.values()))
 
     def matches(self, user: object, attributes: Mapping[str, object], convert: Convert = unchanged) -> bool:
         """Return whether a user gets the flag. `convert` receives each attribute that is read and is not a string."""

@@ -5,11 +5,15 @@ Example: `programs cannot use flag sale: state must be ENABLED or DISABLED`.
 
 from collections.abc import Iterator, Mapping
 from difflib import get_close_matches
-from itertools import islice
+from itertools import chain, islice
 
+from onevalue.document.audiences import Audience, is_audience_flag
+from onevalue.document.flag_audience import segment_path
 from onevalue.document.flag_definitions import faults_of, is_flag, is_whole_flag
-from onevalue.document.flag_export import FLAGD, GROUP, Export, ExportedFlag, export, is_entry
+from onevalue.document.flag_export import AUDIENCE, FLAGD, GROUP, Export, ExportedFlag, export, is_entry
 from onevalue.document.flag_rules import SHOWN_LENGTH_MAX, shown
+from onevalue.document.near_misses import near_misses, of_audience
+from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value
 
 WARNINGS_MAX = 10
@@ -26,9 +30,16 @@ FLAG_FIELDS: Mapping[str, tuple[type, ...]] = {
 CHARACTERS_DIFFERENT_MAX = 3  # a name and its misspelling differ by at most this many distinct characters
 
 
-def flag_warnings(value: Value, exported: Export | None = None) -> list[str]:
-    """Return a warning for each mistake, up to WARNINGS_MAX. `exported` is the document's export, if there is one."""
-    found = list(islice(_warnings(value, exported or export(value)), WARNINGS_MAX + 1))
+def flag_warnings(value: Value, exported: Export | None = None, before: Value = None) -> list[str]:
+    """Return a warning for each mistake, up to WARNINGS_MAX.
+
+    Args:
+        exported: the document's export, if there is one.
+        before: the document that this one replaces. Near misses that it already had may be intended, and are omitted.
+    """
+    exported = exported or export(value)
+    warnings = chain(_warnings(value, exported), _new_near_misses(value, exported, before))
+    found = list(islice(warnings, WARNINGS_MAX + 1))
     if len(found) > WARNINGS_MAX:
         return [*found[:WARNINGS_MAX], "the flags have further errors"]
     return found
@@ -52,6 +63,48 @@ def _warnings(value: Value, exported: Export) -> Iterator[str]:
         if name == flag.name and isinstance(flag.source, dict):
             what = "part of flag" if flag.audience else "flag"
             yield from (f"programs cannot use {what} {shown(name)}: {mistake}" for mistake in _mistakes(flag))
+
+
+def _new_near_misses(value: Value, exported: Export, before: Value) -> Iterator[str]:
+    if _is_kubernetes_resource(value) and not _is_kubernetes_resource(before):
+        yield f"the value is {_kubernetes_advice('')}"
+    segments: dict[Path, Audience] = {}
+    for name, flag in exported.named.items():
+        if name != flag.name or flag.kind not in {GROUP, AUDIENCE}:
+            continue
+        old = find(before, flag.path, None)
+        if old != flag.source:
+            yield from _of_changed_object(flag, old)
+        for segment_name, segment in flag.audience.segments.items() if flag.audience else ():
+            segments[segment_path(value, flag.path, segment_name) or ()] = segment
+    for path, segment in segments.items():
+        old = find(before, path, None)
+        if old != segment.entries:
+            known = set(of_audience(old))
+            added = [mistake for mistake in of_audience(segment.entries) if mistake not in known]
+            yield from (f"in the segment {shown(path_text(path))}, {mistake}" for mistake in added)
+
+
+def _of_changed_object(flag: ExportedFlag, old: Value) -> Iterator[str]:
+    name = shown(flag.name)
+    known = near_misses(old, flag.path)
+    if flag.kind is AUDIENCE:
+        yield from (f"flag {name}: {miss}" for miss in near_misses(flag.source, flag.path) if miss not in known)
+    elif _is_kubernetes_resource(flag.source) and not _is_kubernetes_resource(old):
+        yield f"{name} is {_kubernetes_advice(f'{name}.')}"
+    elif not known or is_audience_flag(old):
+        yield from (f"{name} is not a flag: {miss}" for miss in near_misses(flag.source, flag.path))
+
+
+def _is_kubernetes_resource(item: Value) -> bool:
+    return find(item, ("kind",)) == "FeatureFlag" and isinstance(find(item, ("spec", "flagSpec")), dict)
+
+
+def _kubernetes_advice(prefix: str) -> str:
+    return (
+        f"flagd's Kubernetes resource, so its flags have names such as {prefix}spec.flagSpec.flags.NAME."
+        " Write only the content of spec.flagSpec"
+    )
 
 
 def _mistakes(flag: ExportedFlag) -> Iterator[str]:

@@ -38,7 +38,9 @@ def list_flags(flags: Export, group: Path = ()) -> list[FlagSummary]:
     """Return the flags in a group, sorted by path. Groups that are almost flags are included as invalid."""
     every = [*flags.named.values(), *(flag for _, flag in flags.shadowed)]
     by_path = {flag.path: flag for flag in every if flag.path[: len(group)] == group}
-    return [summary_of(flags, by_path[path]) for path in sorted(by_path) if _is_listed(by_path[path])]
+    listed = {path for path, flag in by_path.items() if _is_listed(flag)}
+    fields = {path for path in listed if path[:-1] in listed and path[-1] == "enabled"}  # of a near miss
+    return [summary_of(flags, by_path[path]) for path in sorted(listed - fields)]
 
 
 def _is_listed(flag: ExportedFlag) -> bool:

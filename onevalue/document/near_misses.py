@@ -35,8 +35,8 @@ _SEPARATORS = re.compile(r"[-_ ]")
 _PATTERN = re.compile(r"\*|^@[^@]+\.[a-z]+$")
 _QUOTED = re.compile(r"""(["']).*\1|\[.*\]""")
 
-USE_ATTRIBUTE = "Have programs pass an attribute, and list that, as in {example}; or write a rule in flagd's format"
-COMPARISON = f"an audience cannot compare or negate. {USE_ATTRIBUTE.format(example='adult=true')}"
+_USE_ATTRIBUTE = "Have programs pass an attribute such as {example}, or write a rule in flagd's format"
+COMPARISON = f"an audience cannot compare or negate. {_USE_ATTRIBUTE.format(example='adult=true')}"
 
 
 def near_misses(item: Value, path: Path) -> list[str]:
@@ -117,7 +117,7 @@ def _of_key(key: str) -> str:
     folded = _folded(key)
     is_attribute = f"{shown(key)} is read as an attribute of the context"
     if _ENTRIES.get(folded, key) != key:
-        return f"{is_attribute}. Did you mean {_ENTRIES[folded]}?"
+        return f"{is_attribute}. You probably mean {_ENTRIES[folded]}"
     if folded in _EVERYONE:
         return f'{is_attribute}. For everyone, write "percent": {PERCENT}'
     if folded in _EXCLUSIONS or _FIELDS.get(folded) == DISABLED_FOR:
@@ -134,8 +134,10 @@ def entry_mistake(key: str, name: str) -> str:
         return f"{written} is taken literally. To keep users out, exclude {shown(f'{key[:-1].strip()}={name}')}"
     if name.startswith("="):
         return f"{written} would match the value {shown(name)}. Write {shown(key + '=' + name.lstrip('= '))}"
-    if key.endswith(("<", ">", "~")) or name.startswith(("<", ">", "!=")):
+    if key.endswith(("<", ">", "~")):
         return f"{written} is taken literally: {COMPARISON}"
+    if name.startswith(("<", ">", "!=")):
+        return f"{shown(name)} is taken literally: {COMPARISON}"
     return _spelling_mistake(key, name)
 
 
@@ -145,7 +147,7 @@ def _spelling_mistake(key: str, name: str) -> str:
     if _QUOTED.fullmatch(name):
         return f"{shown(name)} would include its quotes or brackets. Write each name without them"
     if _PATTERN.search(name):
-        advice = USE_ATTRIBUTE.format(example="domain=example.com")
+        advice = _USE_ATTRIBUTE.format(example="domain=example.com")
         return f"{shown(name)} is taken literally: an audience has no patterns. {advice}"
     return ""
 

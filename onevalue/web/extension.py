@@ -40,7 +40,8 @@ class Extension:
 
     Attributes:
         reserved: see `Router`.
-        warnings: returns the problems that a value would cause the feature's clients, without full stops. Never raises.
+        warnings: returns the problems that a value would cause the feature's clients, without full stops. It also
+            receives the previous value. Never raises.
         newest: waits until this node has the cluster's newest write, or raises NotReadyError.
         gauges: returns the help text and the value of each of the feature's metrics, by name.
         written: returns a Deferred that fires when the feature's exported files contain the newest state. If the files
@@ -50,7 +51,7 @@ class Extension:
     routes: Callable[[Context, HttpParts], Sequence[Route]] = lambda *_: ()
     reserved: Mapping[bytes, Level] = field(default_factory=dict)
     description: Callable[[], Description] = Description
-    warnings: Callable[[Value], Sequence[str]] | None = None
+    warnings: Callable[[Value, Value], Sequence[str]] | None = None
     calls: Mapping[str, CallHandler] = field(default_factory=dict)
     newest: Callable[[], Awaitable[object]] | None = None
     status: Callable[[], Mapping[str, object]] = dict

@@ -26,13 +26,13 @@ class Writes:
     """Executes the writes of all routes that change the value.
 
     Attributes:
-        warning_checks: functions that return the problems that a value would cause clients. The response lists these
-            problems as warnings.
+        warning_checks: functions that return the problems that a value would cause clients. They also receive the
+            value at the start of the request. The response lists these problems as warnings.
     """
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self.warning_checks: list[Callable[[Value], Sequence[str]]] = [json_patch_warnings]
+        self.warning_checks: list[Callable[[Value, Value], Sequence[str]]] = []
 
     def execute(self, request: IRequest, write: Write, options: WriteOptions = DEFAULTS) -> Deferred[bytes]:
         """Call `write` on behalf of the client, and respond when enough nodes have acknowledged the new state."""
@@ -41,10 +41,12 @@ class Writes:
         options = with_client(request, context.access, options)
         if quorum is not None and not context.replicator.confirms:
             raise ProblemError(503, "too many writes await acknowledgements; nothing was written", {"Retry-After": "1"})
+        base = context.store.current
         written = ensureDeferred(write(options))
         if quorum is None:  # the common case; a coroutine would add 5 % to its cost
-            return written.addCallback(self._respond_unreplicated, request)
-        return ensureDeferred(self._respond_after_acks(written, request, quorum, context.now + quorum.timeout_s))
+            return written.addCallback(self._respond_unreplicated, base, request)
+        until = context.now + quorum.timeout_s
+        return ensureDeferred(self._respond_after_acks(written, base, request, quorum, until))
 
     async def dry_run(self, request: IRequest, write: Write, options: WriteOptions) -> bytes:
         """Like `execute`, for a write by `Writer.dry_run()`. Respond with the value that it would produce."""
@@ -55,24 +57,24 @@ class Writes:
         state = await write(replace(options, authorizer=authorizer))
         request.setHeader(b"ETag", f'"{base.tag}"'.encode())
         scope = {} if authorizer is None else authorizer.describe()
-        return respond_json(request, {"value": state.newest, "warnings": self._warnings(state), "scope": scope})
+        return respond_json(request, {"value": state.newest, "warnings": self._warnings(state, base), "scope": scope})
 
-    def _warnings(self, state: State) -> list[str]:
-        warnings: list[str] = []
+    def _warnings(self, state: State, base: State) -> list[str]:
+        warnings = json_patch_warnings(state.newest)
         for check in self.warning_checks:
-            warnings += check(state.newest)
+            warnings += check(state.newest, base.newest)
         return warnings
 
-    def _respond_unreplicated(self, state: State, request: IRequest) -> bytes:
+    def _respond_unreplicated(self, state: State, base: State, request: IRequest) -> bytes:
         store = self._context.store  # another node's state may have arrived during the commit
         superseded = not is_intact(state, store.writer, store.current)
-        return self._respond(request, state, {"superseded_by": store.current} if superseded else {})
+        return self._respond(request, state, base, {"superseded_by": store.current} if superseded else {})
 
     async def _respond_after_acks(
-        self, written: Deferred[State], request: IRequest, quorum: Quorum, until: float
+        self, written: Deferred[State], base: State, request: IRequest, quorum: Quorum, until: float
     ) -> bytes:
         state = await written
-        return self._respond(request, state, _ack_fields(state, await self._confirmed(state, quorum, until)))
+        return self._respond(request, state, base, _ack_fields(state, await self._confirmed(state, quorum, until)))
 
     def _confirmed(self, state: State, quorum: Quorum, until: float) -> "Deferred[Confirmed]":
         """Return a Deferred that fires with the outcome when enough nodes acknowledge the state, or at `until`."""
@@ -97,12 +99,12 @@ class Writes:
             ) from None
         return done
 
-    def _respond(self, request: IRequest, state: State, more: dict[str, object]) -> bytes:
+    def _respond(self, request: IRequest, state: State, base: State, more: dict[str, object]) -> bytes:
         # RFC 9110, 9.3.4, forbids an ETag here, because the response differs from what was PUT. But clients take the
         # tag for their next If-Match from it, and would otherwise overwrite concurrent changes.
         request.setHeader(b"ETag", f'"{state.tag}"'.encode())
         facts = {"node": self._context.name, "last_contact_s": self._context.membership.last_contact_s()}
-        if warnings := self._warnings(state):
+        if warnings := self._warnings(state, base):
             more = {**more, "warnings": warnings}
         if (changes := self._context.writer.timer_changes.get(state)) is not None:
             more = {**more, "timers": serialize_timer_changes(changes, self._context.countdown)}

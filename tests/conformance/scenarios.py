@@ -7,7 +7,8 @@ from tests.conformance import count_steps as count
 from tests.conformance import steps as do
 from tests.conformance.document import BANNER, CHECKOUT, SEARCH, audience, trials
 from tests.conformance.network import Haproxy, Nat
-from tests.conformance.programs import OUR_CLIENTS, PROVIDERS
+from tests.conformance.programs import OUR_CLIENTS, PROGRAMS, PROVIDERS
+from tests.support.audience_cases import TEAM, generate
 
 ALL_MEMBERS = ("n1", "n2", "n3")
 FAILOVER_S = 30
@@ -112,6 +113,33 @@ def only_our_clients_keep(flag):
     )
 
 
+def with_doubles(attribute):
+    """Replace integers beyond 32 bits. Java's SDK fails every rule for a context with a Long, and takes a Double."""
+    if isinstance(attribute, dict):
+        return {name: with_doubles(item) for name, item in attribute.items()}
+    if isinstance(attribute, list):
+        return [with_doubles(item) for item in attribute]
+    return float(attribute) if isinstance(attribute, int) and attribute >= 2**31 else attribute
+
+
+def generated_audiences(seed):
+    """Write flags in every spelling, most with exclusions, and evaluate them for contexts of every type."""
+    keys, cases = generate(seed, flags_count=120, contexts_count=25)
+    expected = [(case.flag, case.user, case.attributes, str(int(case.expected))) for case in cases]
+    for_java = [
+        (case.flag, case.user, with_doubles(case.attributes), str(int(case.expected)))
+        for case in cases
+        if not case.depends_on_bucket  # see OLD_BUCKETING
+    ]
+    return (
+        do.Write({f"{TEAM}.{name}": value for name, value in keys.items()}),
+        *switch_off(CHECKOUT, within_s=20),
+        do.Evaluates(tuple(expected), tuple(name for name in PROGRAMS if name != "java")),
+        do.Evaluates(tuple(for_java), ("java",)),
+        do.OfrepEvaluates(tuple(expected)),
+    )
+
+
 SCALAR_ATTRIBUTES = (
     ("shop.by_plan", "ann", {"plan": "pro"}, "1"),
     ("shop.by_plan", "ann", {"plan": "free"}, "0"),
@@ -155,6 +183,7 @@ MEANING = (
         ),
     ),
     Scenario("meaning", "boolean and list attributes", (do.Evaluates(BOOLEAN_AND_LIST_ATTRIBUTES),)),
+    Scenario("meaning", "generated spellings, exclusions and contexts", generated_audiences(seed=1)),
     Scenario(
         "meaning",
         "a selector, and another team's invalid flag",

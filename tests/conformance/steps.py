@@ -308,6 +308,19 @@ class Evaluates:
 
 
 @step
+class OfrepEvaluates:
+    """A member's OFREP gives the results of the same cases as `Evaluates`."""
+
+    cases: tuple
+
+    def run(self, world):
+        for flag, user, attributes, expected in self.cases:
+            request = {"context": {"targetingKey": user, **attributes}}
+            response = world.members["n1"].call("POST", f"/ofrep/v1/evaluate/flags/{flag}", request)
+            assert response.json().get("value") is (expected == "1"), f"OFREP: {response.text} for {request}"
+
+
+@step
 class Selects:
     """Programs select this share of 10,000 users, and the same users as `onevalue.FixedFlags`.
 

@@ -74,6 +74,7 @@ class Member:
             "ONEVALUE_DATA_DIR": str(self.volume),
             "ONEVALUE_FLAGD": "0.0.0.0:8015",
             "ONEVALUE_FLAGD_ANONYMOUS": "yes",
+            "ONEVALUE_OFREP": "yes",
         }
         self.process = self.host.spawn(self.name, [*ONEVALUE, "run"], tree(is_upgraded=self.is_upgraded) | options)
 

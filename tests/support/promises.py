@@ -85,6 +85,8 @@ def _arguments(parser: argparse.ArgumentParser) -> Iterator[str]:
         if not names:
             place += 1
             names = [f"argument {place}{action.nargs or ''}"]  # ? means optional, * any number
+            if action.nargs == "?":  # scripts that pass it work as if it were required
+                yield f"argument {place}"
         for name in names:
             yield name
             yield from (f"{name} {choice}" for choice in action.choices or ())

@@ -76,6 +76,7 @@ PURE = (
     *(f"features.tokens.{name}" for name in ("grants", "ledger", "scopes")),
     "store.authorization",
     "store.flag_guards",
+    "store.audience_guard",
     "common.problems",
 )
 """Modules and packages that run in virtual time: no Twisted, clock, socket, log or global random source."""
@@ -204,7 +205,8 @@ COMMANDS = (
     "cli",
     "features.apply",
     *(f"features.audit.{name}" for name in ("command", "cursor_file", "records")),
-    *(f"features.{name}.command" for name in ("tokens", "flags")),
+    "features.tokens.command",
+    *(f"features.flags.{name}" for name in ("command", "command_change", "command_list")),
     *(f"features.rollouts.{name}" for name in ("command", "hosts", "runner", "writes", "writes_by_id")),
 )
 """What runs without a node."""

@@ -186,7 +186,7 @@ class _Apply:
             return False
         old = report.live.value_for(self.file)
         new = result_of(old, steps)
-        warn_of_types(old, new, "planned", warnings)
+        warn_of_types(old, new, "planned", warnings, notes=self.err)
         dropped_min = DROPPED_MIN if value_at(self.file, at) else 1
         return warn_of_removals(value_at(old, at), value_at(new, at), warnings, dropped_min)
 
@@ -216,7 +216,7 @@ class _Apply:
             return self._finish(report, Exit.ERROR, f"the node would refuse this plan: {refusal}")
         old = report.live.value_for(self.file)
         known = set(flag_warnings(old))  # another team's mistake must not block this
-        found = (response or {}).get("warnings") or flag_warnings(write.makes)
+        found = (response or {}).get("warnings") or flag_warnings(write.makes, before=old)
         added = [warning for warning in found if warning not in known]
         warn_about_flags(write.makes, "planned", self.warnings, {"warnings": added}, old)
         status = self._stop_at_warnings(report)

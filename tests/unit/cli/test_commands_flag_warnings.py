@@ -31,6 +31,30 @@ class FlagWarningTests(CommandTestCase):
         status, out, err = self.run_("set", '.flags.sale.state="ENABLED"')
         assert (status, out, err) == (0, f"{self.node.store.current.tag}\n", "")
 
+    def test_only_the_write_that_adds_a_near_miss_warns(self) -> None:
+        for options in ([], ["--ofrep"]):
+            self.node = WebNode(options=options)
+            value = {"tracing": {"enabled": True, "percent": 5}}
+            assert self.run_("set", json.dumps(value))[2].count("tracing is not a flag") == 1
+            assert self.run_("set", json.dumps({**value, "other": 1}))[2] == ""
+
+    def test_check_lists_the_flags_of_a_live_value_that_an_upgrade_changes(self) -> None:
+        audiences = {"a": {"plan": "pro"}, "b": {"percent": "100%"}, "same": {"percent": 5, "users": []}}
+        value = {name: {"enabled": name != "b", "enabled_for": entries} for name, entries in audiences.items()}
+        status, _, err = self.run_("check", json.dumps(value), "--warnings-as-errors")
+        assert (status, len(err.splitlines())) == (0, 2)
+        check_wording(err)
+
+    def test_a_correct_conversion_passes_a_pipeline_and_a_near_miss_needs_force(self) -> None:
+        flag = "shop: {nav: {enabled: true, description: Kill switch%s}}"
+        for more, option, status in ((", enabled_for: {percent: 100%}", "--warnings-as-errors", 0), ("", "--yes", 1)):
+            self.hold({"shop": {"nav": True}})
+            with TemporaryDirectory() as directory:
+                file = Path(directory, "flags.yaml")
+                file.write_text(flag % more)
+                result = self.run_("apply", str(file), "--overwrite", ".shop", option)
+            assert result[0] == status, result
+
     def test_an_unconfirmed_write_still_warns(self) -> None:
         problem = {"detail": "too few", "acks": {"needed": 2, "held": 1}, "written": state_json(5, 1)}
         self.script = {"PUT /v1/value": [json_response(504, problem)]}

@@ -17,12 +17,13 @@ from tests.support.local_voters import LocalVoters
 from tests.support.web_node import WebNode
 
 FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
-FIRST = {"sale": FLAG, "limit": 1}
+FIRST = {"sale": FLAG, "limit": 1, "checkout": True}
 COMMITTERS = ("local", "consensus", "dry run", "dry run in a strict cluster")
 OPERATIONS = ("write", "change")
 
 BAD_FOR_GUARD = {
     "broken_flag": {**FIRST, "sale": {**FLAG, "state": "on"}},
+    "broken_audience": {**FIRST, "checkout": {"enabled": True, "description": "Kill switch"}},
     "hidden_by_flags": {**FIRST, "flags": {"nav": FLAG}},
 }
 

@@ -5,6 +5,7 @@ import shlex
 import subprocess
 import sys
 
+from onevalue import FixedFlags
 from onevalue.common.types import Generation
 from onevalue.document.flag_export import export
 from onevalue.store.state import EPOCH_SIZE, State
@@ -87,7 +88,7 @@ class AudienceTests(FlagTestCase):
             "nan%",
             "1e1%",
             "''",
-            "false",
+            "maybe",
             "--add acme",
             "--add users=",
             "on --user 7",
@@ -108,7 +109,7 @@ class AudienceTests(FlagTestCase):
 
     def test_likely_mistakes_get_a_warning(self):
         self.hold({**NAV, "enabled": False})
-        check_wording(self.flag(".shop.nav --add user=a,b --add segments=staff --remove users=bob")[1])
+        check_wording(self.flag(".shop.nav --add user=a,b --remove users=bob")[1])
 
     def test_only_on_turns_a_flag_on(self):
         for start, off in ((NAV, {"enabled": False}), (True, False), (None, {**NAV, "enabled": False})):
@@ -165,6 +166,142 @@ class AudienceTests(FlagTestCase):
             "import sys, onevalue.features.flags.command; sys.exit(bool({'openfeature', 'twisted'} & {*sys.modules}))"
         )
         subprocess.run([sys.executable, "-c", program], check=True)
+
+
+class EntryTests(FlagTestCase):
+    def value_for(self, user):
+        return json.loads(self.flag(f".shop.nav --user {user} --json")[0])["value"]
+
+    def test_what_looks_like_a_comparison_or_a_pattern_needs_force(self):
+        self.hold(NAV)
+        typed = ["plan!=free", "age>=18", "plan==pro", "Users=carl", 'users="carl"', "email=*@a.com", "email=@a.com"]
+        check_wording("".join(self.refused(f".shop.nav --add '{entry}'", 2) for entry in typed))
+        assert "cannot compare" in self.refused(".shop.nav --exclude 'age>18'", 2)
+        self.flag(".shop.nav --add 'plan!=free' --force")
+        self.flag(".shop.nav --remove 'plan!=free'")
+        assert self.nav["enabled_for"]["plan!"] == {}
+
+    def test_a_missing_segment_is_refused(self):
+        self.hold(NAV)
+        for option in ("--add", "--exclude"):
+            assert "segment staff does not exist" in self.refused(f".shop.nav {option} segments=staff")
+
+    def test_removing_several_names_as_one_fails(self):
+        self.hold({**NAV, "enabled_for": {"users": ["ann", "bob"]}})
+        assert "repeat --remove" in self.refused(".shop.nav --remove users=ann,bob")
+
+    def test_an_exclusion_wins_until_it_is_removed(self):
+        self.hold({**NAV, "enabled_for": {"percent": 100}})
+        self.flag(".shop.nav --exclude users=acme")
+        assert self.flag(".shop.nav --user acme")[0] == "false: excluded: the user is listed\n"
+        assert self.flag(".shop.nav")[0] == "on: 100% of users, except the user acme\n"
+        assert "stays excluded" in self.flag(".shop.nav --add users=acme")[1]
+        assert not self.value_for("acme")
+        assert "now neither" in self.flag(".shop.nav --remove users=acme")[1]
+        assert self.value_for("acme")
+
+    def test_only_the_changed_name_of_a_list_expires(self):
+        self.hold(
+            {"enabled": True, "enabled_for": {"users": ["ann", 7], "plan": "pro"}, "disabled_for": {"users": "eve"}}
+        )
+        self.flag(".shop.nav --add users=acme --exclude users=ann --for 1h")
+        assert [self.value_for(user) for user in ("acme", "7", "ann")] == [True, True, False]
+        assert self.permanent["enabled_for"] == {"users": {"ann": True, "7": True}, "plan": "pro"}
+        assert self.permanent["disabled_for"] == {"users": {"eve": True}}
+
+    def test_converting_a_list_keeps_a_concurrent_change_of_it(self):
+        for ttl in ("", "--for 1h"):
+            self.hold({**NAV, "enabled_for": {"users": ["ann"]}})
+            self.before_the_write({"nav": {"enabled_for": {"users": ["bob"]}}})
+            self.flag(f".shop.nav --add users=acme {ttl}")
+            assert self.nav["enabled_for"] == {"users": {"bob": True, "acme": True}}
+
+    def test_converting_a_list_does_not_make_its_override_permanent(self):
+        self.hold(NAV)
+        self.run_("set", '.shop.nav.enabled_for.users=["ann"]', "--for", "1h")
+        assert "End it first" in self.refused(".shop.nav --add users=acme")
+
+    def test_a_result_that_other_languages_may_not_share_has_a_note(self):
+        for flag, user, has_note in (
+            (NAV, "zoë", True),
+            (NAV, "zoe", False),
+            (RULES, "zoe", True),
+            (True, "zoë", False),
+        ):
+            self.hold(flag)
+            assert ("languages" in self.flag(f".shop.nav --user {user}")[1]) == has_note
+
+
+class LabelTests(FlagTestCase):
+    def test_labels_are_set_and_removed(self):
+        self.hold(NAV)
+        self.flag(".shop.nav --description 'The new menu' --owner storefront")
+        assert self.nav == {**NAV, "description": "The new menu", "owner": "storefront"}
+        self.flag(".shop.nav --description '' --owner ''")
+        assert self.nav == NAV
+
+    def test_a_flag_in_flagds_format_has_them_in_its_metadata(self):
+        self.hold(ON_OFF)
+        self.flag(".shop.nav off --owner ads")
+        assert self.nav == {**ON_OFF, "defaultVariant": "off", "metadata": {"owner": "ads"}}
+
+    def test_a_switch_keeps_its_meaning_in_both_positions(self):
+        for position in (True, False):
+            for change in ("--description 'Kill switch'", "--exclude users=acme"):
+                self.hold(position)
+                assert "--yes" in self.refused(f".shop.nav {change}")
+                self.flag(f".shop.nav {change} --yes")
+                assert FixedFlags({"nav": self.nav}).enabled("nav", default=not position) is position
+                self.flag(".shop.nav true")
+                assert FixedFlags({"nav": self.nav}).enabled("nav")
+
+    def test_other_keys_have_none(self):
+        self.hold(5)
+        check_wording(self.refused(".shop.nav --owner ads") + self.refused(".shop.new --owner ads"))
+
+
+class ListTests(FlagTestCase):
+    def setUp(self):
+        super().setUp()
+        shop = {
+            "checkout": True,
+            "limit": 5,
+            "nav": {**NAV, "owner": "storefront", "description": "The new menu"},
+            "old": {**NAV, "enabled": False},
+            "rules": RULES,
+            "typo": {"enabled": True, "percent": 10},
+        }
+        self.node = PageNode({"shop": shop, "ads": {"top": False}, "segments": {"staff": {"users": {"ann": True}}}})
+        self.node.start_features()
+
+    def listed(self, group=""):
+        return {flag["name"]: flag for flag in json.loads(self.flag(f"{group} --json")[0])["flags"]}
+
+    def test_the_list_has_switches_flags_and_near_misses(self):
+        assert {name: flag["state"] for name, flag in self.listed().items()} == {
+            "ads.top": "off",
+            "shop.checkout": "on",
+            "shop.nav": "partly on",
+            "shop.old": "off",
+            "shop.rules": "partly on",
+            "shop.typo": "invalid",
+        }
+        assert [*self.listed(".ads")] == ["ads.top"]
+        check_wording("".join(self.flag("")))
+
+    def test_each_flag_has_its_own_last_change(self):
+        self.node.clock.advance(100)
+        self.flag(".shop.nav 50% -m 'Half'")
+        nav, old = (self.listed()[name]["last_change"] for name in ("shop.nav", "shop.old"))
+        assert (nav["message"], round(nav["time"] - old["time"])) == ("Half", 100)
+
+    def test_a_value_without_flags_says_how_to_create_one(self):
+        self.node = WebNode()
+        assert self.flag("") == ("", "onevalue: there are no flags. To create one: onevalue flag .shop.nav 10%\n")
+        assert self.listed() == {}
+
+    def test_a_near_miss_shows_the_right_form(self):
+        assert '"enabled_for": {"percent":10}' in self.refused(".shop.typo")
 
 
 class BooleanTests(FlagTestCase):

@@ -1,0 +1,61 @@
+"""Find the flags that this release reads differently from 0.4, so that an upgrade launches nothing unnoticed."""
+
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+from onevalue.common.escaping import first_few
+from onevalue.document.audience_spellings import DISABLED_FOR
+from onevalue.document.audiences import Audience
+from onevalue.document.flag_export import Export, ExportedFlag
+from onevalue.document.flag_rules import shown
+from onevalue.document.flag_switch import describe
+
+NEW_FORMS_RELEASE = (0, 5)  # the first release that reads lists, single values, "10%" and `disabled_for`
+ENTRIES_SHOWN_MAX = 3
+
+
+class ChangedFlag(NamedTuple):
+    name: str
+    how: str
+
+
+def changed_since_0_4(flags: Export) -> list[ChangedFlag]:
+    """Return each flag whose result differs between release 0.4 and this one, sorted by name."""
+    changed = []
+    for name, flag in sorted(flags.named.items()):
+        differences = [difference for check in _CHECKS for difference in check(flag)]
+        if name == flag.name and differences:
+            changed.append(ChangedFlag(name, "; ".join(differences)))
+    return changed
+
+
+def new_forms(flag: ExportedFlag) -> list[str]:
+    """Return the parts of a flag that have an effect, but that release 0.4 ignores."""
+    if flag.audience is None:
+        return []
+    forms = list(_newly_read_entries(flag.audience.included))
+    if flag.audience.has_exclusions:
+        forms.insert(0, DISABLED_FOR)
+    return forms
+
+
+def _newly_read_entries(audience: Audience) -> Iterator[str]:
+    entries = audience.entries
+    if not isinstance(entries, dict):
+        return
+    if audience.percent and isinstance(entries["percent"], str):
+        yield f"percent: {shown(entries['percent'])}"
+    for key in [*audience.lists, *(["segments"] if audience.segments else [])]:
+        if not isinstance(entries[key], dict):
+            yield f"{shown(key)}: {shown(entries[key])}"
+    for name, segment in audience.segments.items():
+        yield from (f"{entry} in the segment {shown(name)}" for entry in _newly_read_entries(segment))
+
+
+def _ignored_forms(flag: ExportedFlag) -> Iterator[str]:
+    if forms := new_forms(flag):
+        yield f"0.4 ignores {first_few(forms, ENTRIES_SHOWN_MAX)}. From 0.5, the flag is {describe(flag)}"
+
+
+_CHECKS: tuple[Callable[[ExportedFlag], Iterator[str]], ...] = (_ignored_forms,)
+"""Each yields how one change of this release affects a flag. Add a function for every change that alters a result."""

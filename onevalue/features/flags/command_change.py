@@ -1,0 +1,257 @@
+"""`onevalue flag` with a change: plan the merge patch, write it as `set` does, and report the result."""
+
+import argparse
+import json
+import shlex
+import sys
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import TextIO
+
+from onevalue.cli.assignments import patch_of, sets_list_element
+from onevalue.cli.prompts import confirm
+from onevalue.cli.set import with_options
+from onevalue.cli.subcommand import CommandError, json_text, printable
+from onevalue.cli.value_arguments import key_name, type_name
+from onevalue.cli.write_warnings import confirm_write, key_warnings
+from onevalue.cli.writing import ATTEMPTS_MAX, Write, confirm_rollout_end, send_and_report
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, Reading, document_of
+from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError
+from onevalue.document import flag_switch
+from onevalue.document.audience_spellings import DISABLED_FOR, ENABLED_FOR
+from onevalue.document.flag_export import ExportedFlag, Kind, export
+from onevalue.document.flag_switch import Entry
+from onevalue.document.near_misses import near_misses
+from onevalue.document.paths import ABSENT, Path, find, patch_at, patched, similar_path
+from onevalue.document.values import Value
+
+
+@dataclass(frozen=True, slots=True)
+class _Plan:
+    """The merge patches of a flag for one command. An override writes `creation` or `conversion` permanently first.
+
+    Attributes:
+        patch: the change that was typed.
+        creation: the flag that replaces a missing key or a plain switch.
+        conversion: puts the edited lists into object form. `patch` includes it.
+    """
+
+    patch: Value
+    creation: dict[str, Value] = field(default_factory=dict)
+    conversion: dict[str, Value] = field(default_factory=dict)
+
+
+def overrides_of(nodes: Nodes, path: Path) -> list[Document]:
+    pending = document_of(nodes.read("/v1/status")).get("temporary") or ()
+    return [override for override in pending if tuple(override.get("names", ())[: len(path)]) == path]
+
+
+def change(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO) -> None:
+    """Write the change. One that depends on what was read is conditional, and planned again after another write."""
+    path = options.path
+    asked: set[str] = set()
+    for attempts_left in reversed(range(ATTEMPTS_MAX)):
+        before = nodes.whole()
+        old = find(before.value, path, None)
+        plan = _plan(options, before)
+        write = with_options(_planned_write(before, path, plan), options)
+        prompt_key = json.dumps([old, before.state.stage is None])
+        if prompt_key not in asked:
+            if plan.creation:
+                _confirm_creation(options, before, write, nodes, out, err)
+            elif plan.conversion:
+                _protect_overridden_lists(nodes, path, plan)
+            elif isinstance(old, bool) and not (options.for_s or options.force):
+                _protect_hidden_flag(nodes, path)
+            confirm_rollout_end(write, before, err)
+            asked.add(prompt_key)
+        if options.to is False and not (attempts_left or plan.creation):  # a busy cluster must not block a kill switch
+            write = replace(write, if_match=options.if_match)
+        try:
+            if options.for_s and (plan.creation or plan.conversion):
+                write.dry_run(nodes)
+                before, write = _prepare_override(options, before, plan, nodes)
+            written = send_and_report(write, before, nodes, out, err, as_json=options.json)
+            _report(options, before.value, written.value, out, err)
+            break
+        except ConditionFailedError:
+            if options.if_match or options.if_none_match or not attempts_left:
+                raise
+
+
+def _prepare_override(options: argparse.Namespace, before: Reading, plan: _Plan, nodes: Nodes) -> tuple[Reading, Write]:
+    """Write what must outlast the override. Return the new state, and the write that remains."""
+    path = options.path
+    permanent = _write(before, path, plan.creation or plan.conversion, is_new=bool(plan.creation))
+    permanent = with_options(replace(permanent, if_match=before.tag), options)
+    prepared = replace(permanent, for_s=None, ack=None).send(nodes)
+    remaining = with_options(_write(prepared, path, _plan(options, prepared).patch), options)
+    return prepared, replace(remaining, if_match=None, if_none_match=None)
+
+
+def _plan(options: argparse.Namespace, before: Reading) -> _Plan:
+    path = options.path
+    old = find(before.value, path, None)
+    pending = find(before.state.newest, path, None)
+    if old is None and pending is not None:
+        raise CommandError(f"only a rollout has {key_name(path)}. To remove it everywhere: onevalue rollout --back")
+    if creation := _creation(options, old):
+        return replace(_audience_plan(options, creation), creation=creation)
+    if find(before.value, path) is ABSENT:
+        similar = similar_path(before.value, path)
+        hint = f"A similar key is {key_name(similar)}" if similar else "A percentage, such as 0%, creates it"
+        raise CommandError(f"there is no flag {key_name(path)}, so nothing was written. {hint}")
+    found = flag_switch.flag_at(export(before.value), path)
+    if found.kind is Kind.AUDIENCE:
+        return _audience_plan(options, old)
+    return _Plan(_patch_without_audience(options, found, pending))
+
+
+def _percent(options: argparse.Namespace) -> Value:
+    return None if isinstance(options.to, bool) else options.to
+
+
+def _creation(options: argparse.Namespace, old: Value) -> dict[str, Value]:
+    """Return the flag that must replace a missing key or a plain switch, if the change needs one.
+
+    A switch keeps its meaning, for the users whom the change does not name and after an expiry.
+    """
+    selects_users = _percent(options) is not None or options.add
+    if selects_users and (old is None or old is False):
+        return {"enabled": old is None, ENABLED_FOR: {}}
+    if isinstance(old, bool) and (selects_users or options.exclude or options.description or options.owner):
+        return flag_switch.as_object(on=old)
+    return {}
+
+
+def _audience_plan(options: argparse.Namespace, flag: Value) -> _Plan:
+    entries = dict.fromkeys(options.add, True)
+    exclusions = dict.fromkeys(options.exclude, True)
+    for entry in options.remove:
+        fields = _fields_with(flag, entry)
+        if not fields and "," in entry[1]:
+            raise CommandError(f"{printable(_not_listed(entry))}. For several names, repeat --remove")
+        if DISABLED_FOR in fields:
+            exclusions[entry] = False
+        if fields != [DISABLED_FOR]:  # also if it is not listed, which makes a temporary removal permanent
+            entries[entry] = False
+    patch = flag_switch.audience_patch(flag, _percent(options), entries, exclusions)
+    patch |= flag_switch.labels_patch(Kind.AUDIENCE, options.description, options.owner)
+    if isinstance(options.to, bool):
+        patch["enabled"] = options.to
+    return _Plan(patch, conversion=flag_switch.conversion_patch(flag, entries, exclusions))
+
+
+def _fields_with(flag: Value, entry: Entry) -> list[str]:
+    """Return which of `enabled_for` and `disabled_for` list an entry."""
+    kind, name = entry
+    return [part for part in (ENABLED_FOR, DISABLED_FOR) if name in flag_switch.listed_names(flag, part).get(kind, ())]
+
+
+def _not_listed(entry: Entry) -> str:
+    kind, name = entry
+    return f"{kind} has no {json_text(name)}, so nothing was removed"
+
+
+def _patch_without_audience(options: argparse.Namespace, flag: ExportedFlag, pending: Value) -> Value:
+    labels = flag_switch.labels_patch(flag.kind, options.description, options.owner)
+    what = "a flag in flagd's format" if flag.kind is Kind.FLAGD else type_name(flag.source)
+    if _percent(options) is not None or options.add or options.remove or options.exclude:
+        raise CommandError(f"{key_name(flag.path)} is {what}, and has no audience. `onevalue edit` changes it")
+    if labels and flag.kind is not Kind.FLAGD:
+        raise CommandError(f"{key_name(flag.path)} is {what}, and has no description or owner")
+    if options.to is None:
+        return labels
+    patch = flag_switch.switch(flag, on=options.to, pending=pending)
+    return patch | labels if isinstance(patch, dict) else patch
+
+
+def _planned_write(before: Reading, path: Path, plan: _Plan) -> Write:
+    if plan.creation:
+        return _write(before, path, patched(plan.creation, plan.patch), is_new=True)
+    write = _write(before, path, plan.patch)
+    return replace(write, if_match=before.tag) if plan.conversion else write
+
+
+def _write(before: Reading, path: Path, patch: Value, *, is_new: bool = False) -> Write:
+    if before.state.count == 0 and not isinstance(before.value, dict):  # nobody has written the initial value
+        return Write(patch_at(path, patch), patch_at(path, patch), if_match=before.tag)
+    if not isinstance(before.value, dict):
+        raise CommandError(f"the value is {type_name(before.value)}, not an object. To replace it: onevalue set '{{}}'")
+    if sets_list_element({path: patch}, before.value):
+        raise CommandError(f"{key_name(path)} is inside a list. `onevalue edit` changes it")
+    sent = patch_of({path: patch}, before.value) if is_new else patch_at(path, patch)
+    is_conditional = is_new or find(patch, ("targeting",)) is not ABSENT
+    return Write(sent, patched(before.value, sent), method="PATCH", if_match=before.tag if is_conditional else None)
+
+
+def _confirm_creation(
+    options: argparse.Namespace, before: Reading, write: Write, nodes: Nodes, out: TextIO, err: TextIO
+) -> None:
+    path = options.path
+    flag_switch.flag_at(export(write.makes), path)  # raises if programs would not get the flag
+    if overrides_of(nodes, path):
+        raise CommandError(f"{key_name(path)} has an override, which this would make permanent. End it first")
+    if options.yes or options.force:
+        return
+    if not isinstance(find(before.value, path), bool):
+        confirm_write({path: True}, before.value, write.makes, out, err)
+        return
+    risk = f"{key_name(path)} would become an object, which programs that read raw JSON always take for true"
+    if not sys.stdin.isatty():
+        raise CommandError(f"{risk}. If all of them evaluate it as a flag, pass --yes")
+    confirm(f"{risk}.\nWrite?", err)
+
+
+def _protect_hidden_flag(nodes: Nodes, path: Path) -> None:
+    with suppress(ClientError, RemoteProtocolError):  # a kill switch must not depend on this check
+        if any(isinstance(override.get("back"), dict) for override in overrides_of(nodes, path)):
+            raise CommandError(f"this would drop the object that an override of {key_name(path)} hides. End it first")
+
+
+def _protect_overridden_lists(nodes: Nodes, path: Path, plan: _Plan) -> None:
+    for override in overrides_of(nodes, path):
+        overridden = tuple(override["names"])
+        if find(plan.conversion, overridden[len(path) :]) is not ABSENT:
+            raise CommandError(f"{key_name(overridden)} has an override, which this would make permanent. End it first")
+
+
+def _report(options: argparse.Namespace, old: Value, new: Value, out: TextIO, err: TextIO) -> None:
+    """Say what programs get after the write, and where that may not be what the user meant."""
+    path = options.path
+    flags = export(new)
+    found = flags.at(path)
+    if found is None:
+        return
+    is_shown = out.isatty() and not options.json
+    state = flag_switch.describe(found)
+    if is_shown:
+        out.write(f"{key_name(path)} is {printable(state)}\n")
+    notes = [*key_warnings({path: True}, old, new_keys=not is_shown)]
+    reported = near_misses(found.source, path)  # `send_and_report` has warned about the new ones
+    notes += [problem for problem in flag_switch.problems_of(flags, found) if problem not in reported]
+    selects_users = options.to is not False and (options.to is not None or options.add or options.remove)
+    if selects_users and not flag_switch.is_on(found):
+        notes.append(f"the flag stays off until: onevalue flag {shlex.quote(key_name(path))} on")
+    elif state.startswith("disabled") and not is_shown:
+        notes.append(f"{key_name(path)} is {state}")
+    notes += _entry_notes(options, find(old, path, None), found.source)
+    err.writelines(f"onevalue: written, and {printable(note)}\n" for note in notes)
+
+
+def _entry_notes(options: argparse.Namespace, old_flag: Value, new_flag: Value) -> Iterator[str]:
+    for entry in options.remove:
+        fields = _fields_with(old_flag, entry)
+        if not fields:
+            yield _not_listed(entry)
+        elif fields == [ENABLED_FOR, DISABLED_FOR]:
+            yield f"{'='.join(entry)} was both added and excluded, and is now neither"
+    for entry in options.add:
+        if DISABLED_FOR in _fields_with(new_flag, entry):
+            yield f"{'='.join(entry)} stays excluded. To change that, --remove it and then --add it again"
+    for option, entries in (("--add", options.add), ("--exclude", options.exclude)):
+        yield from (
+            f"{json_text(name)} is one name. For several, repeat {option}" for _, name in entries if "," in name
+        )

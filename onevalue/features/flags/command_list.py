@@ -1,0 +1,82 @@
+"""`onevalue flag` without a flag, or with a group: list the flags."""
+
+import time
+from contextlib import suppress
+from typing import TextIO
+
+from onevalue.cli.subcommand import cell, printable, shortened, table, utc
+from onevalue.cli.terminal import ago, write_json
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, document_of
+from onevalue.common.errors import ClientError, RemoteProtocolError
+from onevalue.document.flag_export import Export
+from onevalue.document.flag_list import FlagState, FlagSummary, list_flags
+from onevalue.document.paths import Path, path_text
+
+PROBLEMS_SHOWN_MAX = 10
+TEXT_SHOWN_MAX = 48  # characters of an audience or a description on a terminal
+COLUMNS = ("FLAG", "STATE", "AUDIENCE", "OWNER", "CHANGED", "BY", "DESCRIPTION")
+
+
+def print_flags(flags: Export, group: Path, nodes: Nodes, out: TextIO, err: TextIO, *, as_json: bool) -> None:
+    summaries = list_flags(flags, group)
+    changes, owners = _last_changes_and_owners(nodes)
+    summaries = [flag._replace(owner=flag.owner or owners.get(flag.path, "")) for flag in summaries]
+    if as_json:
+        write_json({"flags": [_serialize(flag, changes.get(flag.path)) for flag in summaries]}, out)
+        return
+    if not summaries:
+        example = path_text((*(group or ("shop",)), "nav"))
+        err.write(f"onevalue: there are no flags. To create one: onevalue flag {printable(example)} 10%\n")
+        return
+    rows = [_row(flag, changes.get(flag.path, {}), is_terminal=out.isatty()) for flag in summaries]
+    out.write(table(COLUMNS, rows))
+    problems = [f"{path_text(flag.path)}: {flag.problems[0]}" for flag in summaries if flag.problems]
+    err.writelines(f"onevalue: {printable(problem)}\n" for problem in problems[:PROBLEMS_SHOWN_MAX])
+    if len(problems) > PROBLEMS_SHOWN_MAX:
+        err.write(f"onevalue: {len(problems) - PROBLEMS_SHOWN_MAX} more flags have problems, which --json lists\n")
+
+
+def _last_changes_and_owners(nodes: Nodes) -> tuple[dict[Path, Document], dict[Path, str]]:
+    """Read the page's rows, which know each key's last write even beyond the history, and the schema's owners."""
+    changes: dict[Path, Document] = {}
+    owners: dict[Path, str] = {}
+    with suppress(ClientError, RemoteProtocolError):  # the list is useful without them
+        for group in document_of(nodes.read("/v1/page/keys")).get("groups", ()):
+            for row in group["rows"]:
+                path = tuple(row["names"])
+                owners[path] = row.get("owner", "")
+                if "by" not in row:
+                    continue
+                for key in (path, path[:-1]):  # a group that is almost a flag has a row for each field
+                    if key not in changes or row["by"]["time"] > changes[key]["time"]:
+                        changes[key] = row["by"]
+    return changes, owners
+
+
+def _serialize(flag: FlagSummary, change: Document | None) -> dict[str, object]:
+    return {
+        "name": flag.name,
+        "path": path_text(flag.path),
+        "state": flag.state.value,
+        "audience": flag.audience,
+        "description": flag.description,
+        "owner": flag.owner,
+        "problems": flag.problems,
+        "last_change": change and {field: change.get(field) for field in ("time", "author", "message")},
+    }
+
+
+def _row(flag: FlagSummary, change: Document, *, is_terminal: bool) -> tuple[str, ...]:
+    audience = flag.audience
+    if flag.state is FlagState.OFF and not audience.startswith("nobody"):
+        audience = "nobody" if audience == "everyone" else f"when on: {audience}"
+    description = flag.description
+    changed_at = change.get("time", 0)
+    changed = utc(changed_at)
+    if is_terminal:
+        audience = shortened(audience, TEXT_SHOWN_MAX)
+        description = shortened(description, TEXT_SHOWN_MAX)
+        changed = ago(time.time() - changed_at) if changed_at else "-"
+    texts = (path_text(flag.path), flag.state.value, audience, flag.owner, changed, change.get("author"), description)
+    return tuple(cell(text or None) for text in texts)
