@@ -8,7 +8,8 @@ from enum import Enum
 from typing import Any
 
 from onevalue.document.flag_audience import FlagAudience
-from onevalue.document.flag_export import Export, export
+from onevalue.document.flag_export import GROUP, Export, ExportedFlag, export
+from onevalue.document.near_misses import near_misses
 from onevalue.document.values import Value
 
 NAMES_MAX = 10_000  # maximum number of flag names that are cached, and for which a warning is logged
@@ -122,6 +123,12 @@ def _check_of(name: str, flags: Export) -> bool | FlagAudience | str:
         return f"is invalid: {flags.invalid[name]}" if name in flags.invalid else "does not exist"
     if flag.audience is not None:
         return flag.audience if flag.enabled else False
+    if flag.kind is GROUP and (mistakes := near_misses(flag.source, flag.path)):
+        return f"is not a flag: {mistakes[0]}"
+    return _static_value(flag)
+
+
+def _static_value(flag: ExportedFlag) -> bool | str:
     definition: Any = flag.definition
     match definition.get("targeting"):
         case _ if definition["state"] != "ENABLED":

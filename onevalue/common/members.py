@@ -104,7 +104,11 @@ def reported_version(tags: Mapping[str, str]) -> str | None:
 
 def runs_at_least(member: Member, release: tuple[int, int]) -> bool:
     """Return whether a member runs this release of OneValue, such as (0, 5), or a later one."""
-    found = re.match(r"([0-9]{1,9})\.([0-9]{1,9})", member.tags.get(VERSION_TAG, ""))
+    return is_at_least(member.tags.get(VERSION_TAG, ""), release)
+
+
+def is_at_least(version: str, release: tuple[int, int]) -> bool:
+    found = re.match(r"([0-9]{1,9})\.([0-9]{1,9})", version)
     return found is not None and (int(found[1]), int(found[2])) >= release
 
 

@@ -144,7 +144,8 @@ class Audience:
         if is_exclusion:
             yield f"percent belongs in {ENABLED_FOR}"
         elif percent is None:
-            yield 'percent must be from 0 to 100, as in 10 or "10%"'
+            written = f'"{shown(given)}"' if isinstance(given, str) and given else shown(given)
+            yield f'percent is {written}, but must be from 0 to 100, as in 10 or "10%"'
         else:
             self.percent = percent
 

@@ -1,14 +1,16 @@
 """Find the flags that this release reads differently from 0.4, so that an upgrade launches nothing unnoticed."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from onevalue.common.escaping import first_few
+from onevalue.common.problems import NAMED_MAX
 from onevalue.document.audience_spellings import DISABLED_FOR
 from onevalue.document.audiences import Audience
-from onevalue.document.flag_export import Export, ExportedFlag
+from onevalue.document.flag_export import Export, ExportedFlag, export
 from onevalue.document.flag_rules import shown
 from onevalue.document.flag_switch import describe
+from onevalue.document.values import Value
 
 NEW_FORMS_RELEASE = (0, 5)  # the first release that reads lists, single values, "10%" and `disabled_for`
 ENTRIES_SHOWN_MAX = 3
@@ -27,6 +29,35 @@ def changed_since_0_4(flags: Export) -> list[ChangedFlag]:
         if name == flag.name and differences:
             changed.append(ChangedFlag(name, "; ".join(differences)))
     return changed
+
+
+def misread_by_0_4(flags: Export) -> list[ExportedFlag]:
+    return [flag for name, flag in flags.named.items() if name == flag.name and new_forms(flag)]
+
+
+def newly_misread(flags: Export, before: Value) -> list[ExportedFlag]:
+    """Return the flags that release 0.4 misreads and that a write has changed, other than by turning them off."""
+    previous = export(before, flags).named  # it shares the flags that the write left alone
+    changed = []
+    for flag in misread_by_0_4(flags):
+        old = previous.get(flag.name)
+        if flag is old:
+            continue
+        if flag.enabled or old is None or new_forms(flag) != new_forms(old):
+            changed.append(flag)
+    return changed
+
+
+def about_older_members(older: Sequence[str], misread: Sequence[ExportedFlag]) -> list[str]:
+    """Return a warning that names the members and what they ignore, or none if either is empty."""
+    if not (older and misread):
+        return []
+    first, *others = misread
+    members = first_few(older, NAMED_MAX)
+    text = f"the older release on {members} ignores {new_forms(first)[0]} in flag {shown(first.name)}"
+    if others:
+        text += f", and parts of {first_few([shown(flag.name) for flag in others], NAMED_MAX)}"
+    return [f"{text}, so programs there get other results"]
 
 
 def new_forms(flag: ExportedFlag) -> list[str]:

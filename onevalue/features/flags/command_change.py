@@ -19,10 +19,12 @@ from onevalue.cli.writing import ATTEMPTS_MAX, Write, confirm_rollout_end, send_
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of
 from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError
+from onevalue.common.members import Status, is_at_least, reported_version
 from onevalue.document import flag_switch
 from onevalue.document.audience_spellings import DISABLED_FOR, ENABLED_FOR
 from onevalue.document.flag_export import ExportedFlag, Kind, export
 from onevalue.document.flag_switch import Entry
+from onevalue.document.flag_upgrade import NEW_FORMS_RELEASE, about_older_members, newly_misread
 from onevalue.document.near_misses import near_misses
 from onevalue.document.paths import ABSENT, Path, find, patch_at, patched, similar_path
 from onevalue.document.values import Value
@@ -59,13 +61,7 @@ def change(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO) 
         write = with_options(_planned_write(before, path, plan), options)
         prompt_key = json.dumps([old, before.state.stage is None])
         if prompt_key not in asked:
-            if plan.creation:
-                _confirm_creation(options, before, write, nodes, out, err)
-            elif plan.conversion:
-                _protect_overridden_lists(nodes, path, plan)
-            elif isinstance(old, bool) and not (options.for_s or options.force):
-                _protect_hidden_flag(nodes, path)
-            confirm_rollout_end(write, before, err)
+            _confirm(options, before, plan, write, nodes, out, err)
             asked.add(prompt_key)
         if options.to is False and not (attempts_left or plan.creation):  # a busy cluster must not block a kill switch
             write = replace(write, if_match=options.if_match)
@@ -74,6 +70,8 @@ def change(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO) 
                 write.dry_run(nodes)
                 before, write = _prepare_override(options, before, plan, nodes)
             written = send_and_report(write, before, nodes, out, err, as_json=options.json)
+            if options.exclude:
+                _warn_of_older_members(before, written, nodes, err)
             _report(options, before.value, written.value, out, err)
             break
         except ConditionFailedError:
@@ -187,6 +185,20 @@ def _write(before: Reading, path: Path, patch: Value, *, is_new: bool = False) -
     return Write(sent, patched(before.value, sent), method="PATCH", if_match=before.tag if is_conditional else None)
 
 
+def _confirm(
+    options: argparse.Namespace, before: Reading, plan: _Plan, write: Write, nodes: Nodes, out: TextIO, err: TextIO
+) -> None:
+    """Ask about the side effects of a write, or raise CommandError if it would disturb an override."""
+    path = options.path
+    if plan.creation:
+        _confirm_creation(options, before, write, nodes, out, err)
+    elif plan.conversion:
+        _protect_overridden_lists(nodes, path, plan)
+    elif isinstance(find(before.value, path), bool) and not (options.for_s or options.force):
+        _protect_hidden_flag(nodes, path)
+    confirm_rollout_end(write, before, err)
+
+
 def _confirm_creation(
     options: argparse.Namespace, before: Reading, write: Write, nodes: Nodes, out: TextIO, err: TextIO
 ) -> None:
@@ -216,6 +228,19 @@ def _protect_overridden_lists(nodes: Nodes, path: Path, plan: _Plan) -> None:
         overridden = tuple(override["names"])
         if find(plan.conversion, overridden[len(path) :]) is not ABSENT:
             raise CommandError(f"{key_name(overridden)} has an override, which this would make permanent. End it first")
+
+
+def _warn_of_older_members(before: Reading, written: Reading, nodes: Nodes, err: TextIO) -> None:
+    """Name the members that ignore an exclusion, unless the node has. It cannot if it is one, or serves no flags."""
+    older = []
+    with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
+        for member in document_of(nodes.read("/v1/members")).get("members", ()):
+            version = reported_version(member["tags"])
+            if member["status"] == Status.ALIVE.value and version and not is_at_least(version, NEW_FORMS_RELEASE):
+                older.append(member["name"])
+    for warning in about_older_members(sorted(older), newly_misread(export(written.value), before.value)):
+        if warning not in written.document.get("warnings", ()):
+            err.write(f"onevalue: written, but {printable(warning)}\n")
 
 
 def _report(options: argparse.Namespace, old: Value, new: Value, out: TextIO, err: TextIO) -> None:

@@ -26,8 +26,10 @@ def print_flags(flags: Export, group: Path, nodes: Nodes, out: TextIO, err: Text
         write_json({"flags": [_serialize(flag, changes.get(flag.path)) for flag in summaries]}, out)
         return
     if not summaries:
-        example = path_text((*(group or ("shop",)), "nav"))
-        err.write(f"onevalue: there are no flags. To create one: onevalue flag {printable(example)} 10%\n")
+        if group:
+            err.write(f"onevalue: {printable(path_text(group))} has no flags. `onevalue get` shows its keys\n")
+        else:
+            err.write("onevalue: there are no flags. To create one: onevalue flag .shop.nav 10%\n")
         return
     rows = [_row(flag, changes.get(flag.path, {}), is_terminal=out.isatty()) for flag in summaries]
     out.write(table(COLUMNS, rows))

@@ -5,14 +5,13 @@ from collections.abc import Iterator, Sequence
 
 from twisted.logger import Logger
 
-from onevalue.common.escaping import first_few
 from onevalue.common.logs import LimitedLog
 from onevalue.common.members import runs_at_least
 from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.document.flag_documents import flag_warnings
-from onevalue.document.flag_export import GROUP, Export, ExportedFlag, export, is_entry
+from onevalue.document.flag_export import GROUP, Export, export, is_entry
 from onevalue.document.flag_rules import shown
-from onevalue.document.flag_upgrade import NEW_FORMS_RELEASE, new_forms
+from onevalue.document.flag_upgrade import NEW_FORMS_RELEASE, about_older_members, misread_by_0_4, newly_misread
 from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value
 from onevalue.node.assembly import Parts
@@ -68,9 +67,7 @@ class FlagHealth:
         self._written = export(value, self._written)
         warnings = flag_warnings(value, self._written, before)
         if older := self._older_members():
-            previous = export(before, self._written).named  # which shares the flags that the write left alone
-            misread = [flag for flag in _misread_by_0_4(self._written) if _is_news(flag, previous.get(flag.name))]
-            warnings += _about_older_members(older, misread)
+            warnings += about_older_members(older, newly_misread(self._written, before))
         return warnings
 
     def _older_members(self) -> list[str]:
@@ -94,8 +91,8 @@ class FlagHealth:
         yield from _bounded([*_collisions(exported)], "rename or remove one of the two keys")
         if older := self._older_members():
             remedy = "upgrade them, or write such flags in object form and without disabled_for"
-            misread = [flag for flag in _misread_by_0_4(exported) if flag.enabled]
-            yield from (Problem(text, remedy) for text in _about_older_members(older, misread))
+            misread = [flag for flag in misread_by_0_4(exported) if flag.enabled]
+            yield from (Problem(text, remedy) for text in about_older_members(older, misread))
         if self._has_flagd:
             large = [f"flag {shown(name)} is too large for flagd's providers" for name in sorted(exported.oversized)]
             yield from _bounded(large, "shorten its segments or shared rules, or use them in fewer flags")
@@ -110,28 +107,6 @@ class FlagHealth:
                 f"programs on {self._store.host} request {', '.join(hidden[-NAMED_MAX:])}, but OFREP serves only .flags"
             )
             yield Problem(text, "move those keys into .flags, or remove .flags", here=True)
-
-
-def _misread_by_0_4(exported: Export) -> list[ExportedFlag]:
-    return [flag for name, flag in exported.named.items() if name == flag.name and new_forms(flag)]
-
-
-def _is_news(flag: ExportedFlag, previous: ExportedFlag | None) -> bool:
-    """Return whether a write has changed a flag that release 0.4 misreads, other than by turning it off."""
-    if flag is previous:
-        return False
-    return flag.enabled or previous is None or new_forms(flag) != new_forms(previous)
-
-
-def _about_older_members(older: Sequence[str], misread: Sequence[ExportedFlag]) -> Iterator[str]:
-    if not misread:
-        return
-    first, *others = misread
-    members = first_few(older, NAMED_MAX)
-    text = f"the older release on {members} ignores {new_forms(first)[0]} in flag {shown(first.name)}"
-    if others:
-        text += f", and parts of {first_few([shown(flag.name) for flag in others], NAMED_MAX)}"
-    yield f"{text}, so programs there get other results"
 
 
 def _invalid(exported: Export, value: Value) -> Iterator[str]:

@@ -59,6 +59,8 @@ class EnabledTests(TestCase):
     def test_anything_else_is_the_default_with_one_warning(self):
         shop = {"limit": 1, "rules": {**VARIANTS, "targeting": RULE}, "broken": {**VARIANTS, "defaultVariant": "no"}}
         reasons = {"limit": "not a boolean", "rules": "OpenFeature", "broken": "is invalid", "typo": "does not exist"}
+        shop["almost"] = {"enabled": True, "description": "Kill switch"}
+        reasons["almost"] = "enabled_for"
         for name, reason in reasons.items():
             flags = onevalue.FixedFlags({"shop": shop})
             with self.assertLogs("onevalue", logging.WARNING) as logs:

@@ -4,12 +4,15 @@ import json
 import shlex
 import subprocess
 import sys
+from dataclasses import replace
 
 from onevalue import FixedFlags
+from onevalue.common.members import HTTP_TAG, VERSION_TAG
 from onevalue.common.types import Generation
 from onevalue.document.flag_export import export
 from onevalue.store.state import EPOCH_SIZE, State
-from tests.support.command_in_memory import CommandTestCase
+from tests.support.command_in_memory import CommandTestCase, json_response
+from tests.support.fakes import make_member
 from tests.support.golden import check_wording
 from tests.support.page_node import ON_OFF, RULES, PageNode
 from tests.support.secured_node import ADMIN, SecuredNode
@@ -199,6 +202,22 @@ class EntryTests(FlagTestCase):
         assert not self.value_for("acme")
         assert "now neither" in self.flag(".shop.nav --remove users=acme")[1]
         assert self.value_for("acme")
+
+    def test_a_permanent_exclusion_outlasts_a_temporary_one(self):
+        self.hold({**NAV, "enabled_for": {"percent": 100}})
+        self.flag(".shop.nav --exclude users=acme --for 1h")
+        self.flag(".shop.nav --exclude users=eve")
+        self.node.clock.pump([0, 3601, 0])
+        assert (self.value_for("acme"), self.value_for("eve")) == (True, False)
+
+    def test_an_exclusion_names_older_members_once_at_any_node(self):
+        older = replace(make_member("n2"), tags={HTTP_TAG: "http:8080", VERSION_TAG: "0.4.0"})
+        for options in ([], ["--ofrep"]):
+            self.node = WebNode(options=options)
+            self.node.context.membership.set_members(replace(make_member("n1"), tags={VERSION_TAG: "0.5.0"}), older)
+            self.node.put(json.dumps({"shop": {"nav": NAV}}).encode())
+            self.script = {"GET /v1/fleet": [json_response(404, {})]}  # n2 would never respond to the poll
+            assert self.flag(".shop.nav --exclude users=acme")[1].count("older release on n2 ignores") == 1
 
     def test_only_the_changed_name_of_a_list_expires(self):
         self.hold(
