@@ -164,7 +164,7 @@ class DocumentTests(SynchronousTestCase):
             {"flags": {"sale": True, "limit": 10, "text": "x", "none": None}, "release": "v1", "metadata": []},
             {"test": {"state": "running", "variants": {"a": 50, "b": 50}}},
             {"flags": {"test": {"state": "enabled", "targeting": "eu"}, "other": {"variants": ["a", "b"]}}},
-            {"flags": {"checkout": {"enabled": True, "percent": 10}}},
+            {"flags": {"checkout": {"enabled": True, "retries": 10}}},
         ]
         for value in values:
             assert flag_warnings(value) == []
