@@ -1,6 +1,7 @@
 """Throughput of reads, flag evaluations and writes, compared with other servers."""
 
 import json
+import time
 from base64 import b64encode
 from collections.abc import Iterator
 from pathlib import Path
@@ -8,7 +9,7 @@ from pathlib import Path
 from tools.bench import peers
 from tools.bench.documents import ALL_RULES, LARGE, SMALL, describe
 from tools.bench.load import COUNTER, Load, Result, measure
-from tools.bench.processes import Server, cluster
+from tools.bench.processes import Server, cluster, until
 from tools.bench.tables import cell, table
 
 FLAG = "checkout.new-payment-options.v000"
@@ -125,9 +126,16 @@ def _patch_load(node: Server) -> Load:
 
 def _write_each_flag(node: Server, document: bytes) -> None:
     """Store a document as a year of edits would, so that each flag has a stamp of its own."""
+    until(lambda: _is_unchanged(node), "the last writes of the previous load")
     node.request("PUT", "/v1/value?force=true", b'{"counter": 0}')
     for name, flag in json.loads(document)["flags"].items():
         node.request("PATCH", "/v1/value", json.dumps({"flags": {name: flag}}).encode())
+
+
+def _is_unchanged(node: Server) -> bool:
+    before = node.request("GET", "/v1/value.json")
+    time.sleep(0.5)
+    return node.request("GET", "/v1/value.json") == before
 
 
 def _etcd_body(**fields: object) -> bytes:
