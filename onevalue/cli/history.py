@@ -1,11 +1,13 @@
 """The `history` subcommand: who wrote what, when and why."""
 
 import argparse
-from collections.abc import Sequence
-from itertools import pairwise
+import json
+from collections.abc import Iterable, Iterator
+from itertools import islice
 from typing import TextIO
 
 from onevalue.cli.changes import changes_by, credit, entry, others_in
+from onevalue.cli.history_pages import LIMIT_MAX, History
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.subcommand import (
     CommandError,
@@ -20,15 +22,15 @@ from onevalue.cli.subcommand import (
     utc,
     within,
 )
-from onevalue.cli.terminal import write_json
+from onevalue.cli.terminal import json_for
 from onevalue.client.nodes import Nodes
-from onevalue.client.responses import Document, Reading, document_of, reading_of
-from onevalue.common.errors import RemoteProtocolError
+from onevalue.client.responses import Reading
 from onevalue.document.paths import Path, path_text
-from onevalue.store.state import State
 from onevalue.store.transition import Transition
 
-LIMIT_MAX = 10_000  # maximum number of entries that a node returns
+LIMIT_DEFAULT = 100
+
+_TRUNCATED = "this node runs an older release, which sends only the newest 4 MiB of its history"
 
 
 def add_history_options(parser: argparse.ArgumentParser) -> None:
@@ -45,61 +47,52 @@ List the writes in the node's history, newest first: who wrote, when and why, an
     add_node_options(parser)
 
 
-def history(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    nodes = nodes_of(options)
-    path = options.path
-    limit = options.limit
-    if options.json and not path:
-        write_json(_newest(nodes, limit), out)
-        return Exit.DONE
-    enough = limit and min(limit + 1, LIMIT_MAX)  # one extra state, to diff the last entry against
-    document = _newest(nodes, LIMIT_MAX if path else enough)
-    listed = _changes_of(path, document)[:limit]
+def history(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    limit = options.limit or (LIMIT_MAX if options.path else LIMIT_DEFAULT)
+    pages = History(nodes_of(options), wanted=LIMIT_DEFAULT if options.path else limit)
+    listed = islice(_changes_of(options.path, pages), limit)
     if options.json:
-        write_json({**document, "history": [reading.document for reading, _ in listed]}, out)
+        _write_document((reading for reading, _ in listed), pages, out)
     elif out.isatty():
         out.writelines(entry(reading, changes_by(change, others_in(reading))) for reading, change in listed)
     else:
         out.write(_table(listed))
+    if pages.is_truncated:
+        err.write(f"onevalue: {_TRUNCATED}\n")
     return Exit.DONE
+
+
+def _write_document(readings: Iterator[Reading], pages: History, out: TextIO) -> None:
+    """Write the format of GET /v1/history. The entries are kept as text, which is far smaller than their values."""
+    entries = ", ".join(json_text(reading.document) for reading in readings)
+    end = ', "truncated": true}' if pages.is_truncated else "}"
+    text = f'{{"history": [{entries}], "history_max": {pages.history_max}{end}'
+    out.write(json_for(json.loads(text), out) if out.isatty() else f"{text}\n")
 
 
 def last_change(nodes: Nodes, path: Path) -> Reading:
     """Return the last write that changed a key. Raise CommandError if the node's history has none."""
-    return _changes_of(path, _newest(nodes, LIMIT_MAX))[0][0]
+    return next(_changes_of(path, History(nodes)))[0]
 
 
-def _changes_of(path: Path, document: Document) -> list[tuple[Reading, Transition]]:
-    entries = with_transitions(document)
-    listed = [(reading, change) for reading, change in entries if change.changes_key(path)]
-    if path and not listed:
+def _changes_of(path: Path, pages: History) -> Iterator[tuple[Reading, Transition]]:
+    """Yield the writes that changed a key. Raise CommandError at the end if there were none."""
+    is_found = False
+    oldest_count = 0
+    for reading, change in pages.transitions():
+        oldest_count = reading.state.count
+        if change.changes_key(path):
+            is_found = True
+            yield reading, change
+    if path and not is_found:
         name = printable(path_text(path))
-        is_partial = entries and entries[-1][0].state.count > 1
         older = ""
-        if is_partial:
-            older = f" in its last {len(entries)} states. For older changes: onevalue audit {name}"
+        if oldest_count > 1:
+            older = f" in its last {pages.length} states. For older changes: onevalue audit {name}"
         raise CommandError(f"no write in the node's history changed {name}{older}")
-    return listed
 
 
-def with_transitions(document: Document) -> list[tuple[Reading, Transition]]:
-    """Pair each history entry with the change since the newest known state of a lower generation."""
-    # States from a copied data directory come last, and have their own generations.
-    entries = [
-        ((reading.document.get("source") == "copy", reading.generation), reading) for reading in entries_in(document)
-    ]
-    largest: dict[tuple[bool, int], State] = {}  # within a generation, the winner is listed first
-    for place, reading in entries:
-        largest.setdefault(place, reading.state)
-    before = {newer: largest[older] for newer, older in pairwise(largest)}
-    return [(reading, Transition(before.get(place), reading.state)) for place, reading in entries]
-
-
-def _newest(nodes: Nodes, limit: int | None) -> Document:
-    return document_of(nodes.read("/v1/history" + ("" if limit is None else f"?limit={limit}")))
-
-
-def _table(listed: Sequence[tuple[Reading, Transition]]) -> str:
+def _table(listed: Iterable[tuple[Reading, Transition]]) -> str:
     rows = [
         (
             reading.tag,
@@ -118,17 +111,21 @@ def _table(listed: Sequence[tuple[Reading, Transition]]) -> str:
 
 def find_in_history(nodes: Nodes, wanted: str) -> Reading:
     """Return the history entry with this tag or generation. Raise CommandError if it is missing or ambiguous."""
-    newest = _newest(nodes, None)
-    entries = entries_in(newest)
-    kept = newest.get("history_max")
-    found = _matching(entries, wanted)
-    may_be_truncated = not found or found[-1] is entries[-1]  # another match may follow
-    if may_be_truncated and type(kept) is int and kept > len(entries):
-        entries = entries_in(_newest(nodes, kept))
-        found = _matching(entries, wanted)
+    generation = int(wanted.partition("-")[0])
+    pages = History(nodes) if wanted.isdigit() else History(nodes, generation)
+    found = []
+    elsewhere: set[str] = set()
+    for reading in pages.entries():
+        if wanted in {reading.tag, str(reading.generation)}:
+            found.append(reading)
+        elif found and reading.generation < generation:
+            break
+        elif wanted.isdigit():
+            elsewhere |= _concurrent_writers(reading, generation)
     if not found:
-        raise CommandError(f"the node's history has no state {wanted}; see `onevalue history --limit N`")
-    elsewhere = _written_elsewhere(entries, found[0]) if wanted.isdigit() else {}
+        advice = _TRUNCATED if pages.is_truncated else "see `onevalue history --limit N`"
+        raise CommandError(f"the node's history has no state {wanted}; {advice}")
+    elsewhere.discard(found[0].state.origin)
     if len(found) > 1 or elsewhere:
         candidates = [f"{reading.tag}  {utc(reading.state.time)}  {credit(reading.state)}" for reading in found]
         candidates += [f"a write on {host}: see `onevalue history` there" for host in sorted(elsewhere)]
@@ -138,29 +135,16 @@ def find_in_history(nodes: Nodes, wanted: str) -> Reading:
     return found[0]
 
 
-def _matching(entries: Sequence[Reading], wanted: str) -> list[Reading]:
-    return [reading for reading in entries if wanted in {reading.tag, str(reading.generation)}]
-
-
-def _written_elsewhere(entries: Sequence[Reading], found: Reading) -> set[str]:
-    """Return the hosts that made a concurrent write with the same generation as the history entries found.
+def _concurrent_writers(reading: Reading, generation: int) -> set[str]:
+    """Return the hosts that made a write with this generation, according to a later merge.
 
     This node never held the states of those writes, but the merges in its history record who changed each key.
     """
-    hosts: set[str] = set()
-    for reading in entries:
-        changes = reading.document.get("changes") or ()
-        numbers = [change.get("generation", 0) for change in changes]  # missing in older releases
-        if reading.generation > found.generation and numbers and min(numbers) <= found.generation <= max(numbers):
-            hosts |= {printable(str(change.get("origin"))) for change in changes}
-    return hosts - {found.state.origin}
-
-
-def entries_in(document: Document, name: str = "history") -> list[Reading]:
-    entries = document.get(name)
-    if not isinstance(entries, list):
-        raise RemoteProtocolError("invalid response: the history is missing")
-    return [reading_of(item) for item in entries]
+    changes = reading.document.get("changes") or ()
+    numbers = [change.get("generation", 0) for change in changes]  # missing in older releases
+    if reading.generation > generation and numbers and min(numbers) <= generation <= max(numbers):
+        return {printable(str(change.get("origin"))) for change in changes}
+    return set()
 
 
 HISTORY = Subcommand(add_history_options, history)

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from onevalue.cli.changes import changes_by, others_in
-from onevalue.cli.history import LIMIT_MAX, entries_in
+from onevalue.cli.history_pages import LIMIT_MAX, History, entries_in
 from onevalue.cli.program_runner import STOP_TIME_MAX_S, EndedError, Program, environment, handling, stop_signals
 from onevalue.cli.subcommand import UsageError, json_text, shortened
 from onevalue.client.event_stream import StateFollower
@@ -166,9 +166,9 @@ class OwnWrites:
         self._cursor.save(_key(write.reading))
 
     def _begin(self) -> Sequence[Reading]:
-        entries = self._read(LIMIT_MAX)
-        keys = [_key(entry) for entry in entries]
         last = self._cursor.last
+        entries = self._read(LIMIT_MAX, lambda entry: last is None or _key(entry) == last)
+        keys = [_key(entry) for entry in entries]
         if last is None:
             self._cursor.save(keys[0] if keys else ("", 0.0))
             self._mark_seen(entries)
@@ -184,13 +184,24 @@ class OwnWrites:
         """Fetch the newest history entries, going back as far as the first entry that has already been seen."""
         limit = LIMIT_MIN
         while True:
-            entries = self._read(limit)
-            if limit == LIMIT_MAX or len(entries) < limit or any(_key(entry) in self._seen for entry in entries):
+            entries = self._read(limit, self._is_seen)
+            if limit == LIMIT_MAX or len(entries) < limit or any(map(self._is_seen, entries)):
                 return entries
             limit = min(8 * limit, LIMIT_MAX)
 
-    def _read(self, limit: int) -> Sequence[Reading]:
-        entries = entries_in(document_of(self._nodes.read(f"/v1/history?limit={limit}")))
+    def _is_seen(self, entry: Reading) -> bool:
+        return _key(entry) in self._seen
+
+    def _read(self, limit: int, is_far_enough: Callable[[Reading], bool]) -> Sequence[Reading]:
+        """Fetch the newest entries. If they do not fit one response, continue until one is far enough back."""
+        document = document_of(self._nodes.read(f"/v1/history?limit={limit}"))
+        entries = entries_in(document)
+        if document.get("truncated") and not any(map(is_far_enough, entries)):
+            entries = []
+            for entry in History(self._nodes).entries():
+                entries.append(entry)
+                if is_far_enough(entry):
+                    break
         return [entry for entry in entries if entry.document.get("source") != "copy"]
 
     def _mark_seen(self, entries: Sequence[Reading]) -> None:

@@ -11,7 +11,8 @@ from typing import TextIO
 
 from onevalue.cli.assignments import patch_of
 from onevalue.cli.changes import brief, credit, diff
-from onevalue.cli.history import entries_in, find_in_history, last_change
+from onevalue.cli.history import find_in_history, last_change
+from onevalue.cli.history_pages import entries_in
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.prompts import confirm
 from onevalue.cli.subcommand import (

@@ -40,9 +40,9 @@ from onevalue.replication.sync_messages import (
     state_fields,
 )
 from onevalue.store.journal.journal import Journal
-from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HistoryEntry
-from onevalue.store.state import State
-from onevalue.store.undo import state_before, states_with_overrides
+from onevalue.store.journal.records import HistoryEntry
+from onevalue.store.state import State, generation_of
+from onevalue.store.undo import WINDOW_LENGTH, state_before, states_with_overrides
 
 
 def quiet_client(
@@ -212,7 +212,8 @@ def handle_sync_request(
         return encoded, signer.sign_response(nonce, encoded)
 
     if isinstance(sync_message.before, str) and outcome.refused is None:
-        return journal.history(HISTORY_MAX_LIMIT).addBoth(_state_before, sync_message.before).addCallback(encode)
+        reading = journal.history(WINDOW_LENGTH, generation_of(sync_message.before))
+        return reading.addBoth(_state_before, sync_message.before).addCallback(encode)
     if not sync_message.confirm or outcome.refused is not None or journal.problem is not None:
         return succeed(encode())
     # Respond after a failure too, but without `durable`.

@@ -9,10 +9,11 @@ instead reverts what the history shows for that tag: everything that the other s
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import pairwise
 
-from onevalue.common.errors import OneValueError
+from onevalue.common.errors import OneValueError, RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.document.diffs import Difference, MergeConflictError, differences, merged
 from onevalue.document.paths import ABSENT, Path, find, path_text
@@ -31,6 +32,7 @@ from onevalue.store.store import Source, Store
 
 CANDIDATES_MAX = 10  # the most states that an error suggests as alternatives
 ANY_VALUE = "0" * 16  # a wildcard for the hash in a tag, when the value is unknown
+WINDOW_LENGTH = 16  # enough history entries for a write and its predecessor, each with its concurrent states
 QUERIES_MAX = 10  # The most queries to other members for one undo. Each may take as long as an exchange.
 
 
@@ -108,6 +110,9 @@ class Undo:
             JournalError: the history cannot be read.
         """
         entries = await self._journal.history(HISTORY_MAX_LIMIT)
+        if tag is not None:
+            with suppress(RemoteProtocolError):  # a malformed tag is just as unknown as any other
+                entries += await self._older(entries, generation_of(tag))
         current = self._store.current
         # A state that has just arrived may not be in the journal yet.
         history = [current, *(state for state in states_with_overrides(entries) if state != current)]
@@ -125,9 +130,18 @@ class Undo:
                 raise UnknownStateError(f"the history of this node has no state {tag}; ask the node that wrote it")
             write = found
             before = await self._before(found, history)
-        return self._reversal(current, write, before, history)
+        return await self._reversal(current, write, before, history)
 
-    def _reversal(self, current: State, write: State, before: State, history: Sequence[State]) -> Reversal:
+    async def _older(self, newest: Sequence[HistoryEntry], generation: int) -> list[HistoryEntry]:
+        """Return the entries up to a generation that `newest` lacks. A read of large values ends early."""
+        known = {entry.state.tag for entry in newest}
+        window = await self._journal.history(WINDOW_LENGTH, generation)
+        return [entry for entry in window if entry.state.tag not in known]
+
+    async def _states_until(self, generation: int, limit: int = WINDOW_LENGTH) -> list[State]:
+        return states_with_overrides(await self._journal.history(limit, generation))
+
+    async def _reversal(self, current: State, write: State, before: State, history: Sequence[State]) -> Reversal:
         is_layered = changes_overrides(before, write, current)
         old, new, now = (Layers.of(state) if is_layered else Layers(state.value) for state in (before, write, current))
         untouched = {} if is_layered else _untouched(differences(before.value, write.value), current.value)
@@ -139,11 +153,30 @@ class Undo:
             raise CannotUndoError(f"{what} was changed again after {write.tag}", history, untouched) from None
         if layers.overrides == now.overrides and is_same(layers.permanent, now.permanent):
             raise CannotUndoError(f"change {write.tag} has already been reverted or overwritten", history)
-        for path in changed_registers(now.permanent, layers.permanent):
-            if _is_reasserted(path, write, history):
-                who = current.view.stamp(path).author or "someone"
-                raise CannotUndoError(f"{who} wrote {path_text(path)} again after {write.tag}", history, untouched)
+        path = await self._reasserted_key(changed_registers(now.permanent, layers.permanent), write, current)
+        if path is not None:
+            who = current.view.stamp(path).author or "someone"
+            raise CannotUndoError(f"{who} wrote {path_text(path)} again after {write.tag}", history, untouched)
         return Reversal(current, write, before, layers.visible, layers if is_layered else None)
+
+    async def _reasserted_key(self, paths: Iterable[Path], write: State, current: State) -> Path | None:
+        """Return one of these keys that a later write has named without changing it.
+
+        A write that changed the key back has undone the one before it, so writes can be undone in reverse order.
+        Neither a rollback counts, nor rewriting a document that is a single value: some programs do that every minute.
+        """
+        by_generation: dict[int, list[Path]] = {}
+        for path in paths:
+            stamp = current.view.stamp(path)
+            if path and stamp.writer and stamp.generation > write.generation and not stamp.clock:
+                by_generation.setdefault(stamp.generation, []).append(path)
+        for generation, named in by_generation.items():
+            earlier = await self._states_until(generation - 1)
+            before = max((state for state in earlier if state.generation > write.generation), default=write)
+            for path in named:
+                if register_text(before.view.permanent, path) == register_text(current.view.permanent, path):
+                    return path
+        return None
 
     async def _newest_change(self, current: State, history: Sequence[State]) -> Reversal:
         context = context_of(current)
@@ -174,6 +207,8 @@ class Undo:
         largest = _largest(history)
         write = current
         for _ in range(QUERIES_MAX):
+            if write.count - 1 not in largest:
+                largest = _largest(await self._states_until(write.generation, HISTORY_MAX_LIMIT))
             # Some programs rewrite the same value every minute. Skip such writes without querying their origin.
             while (older := largest.get(write.count - 1)) is not None and _is_no_change(older, write, current):
                 write = older
@@ -195,6 +230,7 @@ class Undo:
 
     async def _find_before(self, origin: str, tag: str, history: Sequence[State]) -> State | None:
         before = None if origin == self._name else await self._ask(origin, tag)
+        history = [*history, *await self._states_until(generation_of(tag))]
         if before is None:
             return state_before(history, tag)
         own = next((state for state in history if state == before), before)
@@ -252,19 +288,6 @@ def _incoming_merge(
             ):
                 return (state if entry is None else entry.state.changed(context=state.context)), before
     return None
-
-
-def _is_reasserted(path: Path, write: State, history: Sequence[State]) -> bool:
-    """Return whether a later write has named a key without changing it.
-
-    A write that changed the key back has undone the one before it, so writes can be undone in reverse order. Neither a
-    rollback counts, nor rewriting a document that is a single value: some programs do that every minute.
-    """
-    stamp = history[0].view.stamp(path)
-    if not (path and stamp.writer and stamp.generation > write.generation) or stamp.clock:
-        return False
-    before = max((state for state in history if write.generation < state.generation < stamp.generation), default=write)
-    return register_text(before.view.permanent, path) == register_text(history[0].view.permanent, path)
 
 
 def _is_no_change(before: State, write: State, current: State) -> bool:

@@ -204,7 +204,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             "List the states that this node has accepted, newest first",
             response("the newest states", ref("History")),
             (503,),
-            parameters=("limit",),
+            parameters=("limit", "max_generation"),
         ),
         Route(
             "GET /v1/members",

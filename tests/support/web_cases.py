@@ -13,7 +13,7 @@ from tests.support.web_node import Response, WebNode, Wire
 
 
 class FullJournal(MemoryJournal):
-    def history(self, limit: int) -> Deferred[list[HistoryEntry]]:  # noqa: ARG002  # as above
+    def history(self, *_: object) -> Deferred[list[HistoryEntry]]:
         return fail(JournalError("/d/journal.sqlite: the disk has not answered for 10 s"))
 
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, fleet_of
-from onevalue.cli.history import LIMIT_MAX, entries_in, with_transitions
+from onevalue.cli.history_pages import History
 from onevalue.cli.subcommand import CommandError, printable
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of, reading
@@ -103,43 +103,44 @@ def _out_of_contact(why: str) -> CommandError:
 
 def untouched(nodes: Nodes, live: Live, paths: Collection[Path]) -> tuple[list[Path], bool]:
     """Return those keys that no state in the node's history changes, and whether that history has every write."""
-    states = [live.reading.state]
+    current = live.reading.state
+    counts = {current.count}
+    found = {path: json_at(current.value, path) for path in paths}
     with suppress(ClientError, RemoteProtocolError):
-        history = document_of(nodes.read(f"/v1/history?limit={LIMIT_MAX}"))
-        states += [entry.state for entry in entries_in(history)]
-    counts = {state.count for state in states}
-    values = [state.value for state in states]
-    if 0 not in counts:
-        values.append({})  # or else the first write set every key
-    found = [path for path in paths if len({json_at(value, path) for value in values}) == 1]
-    return found, len(counts - {0}) == max(counts)
+        for entry in History(nodes).entries():
+            counts.add(entry.state.count)
+            found = {path: text for path, text in found.items() if json_at(entry.value, path) == text}
+            if not found:
+                break
+    if 0 not in counts:  # or else the first write set every key
+        found = {path: text for path, text in found.items() if json_at({}, path) == text}
+    return list(found), len(counts - {0}) == max(counts)
 
 
 def last_writes(nodes: Nodes, paths: Collection[Path]) -> dict[Path, SetBy]:
     """Return who last changed each of these keys, as far as the node's history says."""
     found: dict[Path, SetBy] = {}
-    for query in ("", f"?limit={LIMIT_MAX}"):  # the recent entries are usually enough
-        if len(found) < len(paths):
-            with suppress(ClientError, RemoteProtocolError):  # the plan is valid without authors
-                found = _last_writes(nodes, query, paths)
-    return found
-
-
-def _last_writes(nodes: Nodes, query: str, paths: Collection[Path]) -> dict[Path, SetBy]:
-    entries = with_transitions(document_of(nodes.read(f"/v1/history{query}")))
-    messages = {(entry.state.origin, entry.generation): entry.state.message for entry, _ in entries}
-    found: dict[Path, SetBy] = {}
-    for entry, transition in entries:
-        state = entry.state
-        if state.count == 0:  # nobody wrote it
-            continue
-        for path in paths:
-            if path not in found and transition.changes_key(path):
+    merged: dict[Path, tuple[str, int]] = {}  # the origin and generation of each write that arrived in a later state
+    messages: dict[tuple[str, int], str] = {}
+    if not paths:
+        return found
+    with suppress(ClientError, RemoteProtocolError):  # the plan is valid without authors
+        for entry, transition in History(nodes).transitions():
+            state = entry.state
+            messages[state.origin, state.generation] = state.message
+            for path in paths:
+                if path in found or not state.count or not transition.changes_key(path):
+                    continue
                 found[path] = SetBy(state.author or state.origin, state.time, state.message)
                 for other in entry.document.get("changes") or ():  # a merge, or a write that this node missed
                     if overlaps([path_of(other["path"])], [path]):
-                        message = messages.get((other["origin"], other.get("generation")), "")
-                        found[path] = SetBy(other["author"] or other["origin"], other["time"], message)
+                        found[path] = SetBy(other["author"] or other["origin"], other["time"], "")
+                        merged[path] = other["origin"], other.get("generation", state.generation)
+            has_all_messages = all(generation > state.generation for _, generation in merged.values())
+            if len(found) == len(paths) and has_all_messages:
+                break
+    for path, write in merged.items():
+        found[path] = SetBy(found[path].author, found[path].time, messages.get(write, ""))
     return found
 
 

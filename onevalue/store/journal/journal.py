@@ -232,14 +232,13 @@ class Journal:
             return succeed(None)
         return self._waiters.add(state) if self.refusal is None else fail(JournalError(self.refusal))
 
-    def history(self, limit: int) -> Deferred[list[HistoryEntry]]:
+    def history(self, limit: int, max_generation: int | None = None) -> Deferred[list[HistoryEntry]]:
         """Read the newest accepted states, newest first: at most `limit`, or HISTORY_READ_SIZE_MAX bytes of values.
 
         Fail with JournalError if too many reads are waiting, the file is unreadable, or the disk stalls for STALL_S.
         """
-        return self.read(
-            lambda connection: sqlite_tables.read_history(connection, max(0, min(limit, self.history_max)))
-        )
+        limit = max(0, min(limit, self.history_max))
+        return self.read(lambda connection: sqlite_tables.read_history(connection, limit, max_generation))
 
     def read(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
         """Run a function on the SQLite connection in the journal's thread. The Deferred can fail as `history` does."""

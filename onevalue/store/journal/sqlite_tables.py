@@ -2,7 +2,7 @@
 
 import sqlite3
 from collections.abc import Sequence
-from contextlib import closing, suppress
+from contextlib import suppress
 
 from onevalue.store.journal.records import (
     HISTORY_READ_SIZE_MAX,
@@ -75,10 +75,10 @@ def _read_changed(connection: sqlite3.Connection) -> State | None:
     return None
 
 
-def read_history(connection: sqlite3.Connection, limit: int) -> list[HistoryEntry]:
+def read_history(connection: sqlite3.Connection, limit: int, max_generation: int | None = None) -> list[HistoryEntry]:
     """Return the newest accepted states, newest first: at most `limit`, or HISTORY_READ_SIZE_MAX bytes of values.
 
-    Damaged entries are left out.
+    With `max_generation`, skip the later states, except those of a copied journal. Damaged entries are left out.
     """
     credit_of = credits_in(connection)
     changes_of = changes_in(connection)
@@ -87,18 +87,31 @@ def read_history(connection: sqlite3.Connection, limit: int) -> list[HistoryEntr
     size = 0
     is_copy = has_table(connection, "copied")
     copied = connection.execute("SELECT coalesce(max(last), 0) FROM copied").fetchone()[0] if is_copy else 0
-    query = "SELECT id, source, generation, value, origin, time, tag FROM history ORDER BY id DESC LIMIT ?"
-    with closing(connection.execute(query, (limit,))) as rows:  # an open cursor would block checkpoints
-        for number, source, *row in rows:
-            with suppress(sqlite3.DatabaseError, ValueError):
-                arrived_by = Source.COPY if number <= copied else Source(source)
-                state = state_in(row)
-                entries.append(HistoryEntry(credit_of(state), arrived_by, changes_of(state) or {}, layers_of(state)))
-            size += len(str(row[1]).encode())
-            if size >= HISTORY_READ_SIZE_MAX:
-                break
+    query = "SELECT source, generation, value, origin, time, tag FROM history WHERE id = ?"
+    for number in _history_ids(connection, limit, max_generation, copied):
+        [(source, *row)] = connection.execute(query, (number,))
+        with suppress(sqlite3.DatabaseError, ValueError):
+            arrived_by = Source.COPY if number <= copied else Source(source)
+            state = state_in(row)
+            entries.append(HistoryEntry(credit_of(state), arrived_by, changes_of(state) or {}, layers_of(state)))
+        size += len(str(row[1]).encode())
+        if size >= HISTORY_READ_SIZE_MAX:
+            break
     # Gossip may have delivered a newer write before the voters confirmed a local one.
     return sorted(entries, key=lambda entry: (entry.source is not Source.COPY, entry.state.generation), reverse=True)
+
+
+def _history_ids(connection: sqlite3.Connection, limit: int, max_generation: int | None, copied: int) -> list[int]:
+    """Select the rows by id, so that SQLite never sorts their values. `copied` is the last id of a copied journal."""
+    if max_generation is None:
+        rows = connection.execute("SELECT id FROM history ORDER BY id DESC LIMIT ?", (limit,))
+    else:
+        rows = connection.execute(
+            "SELECT id FROM history WHERE generation <= :generation OR id <= :copied"
+            " ORDER BY id > :copied DESC, generation DESC, id DESC LIMIT :limit",
+            {"generation": max_generation, "copied": copied, "limit": limit},
+        )
+    return [number for (number,) in rows]
 
 
 def write_tables(connection: sqlite3.Connection, transaction: Transaction, history_max: int) -> None:

@@ -81,6 +81,7 @@ PARAMETERS: Mapping[str, tuple[str, Part, str]] = {
     ),
     "tag": ("query", TEXT, "the write to undo; default: the last one that changed the value"),
     "limit": ("query", number(1, HISTORY_MAX_LIMIT, default=HISTORY_LIMIT_DEFAULT), "maximum number of states"),
+    "max_generation": ("query", GENERATION, "skip later states, to continue a truncated response"),
     "rtt_from": ("query", TEXT, "the member from which round trips are estimated; default: this node"),
     "If-Match": ("header", _CONDITION, "only if the current tag is one of these; * for any"),
     "If-None-Match": ("header", _CONDITION, "only if the current tag is none of these; * for any"),

@@ -80,7 +80,7 @@ class HistoryTests(CommandTestCase):
         self.serve_history(written(4, 2))
         _, out, _ = self.run_("history", "--limit", "1", "--json")
         assert json.loads(out) == {"history": [written(4, 2)], "history_max": 9}
-        assert [request.path for _, request, _ in self.asked] == ["/v1/history?limit=2", "/v1/history?limit=1"]
+        assert [request.path.partition("&")[0] for _, request, _ in self.asked] == ["/v1/history?limit=4"] * 2
 
     def test_missing_writes_are_pointed_out(self) -> None:
         self.serve_history(written(9, 1), written(6, 5), written(5, 4), written(5, 3))
@@ -105,7 +105,6 @@ class HistoryTests(CommandTestCase):
             self.serve_history(*entries)
             _, out, _ = self.run_("history", ".flags.checkout", "--json", *options)
             assert [each.get("message", "") for each in json.loads(out)["history"]] == messages
-            assert self.asked[-1][1].path == "/v1/history?limit=10000"
         self.serve_history(*entries)
         assert self.at_terminal("history", ".flags.checkout")[1].splitlines()[1] == "    .flags.checkout: true -> false"
         self.serve_history(*entries)

@@ -71,8 +71,8 @@ class UndoTests(PromptTestCase):
 
     def test_an_ambiguous_generation_undoes_nothing(self) -> None:
         one, other = ({**state_json(2, each), "source": "set"} for each in (7, 8))
-        pages = [[state_json(3, 9), one], [state_json(3, 9), one, other]]
-        self.script["GET /v1/history"] = [json_response(200, {"history": each, "history_max": 9}) for each in pages]
+        pages = [{"history": [state_json(3, 9), one], "truncated": True}, {"history": [one, other]}]
+        self.script["GET /v1/history"] = [json_response(200, page) for page in pages]
         status, _, err = self.run_("undo", "2", "--yes")
         assert (status, self.node.store.current.generation) == (1, 2)
         assert "several writes have generation 2. Nothing was written" in err

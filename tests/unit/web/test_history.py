@@ -34,7 +34,7 @@ class ReadJournal(MemoryJournal):
         self.waits = False
         self.waiting: list[Deferred[list[HistoryEntry]]] = []
 
-    def history(self, limit: int) -> Deferred[list[HistoryEntry]]:
+    def history(self, limit: int, _max_generation: int | None = None) -> Deferred[list[HistoryEntry]]:
         self.limits.append(limit)
         if not self.waits:
             return succeed(self.entries[:limit])

@@ -1,0 +1,102 @@
+"""Read a node's history of any length. A response holds 4 MiB at most, which is 64 versions of a large document."""
+
+from collections.abc import Iterator
+from itertools import groupby
+
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, Reading, document_of, reading_of
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.types import Generation
+from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.transition import Transition
+
+LIMIT_MAX = 10_000  # maximum number of entries that a node returns
+WANTED_DEFAULT = 100  # the recent entries are usually enough
+LOOKAHEAD = 3  # further entries, to find the predecessor of the last one
+
+RESTORED = "restored the backup"  # in the message of every restore
+
+_NO_KEYS = State(Generation(0), {})
+
+
+class History:
+    """One pass over the history, newest first. It requests each page when it is needed, and keeps none.
+
+    Args:
+        wanted: how many entries the caller probably needs.
+
+    Attributes:
+        history_max: the number of states that the node keeps; 0 before the first page.
+        length: the number of entries so far.
+        is_truncated: whether the node has older entries that it cannot send, because it runs a release before 0.5.
+    """
+
+    def __init__(self, nodes: Nodes, max_generation: int = GENERATION_MAX, wanted: int = WANTED_DEFAULT) -> None:
+        self.history_max = 0
+        self.length = 0
+        self.is_truncated = False
+        self._nodes = nodes
+        self._wanted = wanted
+        self._max_generation = min(max_generation, GENERATION_MAX)
+
+    def entries(self) -> Iterator[Reading]:
+        for page in self._pages():
+            for entry in page:
+                self.length += 1
+                yield entry
+
+    def transitions(self) -> Iterator[tuple[Reading, Transition]]:
+        """Pair each entry with the change since the newest known state of a lower generation."""
+        newer: list[Reading] = []
+        for _, group in groupby(self.entries(), _place):
+            older = list(group)  # within a generation, the winner is listed first
+            yield from ((entry, Transition(older[0].state, entry.state)) for entry in newer)
+            newer = older
+        for entry in newer:
+            yield entry, Transition(_NO_KEYS if self._is_restore(entry) else None, entry.state)
+
+    def _is_restore(self, oldest: Reading) -> bool:
+        """Return whether the oldest entry filled an empty node, although it is not the cluster's first write."""
+        is_first = not self.is_truncated and self.length < self.history_max
+        return is_first and RESTORED in oldest.state.message
+
+    def _pages(self) -> Iterator[list[Reading]]:
+        limit = min(self._wanted + LOOKAHEAD, LIMIT_MAX)
+        bound = self._max_generation
+        is_first = True
+        while True:
+            document = document_of(self._nodes.read(f"/v1/history?limit={limit}&max_generation={bound}"))
+            received = entries_in(document)
+            # An older node ignores the bound, and so repeats its newest entries.
+            page = [entry for entry in received if entry.generation <= bound or _is_copy(entry)]
+            kept = document.get("history_max")
+            self.history_max = kept if type(kept) is int else 0
+            is_full = bool(document.get("truncated")) or LIMIT_MAX > limit <= len(received)
+            lowest = page[-1].generation if page else bound
+            is_stuck = not page or _is_copy(page[-1]) or lowest == bound
+            if not is_full or (is_stuck and not is_first):
+                self.is_truncated = is_full
+                yield page
+                return
+            if not is_stuck:
+                # The page may end within a generation, so the next one begins with that generation.
+                yield [entry for entry in page if entry.generation > lowest]
+                bound = lowest
+            limit = LIMIT_MAX
+            is_first = False
+
+
+def _is_copy(entry: Reading) -> bool:
+    return entry.document.get("source") == "copy"
+
+
+def _place(entry: Reading) -> tuple[bool, int]:
+    """States from a copied data directory come last, and have their own generations."""
+    return _is_copy(entry), entry.generation
+
+
+def entries_in(document: Document, name: str = "history") -> list[Reading]:
+    entries = document.get(name)
+    if not isinstance(entries, list):
+        raise RemoteProtocolError("invalid response: the history is missing")
+    return [reading_of(item) for item in entries]
