@@ -14,6 +14,10 @@ def is_flip(old: bytes, new: bytes) -> bool:
     return any(old in pair and new in pair for pair in _PAIRS)
 
 
+def is_off(text: bytes) -> bool:
+    return any(text == off for _, off in _PAIRS)
+
+
 def switched_off(text: bytes) -> bytes:
     """Return canonical JSON with all switches in their longer position."""
     for on, off in _PAIRS:

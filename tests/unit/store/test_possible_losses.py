@@ -1,5 +1,6 @@
 """A merge that cannot list what it overwrote says so, until someone dismisses it."""
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -7,12 +8,20 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
-from onevalue.store.crdt.causal import CONFLICTS_MAX, POSSIBLE_LOSSES_MAX, TOMBSTONES_MAX, WRITERS_MAX, CausalContext
+from onevalue.store.crdt.causal import (
+    CONFLICTS_MAX,
+    POSSIBLE_LOSSES_MAX,
+    RULES,
+    TOMBSTONES_MAX,
+    WRITERS_MAX,
+    CausalContext,
+)
 from onevalue.store.crdt.causal_parser import context_from_json
 from onevalue.store.crdt.local_writes import Intent, after_expiry, apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.state import State, context_of, with_context
 from tests.support import writes
+from tests.support.releases import PREVIOUS, module_of
 
 
 def write(base, host, keys, time=1.0):
@@ -35,6 +44,35 @@ def after_many_writers(state):
 
 EMPTY = with_context(State(Generation(0), {}))
 FIRST = write(EMPTY, "n0", {"a": 0, "b": 0})
+
+
+class SwitchTests(SynchronousTestCase):
+    """A kill switch is the oldest of more lost writes than are listed."""
+
+    def setUp(self):
+        first = write(FIRST, "n0", {"checkout": True})
+        self.loser = write(write(first, "n1", {"checkout": False}), "n1", numbered(40, 1))
+        self.winner = write(first, "n2", {"checkout": "yes", **numbered(40, 2)}, time=9.0)
+
+    def test_the_switch_is_listed(self):
+        conflicts = context_of(merge(self.loser, self.winner)).conflicts
+        assert len(conflicts) == CONFLICTS_MAX
+        assert [conflict.text for conflict in conflicts if conflict.path == ("checkout",)] == [b"false"]
+
+    def test_a_member_of_the_previous_release_converges(self):
+        older_merge = module_of(PREVIOUS, "store.crdt.merging").merge
+        older_parse = module_of(PREVIOUS, "store.state").state_from_json
+
+        def for_older(state):
+            return older_parse(json.loads(state.json_for(RULES)))
+
+        ours = merge(self.loser, self.winner)
+        theirs = older_merge(for_older(self.winner), for_older(self.loser))
+        for _ in range(2):
+            ours = merge(ours, writes.received(theirs))
+            theirs = older_merge(theirs, for_older(ours))
+        assert ours.json_for(RULES) == theirs.json_for(RULES)
+        assert context_of(ours).possibly_lost
 
 
 class ReportedTests(SynchronousTestCase):
