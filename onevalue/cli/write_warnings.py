@@ -12,7 +12,7 @@ from onevalue.cli.prompts import confirm
 from onevalue.cli.value_arguments import key_name, type_name
 from onevalue.document.diffs import Difference, differences, within_lists
 from onevalue.document.json_patch import is_json_patch
-from onevalue.document.paths import ABSENT, Path, find, similar_path
+from onevalue.document.paths import ABSENT, Path, find, is_in_other_group, similar_path
 from onevalue.document.values import Value
 from onevalue.store.crdt.registers import leaves
 
@@ -90,7 +90,9 @@ def key_warnings(keys: Mapping[Path, Value], before: Value, *, new_keys: bool) -
 def _similar(path: Path, keys: Mapping[Path, Value], before: Value) -> Path | None:
     """Return the stored key that a new one resembles, unless the write sets that key too, as a renaming does."""
     similar = similar_path(before, path)
-    return None if similar in keys else similar
+    if similar is None or similar in keys or is_in_other_group(path, similar):
+        return None
+    return similar
 
 
 def warn_of_types(old: Value, new: Value, done: str, err: TextIO, notes: TextIO | None = None) -> None:

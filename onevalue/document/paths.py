@@ -129,6 +129,13 @@ def similar_path(value: Value, path: Path) -> Path | None:
     return _under_other_parent(names, keys) or found
 
 
+def is_in_other_group(path: Path, similar: Path) -> bool:
+    """Return whether two keys lie in unrelated top-level objects, as `.shop.banner` and `.ads.banner` do."""
+    if len(path) < 2 or len(similar) < 2 or path[0] in similar or similar[0] in path:
+        return False
+    return _closest(path[0], [similar[0]]) is None and _folded("".join(path)) != _folded("".join(similar))
+
+
 def _follow_closest(value: Value, names: Path) -> Path:
     """Follow the closest name at each level, as far as there is one."""
     found: Path = ()

@@ -95,7 +95,7 @@ class KeyHistoryTests(ShopTestCase):
 
     def test_the_oldest_entry_of_a_truncated_history_is_not_blamed(self):
         history = [state_json(generation, VALUE | {"n": generation}) for generation in (91, 90)]
-        self.script["GET /v1/history"] = [json_response(200, {"history": history, "truncated": True})]
+        self.script["GET /v1/history"] = [json_response(200, {"history": history, "truncated": True})] * 2
         status, out, err = self.run_("history", ".shop.checkout")
         assert (status, out, "onevalue audit .shop.checkout" in err) == (1, "", True)
 
@@ -126,3 +126,17 @@ class KeyHistoryTests(ShopTestCase):
 
     def test_undo_of_a_key_without_changes_fails(self):
         assert (self.undo(".nothing"), self.value) == (1, VALUE)
+
+
+class OtherTeamTests(CommandTestCase):
+    def setUp(self):
+        super().setUp()
+        self.run_("set", '{"shop": {"checkout": true}, "ads": {"banner": true}}')
+
+    def test_a_key_of_another_team_is_no_typo(self):
+        for path in (".shop.banner", ".search.checkout"):
+            assert "similar" not in self.run_("set", f"{path}=false")[2]
+
+    def test_a_misspelt_or_missing_team_is(self):
+        for path in (".shpo.checkout", ".banner"):
+            assert "similar" in self.run_("set", f"{path}=false")[2]
