@@ -8,12 +8,13 @@ import json
 import os
 import re
 from codecs import BOM_UTF8
-from collections.abc import Callable, Iterable
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from hashlib import sha256
 from itertools import chain
 from pathlib import Path
 from tempfile import mkstemp
+from typing import BinaryIO
 
 from onevalue.cli.subcommand import CommandError
 from onevalue.client.responses import RESPONSE_SIZE_MAX, Document
@@ -23,7 +24,24 @@ VERSION = 1
 LINE_SIZE_MAX = 4 * RESPONSE_SIZE_MAX
 """Each line comes from one response. The number of lines is unbounded, because they are streamed."""
 
+_EXPORT_FIELDS: dict[str, tuple[type, ...]] = {
+    "cluster_name": (str,),
+    "time": (int, float),
+    "state": (dict,),
+    "deadlines": (dict,),
+    "tokens": (dict,),
+}
 _START = re.compile(rb'\{"onevalue_backup": ([0-9]{1,9}),')
+
+
+def backup_lines(export: Document, records: Iterable[Document]) -> Iterator[str]:
+    """Yield the lines of a backup, which are ASCII."""
+    checksum = sha256()
+    for record in chain([{"onevalue_backup": VERSION, **export}], records):
+        line = json.dumps(record)
+        checksum.update(line.encode())
+        yield f"{line}\n"
+    yield f"{_last_line(checksum.hexdigest()).decode()}\n"
 
 
 def write_backup(path: Path, export: Document, records: Iterable[Document]) -> None:
@@ -31,15 +49,10 @@ def write_backup(path: Path, export: Document, records: Iterable[Document]) -> N
     if path.exists() and not (path.is_file() and (not path.stat().st_size or _is_backup(path))):
         raise CommandError(f"{path} exists and is not a backup. Choose another name, or remove it")
     path = path.resolve()
-    checksum = sha256()
     descriptor, temporary = mkstemp(prefix=f".{path.name}.", dir=path.parent)
     try:
-        with open(descriptor, "wb") as file:  # noqa: PTH123  # not a path
-            for record in chain([{"onevalue_backup": VERSION, **export}], records):
-                line = json.dumps(record).encode()
-                checksum.update(line)
-                file.write(line + b"\n")
-            file.write(_last_line(checksum.hexdigest()) + b"\n")
+        with open(descriptor, "w", encoding="ascii", newline="") as file:  # noqa: PTH123  # not a path
+            file.writelines(backup_lines(export, records))
             file.flush()
             os.fsync(descriptor)
         Path(temporary).replace(path)
@@ -54,20 +67,62 @@ def write_backup(path: Path, export: Document, records: Iterable[Document]) -> N
 def read_backup(path: Path, receive: Callable[[bytes], object] = len) -> tuple[Document, list[Document]]:
     """Return the export and the gaps of an intact backup. `receive` gets each later line before that is verified."""
     with path.open("rb") as file:
-        lines = filter(None, (line.strip() for line in iter(lambda: file.readline(LINE_SIZE_MAX), b"")))
-        first = last = next(lines, b"").removeprefix(BOM_UTF8)
-        if (start := _START.match(first)) is None:
-            raise CommandError(f"{path} is not a file of `onevalue backup`, or was compressed or converted since")
-        if int(start[1]) > VERSION:
-            raise CommandError(f"{path} has format {int(start[1])}, which needs a newer release of OneValue")
+        lines = _lines_of(file)
+        first = last = _first_line(path, lines)
         checksum = sha256(first)
         for line in lines:
             if line.startswith(b'{"sha256"') and line == _last_line(checksum.hexdigest()) and not any(lines):
-                return json.loads(first), json.loads(last)["gaps"]
+                with reporting_malformed(path):
+                    return _export_in(first), list(json.loads(last)["gaps"])
             checksum.update(line)
             last = line
             receive(line + b"\n")
     raise CommandError(f"{path} is truncated or was edited: its checksum is missing or wrong. Use another copy")
+
+
+def earlier_export(path: Path) -> Document | None:
+    """Return the export of the backup at this path, unverified; None if there is none, or nothing of it is readable."""
+    if not (path.is_file() and _is_backup(path)):
+        return None
+    with path.open("rb") as file:
+        first = _first_line(path, _lines_of(file))
+    with suppress(CommandError), reporting_malformed(path):
+        return _export_in(first)
+    return None
+
+
+@contextmanager
+def reporting_malformed(path: Path) -> Iterator[None]:
+    """Raise CommandError if a record lacks a field, or has a wrong type. A checksum does not show who made a file."""
+    try:
+        yield
+    except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError) as error:
+        why = f"the field {error} is missing" if isinstance(error, KeyError) else "a record is malformed"
+        raise CommandError(f"{path} was not written by `onevalue backup`: {why}. Use another copy") from None
+
+
+def _lines_of(file: BinaryIO) -> Iterator[bytes]:
+    lines = iter(lambda: file.readline(LINE_SIZE_MAX), b"")
+    return filter(None, (line.strip() for line in lines))
+
+
+def _first_line(path: Path, lines: Iterator[bytes]) -> bytes:
+    first = next(lines, b"").removeprefix(BOM_UTF8)
+    start = _START.match(first)
+    if start is None:
+        raise CommandError(f"{path} is not a file of `onevalue backup`, or was compressed or converted since")
+    if int(start[1]) > VERSION:
+        raise CommandError(f"{path} has format {int(start[1])}, which needs a newer release of OneValue")
+    return first
+
+
+def _export_in(line: bytes) -> Document:
+    export: Document = json.loads(line)
+    for name, kind in _EXPORT_FIELDS.items():
+        if not isinstance(export[name], kind):
+            raise TypeError(name)
+    json.dumps({"state": export})  # nesting that can just be parsed may be too deep to be sent
+    return export
 
 
 def _is_backup(path: Path) -> bool:

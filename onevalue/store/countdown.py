@@ -83,6 +83,12 @@ class Countdown:
             self._due |= earlier
             self.on_change()
 
+    def expect(self, remainders: Remainders) -> None:
+        """Remember the remaining times of timers that the next write will add."""
+        now = self._seconds()
+        expected = [(name, now + max(0.0, left_s)) for name, left_s in remainders.items()]
+        self._others = dict([*self._others.items(), *expected][-max(ENDED_MAX, len(expected)) :])
+
     def _rounded_up_s(self, due: float) -> float:
         return ceil(max(0.0, due - self._seconds()) * 1000) / 1000
 

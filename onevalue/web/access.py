@@ -83,7 +83,7 @@ class Access:
             ProblemError: 401 for an invalid token, even if anonymous reads are allowed.
         """
         if self.is_anonymous(request) and request.requestHeaders.hasHeader(b"Authorization"):
-            raise _unauthorized(Right.WRITE, sent_one=True)
+            raise self._unauthorized(Right.WRITE, sent_one=True)
         return self.authorizer_of(request) if self.may_write(request) else None
 
     def scope_of(self, request: IRequest) -> Authorizer | None:
@@ -110,12 +110,25 @@ class Access:
         right = None if bearer is None else tokens.right_of(bearer)
         if right is None:
             sent = request.requestHeaders.getRawHeaders(b"Authorization", [])
-            raise _unauthorized(need, sent_one=bearer is not None or len(sent) > 1)
+            raise self._unauthorized(need, sent_one=bearer is not None or len(sent) > 1)
         if not tokens.permits(right, need):
             raise self._forbidden(request, "this token is read-only; use a write token")
         if level is Level.ADMIN and self.authorizer_of(request) is not None:
             detail = "this token may only read and write the value; use a write token from the token file"
             raise self._forbidden(request, detail)
+
+    def _unauthorized(self, need: Right, *, sent_one: bool) -> ProblemError:
+        """Return the 401 error. Its challenge has an error code only if the request had a token (RFC 6750, 3.1)."""
+        if not sent_one:
+            detail = f"a {need.value} token is required: send the header Authorization: Bearer TOKEN"
+            return ProblemError(401, detail, {"WWW-Authenticate": REALM})
+        detail = "unknown, expired or revoked token; ask an administrator for a new one"
+        if not (self._issued or self.history):
+            detail = (
+                "unknown token, and this node knows no scoped tokens. If the cluster has lost its data, an"
+                " administrator brings them back with `onevalue restore FILE`. Otherwise ask for a new token"
+            )
+        return ProblemError(401, detail, {"WWW-Authenticate": f'{REALM}, error="invalid_token"'})
 
     def _forbidden(self, request: IRequest, detail: str) -> ProblemError:
         if (issued := self._issued.get(_digest_of(request))) is not None:
@@ -164,15 +177,6 @@ def _bearer_in(sent: Sequence[bytes]) -> bytes | None:
 def _digest_of(request: IRequest) -> bytes:
     bearer = _bearer_of(request)
     return b"" if bearer is None else digest_of(bearer)
-
-
-def _unauthorized(need: Right, *, sent_one: bool) -> ProblemError:
-    """Return the 401 error. Its challenge has an error code only if the request had a token (RFC 6750, 3.1)."""
-    if sent_one:
-        detail = "unknown, expired or revoked token; ask an administrator for a new one"
-        return ProblemError(401, detail, {"WWW-Authenticate": f'{REALM}, error="invalid_token"'})
-    detail = f"a {need.value} token is required: send the header Authorization: Bearer TOKEN"
-    return ProblemError(401, detail, {"WWW-Authenticate": REALM})
 
 
 def http_exposure(http: HttpAddress, tokens: Tokens | None, *, nodes_sign: bool) -> list[str]:

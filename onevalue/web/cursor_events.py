@@ -69,6 +69,10 @@ class Cursors:
         """Count a cursor towards CURSORS_SIZE_MAX while the result is referenced. Equal cursors share one."""
         return self._held.setdefault(cursor.text, _Lease(cursor))
 
+    def ahead(self) -> list[Cursor]:
+        """Return the distinct cursors of the connected programs that have writes which this node lacks."""
+        return [lease.cursor for lease in self._held.values()]
+
     def _require_room(self, cursor: Cursor) -> None:
         if len(cursor.text) <= SMALL_CURSOR_SIZE or cursor.text in self._held:
             return

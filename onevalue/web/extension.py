@@ -10,6 +10,7 @@ from onevalue.common.metrics import ClientFigures
 from onevalue.document.values import Value
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Served, Traffic
+from onevalue.web.cursor_events import Cursors
 from onevalue.web.openapi.builders import Description
 from onevalue.web.router import Level, Route
 from onevalue.web.views.stale_switches import StaleSwitches
@@ -25,6 +26,7 @@ class HttpParts:
     """The parts of the HTTP service that the routes of a feature may use."""
 
     watchers: Watchers
+    cursors: Cursors
     writes: Writes
     traffic: Traffic
     served: Served

@@ -89,11 +89,12 @@ def make_site(
     traffic = Traffic(connections_max=connections_max, watchers_max=connections_max * WATCHERS_PERCENT_MAX // 100)
     served = Served()
     error_log = ErrorLog(reactor, traffic)
+    cursors = Cursors(context.wall_clock)
     watchers = Watchers(
         reactor,
         context.store,
         context.programs,
-        Cursors(context.wall_clock),
+        cursors,
         traffic,
         lambda: gatherResults([extension.written() for extension in extensions], consumeErrors=True),
         lambda: context.replicator.learning or (context.expects_others and not context.store.current.count),
@@ -105,6 +106,7 @@ def make_site(
     calls = FeatureCallRoutes(context.signer, context.clock, calls_of(extensions))
     http = HttpParts(
         watchers=watchers,
+        cursors=cursors,
         writes=writes,
         traffic=traffic,
         served=served,

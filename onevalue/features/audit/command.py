@@ -11,7 +11,7 @@ from tempfile import TemporaryFile
 from typing import TextIO
 from urllib.parse import urlencode
 
-from onevalue.cli.backup_file import read_backup
+from onevalue.cli.backup_file import read_backup, reporting_malformed
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.subcommand import (
     CommandError,
@@ -141,8 +141,11 @@ def _from_backup(options: argparse.Namespace, out: TextIO) -> tuple[int, Iterabl
         gaps = read_backup(options.backup, lines.write)[1]
         lines.seek(0)
         entries = (record for record in map(json.loads, lines) if "event" in record and query.selects(record))
-        count = _print(islice(entries, options.limit), out, as_json=options.json)
-    return count, [gap for gap in gaps if (gap["until"] or TIME_MAX_S) >= since], ""
+        with reporting_malformed(options.backup):
+            gaps = [gap for gap in gaps if (gap["until"] or TIME_MAX_S) >= since]
+            list(_gap_lines(gaps))  # they are printed later, where a malformed one would not be reported
+            count = _print(islice(entries, options.limit), out, as_json=options.json)
+    return count, gaps, ""
 
 
 def _gap_lines(gaps: Iterable[Document]) -> Iterator[str]:

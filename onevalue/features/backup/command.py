@@ -6,32 +6,42 @@ import sys
 import zlib
 from base64 import b64encode
 from collections.abc import Iterator
+from pathlib import Path
 from typing import TextIO
 from urllib.parse import urlencode
 
-from onevalue.cli.backup_file import read_backup, write_backup
+from onevalue.cli.backup_file import backup_lines, earlier_export, read_backup, write_backup
 from onevalue.cli.changes import change_lines, diff
+from onevalue.cli.history_pages import RESTORED
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.prompts import confirm
-from onevalue.cli.subcommand import CommandError, Exit, Subcommand, path_in, printable, utc
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, path_in, printable, utc
 from onevalue.cli.terminal import write_json
 from onevalue.cli.writing import add_message_option, author
 from onevalue.client.responses import Document, Reading, Response, document_of, reading_of
 from onevalue.document.diffs import differences
+from onevalue.features.backup.succession import why_not_successor
+from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
 
 TOKENS_PER_REQUEST = 50
+STANDARD_OUTPUT = "-"
 
 
 def add_backup_options(parser: argparse.ArgumentParser) -> None:
     parser.description = """\
 Save the value, its overrides, the scoped tokens and the audit trail in one private file. For administrators.
 
-  onevalue backup prod.backup     then see `onevalue restore` and `onevalue audit --backup`"""
-    parser.add_argument("file", type=path_in, metavar="FILE", help="the backup to create or replace")
+  onevalue backup prod.backup     then see `onevalue restore` and `onevalue audit --backup`
+  onevalue backup - | gzip        write it to standard output"""
+    parser.add_argument("file", metavar="FILE", help="the backup to create or replace; - for standard output")
+    parser.add_argument("--force", action="store_true", help="replace FILE even if it has writes that the node lacks")
     add_node_options(parser)
 
 
 def backup(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    is_piped = options.file == STANDARD_OUTPUT
+    if is_piped and out.isatty():
+        raise UsageError("a backup is not written to a terminal. Specify a file, or pipe the output to a program")
     nodes = nodes_of(options, writes=True)
     gaps: dict[tuple[str, str], Document] = {}
     export = _document(nodes.read("/v1/backup"))
@@ -45,18 +55,34 @@ def backup(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
             cursor = page["next"]
         yield {"gaps": [*gaps.values()]}
 
-    try:
-        write_backup(options.file, export, records())
-    except OSError as error:
-        raise CommandError(f"cannot write {options.file}: {error.strerror}. An earlier backup is unchanged") from None
-    if options.json:
-        write_json({"generation": export["state"]["generation"], "gaps": [*gaps.values()]}, out)
+    if is_piped:
+        out.writelines(backup_lines(export, records()))
+        out.flush()
     else:
-        out.write(f"saved generation {export['state']['generation']} to {options.file}\n")
+        _save(path_in(options.file), export, records(), force=options.force)
+    summary = err if is_piped else out
+    generation = export["state"]["generation"]
+    if options.json:
+        write_json({"generation": generation, "gaps": [*gaps.values()]}, summary)
+    else:
+        summary.write(f"saved generation {generation} to {'standard output' if is_piped else path_in(options.file)}\n")
     for gap in gaps.values():
         what = "writes" if gap["reason"] in {"down", "unreachable"} else "audit entries"
         err.write(f"onevalue: the backup may lack {what}: {printable(gap['text'])}\n")
     return Exit.DONE
+
+
+def _save(path: Path, export: Document, records: Iterator[Document], *, force: bool) -> None:
+    try:
+        earlier = None if force else earlier_export(path)
+        if earlier is not None and (loss := why_not_successor(earlier, export)):
+            raise CommandError(
+                f"{path} was not replaced: {loss}. If the cluster has lost its data, run `onevalue restore {path}`."
+                " Otherwise choose another name, or add --force"
+            )
+        write_backup(path, export, records)
+    except OSError as error:
+        raise CommandError(f"cannot write {path}: {error.strerror}. An earlier backup is unchanged") from None
 
 
 def add_restore_options(parser: argparse.ArgumentParser) -> None:
@@ -75,7 +101,10 @@ def restore(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     nodes = nodes_of(options, writes=True)
     export = read_backup(options.file)[0]
     name = f"the backup of {utc(export['time'])}"
-    message = options.message or f"restored {name}"
+    message = f"{RESTORED} of {utc(export['time'])}"
+    if options.message:
+        room_size = MESSAGE_SIZE_MAX - len(message) - len(" ()")
+        message = f"{shortened(options.message, room_size)} ({message})"
     path = f"/v1/backup?{urlencode({'author': author(), 'message': message})}"
     requests = _restore_requests(export, overwrite=options.overwrite)
 

@@ -7,7 +7,7 @@ from base64 import b64decode
 from twisted.web.iweb import IRequest
 
 from onevalue.document.values import TEXT_SIZE_MAX
-from onevalue.features.backup.plan import notes_on, plan_restore
+from onevalue.features.backup.plan import notes_on, notes_on_programs, plan_restore
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
@@ -19,6 +19,7 @@ from onevalue.store.crdt.causal import RULES
 from onevalue.store.state import State, context_of, state_from_json
 from onevalue.store.store import Condition
 from onevalue.store.write_options import WriteOptions
+from onevalue.web.cursor_events import Cursors
 from onevalue.web.openapi.builders import FLAG, OBJECT, TEXT, Description, fields, listed, mapped, record
 from onevalue.web.openapi.components import CREDIT, response
 from onevalue.web.requests import Body
@@ -31,12 +32,13 @@ _FIELDS = {"cluster_name": TEXT, "state": TEXT, "tag": TEXT, "tokens": mapped(TE
 
 def feature(_config: NodeConfig, _world: World, parts: Parts) -> Feature:
     description = Description(schemas={"RestoreRequest": fields({}, _FIELDS)})
-    return Feature(routes=lambda *_: _routes(BackupRoutes(parts)), description=lambda: description)
+    return Feature(routes=lambda _, http: _routes(BackupRoutes(parts, http.cursors)), description=lambda: description)
 
 
 class BackupRoutes:
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: Parts, cursors: Cursors) -> None:
         self._parts = parts
+        self._cursors = cursors
 
     def export_backup(self, request: IRequest) -> bytes:
         parts = self._parts
@@ -87,16 +89,19 @@ class BackupRoutes:
         plan = plan_restore(base, saved, left_s, now, overwrite=body.optional("overwrite", (bool,), False))
         result = base
         writer = parts.writer.dry_run() if dry_run else parts.writer
+        known = {*map(timer_id, context_of(base).timers)}
+        returning_s = {name: seconds for name, seconds in left_s.items() if name not in known}
+        if not dry_run:
+            # A new timer starts at its full TTL, so the shorter times must be on disk no later than the write.
+            parts.countdown.expect(returning_s)
+            parts.journal.save_countdown(parts.countdown.encoded())
+        program_cursors = self._cursors.ahead()
         if plan.writes:
             options = WriteOptions(Condition.of(base.tag), client.author, client.message, force=True)
             result = await writer.derive(lambda _: plan.draft, options, plan.intent)
         if not dry_run and not base.count:
             parts.programs.note_rebuild()
-        if not dry_run:  # a new timer starts at its full TTL. Peers adopt the shorter time when they sync
-            known = {*map(timer_id, context_of(base).timers)}
-            parts.countdown.shorten({name: seconds for name, seconds in left_s.items() if name not in known})
-            parts.journal.save_countdown(parts.countdown.encoded())
-        notes = [*notes_on(base, saved, result, left_s)]
+        notes = [*notes_on_programs(program_cursors, saved, result), *notes_on(base, saved, result, left_s)]
         current = {**base.to_json(), "tag": base.tag}
         return {"current": current, "value": result.value, "saved": plan.saved, "writes": plan.writes, "notes": notes}
 

@@ -5,7 +5,7 @@ later write, whenever the host that has that write returns. One write on top of 
 That write stamps no key, unless it overwrites later changes.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from math import ceil
 from typing import NamedTuple
 
@@ -14,12 +14,13 @@ from onevalue.common.types import Generation
 from onevalue.document.paths import path_text
 from onevalue.document.values import Value, is_same
 from onevalue.store.countdown import timer_id
+from onevalue.store.crdt.cursor import Cursor
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.crdt.merging import merge
 from onevalue.store.crdt.overrides import Layers, ttl_note
 from onevalue.store.crdt.stamps import TICK_S, Override
 from onevalue.store.crdt.undo_layers import UNWRITTEN
-from onevalue.store.state import State, context_of
+from onevalue.store.state import EPOCH_SIZE, State, context_of
 
 
 class Plan(NamedTuple):
@@ -77,6 +78,19 @@ def _keeping_later_changes(base: State, start: State, live: frozenset[Override])
 def _renewed(override: Override, left_s: Mapping[str, float]) -> Override:
     for_s = float(ceil(left_s[timer_id(override.timer)]))
     return override._replace(stamp=UNWRITTEN, until=for_s, for_s=for_s)
+
+
+def notes_on_programs(cursors: Iterable[Cursor], saved: State, result: State) -> Iterator[str]:
+    """Warn if connected programs hold writes from after the backup, which the restore takes from them."""
+    backed_up = Cursor.of(saved)
+    restored = Cursor.of(result)
+    ahead = [cursor for cursor in cursors if cursor.is_comparable(backed_up) and not cursor.is_covered_by(restored)]
+    if ahead:
+        newest = max(last for cursor in ahead for last in cursor.context.versions.values()) % EPOCH_SIZE
+        yield (
+            f"the backup is older than what this node's programs hold (generation {saved.count}, against {newest})."
+            " They lose the later changes, so a switch that was turned off since the backup turns on"
+        )
 
 
 def notes_on(base: State, saved: State, result: State, left_s: Mapping[str, float]) -> Iterator[str]:

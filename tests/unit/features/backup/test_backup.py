@@ -3,6 +3,7 @@
 import json
 import random
 import stat
+from hashlib import sha256
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -16,7 +17,7 @@ from onevalue.store.crdt.stamp_table import StampTable
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Source
-from tests.support.command_in_memory import CommandTestCase, json_response
+from tests.support.command_in_memory import CommandTestCase, Terminal, json_response
 from tests.support.fakes import make_member
 from tests.support.followers import connect, start_stream
 from tests.support.secured_node import ADMIN, READER, SecuredNode
@@ -298,3 +299,122 @@ class RestoreTests(BackupTestCase):
             assert (self.value["shop"]["checkout"], self.node.store.current.view.permanent) == (False, VALUE)
             assert [*self.node.registry.export().values()].count("revoked") == 1
             assert "INC-412" in self.ok("audit", ".shop.checkout", "--backup", file)
+
+
+class StandardOutputTests(BackupTestCase):
+    def test_a_piped_backup_can_be_restored(self):
+        status, out, err = self.run_("backup", "-")
+        assert (status, err.splitlines()[0]) == (0, "saved generation 1 to standard output")
+        assert not Path("-").exists()
+        self.file.write_text(out)
+        self.rebuild()
+        self.ok("restore", self.file)
+        assert self.value == VALUE
+
+    def test_a_backup_that_fails_midway_has_no_checksum(self):
+        self.script = {"GET /v1/audit": [json_response(503, {})]}
+        status, out, _ = self.run_("backup", "-")
+        self.file.write_text(out)
+        assert (status, "truncated" in self.fails("restore", self.file)) == (1, True)
+
+    def test_a_terminal_gets_no_backup(self):
+        assert self.run_("backup", "-", out=Terminal())[:2] == (2, "")
+
+
+class ReplacementTests(BackupTestCase):
+    def setUp(self):
+        super().setUp()
+        self.ok("backup", self.file)
+        self.good = self.file.read_bytes()
+
+    def test_a_later_backup_replaces_an_earlier_one(self):
+        self.ok("set", ".rps=11")
+        assert "generation 2" in self.ok("backup", self.file)
+
+    def test_a_cluster_that_lost_its_data_does_not_replace_the_last_good_backup(self):
+        self.rebuild()
+        for number in range(3):  # the generation passes that of the backup
+            self.ok("set", f".release={number}")
+            assert "onevalue restore" in self.fails("backup", self.file)
+        assert self.file.read_bytes() == self.good
+
+    def test_the_restored_cluster_replaces_it(self):
+        self.rebuild()
+        self.ok("set", ".release=1")
+        self.ok("restore", self.file, "--yes")
+        self.ok("backup", self.file)
+
+    def test_another_cluster_replaces_it_only_by_force(self):
+        self.rebuild(cluster_name="staging")
+        self.ok("set", ".release=1")
+        assert "another cluster" in self.fails("backup", self.file)
+        self.ok("backup", self.file, "--force")
+        assert self.file.read_bytes() != self.good
+
+
+class AfterLossTests(BackupTestCase):
+    def test_a_scoped_token_is_advised_of_a_restore(self):
+        self.environ["ONEVALUE_TOKEN"] = self.node.create("shop", write=[".shop"])
+        self.rebuild()
+        assert "onevalue restore" in self.fails("set", ".shop.checkout=false")
+
+    def notes_with_a_connected_program(self):
+        follower = StateFollower()
+        self.node.context.access.tokens = None
+        connect(follower, self.node)
+        self.rebuild()
+        self.node.context.access.tokens = None
+        start_stream(follower, self.node)
+        self.node.clock.pump([0.01] * 10)
+        return self.ok("restore", self.file)
+
+    def test_the_plan_says_that_programs_hold_later_writes(self):
+        self.ok("backup", self.file)
+        self.ok("set", ".shop.checkout=false")
+        assert (
+            "older than what this node's programs hold (generation 1, against 2)"
+            in self.notes_with_a_connected_program()
+        )
+
+    def test_programs_that_hold_the_backup_cause_no_such_note(self):
+        self.ok("backup", self.file)
+        assert "older than" not in self.notes_with_a_connected_program()
+
+    def test_an_overrides_time_is_on_disk_no_later_than_the_restore(self):
+        self.ok("set", ".rps=5", "--for", "1h")
+        self.ok("backup", self.file)
+        self.rebuild(after_s=3000)
+        saved = []
+        self.node.journal.save_countdown = saved.append
+        saved_before_write = []
+        self.node.store.observe(lambda _: saved_before_write.extend(saved))
+        self.ok("restore", self.file)
+        [left_s] = json.loads(saved_before_write[0]).values()
+        assert 500 < left_s < 620
+
+
+class HistoryTests(BackupTestCase):
+    def test_the_history_of_a_key_has_the_restore_that_created_it(self):
+        self.ok("set", ".rps=11")
+        self.ok("backup", self.file)
+        self.rebuild()
+        self.ok("restore", self.file, "-m", "INC-9")
+        assert "INC-9 (restored the backup" in self.ok("history", ".shop.checkout")
+
+
+class MalformedFileTests(BackupTestCase):
+    def test_a_right_checksum_does_not_make_a_file_trusted(self):
+        self.ok("backup", self.file)
+        export, entry, *_, gaps, _ = self.file.read_bytes().splitlines()
+        deep = b"[" * 100_000 + b"]" * 100_000
+        without = [json.dumps({**json.loads(export), name: None}).encode() for name in ("state", "time", "tokens")]
+        bad_exports = [b'{"onevalue_backup": 1, "x": 1}', export[:-1] + b', "x": ' + deep + b"}", export[:-1], *without]
+        cases = [([first, entry, gaps], ["restore", "audit --backup"]) for first in bad_exports]
+        cases += [([export, entry], ["restore", "audit --backup"])]
+        bad_records = [[b'{"event": "set"}', gaps], [deep, gaps], [b"7", gaps], [entry, b'{"gaps": [{"until": null}]}']]
+        cases += [([export, *records], ["audit --backup"]) for records in bad_records]
+        for lines, commands in cases:
+            checksum = json.dumps({"sha256": sha256(b"".join(lines)).hexdigest()}).encode()
+            self.file.write_bytes(b"\n".join([*lines, checksum]))
+            for words in commands:
+                assert "was not written by `onevalue backup`" in self.fails(*words.split(), self.file)
