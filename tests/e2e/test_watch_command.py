@@ -116,6 +116,21 @@ async def test_watch_terminates_the_whole_process_group_of_a_run(sandbox: Sandbo
         over.set()
 
 
+@ensure_deferred
+async def test_the_sandbox_ends_a_watch_and_its_run_that_a_test_leaves(sandbox: Sandbox) -> None:
+    node = await sandbox.node("n").start()
+    watching = Command(node.url, sandbox.directory, "watch", "--exec", "sh", "-c", "echo $$; exec sleep 600")
+
+    async def has_begun() -> bool:
+        return bool(watching.lines)
+
+    await eventually(has_begun, 30, "the run has begun")
+    await sandbox.close()
+    assert not watching.running
+    with pytest.raises(ProcessLookupError):
+        os.kill(int(watching.lines[0]), 0)
+
+
 SLOW_DISK = """
 import os, time
 import onevalue.node.value_file as value_file

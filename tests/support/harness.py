@@ -18,7 +18,7 @@ from twisted.internet.utils import getProcessOutputAndValue
 from twisted.web.client import Agent, HTTPConnectionPool
 
 from tests.support.every_option import every_option
-from tests.support.processes import OUTPUT_SHOWN, Forked, Process, Program, forker
+from tests.support.processes import OUTPUT_SHOWN, Forked, Process, Program, end_spawned, forker
 from tests.support.waiting import PATIENCE, eventually, reactor
 from tools.loopback import reserve_address
 
@@ -292,6 +292,7 @@ class Sandbox:
         for each in self._all:
             if each.process is not None:
                 await each.process.kill()
+        await end_spawned()
 
     def report(self) -> str:
         parts = [f"--- {each.name} ({each.host})\n{each.output[-OUTPUT_SHOWN:]}" for each in self._all]

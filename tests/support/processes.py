@@ -16,6 +16,7 @@ from tests.support.prepared import ERRORS_SUFFIX, STATUS_SUFFIX, Forker
 from tests.support.waiting import POLL_S, HopelessError, eventually, reactor
 
 ENV = "/usr/bin/env"
+TERMINATE_TIME_MAX_S = 5.0
 OUTPUT_SHOWN = 6000
 """How many trailing characters of a program's output are shown in messages."""
 
@@ -84,6 +85,7 @@ class Process(Program, ProcessProtocol):
         # Given a `path`, Twisted would fork the large test process instead of using posix_spawn.
         words = ["env", "-C", str(directory), *command]
         self.pid = reactor.spawnProcess(self, ENV, words, env=environ, usePTY=terminal).pid
+        _spawned.append(self)
 
     def outReceived(self, data: bytes) -> None:
         self.output += data.decode("utf-8", "replace")
@@ -93,6 +95,22 @@ class Process(Program, ProcessProtocol):
     def processEnded(self, reason: Failure) -> None:
         value: Any = reason.value
         self.status = value.exitCode if value.exitCode is not None else -value.signal
+
+
+_spawned: list[Process] = []
+
+
+async def end_spawned() -> None:
+    """End the processes that a test has left, as it does if it fails. SIGTERM lets them end their own children."""
+    left = [process for process in _spawned if process.running]
+    _spawned.clear()
+    for process in left:
+        process.signal("TERM")
+        process.signal("CONT")
+    for process in left:
+        with suppress(AssertionError):
+            await process.ended(TERMINATE_TIME_MAX_S)
+        process.signal("KILL")
 
 
 class Forked(Program):
