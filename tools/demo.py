@@ -14,7 +14,7 @@ GOSSIP = {"one": "127.0.0.1:7946", "two": "127.0.0.1:7947", "three": "127.0.0.1:
 DIRECTORY = Path("demo")
 SETTINGS, SCHEMA = "tools/example/settings.yaml", "tools/example/schema.yaml"
 ONEVALUE = Path(sys.executable).with_name("onevalue")
-START_TIME_MAX_S = 20.0
+START_TIME_MAX_S = 120.0
 GUIDE = """
 Three nodes share the settings of three teams. Open http://127.0.0.1:8080/ and flip a switch. Then watch the page while
 you run these in another terminal:
@@ -57,8 +57,15 @@ def wait_until_ready(name: str, node: subprocess.Popen[bytes]) -> None:
     while not responds(f"http://127.0.0.1:{HTTP_PORTS[name]}/readyz"):
         if node.poll() is not None or time.monotonic() > end:
             lines = (DIRECTORY / f"{name}.log").read_text().splitlines()
-            sys.exit("\n".join([f"node {name} failed to start:", *lines[-3:]]))
+            sys.exit("\n".join([_why_not_ready(name, node), *lines[-3:]]))
         time.sleep(0.1)
+
+
+def _why_not_ready(name: str, node: subprocess.Popen[bytes]) -> str:
+    log = DIRECTORY / f"{name}.log"
+    if node.poll() is None:
+        return f"node {name} is not ready after {START_TIME_MAX_S:g} s. If the machine is busy, try again. See {log}"
+    return f"node {name} failed to start, with exit status {node.returncode}. See {log}"
 
 
 def write_example() -> None:

@@ -44,8 +44,7 @@ def check(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         _note_upgrade(value, notes)
     if options.warnings_as_errors and warnings.getvalue():
         raise CommandError(Warnings.FAILURE)
-    verdict = "valid" if out.isatty() else "a node would take this value"  # scripts may match the released text
-    out.write(f"{options.file}: {verdict}\n")
+    out.write(f"{options.file}: a node would take this value\n")
     return Exit.DONE
 
 

@@ -64,7 +64,9 @@ def replaced_flags(before: Value, after: Value) -> Iterator[str]:
                 yield "flagd's providers reject a --value-file that has a plain flag. Give them --flags-file"
 
 
-def warn_about_missed_flags(keys: Mapping[Path, Value], before: Value, err: TextIO, for_s: float = 0.0) -> set[Path]:
+def warn_about_missed_flags(
+    keys: Mapping[Path, Value], before: Value, err: TextIO, for_s: float = 0.0, *, done: str = "written to"
+) -> set[Path]:
     """Warn about keys such as `.sale` that were set although the flag is `.flags.sale`, and return their paths."""
     if not isinstance(before, dict):
         return set()
@@ -88,6 +90,6 @@ def warn_about_missed_flags(keys: Mapping[Path, Value], before: Value, err: Text
                 right = dict(leaves(patch, flag.path))
             command = command_for({key: json_text(value) for key, value in right.items()}, for_s)
             what = f"{path_text((name,))}, but flag {name} is unchanged. To change it: {command}"
-            err.write(f"onevalue: written to {printable(what)}\n")
+            err.write(f"onevalue: {done} {printable(what)}\n")
             missed.add(path)
     return missed

@@ -6,7 +6,7 @@ import os
 import re
 import sys
 import textwrap
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import redirect_stderr, suppress
 from difflib import get_close_matches
 from importlib import import_module
@@ -24,6 +24,7 @@ from onevalue.common.errors import (
     UnconfirmedError,
     UnreachableError,
 )
+from onevalue.common.option_text import unabbreviated
 
 RUN = "run"  # The subcommand that starts a node. It shares the options of `twistd onevalue`, so Twisted parses them.
 
@@ -63,10 +64,11 @@ HEADINGS = {"get": "Daily work", RUN: "Administration", "query": "Serf's command
 """The groups in the help, each by its first subcommand."""
 
 ABBREVIATIONS = {
-    ("set", "--fo"): "--force",
-    ("get", "--c"): "--ca-file",
-    ("status", "--c"): "--ca-file",
-    ("simulate", "--d"): "--duration",
+    "get": {"--c": "--ca-file"},
+    "init": {"--d": "--dir"},
+    "set": {"--fo": "--force", "--fr": "--from-history"},
+    "simulate": {"--d": "--duration"},
+    "status": {"--c": "--ca-file"},
 }
 """Abbreviations that worked in a release, and that a later option would make ambiguous."""
 
@@ -138,9 +140,10 @@ class Parser(argparse.ArgumentParser):
     def format_help(self) -> str:
         return f"{self.intro}\n\n{super().format_help()}"
 
-    def parse(self, words: Sequence[str]) -> argparse.Namespace:
+    def parse(self, words: Sequence[str], abbreviations: Mapping[str, str]) -> argparse.Namespace:
         """Parse the arguments, also with options between them. Suggest a replacement for an unknown option."""
         self._err = sys.stderr
+        words = [unabbreviated(word, abbreviations, self._option_string_actions) for word in words]
         options, rest = self.parse_known_args(words)
         if rest and not any(action.nargs == argparse.REMAINDER for action in self._get_positional_actions()):
             with redirect_stderr(io.StringIO()):  # the first pass has printed each option's warnings
@@ -214,7 +217,7 @@ def _dispatch(chosen: str, words: Sequence[str]) -> int:
 def _run_subcommand(name: str, subcommand: Subcommand, words: Sequence[str]) -> int:
     """Parse the options, run the subcommand and print its errors. Raise OSError if writing to stdout fails."""
     parser = _parser(name, subcommand)
-    options = parser.parse([_unabbreviated(name, word) for word in words])
+    options = parser.parse(words, ABBREVIATIONS.get(name, {}))
     try:
         return subcommand.run(options, sys.stdout, sys.stderr)
     except (UsageError, ConfigError) as error:
@@ -225,11 +228,6 @@ def _run_subcommand(name: str, subcommand: Subcommand, words: Sequence[str]) -> 
         return _fail(f"{error}{_hint_for(error, options)}", _exit_status(error))
     except (CommandError, RemoteProtocolError) as error:
         return _fail(error, Exit.ERROR)
-
-
-def _unabbreviated(subcommand: str, word: str) -> str:
-    option, equals, value = word.partition("=")
-    return ABBREVIATIONS.get((subcommand, option), option) + equals + value
 
 
 def _parser(name: str, subcommand: Subcommand) -> Parser:

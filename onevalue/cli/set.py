@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TextIO
 
 from onevalue.cli.assignments import assignments_in, new_values, patch_of, sets_list_element
-from onevalue.cli.flag_warnings import replaced_flags, warn_about_missed_flags
+from onevalue.cli.flag_warnings import replaced_flags, warn_about_flags, warn_about_missed_flags
 from onevalue.cli.history import find_in_history
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.sources import STANDARD_INPUT
@@ -26,7 +26,15 @@ from onevalue.cli.subcommand import (
 )
 from onevalue.cli.ttl import add_for_option
 from onevalue.cli.value_arguments import FILE_MARK, depends_on_stored_type, require_utf8, typed_value
-from onevalue.cli.write_warnings import add_yes_option, confirm_write, key_warnings, warn_of_types
+from onevalue.cli.write_warnings import (
+    DROPPED_MIN,
+    Warnings,
+    add_yes_option,
+    confirm_write,
+    key_warnings,
+    warn_of_removals,
+    warn_of_types,
+)
 from onevalue.cli.writing import Write, add_message_option, confirm_rollout_end, replacement, send_and_report
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of
@@ -71,6 +79,7 @@ terminal, show what changed and how many hosts are in sync.
     what.add_argument("--from-conflict", metavar="ID", help="restore a lost change; `onevalue status` shows the ID")
     add_write_options(parser)
     add_yes_option(parser)
+    Warnings.add_option(parser)
     add_node_options(parser)
 
 
@@ -119,6 +128,7 @@ def with_options(write: Write, options: argparse.Namespace) -> Write:
 
 def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     _check_usage(options)
+    err = warnings = Warnings(err)
     assignments = assignments_in(options.value)
     nodes = nodes_of(options, writes=True)
     is_shown = out.isatty() and not options.json  # only a terminal shows the previous value and a diff
@@ -138,7 +148,11 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     else:
         write, before = _whole_write(options, nodes, err)
     old = None if before is None else before.value
-    if not options.yes:
+    if options.warnings_as_errors:
+        _warn_in_advance(with_options(write, options), keys, before or nodes.whole(), nodes, warnings, yes=options.yes)
+        if warnings.getvalue():
+            raise CommandError(f"nothing was written: {Warnings.FAILURE}")
+    elif not options.yes:
         confirm_write(keys, old, write.makes, out, err)
     if not (is_shown or keys or options.from_history or any(replaced_flags(old, write.makes))):
         before = None  # the write does not depend on it, so a script need not wait for the fleet
@@ -150,9 +164,26 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if before is not None:
         missed = warn_about_missed_flags(keys, before.value, err, options.for_s or 0.0)
         others = {path: new for path, new in keys.items() if path not in missed}
-        warnings = key_warnings(others, before.value, new_keys=not is_shown)
-        err.writelines(f"onevalue: written, and {warning}\n" for warning in warnings)
+        notes = key_warnings(others, before.value, new_keys=not is_shown)
+        err.writelines(f"onevalue: written, and {note}\n" for note in notes)
     return Exit.DONE
+
+
+def _warn_in_advance(
+    write: Write, keys: dict[Path, Value], before: Reading, nodes: Nodes, err: TextIO, *, yes: bool
+) -> None:
+    """Print the warnings that would otherwise follow the write. As in `apply`, `yes` accepts removals and new types."""
+    from onevalue.document.flag_documents import flag_warnings  # noqa: PLC0415  # slow, and most writes need none of it
+
+    old = before.value
+    if not yes:
+        warn_of_removals(old, write.makes, err, DROPPED_MIN if write.makes else 1)
+        warn_of_types(old, write.makes, "planned", err)
+    known = set(flag_warnings(old))  # another team's mistake must not block this
+    found = (write.dry_run(nodes) or {}).get("warnings") or flag_warnings(write.makes, before=old)
+    warn_about_flags(write.makes, "planned", err, {"warnings": [text for text in found if text not in known]}, old)
+    warn_about_missed_flags(keys, old, err, write.for_s or 0.0, done="this would write")
+    err.writelines(f"onevalue: planned, and {warning}\n" for warning in key_warnings(keys, old, new_keys=False))
 
 
 def _check_usage(options: argparse.Namespace) -> None:
@@ -167,8 +198,7 @@ def _check_usage(options: argparse.Namespace) -> None:
 
 def _patch_write(keys: dict[Path, Value], before: Reading) -> Write:
     """Return the write that sets these keys. A list is sent whole, so it must not have changed since it was read."""
-    is_initial_scalar = not (before.state.count or isinstance(before.value, dict | list))
-    patch = patch_of(keys, {} if is_initial_scalar else before.value)
+    patch = patch_of(keys, {} if before.state.is_placeholder else before.value)
     condition = before.tag if sets_list_element(keys, before.value) else None
     method = "PATCH" if isinstance(patch, dict) else "PUT"  # the whole value is a list
     return Write(patch, patched(before.value, patch), method=method, if_match=condition)

@@ -46,6 +46,7 @@ from onevalue.node.option import (
 from onevalue.node.value_paths import check_directory, check_path
 from onevalue.replication.certificates import read_authorities
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, HISTORY_MAX_LIMIT
+from onevalue.store.state import INITIAL_DEFAULT
 
 CLUSTER_SIZE_MAX = 100_000
 
@@ -243,9 +244,10 @@ class NodeConfig:
 
     # The value
     initial: Value = option(
-        "--initial VALUE: the value before the first write, as JSON. Use the same on all nodes",
+        "--initial VALUE: the value before the first write, as JSON. Use the same on all nodes."
+        " Writing a key replaces only the default",
         initial_value,
-        initial_value("42"),
+        initial_value(INITIAL_DEFAULT),
         is_json=True,
     )
     value_size_max: int = option(
@@ -279,6 +281,12 @@ class NodeConfig:
         check_path,
         None,
         feature="flags",
+    )
+    audit_file: Path | None = option(
+        "--audit-file FILE: a file to which the node appends its audit entries as JSON lines"
+        " ([audit.md](audit.md#the-audit-file))",
+        check_path,
+        None,
     )
     data_dir: Path | None = option(
         "--data-dir DIR: the directory in which the node stores its state",

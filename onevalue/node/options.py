@@ -20,6 +20,7 @@ from onevalue import __version__
 from onevalue.common.addresses import choose_addresses, http_at, is_numeric
 from onevalue.common.errors import ConfigError, LocalProtocolError, OptionError
 from onevalue.common.members import CALLS_AT_GOSSIP, HTTP_TAG, MERGES_BY_KEY, VERSION_TAG
+from onevalue.common.option_text import unabbreviated
 from onevalue.common.types import GOSSIP_PORT_DEFAULT
 from onevalue.gossip.settings import SerfSettings, SwimSettings
 from onevalue.gossip.wire.serf_messages import encode_tags
@@ -28,6 +29,9 @@ from onevalue.node.option import Option
 from onevalue.node.value_paths import check_copies, refuse_overwriting
 
 LONGEST_HTTP_TAG = "https:65535"
+
+ABBREVIATIONS = {"--cl": "--cluster-size", "--f": "--forget-voters", "--s": "--setting", "--ta": "--tag"}
+"""Abbreviations that worked in a release, and that a later option would make ambiguous."""
 
 # Variables that only clients read. A node that inherits them does not report them as unknown.
 OF_THE_COMMAND = ("ONEVALUE_URL", "ONEVALUE_TOKEN", "ONEVALUE_CACHE_DIR", "ONEVALUE_PROGRAM")
@@ -63,8 +67,8 @@ class Options(usage.Options):
     def parseOptions(self, options: Sequence[str] | None = None) -> None:
         """Parse the command line. After a UsageError, `getUsage` returns only one line."""
         words = sys.argv[1:] if options is None else options
-        try:  # --ta abbreviated --tag in a release without --task-voters
-            super().parseOptions([re.sub(r"^--ta(?==|$)", "--tag", word) for word in words])
+        try:
+            super().parseOptions([unabbreviated(word, ABBREVIATIONS) for word in words])
         except usage.UsageError as error:
             self._refused = True
             raise usage.UsageError(f"{error}{self._suggestion(str(error))}") from None
@@ -172,7 +176,8 @@ def _completed(given: NodeConfig, environ: Mapping[str, str]) -> NodeConfig:
     bind, advertise, finds_address = choose_addresses(given.bind, given.advertise, given.join)
     name = given.name or OPTIONS["name"].value_of(default_name(advertise[1]))
     data_dir = None if given.no_journal else given.data_dir or _default_data_dir(name, environ)
-    check_copies({"value-file": given.value_file, "flags-file": given.flags_file}, given.value_dir, data_dir)
+    files = {"value-file": given.value_file, "flags-file": given.flags_file, "audit-file": given.audit_file}
+    check_copies(files, given.value_dir, data_dir)
     tags = _with_own_tags(given.tags)
     if given.voters and given.forget_voters:
         raise OptionError("--forget-voters", "cannot be used with --voters: start the node once without --voters")

@@ -86,7 +86,8 @@ def check_copies(files: Mapping[str, Path | None], directory: Path | None, data_
 
 def refuse_overwriting(given: Mapping[str, str], options: Mapping[str, Option]) -> None:
     """Reject an output file that another option also names, since it would overwrite tokens, keys or the schema."""
-    for output, (field, text) in product(sorted(given.keys() & {"value_file", "flags_file"}), given.items()):
+    outputs = sorted(given.keys() & {"value_file", "flags_file", "audit_file"})
+    for output, (field, text) in product(outputs, given.items()):
         target = Path(given[output])
         named = [text] if options[field].usage.endswith(" FILE") and field != output else []
         if field in {"http", "flagd"}:  # a description can name files: ssl:8443:certKey=cert.pem:privateKey=key.pem

@@ -8,6 +8,7 @@ from pathlib import Path
 from tests.drills import disks, network
 from tests.drills.exercise import Exercise, Pace
 from tests.drills.report import Report
+from tests.drills.scenes.audit import audit
 from tests.drills.scenes.canary import canary
 from tests.drills.scenes.clock import clock, clock_skip_reason
 from tests.drills.scenes.crash import crash
@@ -58,6 +59,7 @@ DRILLS = (
     Drill("folder", "a running node's data directory is removed", folder),
     Drill("restore", "every disk of a secured cluster is lost, then a backup is restored", restore),
     Drill("canary", "a staged value crashes its readers", canary),
+    Drill("audit", "a node's audit file is rotated, and the node is killed, during writes", audit),
 )
 
 

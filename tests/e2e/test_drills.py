@@ -80,6 +80,10 @@ def test_a_staged_value_that_crashes_its_readers_stays_on_the_canary() -> None:
     assert broken_by("canary") == []
 
 
+def test_the_audit_files_have_every_acknowledged_write_despite_rotations_and_kills() -> None:
+    assert broken_by("audit") == []
+
+
 def test_an_interrupted_drill_leaves_nothing_behind(tmp_path: Path) -> None:
     environ = {**os.environ, "TMPDIR": str(tmp_path)}
     command = [sys.executable, "-u", "-m", "tests.drills", "--quick", "stop"]

@@ -77,6 +77,7 @@ def every_option(directory: Path, name: str, host: str, without: Sequence[str] =
         "ofrep": "yes",
         "flagd": f"{host}:{FLAGD_PORT_DEFAULT}",
         "flags-file": str(directory / f"{name}.flags"),
+        "audit-file": str(directory / f"{name}.audit"),
         "redis": f"{host}:{REDIS_PORT_DEFAULT}",
         "rpc": f"{host}:{RPC_PORT_DEFAULT}",
         "key-file": str(key),
@@ -91,6 +92,7 @@ def every_option_of_pages(directory: Path) -> dict[str, str]:
     """Return the options for the documentation's commands, whose clusters start without a key."""
     found = every_option(directory, "n1", "127.0.0.1", without=("key-file", "label", "tag"))
     files = {"value-file": "every.value", "value-dir": "every.values", "flags-file": "every.flags"}
+    files["audit-file"] = "every.audit"
     return {**found, **{variables()[option]: name for option, name in files.items()}}
 
 

@@ -16,7 +16,7 @@ from onevalue.cli.prompts import ask
 from onevalue.cli.shell_syntax import split_command
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, key_path, printable
 from onevalue.cli.terminal import write_json
-from onevalue.cli.value_arguments import key_name
+from onevalue.cli.value_arguments import key_name, type_name
 from onevalue.cli.write_warnings import DROPPED_MIN, Warnings, add_yes_option, warn_of_removals, warn_of_types
 from onevalue.cli.writing import ATTEMPTS_MAX, Write, add_message_option
 from onevalue.client.nodes import Nodes
@@ -291,6 +291,12 @@ class _Apply:
         return status
 
     def _conflict_advice(self, conflicts: Sequence[Step], live: Live) -> str:
+        for step in conflicts:
+            if step.path == self.options.at and isinstance(step.live, dict) and not isinstance(step.file, dict):
+                return (
+                    f"nothing was written: the file has {type_name(step.file)} where the cluster has an object of keys."
+                    " If it is another tool's export, convert it to such an object first"
+                )
         overwrite = _overwriting(conflicts)
         why = "the file and the cluster have both changed the keys marked !"
         if not self.options.prune and any(replaces_group(step.path, step.live, step.file) for step in conflicts):

@@ -1,6 +1,7 @@
 """The audit feature within a node: the journal's hook, the route for clients and the call for other nodes."""
 
 from onevalue.features.audit.api import description, routes
+from onevalue.features.audit.file import POSITION_FILE_NAME, AuditFile
 from onevalue.features.audit.log import AuditLog
 from onevalue.features.audit.messages import PATH
 from onevalue.features.audit.routes import AuditRoutes
@@ -11,12 +12,19 @@ from onevalue.node.feature import Feature
 from onevalue.node.world import World
 
 
-def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
-    """Log this node's writes, and serve the audit trail. The feature has no timer, and sends nothing by itself."""
+def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
+    """Log this node's writes, and serve the audit trail. Only `--audit-file` has a timer."""
     log = AuditLog(parts.store.host, parts.store.writer, durable=parts.journal.status()["path"] is not None)
     parts.journal.hooks.append(log.append)
     trail = Trail(log, world, parts)
+    copies = []
+    if config.audit_file is not None:
+        position_file = None if config.data_dir is None else config.data_dir / POSITION_FILE_NAME
+        file = AuditFile(world.reactor, parts.journal, log, config.audit_file, position_file)
+        parts.health.checks.append(file.problems)
+        copies.append(file)
     return Feature(
+        copies=copies,
         routes=lambda context, http: routes(AuditRoutes(context, trail), http),
         calls={PATH: trail.receive},
         description=description,

@@ -87,7 +87,7 @@ class AuditLog:
     """Appends this node's writes and actions to its log, and reads it. `durable` says whether it is on disk."""
 
     def __init__(self, host: str, writer: str, *, durable: bool) -> None:
-        self._host = host
+        self.host = host
         self._writer = writer
         self._durable = durable
         self._size_max = LOG_SIZE_MAX if durable else MEMORY_LOG_SIZE_MAX
@@ -112,8 +112,8 @@ class AuditLog:
         for time, author, message, tag, change in _changes_in(transaction):
             position = max(position + 1, int(time * POSITIONS_PER_S))
             strings = (*change[:4], author, message, tag, change.details)
-            size = _ROW_OVERHEAD + len("".join(filter(None, (self._host, self._host, *strings))).encode())
-            rows.append((round(time, 6), self._host, position, *strings, change.encloses, end, size))
+            size = _ROW_OVERHEAD + len("".join(filter(None, (self.host, self.host, *strings))).encode())
+            rows.append((round(time, 6), self.host, position, *strings, change.encloses, end, size))
             end += size
         _insert(connection, rows)
         self._extend_run(connection, transaction.writes, [row[0] for row in rows], position)
@@ -125,7 +125,7 @@ class AuditLog:
     ) -> None:
         generations: list[int] = [write.state.generation for write in writes] or [0]
         is_new = connection.execute("SELECT 1 FROM audit_runs WHERE writer = ?", (self._writer,)).fetchone() is None
-        run = Run(self._host, self._writer, min(generations), max(generations), min(times), max(times))
+        run = Run(self.host, self._writer, min(generations), max(generations), min(times), max(times))
         connection.execute(_EXTEND_RUN, (*run, position))
         if is_new:
             connection.execute(_PRUNE_RUNS, (RUNS_MAX - 1,))

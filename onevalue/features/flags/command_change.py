@@ -22,12 +22,15 @@ from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProt
 from onevalue.common.members import Status, is_at_least, reported_version
 from onevalue.document import flag_switch
 from onevalue.document.audience_spellings import DISABLED_FOR, ENABLED_FOR
+from onevalue.document.audiences import is_audience_flag
 from onevalue.document.flag_export import ExportedFlag, Kind, export
 from onevalue.document.flag_switch import Entry
 from onevalue.document.flag_upgrade import NEW_FORMS_RELEASE, about_older_members, newly_misread
 from onevalue.document.near_misses import near_misses
 from onevalue.document.paths import ABSENT, Path, find, patch_at, patched, similar_path
 from onevalue.document.values import Value
+
+AUDIENCES_RELEASE = (0, 4)
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +177,7 @@ def _planned_write(before: Reading, path: Path, plan: _Plan) -> Write:
 
 
 def _write(before: Reading, path: Path, patch: Value, *, is_new: bool = False) -> Write:
-    if before.state.count == 0 and not isinstance(before.value, dict):  # nobody has written the initial value
+    if before.state.is_placeholder:
         return Write(patch_at(path, patch), patch_at(path, patch), if_match=before.tag)
     if not isinstance(before.value, dict):
         raise CommandError(f"the value is {type_name(before.value)}, not an object. To replace it: onevalue set '{{}}'")
@@ -190,6 +193,8 @@ def _confirm(
 ) -> None:
     """Ask about the side effects of a write, or raise CommandError if it would disturb an override."""
     path = options.path
+    if options.to is not False and is_audience_flag(find(write.makes, path, None)):
+        _warn_of_node_without_audiences(nodes, err)
     if plan.creation:
         _confirm_creation(options, before, write, nodes, out, err)
     elif plan.conversion:
@@ -215,6 +220,16 @@ def _confirm_creation(
     if not sys.stdin.isatty():
         raise CommandError(f"{risk}. If all of them evaluate it as a flag, pass --yes")
     confirm(f"{risk}.\nWrite?", err)
+
+
+def _warn_of_node_without_audiences(nodes: Nodes, err: TextIO) -> None:
+    with suppress(ClientError, RemoteProtocolError):  # the write reports what is wrong with the node
+        version = str(document_of(nodes.read("/v1/status")).get("version", ""))
+        if not is_at_least(version, AUDIENCES_RELEASE):
+            err.write(
+                f"onevalue: this node runs release {printable(version)}, which cannot evaluate an audience."
+                " Its programs get an object instead of true or false, until it is upgraded\n"
+            )
 
 
 def _protect_hidden_flag(nodes: Nodes, path: Path) -> None:

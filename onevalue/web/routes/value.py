@@ -179,8 +179,7 @@ class ValueRoutes:
 
         def compute(value: Value) -> Value:
             current = self._context.store.current
-            is_initial_scalar = not current.count and value is current.value and not isinstance(value, list)
-            if not is_initial_scalar:  # nobody wrote that, so the first key replaces it
+            if not (current.is_placeholder and value is current.value):
                 self._require_object(value, "the value")
             return patched(value, patch)
 
@@ -244,11 +243,12 @@ class HistoryRoutes:
 
     async def history(self, request: IRequest) -> bytes:
         limit = integer(request.args, "limit", 1, HISTORY_MAX_LIMIT) or HISTORY_LIMIT_DEFAULT
+        max_generation = integer(request.args, "max_generation", 0, GENERATION_MAX)
         if self._responses >= HISTORY_RESPONSES_MAX:
             raise ProblemError(503, "too many concurrent history requests; retry", {"Retry-After": "1"})
         self._responses += 1
         try:
-            entries = await self._journal.history(limit)
+            entries = await self._journal.history(limit, max_generation)
             request.setHeader(b"Content-Type", JSON)
             if request.method != b"HEAD":
                 await _ChunkProducer(IConsumer(request), _pieces(entries, self._journal.history_max)).done

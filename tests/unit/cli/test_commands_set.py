@@ -1,13 +1,15 @@
 """Test `onevalue set`: the request, its conditions, and the exit statuses."""
 
 import json
-from typing import Any
 
 from onevalue.client.failover import Lost
+from onevalue.common.types import Generation
 from onevalue.document.values import Value
+from onevalue.store.state import State
 from tests.support.command_in_memory import URL, CommandTestCase, json_response
 from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
+from tests.support.web_node import WebNode
 
 TAG = "4-0123456789abcdef"
 
@@ -167,18 +169,55 @@ class SetTests(CommandTestCase):
             [put] = [request for _, request, _ in self.asked if request.method == "PUT"]
             assert (put.body, put.headers.get("If-Match")) == (b"7", condition)
 
-    def test_the_whole_history_is_searched(self) -> None:
-        newest: dict[str, Any] = {"history": [{**state_json(4, 42), "source": "set"}], "history_max": 1000}
-        whole = {**newest, "history": [*newest["history"], {**state_json(2, 7), "source": "set"}]}
-        self.script = {
-            "GET /v1/history": [json_response(200, newest), json_response(200, whole)],
-            "PUT /v1/value": [json_response(200, state_json(5, 7))],
-        }
-        assert self.run_("set", "--from-history", state_json(2, 7)["tag"])[0] == 0
-        asked = [request.path for _, request, _ in self.asked if request.path.startswith("/v1/history")]
-        assert asked == ["/v1/history", "/v1/history?limit=1000"]
-
     def test_a_tag_that_is_not_in_the_history_is_an_error(self) -> None:
         self.script = {"GET /v1/history": [json_response(200, {"history": []})]}
         status, _, err = self.run_("set", "--from-history", TAG)
         assert (status, TAG in err, self.node.store.current.generation) == (1, True, 4)
+
+
+class WarningsAsErrorsTests(CommandTestCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.node = WebNode(state=State(Generation(1), {"checkout": True, "limit": 5, "nav": {"enabled_for": {}}}))
+
+    def test_a_warning_stops_the_write(self) -> None:
+        for words in (
+            ["-"],
+            [".chekout=false"],
+            ['.limit="5"'],
+            [".nav=true"],
+            ['.sale={"enabled": true, "percent": 5}'],
+        ):
+            status, out, err = self.run_("set", *words, "--warnings-as-errors", stdin=b"{}")
+            assert (status, out, self.node.store.current.generation) == (1, "", 1), words
+            assert "nothing was written: there are warnings" in err
+
+    def test_a_new_key_or_an_old_mistake_is_no_warning(self) -> None:
+        assert self.run_("set", ".banner=true", "--warnings-as-errors")[0] == 0
+
+    def test_yes_accepts_removals(self) -> None:
+        assert self.run_("set", "{}", "--warnings-as-errors", "--yes")[0] == 0
+
+    def test_a_value_that_cannot_be_read_is_not_taken_for_no_warning(self) -> None:
+        self.script = {"GET /v1/value": [json_response(503, {})] * 20}
+        assert self.run_("set", "{}", "--warnings-as-errors")[0] == 1
+        assert self.node.store.current.generation == 1
+
+
+class InitialValueTests(CommandTestCase):
+    def test_the_first_key_replaces_only_the_default(self) -> None:
+        for words in (["set", ".maintenance=false"], ["flag", ".maintenance", "10%"]):
+            for initial, is_replaced in ((42, True), (False, False), (None, False), (42.0, False)):
+                self.node = WebNode(state=State(Generation(0), initial))
+                assert (self.run_(*words)[0] == 0) == is_replaced, (words, initial)
+
+    def test_so_does_a_patch(self) -> None:
+        for initial, status in ((42, 200), (False, 409)):
+            node = WebNode(state=State(Generation(0), initial))
+            assert node.request("PATCH", "/v1/value", b'{"maintenance": false}').status == status
+
+    def test_flag_warns_before_it_gives_an_audience_to_a_node_of_0_3(self) -> None:
+        for version, warns in (("0.3.0.post1", True), ("0.4.0", False)):
+            self.node = WebNode(state=State(Generation(0), 42))
+            self.script = {"GET /v1/status": [json_response(200, {"version": version})] * 3}
+            assert ("cannot evaluate an audience" in self.run_("flag", ".nav", "10%")[2]) == warns

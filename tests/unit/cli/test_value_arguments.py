@@ -257,6 +257,7 @@ class OptionTests(InputTestCase):
     def test_released_abbreviations_keep_working(self) -> None:
         assert self.set_("7 --fo", 42)[0] == 0
         assert any("force=true" in request.path for _, request, _ in self.asked)
+        assert "ambiguous" not in self.run_("set", "--from", "1")[2]
         for subcommand in ("get", "status"):
             assert "--ca-file" in self.run_(subcommand, "--c=/nonexistent")[2]
             assert "ambiguous" not in self.run_(subcommand, "--c", "/nonexistent")[2]

@@ -69,6 +69,12 @@ class ApplyTestCase(CommandTestCase):
 
 
 class ApplyTests(ApplyTestCase):
+    def test_another_tools_export_gets_no_advice_to_replace_all_keys(self):
+        exported = self.file([{"key": "shop/checkout", "flags": 0, "value": "dHJ1ZQ=="}], "consul.json")
+        for options in ([], ["--prune"]):
+            status, _, err = self.run_("apply", exported, *options)
+            assert (status, "--overwrite" in err, "convert it" in err, self.value) == (3, False, True, BASE)
+
     def test_the_first_apply_replaces_the_initial_value(self):
         assert self.value == BASE
 

@@ -1,0 +1,182 @@
+"""`--audit-file`: copy this host's audit log to a file of JSON lines, for a log shipper.
+
+The log in the journal is the source, so a write never waits for this file. The position of the last copied entry is
+saved only after the lines are synced. A crash can therefore repeat entries, but cannot leave a gap.
+"""
+
+import json
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from math import inf
+from pathlib import Path
+from typing import Any, Final
+
+from twisted.internet.defer import CancelledError, Deferred, succeed
+from twisted.internet.threads import deferToThreadPool
+from twisted.logger import Logger
+
+from onevalue.common.errors import JournalError
+from onevalue.common.logs import LimitedLog, reason
+from onevalue.common.problems import Problem
+from onevalue.common.services import RepeatingService
+from onevalue.common.types import Reactor
+from onevalue.features.audit.log import AuditLog
+from onevalue.features.audit.records import LIMIT_MAX, POSITIONS_PER_S, Entry, Event, Page, Query
+from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.storage import daemon_thread_pool
+
+POSITION_FILE_NAME: Final = "audit-file.position"
+FILE_MODE: Final = 0o640  # entries show values and token changes, so only the shipper's group may read them
+
+TICK_S: Final = 0.25
+SLOW_S: Final = 10.0  # an append that takes longer is reported
+STOP_TIME_MAX_S: Final = 2.0
+
+_log = Logger(namespace="onevalue.features.audit")
+
+
+class AuditFile(RepeatingService):
+    """Appends new entries shortly after each commit.
+
+    Args:
+        position_file: None on a node without a data directory, whose log also ends with its process.
+    """
+
+    _reactor: Reactor
+
+    name = "audit file"
+    stop_time_s = STOP_TIME_MAX_S
+
+    def __init__(
+        self, reactor: Reactor, journal: Journal, log: AuditLog, path: Path, position_file: Path | None
+    ) -> None:
+        super().__init__(reactor, TICK_S)
+        self._journal = journal
+        self._audit_log = log
+        self._path = path
+        self._position_file = position_file
+        self._position = 0 if position_file is None else _read_position(position_file)
+        self._commits_copied = -1
+        self._pruned_until = 0.0  # as far as the file reports it
+        self._copying: Deferred[None] = succeed(None)
+        self._appending_since_s = inf
+        self._failure = ""
+        self._threads = daemon_thread_pool(self.name)
+        self._failures = LimitedLog(_log, reactor.seconds)
+
+    def problems(self) -> Iterator[Problem]:
+        remedy = "repair that disk or directory. The node keeps the entries, and appends them afterwards"
+        if self._failure:
+            yield Problem(f"cannot append to the audit file {self._path}: {self._failure}", remedy, here=True)
+        elif self._reactor.seconds() - self._appending_since_s >= SLOW_S:
+            yield Problem(f"appending to the audit file {self._path} takes over {SLOW_S:g} s", remedy, here=True)
+
+    def stopService(self) -> Deferred[Any]:  # type: ignore[override]
+        """Append the last entries, because this host may never start again."""
+        was_running = self.running
+        super().stopService()
+        if not was_running:
+            return succeed(None)
+        return Deferred.fromCoroutine(self._finish()).addTimeout(STOP_TIME_MAX_S, self._reactor, lambda *_: None)
+
+    async def _finish(self) -> None:
+        await self._copying
+        await self._copy()
+        if self._threads.started and self._appending_since_s == inf:  # a thread whose disk hangs is abandoned
+            self._threads.stop()
+
+    def _tick(self) -> None:
+        if self._copying.called and self._commits_copied != self._journal.commit_times.count:
+            self._copying = Deferred.fromCoroutine(self._copy())
+
+    async def _copy(self) -> None:
+        """Append all new entries. After a failure, the next tick continues from the same position."""
+        commits = self._journal.commit_times.count
+        try:
+            while await self._copy_page():
+                pass
+        except CancelledError:
+            raise
+        except JournalError:
+            return  # the journal reports its own problems
+        except Exception as error:  # noqa: BLE001  # whatever failed, it must be reported and retried
+            self._failure = reason(error)
+            self._failures.warn("cannot append to {path}: {why}", path=self._path, why=self._failure)
+            return
+        self._failure = ""
+        self._commits_copied = commits
+
+    async def _copy_page(self) -> bool:
+        """Return whether more entries follow."""
+        query = Query(limit=LIMIT_MAX, actions=True, after=(self._audit_log.host, self._position))
+        page = await self._journal.read(partial(self._audit_log.read, query, ()))
+        assert isinstance(page, Page), "only a search by time is split"
+        entries = [*self._pruned_entries(page), *page.entries]
+        position = page.entries[-1].position if page.entries else self._position
+        if not self._threads.started:  # only now, because twistd may fork after the services are made
+            self._threads.start()
+        self._appending_since_s = self._reactor.seconds()
+        try:
+            await deferToThreadPool(self._reactor, self._threads, self._append, entries, position)
+        except OSError:
+            self._appending_since_s = inf
+            raise
+        self._appending_since_s = inf
+        self._position = position
+        self._pruned_until = page.pruned_until
+        return page.more
+
+    def _pruned_entries(self, page: Page) -> Iterator[Entry]:
+        """Yield an entry that marks the gap, if the full log has dropped entries before they were copied."""
+        copied_until = max(self._position / POSITIONS_PER_S, self._pruned_until)
+        if self._position and page.pruned_until > copied_until:
+            yield Entry(
+                time=page.pruned_until,
+                host=self._audit_log.host,
+                position=int(page.pruned_until * POSITIONS_PER_S),
+                key=".",
+                event=Event.LOST,
+                old=None,
+                new=None,
+                author="",
+                message="earlier entries were pruned before they could be appended to the audit file",
+                tag="",
+                details="",
+            )
+
+    def _append(self, entries: Sequence[Entry], position: int) -> None:
+        """This runs in the thread."""
+        append_lines(self._path, b"".join(json.dumps(entry.to_json()).encode() + b"\n" for entry in entries))
+        if entries and self._position_file is not None:
+            temporary = self._position_file.with_suffix(".new")
+            temporary.write_text(str(position), encoding="ascii")
+            temporary.replace(self._position_file)
+
+
+def append_lines(path: Path, lines: bytes) -> None:
+    """Append durably to the file that has this name now, and create it if a rotation has moved it away."""
+    while True:
+        with open(os.open(path, os.O_RDWR | os.O_APPEND | os.O_CREAT, FILE_MODE), "ab") as file:  # noqa: PTH123  # not a path
+            if not lines:
+                return
+            opened = os.fstat(file.fileno())
+            if opened.st_size and os.pread(file.fileno(), 1, opened.st_size - 1) != b"\n":
+                file.write(b"\n")  # a crash or a full disk has left half a line
+            file.write(lines)
+            file.flush()
+            os.fsync(file.fileno())
+        # If the file was rotated meanwhile, it may have been compressed without these lines.
+        with suppress(FileNotFoundError):
+            if os.path.samestat(opened, path.stat()):
+                return
+
+
+def _read_position(path: Path) -> int:
+    """Return the saved position. Without one, the whole log is copied."""
+    try:
+        with path.open("rb") as file:
+            return max(0, int(file.read(18)))
+    except (OSError, ValueError):
+        return 0
