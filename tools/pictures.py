@@ -25,7 +25,9 @@ from PIL import Image
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 from onevalue.cli.sources import value_from
+from onevalue.document.paths import patch_at, path_of
 from tests.support.browser import Browser
+from tools.example_flags import FLAG_PATCHES, flags_of_three_teams
 
 OUT = Path(tempfile.gettempdir()) / "onevalue-pictures"
 FILM = Path(__file__).parents[1] / "docs" / "live-page.webp"
@@ -33,7 +35,7 @@ FILM_SIZE = (1360, 820)
 HOLD_MS = 2500
 WAIT_MAX_S = 60.0
 SETTLE_S = 1.5
-LAYOUTS = {"light": (1280, False), "dark": (1280, True), "phone": (390, False)}
+LAYOUTS = {"light": (1280, False), "dark": (1280, True), "phone": (390, False), "phone-dark": (390, True)}
 WRITE, READ = "write-token-of-pictures", "read-token-of-pictures"
 EXAMPLE = Path(__file__).with_name("example")
 SCHEMA = ("--schema", str(EXAMPLE / "schema.yaml"))
@@ -119,20 +121,24 @@ class Camera:
         """Return a predicate that is true when the page contains `words`."""
         return lambda: words in str(self.browser.script("return document.body.innerText"))
 
-    def shoot(self, name: str, url: str, words: str, script: str = "") -> None:
-        """Open the page, wait for `words`, run a script, and take the screenshots."""
+    def shoot(self, name: str, url: str, words: str, script: str = "", *, is_whole: bool = False) -> None:
+        """Open the page, wait for `words`, run a script, and take screenshots of the window or the whole page."""
         for look, (width, dark) in LAYOUTS.items():
-            self.browser.open(url, width, dark=dark, touch=look == "phone")
+            self.browser.open(url, width, dark=dark, touch=look.startswith("phone"))
             wait_until(self.shows(words), f"{name}: {words}")
             if script:
                 self.browser.script(script)
             time.sleep(SETTLE_S)
+            if is_whole:
+                height = self.browser.script("return document.documentElement.scrollHeight")
+                size = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": look.startswith("phone")}
+                self.browser.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", size)
             self._save(f"{name}-{look}")
 
     def shoot_current(self, name: str) -> None:
         """Take screenshots of the open page without reloading it, for transient states."""
         for look, (width, dark) in LAYOUTS.items():
-            self.browser.set_viewport(width, dark=dark, touch=look == "phone")
+            self.browser.set_viewport(width, dark=dark, touch=look.startswith("phone"))
             self._save(f"{name}-{look}")
 
     def _save(self, name: str) -> None:
@@ -148,7 +154,8 @@ def click(selector: str) -> str:
 def fill(selector: str, text: str) -> str:
     """Return a script that replaces the text in a field."""
     field = f"document.querySelector({json.dumps(selector)})"
-    return f"{field}.focus(); {field}.value = {json.dumps(text)}; {field}.dispatchEvent(new Event('input'));"
+    event = "new Event('input', {bubbles: true})"
+    return f"{field}.focus(); {field}.value = {json.dumps(text)}; {field}.dispatchEvent({event});"
 
 
 def healthy(cluster: Cluster, camera: Camera) -> None:
@@ -170,6 +177,24 @@ def healthy(cluster: Cluster, camera: Camera) -> None:
     camera.browser.open(url)
     turn_off_checkout(camera, lambda _: None)
     camera.shoot_current("saved")
+
+
+def flags(cluster: Cluster, camera: Camera) -> None:
+    """Four hundred flags of three teams: the list, the form for a new flag, and each kind of flag."""
+    cluster.start(1, join="")
+    cluster.write(flags_of_three_teams(), "ci", "PR 402")
+    for path, patch, author, message, for_s in FLAG_PATCHES:
+        query = f"?for={for_s}" if for_s else ""
+        cluster.request("PATCH", f"v1/value{query}", patch_at(path_of(path), patch), author, message)
+    url = cluster.url(1)
+    camera.shoot("flags", url, "Nobody yet")
+    camera.shoot("flags-filtered", f"{url}?state=partly&sort=owner", "No owner")
+    form = fill("#new-name", "gift cards") + click("#new-who [value=segments]") + click("#new-segments input")
+    camera.shoot("new-flag", url, "Nobody yet", click("#add-flag") + form)
+    camera.shoot("flag", f"{url}?key=.shop.new_menu", "Turned off", fill("#trial-user", "globex"), is_whole=True)
+    camera.shoot("percent", f"{url}?key=.shop.new_menu", "Turned off", click("#percent-steps :last-child"))
+    camera.shoot("variants", f"{url}?key=.search.ranking", "at web-1", fill("#trial-user", "acme"))
+    camera.shoot("segment", f"{url}?key=.segments.staff", "at web-1")
 
 
 def turn_off_checkout(camera: Camera, shoot: Callable[[int], None]) -> None:
@@ -379,7 +404,7 @@ def camera_in(directory: Path) -> Iterator[Camera]:
         browser.close()
 
 
-SCENES = (healthy, suspect, learning, single, tokens, large, rollout, fourteen, crowd)
+SCENES = (healthy, flags, suspect, learning, single, tokens, large, rollout, fourteen, crowd)
 
 
 def main() -> None:

@@ -2,7 +2,7 @@
 
 from selenium.webdriver.common.keys import Keys
 
-from tests.support.page_actions import NEEDS_BROWSER, violations
+from tests.support.page_actions import NEEDS_BROWSER, patch, shop, value_of, violations
 from tests.support.secured_processes import ADMIN, AS_ADMIN, issue, secured
 from tests.support.switchboard import ON_OFF, Switchboard, row, switch
 from tests.support.waiting import ensure_deferred
@@ -16,32 +16,121 @@ NAV = {"enabled": True, "enabled_for": {"percent": 25, "users": {"acme": True, "
 async def test_an_audience_is_edited_and_evaluated_without_json(sandbox, browser):
     node, page = await secured(sandbox, f"write {ADMIN} ann\n"), Switchboard(browser)
 
-    async def patch(**shop):
-        assert (await node.call("PATCH", "/v1/value", json={"shop": shop}, headers=AS_ADMIN)).status == 200
+    async def write(**flags):
+        assert (await node.call("PATCH", "/v1/value", json={"shop": flags}, headers=AS_ADMIN)).status == 200
 
-    await patch(nav=NAV, broken={**ON_OFF, "state": "on"})
+    await write(nav=NAV, broken={**ON_OFF, "state": "on"})
     browser.open(node.url)
     await page.click("#sign-in")
     await page.sign_in(await issue(node, "sales", write=[".shop.nav.enabled_for"]))
     await page.shows("#user", "sales")
     await page.shows(row(".shop.broken", ".badge"), "invalid")
-    await page.shows(row(".shop.nav", ".rules"), "25% + 2 users")
-    await page.click(row(".shop.nav", ".rules"))
+    await page.shows(row(".shop.nav", ".reach"), "25% + 2 users")
+    await page.click(row(".shop.nav", ".name"))
     page.fill("#trial-user", "ann@example.com")
     page.fill("#percent", "0" + Keys.ENTER)
-    await page.confirm("25 → 0")
-    await page.shows("#trial-result", "false: not listed")
+    await page.confirm("On: the users <b>, acme.")
+    await page.shows("#trial-result", "Does not get it: not listed")
     assert page.is_locked(switch(".shop.nav"))
-    page.fill("#member", "ann@example.com" + Keys.ENTER)
-    await page.confirm("added")
-    await page.shows("#trial-result", "true: the user is listed")
+    page.fill("#included-name", "ann@example.com" + Keys.ENTER)
+    await page.confirm("ann@example.com")
+    await page.shows("#trial-result", "Gets it: the user is listed")
     await page.click("[aria-label='Remove <b> from users']")
-    await patch(nav={"enabled": False})
-    await page.confirm("will be off")
+    await write(nav={"enabled": False})
+    await page.confirm("Off; when on")
     await page.shows("#flag-state", "Off; when on: the users acme, ann@example.com.")
     for width, dark in ((1280, False), (390, True)):
         browser.set_viewport(width, dark=dark)
         assert (violations(browser), browser.overflow()) == ([], 0)
     browser.driver.get(f"{node.url}/?key=.shop.flags.menu")
-    await page.shows("#flag-rules", "fractional")
+    await page.shows("#variants", "25% of users")
+    page.fill("#trial-user", "ann")
+    await page.shows("#trial-result", "the rules select the variant")
+    assert (violations(browser), browser.overflow()) == ([], 0)
+    assert browser.console_errors() == []
+
+
+WRITE_BEFORE_EACH_PATCH = """
+    const node = fetch;
+    const writes = arguments[0];
+    fetch = async (path, options) => {
+      if (options.method === "PATCH" && writes.length > 0) {
+        const headers = { "Content-Type": "application/json" };
+        await node("v1/value", { method: "PATCH", headers, body: JSON.stringify(writes.shift()) });
+      }
+      return node(path, options);
+    };
+"""
+"""A colleague's writes, each of which arrives between the user's click and the page's request."""
+
+
+@ensure_deferred
+async def test_a_colleague_neither_resets_a_form_nor_loses_an_edit(sandbox, browser):
+    [node], page = await shop(sandbox), Switchboard(browser)
+    await patch(node, {"nav": {"enabled": True, "enabled_for": {"percent": "10%", "users": ["ann"]}}})
+    browser.open(f"{node.url}/?key=.nav")
+    await page.shows("#flag-state", "10% of users")
+    page.fill("#flag-description", "<b>Menu</b>")
+    page.fill("#included-name", "bob")
+    await patch(node, {"nav": {"owner": "tom", "enabled_for": {"percent": 20}}})
+    await page.shows("#flag-state", "20% of users")
+    fields = ("#flag-description", "#included-name", "#flag-owner", "#percent")
+    assert [page.get(field, "value") for field in fields] == ["<b>Menu</b>", "bob", "tom", "20"]
+
+    # Adding a name rewrites the list as an object. A write of another key only costs a retry.
+    browser.script(WRITE_BEFORE_EACH_PATCH, [{"other": 1}, {"nav": {"enabled_for": {"users": ["ann", "carl"]}}}])
+    await page.click("#included-add")
+    await page.click("#change-go")
+    await page.shows("#change-diff", "the users ann, bob, carl")
+    await page.confirm()
+    await page.click("#labels-go")
+    await patch(node, {"nav": {"owner": "sam"}})
+    await page.confirm("<b>Menu</b>")
+    audience = {"percent": 20, "users": {"ann": True, "bob": True, "carl": True}}
+    flag = {"enabled": True, "enabled_for": audience, "description": "<b>Menu</b>", "owner": "sam"}
+    assert (await value_of(node))["nav"] == flag
+    await page.shows("#audit-entries", "Set the description to “<b>Menu</b>”")
+    assert browser.console_errors() == []
+
+
+@ensure_deferred
+async def test_a_plain_switch_gets_trials_that_end_one_by_one(sandbox, browser):
+    [node], page = await shop(sandbox), Switchboard(browser)
+    browser.open(f"{node.url}/?key=.shop.checkout")
+    await page.click("#flag-more")
+    page.fill("#included-name", "acme")
+    await page.click("#included-trial")
+    await page.shows("#change-diff", "programs that read raw JSON")
+    page.choose("#change-for", "Other…")
+    page.fill("#change-count", "32")
+    await page.shows("#change-override", "from 1 second to 31 days")
+    assert not browser.usable("change-go")
+    page.fill("#change-count", "3")
+    await page.confirm()
+    await page.shows(row(".shop.checkout", ".badge"), "acme's trial ends in 3 days")
+    page.fill("#included-name", "globex")
+    await page.click("#included-trial")
+    await page.shows("#change-diff", "acme, globex")
+    assert not browser.shown("change-override")  # acme's trial is not affected
+    await page.confirm()
+    await page.shows("#temporary", "globex's trial ends")
+    await page.click("[aria-label='End: shop.checkout.enabled_for.users.globex']")
+    await page.confirm("globex's trial ends now")
+    flag = {"enabled": True, "enabled_for": {"percent": 100, "users": {"acme": True}}}
+    assert (await value_of(node))["shop"]["checkout"] == flag
+    [override] = (await node.call("GET", "/v1/status")).json()["temporary"]
+    assert (override["names"][:4], override["for_s"]) == (["shop", "checkout", "enabled_for", "users"], 3 * 86400)
+    assert browser.console_errors() == []
+
+
+@ensure_deferred
+async def test_the_first_flag_replaces_the_initial_value(sandbox, browser):
+    node, page = await sandbox.node("n1").start(), Switchboard(browser)
+    browser.open(node.url)
+    await page.click("#add-flag")
+    page.fill("#new-name", "shop.nav")
+    await page.click("#new-who [value=percent]")
+    await page.confirm("10% of users")
+    await page.shows("#flag-state", "On: 10% of users.")
+    assert await value_of(node) == {"shop": {"nav": {"enabled": True, "enabled_for": {"percent": 10}}}}
     assert browser.console_errors() == []

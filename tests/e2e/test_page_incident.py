@@ -28,7 +28,8 @@ async def test_pages_in_the_back_forward_cache_release_their_connections(sandbox
 async def test_the_editor_of_a_flag_keeps_a_concurrent_kill_switch(sandbox, browser):
     [node], page = await shop(sandbox), Switchboard(browser)
     browser.open(node.url)
-    await page.click(row(".shop.flags.menu", ".rules"))
+    await page.click(row(".shop.flags.menu", ".name"))
+    await page.click("#key-edit")
     await page.shows("#change-diff", "stays as it is")
     await patch(node, {"shop": {"flags": {"menu": {"state": "DISABLED"}}}})
     page.fill("#change-text", page.get("#change-text", "value").replace("25", "30").replace("\n", ""))

@@ -9,22 +9,12 @@ from selenium.webdriver.common.keys import Keys
 from onevalue.document.paths import path_text
 from tests.support.browser import Browser
 from tests.support.harness import Node, Sandbox, free_address
-from tests.support.page_actions import NEEDS_BROWSER, patch, shop, value_of, violations
+from tests.support.page_actions import NEEDS_BROWSER, SMALL_TARGETS, patch, shop, value_of, violations
 from tests.support.switchboard import ON_OFF, SHOP, Switchboard, row, switch
 from tests.support.waiting import ensure_deferred
 
 pytestmark = NEEDS_BROWSER
 
-SMALL_TARGETS = """
-    const controls = (document.querySelector("dialog[open]") ?? document)
-      .querySelectorAll("a, button, input, select, summary, textarea");
-    // WCAG exempts links within sentences. The link that skips the header is for keyboards.
-    const isExempt = (e) => e.matches(".skip") || (e.matches("p a") && getComputedStyle(e).display === "inline");
-    return [...controls].filter((e) => e.checkVisibility() && !isExempt(e)).flatMap((e) => {
-      const { width, height } = (e.type === "checkbox" ? e.parentNode : e).getBoundingClientRect();
-      return Math.min(width, height) < 43.99 ? [`${width} x ${height}: ${e.outerHTML}`] : [];
-    });
-"""
 WATCH_ROWS = """
     window.touched = new Set();
     const note = (e) => touched.add((e.closest ? e : e.parentNode)?.closest(".key")?.dataset.path ?? "list");

@@ -24,6 +24,17 @@ NEEDS_BROWSER = [
 AXE = (files("axe_core_python") / "axe.min.js").read_text(encoding="utf-8")
 CONNECTIONS_PER_HOST = 6
 RECENTLY = r"(just now|\d+ seconds ago)"
+SMALL_TARGETS = """
+    const controls = (document.querySelector("dialog[open]") ?? document)
+      .querySelectorAll("a, button, input, select, summary, textarea");
+    // WCAG exempts links within sentences. The link that skips the header is for keyboards.
+    const isExempt = (e) => e.matches(".skip") || (e.matches("p a") && getComputedStyle(e).display === "inline");
+    return [...controls].filter((e) => e.checkVisibility() && !isExempt(e)).flatMap((e) => {
+      const { width, height } = (e.matches("[type=checkbox], [type=radio]") ? e.parentNode : e).getBoundingClientRect();
+      return Math.min(width, height) < 43.99 ? [`${width} x ${height}: ${e.outerHTML}`] : [];
+    });
+"""
+"""A script that returns the controls that are too small for a finger."""
 
 
 def violations(browser: Browser) -> list[str]:

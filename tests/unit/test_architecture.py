@@ -147,14 +147,17 @@ class ImportTests(SynchronousTestCase):
         assert sorted({feature_of(name) for name in modules()} - {""}) == FEATURES
 
     def test_nothing_imports_a_feature(self) -> None:
-        """Not even another feature, except that tasks are decided by consensus, and `apply` can start a rollout."""
+        """Not even another feature, except that tasks are decided by consensus, and `apply` can start a rollout.
+
+        The page evaluates flagd's rules with OFREP's code, so that the two cannot disagree.
+        """
         found = {
             (feature_of(name) or name, feature_of(each))
             for name, tree in modules().items()
             for each in own(imports(tree))
             if feature_of(each) not in {"", feature_of(name)}
         }
-        assert found == {("tasks", "consensus"), ("apply", "rollouts")}
+        assert found == {("tasks", "consensus"), ("apply", "rollouts"), ("page", "flags")}
 
     def test_packages_import_only_lower_layers(self) -> None:
         """Imports for type checking count too."""

@@ -1,7 +1,6 @@
 """The `flag` subcommand: list feature flags, or show, evaluate or change one."""
 
 import argparse
-import json
 import time
 from collections.abc import Callable, Iterator
 from itertools import combinations
@@ -151,16 +150,9 @@ def _evaluate(found: ExportedFlag, user: str | None, attributes: dict[str, Any])
         return found.source, "it is the same for everyone"
     from openfeature.evaluation_context import EvaluationContext  # noqa: PLC0415  # slow to import
 
-    from onevalue.features.flags.evaluation import Flag  # noqa: PLC0415  # as above
+    from onevalue.features.flags.evaluation import Flag, explain_response  # noqa: PLC0415  # as above
 
-    result = json.loads(Flag(found, {}).evaluate(EvaluationContext(user, attributes))[1])
-    if "value" not in result:
-        why = result.get("errorDetails") or result["reason"].lower()
-        return None, f"programs use the default in their code ({why})"
-    if flag_switch.is_boolean(found) and not flag_switch.is_on(found):
-        return result["value"], "the flag is off"
-    how = "the rules select" if result["reason"] == "TARGETING_MATCH" else "the default is"
-    return result["value"], f"{how} the variant {result['variant']}"
+    return explain_response(found, Flag(found, {}).evaluate(EvaluationContext(user, attributes)))
 
 
 def _portability_notes(found: ExportedFlag, user: str | None) -> Iterator[str]:

@@ -17,6 +17,7 @@ from openfeature.exception import ErrorCode, GeneralError, OpenFeatureError, Par
 
 from onevalue.document.flag_definitions import labels
 from onevalue.document.flag_export import FLAGD, ExportedFlag
+from onevalue.document.flag_switch import is_boolean, is_on
 from onevalue.document.values import Value
 
 RULES_TIME_MAX_S = 0.05
@@ -149,3 +150,15 @@ def error_response(error: OpenFeatureError, key: str | None = None) -> Response:
     text = {"errorCode": code, "errorDetails": error.error_message or "the flag cannot be evaluated"}
     status = 404 if code is ErrorCode.FLAG_NOT_FOUND else 400
     return status, json.dumps(text if key is None else {"key": key, **text}).encode()
+
+
+def explain_response(flag: ExportedFlag, response: Response) -> tuple[Value, str]:
+    """Return the value in a response, or None if programs use their default, and the reason in words."""
+    result = json.loads(response[1])
+    if "value" not in result:
+        why = result.get("errorDetails") or result["reason"].lower()
+        return None, f"programs use the default in their code ({why})"
+    if is_boolean(flag) and not is_on(flag):
+        return result["value"], "the flag is off"
+    how = "the rules select" if result["reason"] == "TARGETING_MATCH" else "the default is"
+    return result["value"], f"{how} the variant {result['variant']}"

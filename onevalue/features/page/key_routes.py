@@ -2,7 +2,6 @@
 
 import json
 from dataclasses import dataclass
-from functools import partial
 from math import inf
 
 from twisted.internet.defer import DeferredLock
@@ -12,12 +11,15 @@ from onevalue.common.errors import NoJsonError, RemoteProtocolError, SchemaError
 from onevalue.document.diffs import Difference, differences, within_lists
 from onevalue.document.flag_documents import flag_warnings
 from onevalue.document.flag_export import Kind, export
-from onevalue.document.flag_switch import attributes, audience_patch, describe, entry, explain, percentage
-from onevalue.document.paths import ABSENT, Path, PathError, patch_at, patched, path_of, path_text
+from onevalue.document.flag_switch import describe
+from onevalue.document.paths import ABSENT, Path, PathError, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
 from onevalue.features.page.annotations import Annotations
-from onevalue.features.page.key_changes import audience_flag, rebased, rewriting_override, setting, switching
+from onevalue.features.page.flag_changes import BECOMES_OBJECT, FLAG_ACTIONS, Plan, comparison, plan_for
+from onevalue.features.page.flag_trials import evaluation
+from onevalue.features.page.key_changes import rebased, rewriting_override, setting, switching
 from onevalue.features.page.last_writes import LastWrites
+from onevalue.features.page.narration import narrate
 from onevalue.features.page.rows import serialize_groups
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.registers import leaves, value_at
@@ -29,8 +31,8 @@ from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, respond_json, respond_json_bytes
 from onevalue.web.server.request import BODY_SIZE_MAX
 
-ACTIONS = ("set", "add", "remove", "on", "off", "keep", "end", "percent", "include", "exclude", "evaluate")
-"""What a user can do to a key. `keep` and `end` refer to its override, and the last four to a flag's audience."""
+ACTIONS = ("set", "add", "remove", "on", "off", "keep", "end", *FLAG_ACTIONS, "evaluate", "narrate")
+"""What a user can do to a key. `keep` and `end` refer to its override. The last two only ask a question."""
 
 DIFFERENCES_SHOWN_MAX = 20
 
@@ -70,7 +72,7 @@ class KeyRoutes:
                 document = {
                     "generation": state.generation,
                     "strict": writer.voters is not None or state.is_strict,
-                    "groups": serialize_groups(state, annotations, partial(self._last_writes.of, state)),
+                    "groups": serialize_groups(state, annotations, self._last_writes),
                 }
                 body = json.dumps(document, separators=(",", ":")).encode()
                 cached = self._cached = _Rows(state, schema, body, until)
@@ -79,28 +81,24 @@ class KeyRoutes:
     async def preview(self, request: IRequest) -> bytes:
         """Respond with the merge patch for a change of one key, its effect, and what speaks against it."""
         body = Body(request, ("path", "action", "text", "base", "user"), BODY_SIZE_MAX)
-        path = _path_in(body)
         state = self._context.store.current
-        if not isinstance(state.value, dict):
+        action = body.text("action")
+        text = body.optional("text", (str,), "")
+        if action == "narrate":
+            return respond_json(request, {"writes": narrate(state.value, text)})
+        path = _path_in(body)
+        is_first_flag = action == "create" and state.count == 0  # it replaces the initial value
+        if not (isinstance(state.value, dict) or is_first_flag):
             raise ProblemError(409, "the value is not an object, so it has no keys")
-        overwritten: list[Path] = []
+        if action == "evaluate":
+            return respond_json(request, evaluation(state.value, path, body.optional("user", (str,), ""), text))
         try:
-            action = body.text("action")
-            text = body.optional("text", (str,), "")
-            if action == "evaluate":
-                context = attributes(entry(line) for line in text.splitlines() if line.strip())
-                value, reason = explain(audience_flag(state.value, path), body.optional("user", (str,), ""), context)
-                return respond_json(request, {"value": value, "reason": reason})
-            base = body.optional("base", (str,), None) if action == "set" else None
-            if base is not None:
-                patch, overwritten = _edit(state, path, base, text)
-            else:
-                patch = _patch_for(state, path, action, text)
+            plan, warnings = _plan(state, path, action, text, body.optional("base", (str,), None))
         except NoJsonError as error:
             raise ProblemError(400, error.what, extras={"excerpt": error.excerpt}) from None
+        patch = plan.whole
         new = patched(state.value, patch)
         named = [key for key, _ in leaves(patch)]
-        stage = state.stage
         refusal = None
         authorizer = self._context.access.dry_run_authorizer_of(request)
         try:
@@ -109,10 +107,7 @@ class KeyRoutes:
             refusal = error.reason
         found = [*within_lists(differences(value_at(state.value, path), value_at(new, path), path))]
         known = set(flag_warnings(state.value))
-        warnings = [
-            f"this overwrites someone's change of {path_text(key)}" for key in overwritten[:DIFFERENCES_SHOWN_MAX]
-        ]
-        warnings += [warning for warning in flag_warnings(new) if warning not in known]
+        warnings += [warning for warning in flag_warnings(new, before=state.value) if warning not in known]
         preview = {
             "path": path_text(path),
             "patch": canonical(patch).decode(),
@@ -120,12 +115,39 @@ class KeyRoutes:
             "differences_count": len(found),
             "refusal": refusal,
             "warnings": warnings,
-            "ends_rollout": stage is not None and ends_rollout(stage, state.value, new, named),
+            "ends_rollout": state.stage is not None and ends_rollout(state.stage, state.value, new, named),
         }
-        flag = export(new).at(path) if isinstance(value_at(new, path), dict) else None
-        if flag and flag.kind is not Kind.GROUP:
-            preview |= {"outcome": describe(flag), "named": [*map(path_text, named)]}
+        if plan.base:
+            preview["steps"] = [canonical(step).decode() for step in (plan.base, plan.patch)]
+            preview["if_match"] = state.tag
+        preview |= _in_words(state.value, new, path, named, is_from_form=action in FLAG_ACTIONS)
         return respond_json(request, preview)
+
+
+def _in_words(old: Value, new: Value, path: Path, named: list[Path], *, is_from_form: bool) -> dict[str, object]:
+    """Describe the change of a flag or a segment. Empty for other keys."""
+    if not isinstance(value_at(new, path), dict):
+        return {}
+    fields: dict[str, object] = {"named": [*map(path_text, named)]}
+    if is_from_form:
+        return {**fields, "comparison": comparison(old, new, path)}
+    flag = export(new).at(path)
+    if flag is None or flag.kind is Kind.GROUP:
+        return {}
+    return {**fields, "outcome": describe(flag)}
+
+
+def _plan(state: State, path: Path, action: str, text: str, base: str | None) -> tuple[Plan, list[str]]:
+    """Return the patches for an action, and warnings about them."""
+    if action in FLAG_ACTIONS:
+        plan = plan_for(state, path, action, text)
+        is_converted = plan.base and isinstance(value_at(state.value, path), bool)
+        return plan, [BECOMES_OBJECT] if is_converted else []
+    if action == "set" and base is not None:
+        patch, overwritten = _edit(state, path, base, text)
+        keys = map(path_text, overwritten[:DIFFERENCES_SHOWN_MAX])
+        return Plan(patch), [f"this overwrites someone's change of {key}" for key in keys]
+    return Plan(_patch_for(state, path, action, text)), []
 
 
 def _path_in(body: Body) -> Path:
@@ -149,11 +171,6 @@ def _patch_for(state: State, path: Path, action: str, text: str) -> Value:
             return setting(state.value, path, ABSENT) if value_at(state.value, path) is not ABSENT else {}
         case "on" | "off":
             return switching(state, path, on=action == "on")
-        case "percent" | "include" | "exclude":
-            percent = percentage(text) if action == "percent" else None
-            entries = {entry(text): action == "include"} if percent is None else {}
-            patch = audience_patch(audience_flag(state.value, path).source, percent, entries)
-            return patch_at(path, patch) if patch else {}
         case "keep" | "end":
             return rewriting_override(state, path, keeps=action == "keep")
     raise RemoteProtocolError(f"action must be one of {', '.join(ACTIONS)}")

@@ -1,13 +1,15 @@
-// The cluster's audit trail, a page at a time: for one key, or filtered by key, author and age.
+// The cluster's audit trail, one row per write and a page at a time: for one key, or filtered by key, author and age.
 
 import { byId, element, refresh, setText } from "./dom.js";
 import { changeLine, time } from "./history.js";
+import { storiesOf, storyLine } from "./narration.js";
 import { fetchBody } from "./requests.js";
 import { adjust, linkTo, route } from "./route.js";
 import { counted, sentence } from "./words.js";
 
-const PAGE_SIZE = 25;
+const PAGE_SIZE = 26; // entries. The last write waits for the next page, which may have more of its entries.
 const GAPS_SHOWN_MAX = 3;
+const UNFOLDED_LENGTH_MAX = 500; // characters of JSON
 const TYPING_PAUSE_MS = 300;
 const REFRESH_PAUSE_MS = 2000; // each request makes the node call other hosts
 /** The words for an entry's event, where they differ from its name. */
@@ -23,6 +25,7 @@ const EVENTS = {
   rollback: "rolled back",
   unknown: "previous value unknown",
 };
+const TOLD_EVENTS = ["override", "extend", "permanent"]; // a story about a flag includes these
 const FIELDS = { "audit-key": "key", "audit-author": "author", "audit-days": "days" };
 
 export class AuditView {
@@ -73,6 +76,10 @@ export class AuditView {
     const all = { path: route.key, author: route.author, since, cursor, limit: PAGE_SIZE };
     const query = new URLSearchParams(Object.entries(all).filter(([, value]) => value));
     const found = await fetchBody(`v1/audit?${query}`).then(JSON.parse, (error) => error);
+    const earlier = cursor === null ? [] : this.incomplete;
+    const writes = found instanceof Error ? [] : byWrite([...earlier, ...found.entries]);
+    const incomplete = found.next !== null && writes.length > 1 ? writes.pop() : [];
+    const stories = await storiesOf(writes.map((entries) => entries.map(changeOf)));
     if (requestId !== this.requestId) return;
     this.isLoading = false;
     this.loadedAt = performance.now();
@@ -80,7 +87,8 @@ export class AuditView {
       if (found.status !== 400) this.tag = undefined; // so that `render` tries again
       return setText("audit-note", sentence(`cannot load the history: ${found.message}`));
     }
-    const rows = found.entries.map((entry) => row(entry, page.now()));
+    this.incomplete = incomplete;
+    const rows = writes.map((entries, at) => row(entries, stories[at], page.now()));
     if (cursor === null) refresh(byId("audit-entries"), rows);
     else byId("audit-entries").append(...rows);
     this.next = found.next;
@@ -95,18 +103,45 @@ export class AuditView {
   }
 }
 
-function row(entry, now) {
-  const { key, old_text: old, new_text: next, author, host, message, event, hosts_count: hosts } = entry;
-  const details = [EVENTS[event] ?? event, hosts && `on ${counted(hosts, "host")}`];
-  let what;
-  if (event === "action") {
-    const verb = next === undefined ? "revoked" : "created";
-    what = element("p", { text: `${key} ${verb}`, title: next ?? old });
-  } else {
-    what = changeLine({ path: key, old, new: next }, key !== (route.key || "."));
+/** Group entries by the write that made them. Each change of a token is a write of its own. */
+function byWrite(entries) {
+  const writes = new Map();
+  for (const entry of entries) {
+    const id = entry.tag === "" ? entry.id : `${entry.tag} ${entry.time} ${entry.host}`;
+    if (!writes.has(id)) writes.set(id, []);
+    writes.get(id).push(entry);
   }
+  return [...writes.values()];
+}
+
+const changeOf = ({ key, old_text: old, new_text: next, event, ttl }) => ({ key, old, new: next, event, ttl });
+
+function row(entries, story, now) {
+  const { author, host, message } = entries[0];
+  const others = story.others.map((at) => entries[at]).reverse(); // by key
+  const lines = story.lines.map((line) => storyLine(line, line.path !== route.key));
+  const detailed = entries.filter((entry) => others.includes(entry) || !TOLD_EVENTS.includes(entry.event));
+  const details = new Set(detailed.map(detailOf));
   const who = author === "" ? [] : [element("a", { href: linkTo({ view: "history", author }), text: author }), " "];
-  const rest = [`at ${host}`, details.filter(Boolean).join(" "), message].filter(Boolean).join(" · ");
+  const rest = [`at ${host}`, ...details, message].filter(Boolean).join(" · ");
   const about = element("p", { class: "muted small" }, ...who, rest);
-  return element("li", {}, time(entry.time, now), element("div", {}, what, about));
+  const what = element("div", {}, ...lines, ...others.map(foldedLine), about);
+  return element("li", {}, time(entries[0].time, now), what);
+}
+
+function detailOf({ event, hosts_count: hosts }) {
+  return [EVENTS[event] ?? event, hosts && `on ${counted(hosts, "host")}`].filter(Boolean).join(" ");
+}
+
+/** A large write is logged as one long entry, which would bury the other rows. */
+function foldedLine(entry) {
+  const { key, old_text: old = "", new_text: next = "" } = entry;
+  if (old.length + next.length <= UNFOLDED_LENGTH_MAX) return entryLine(entry);
+  const what = key === "." ? "the whole value" : key.slice(1);
+  return element("details", {}, element("summary", { text: `A large change of ${what}` }), entryLine(entry));
+}
+
+function entryLine({ key, old_text: old, new_text: next, event }) {
+  if (event !== "action") return changeLine({ path: key, old, new: next }, key !== (route.key || "."));
+  return element("p", { text: `${key} ${next === undefined ? "revoked" : "created"}`, title: next ?? old });
 }

@@ -1,19 +1,22 @@
-// The list of keys: switches first, then the other settings, each grouped by parent. Rows are updated in place.
+// The list of keys: flags, segments and the other settings, each grouped by parent. Rows are updated in place.
 
 import { arrange, byId, element, enable, enabled, refresh, setIfChanged, setText } from "./dom.js";
+import { withExpiries } from "./expiries.js";
 import { FlagView } from "./flag.js";
+import { ListTools, isByName, matcher, ordered } from "./listing.js";
+import { NewFlagForm } from "./new_flag.js";
 import { totalsOf } from "./programs.js";
 import { fetchBody } from "./requests.js";
-import { inView, linkTo, navigate, overlap, route } from "./route.js";
+import { linkTo, navigate, overlap, route } from "./route.js";
 import { Row } from "./row.js";
 import { inScope, touchesScope, whyLocked } from "./session.js";
-import { AUTHOR, forDevice } from "./storage.js";
 import { counted, quoted, sentence } from "./words.js";
 
 const RETRY_MS = 2000;
 const MANY_ROWS = 200; // beyond this, rows outside the window are not laid out
 const ALL_POLLED_MAX = 100; // of more hosts, the node polls a sample
 const RECEIPT_MS = 10 * 60_000; // how long a row offers to undo its change
+const SECTIONS = { switch: "switches", segment: "segments" }; // by control; other rows are settings
 
 export class Board {
   /** `actions` has `change(request)`, `undo(state)`, `signIn()` and `redraw()`. */
@@ -21,13 +24,18 @@ export class Board {
     this.page = page;
     this.actions = actions;
     this.keys = null; // the node's last response
+    this.allRows = []; // the data of each row in it
     this.rows = new Map(); // by control and path
     this.groups = new Map(); // by section and path
     this.receipts = new Map(); // by path
     this.flag = new FlagView(this);
+    this.tools = new ListTools();
+    this.newFlag = new NewFlagForm();
     const when = (id, press) => byId(id).addEventListener("click", () => this.pressed(byId(id), press));
     const add = () => this.change({ action: "add", path: this.prefix(), text: "", edits: true });
     for (const id of ["add", "key-add"]) when(id, add);
+    for (const id of ["add-flag", "key-add-flag"]) when(id, () => this.create("create"));
+    when("add-segment", () => this.create("create_segment"));
     when("key-edit", () => this.single.editJson());
     when("key-remove", () => this.change({ action: "remove", path: route.key }));
     byId("teams").addEventListener("change", ({ target }) => {
@@ -48,6 +56,22 @@ export class Board {
     if (route.key !== "") return route.key.slice(1) + (this.isMissing ? "" : ".");
     if (scope?.write.length !== 1) return "";
     return scope.write[0].map((name) => `${quoted(name)}.`).join("");
+  }
+
+  /** Open the form for a new flag or segment, and afterwards its own view. */
+  create(action) {
+    const { access } = this.page;
+    this.newFlag.reset({ isSegment: action === "create_segment", rows: this.allRows, access, group: route.key });
+    this.change({ action, path: "", form: this.newFlag, done: (key) => navigate(linkTo({ key })) });
+  }
+
+  /** The temporary overrides, as `withExpiries` returns them. */
+  get overrides() {
+    const temporary = this.page.state?.temporary ?? [];
+    if (this.matched?.temporary !== temporary || this.matched.rows !== this.allRows) {
+      this.matched = { temporary, rows: this.allRows, overrides: withExpiries(temporary, this.allRows) };
+    }
+    return this.matched.overrides;
   }
 
   change(request) {
@@ -81,6 +105,7 @@ export class Board {
     this.isLoading = true;
     try {
       this.keys = JSON.parse(await fetchBody("v1/page/keys"));
+      this.allRows = this.keys.groups.flatMap(({ rows }) => rows);
       this.problem = "";
     } catch (error) {
       this.problem = `Cannot load the keys: ${error.message}. Retrying.`;
@@ -94,14 +119,15 @@ export class Board {
   render(page) {
     const shown = page.view === "keys" && page.state !== null;
     byId("board").hidden = !shown;
+    const namesFlags = page.view === "history" && page.state?.temporary.length > 0; // above the history
+    const isOutdated = this.isStale || page.state !== this.loadedFor;
+    const mayLoad = !this.isLoading && page.connection === "live" && !document.hidden;
+    if ((shown || namesFlags) && isOutdated && mayLoad) this.load(page.state);
     if (!shown) {
       byId("key-remove").hidden = byId("teams").hidden = true;
       this.inputs = undefined;
       return;
     }
-    const isOutdated = this.isStale || page.state !== this.loadedFor;
-    const mayLoad = !this.isLoading && page.connection === "live" && !document.hidden;
-    if (isOutdated && mayLoad) this.load(page.state);
     setText("board-problem", this.problem ?? "");
     if (this.keys === null) return;
     this.count(page);
@@ -134,7 +160,8 @@ export class Board {
   draw(page, now) {
     const { access, state } = page;
     const matches = matcher(page, now);
-    const sections = { switches: [], settings: [] };
+    const sections = { switches: [], segments: [], settings: [] };
+    const isGrouped = isByName();
     const rows = new Map();
     const visible = [];
     const unavailable = whyUnavailable(page);
@@ -142,11 +169,11 @@ export class Board {
     const isMine = (group) => group.rows.some(({ names }) => touchesScope(access, names));
     const groups = new Set([...this.keys.groups.filter(isMine), ...this.keys.groups]);
     for (const group of groups) {
-      const members = { switches: [], settings: [] };
+      const members = { switches: [], segments: [], settings: [] };
       for (const data of group.rows) {
         const id = `${data.control} ${data.path}`;
-        const overrideOf = (key) => state.temporary.find(({ path }) => overlap(path, key));
-        const override = (data.audience && overrideOf(`${data.path}.enabled`)) ?? overrideOf(data.path);
+        const overrideOf = (key) => this.overrides.find(({ path }) => overlap(path, key));
+        const override = (data.audience ? overrideOf(`${data.path}.enabled`) : undefined) ?? overrideOf(data.path);
         if (!matches(data, override)) {
           if (this.rows.has(id)) rows.set(id, this.rows.get(id)); // it may hold what the user has typed
           continue;
@@ -157,15 +184,23 @@ export class Board {
         const locked = whyLocked(access, data.names) || unavailable;
         // A token may be limited to the switch of a flag with an audience.
         const controlLocked = data.audience ? whyLocked(access, [...data.names, "enabled"]) || unavailable : locked;
+        const section = SECTIONS[data.control] ?? "settings";
+        const isFullyNamed = section === "switches" && !isGrouped;
         const owner = data.path === route.key ? undefined : group.owner;
-        row.render(data, { access, badges, locked, controlLocked, now, owner });
+        row.render(data, { access, badges, locked, controlLocked, now, owner, isFullyNamed });
         row.showReceipt(this.receiptFor(data), page);
         rows.set(id, row);
         visible.push(row);
-        members[data.control === "switch" ? "switches" : "settings"].push(row.node);
+        if (!isFullyNamed) members[section].push(row.node);
       }
       for (const [section, nodes] of Object.entries(members))
         if (nodes.length > 0) sections[section].push(this.group(section, group, nodes));
+    }
+    if (!isGrouped) {
+      for (const [title, sorted] of ordered(visible.filter(({ data }) => data.control === "switch"))) {
+        const nodes = sorted.map(({ node }) => node);
+        sections.switches.push(this.group("sorted", { title }, nodes));
+      }
     }
     this.rows = rows;
     for (const [section, groups] of Object.entries(sections)) {
@@ -187,11 +222,12 @@ export class Board {
     return undefined;
   }
 
-  group(section, { path, description, owner }, rows) {
-    const id = `${section} ${path}`;
+  /** The box around some rows: those of the object at `path`, or those that a sort order puts under a `title`. */
+  group(section, { path, title, description, owner }, rows) {
+    const id = `${section} ${path ?? title}`;
     if (!this.groups.has(id)) {
-      const title = path === "." ? "Top level" : element("a", { href: linkTo({ key: path }), text: path.slice(1) });
-      const heading = element("div", { class: "group-head" }, element("h3", {}, title), element("p"));
+      const name = element("h3", {}, title ?? groupLink(path));
+      const heading = element("div", { class: "group-head" }, name, element("p"));
       this.groups.set(id, element("div", { class: "group" }, heading, element("ul")));
     }
     const node = this.groups.get(id);
@@ -220,18 +256,25 @@ export class Board {
     byId("board").classList.toggle("single", (this.single ?? around) !== undefined);
     byId("board").classList.toggle("many", visible.length > MANY_ROWS);
     this.isMissing = visible.length === 0;
-    const off = visible.filter(({ data }) => data.on === false).length;
-    const switches = visible.filter(({ data }) => data.control === "switch").length;
-    setText("switches-count", `${switches - off} on, ${off} off`);
-    setText("settings-count", counted(visible.length - switches, "key"));
-    const missing = route.key === "" ? "No key matches." : `There is no key ${route.key.slice(1)}.`;
+    this.tools.render({
+      isShown: (this.single ?? around) === undefined && this.allRows.length > 0,
+      hasProblems: this.allRows.some(({ problems }) => problems !== undefined),
+    });
+    const settings = visible.filter(({ data }) => !(data.control in SECTIONS));
+    setText("switches-count", flagCounts(visible));
+    setText("settings-count", counted(settings.length, "key"));
+    const isFiltered = route.key === "" || route.filter !== "" || route.state !== "";
+    const missing = isFiltered ? "No key matches." : `There is no key ${route.key.slice(1)}.`;
     const isEmpty = this.keys.groups.length === 0 && route.key === "";
+    const isOnItsWay = this.keys.generation < this.receipts.get(route.key)?.generation; // it has just been created
     let notice = "";
-    if (visible.length === 0) notice = isEmpty ? "There are no keys yet." : missing;
+    if (visible.length === 0 && !isOnItsWay) notice = isEmpty ? "There are no keys yet." : missing;
     setText("board-empty", notice);
     byId("key-actions").hidden = route.key === "";
-    byId("key-add").hidden = (this.single ?? around) !== undefined;
-    enable(byId("key-add"), writable && access.write);
+    for (const id of ["key-add", "key-add-flag"]) {
+      byId(id).hidden = (this.single ?? around) !== undefined;
+      enable(byId(id), writable && access.write);
+    }
     for (const id of ["key-edit", "key-remove"]) {
       byId(id).hidden = this.single?.data.text === undefined;
       enable(byId(id), this.single?.locked === "");
@@ -248,21 +291,14 @@ function whyUnavailable({ live, writable }) {
   return live ? "This node is not accepting writes" : "The page is not connected";
 }
 
-/** Return a function that says whether a row belongs in the view that the URL describes. */
-function matcher({ access }, now) {
-  const words = route.q.toLowerCase().split(/\s+/).filter(Boolean);
-  const midnight = new Date(now * 1000).setHours(0, 0, 0, 0) / 1000;
-  const me = access.author || forDevice.get(AUTHOR);
-  const filters = {
-    overridden: (_, override) => override !== undefined,
-    today: ({ by }) => by?.time >= midnight,
-    mine: ({ names, owner, by }) => touchesScope(access, names) || (me && [owner, by?.author].includes(me)),
-  };
-  const filter = Object.hasOwn(filters, route.filter) ? filters[route.filter] : () => true;
-  return (data, override) => {
-    if (!inView(data.path) || !filter(data, override)) return false;
-    if (words.length === 0) return true;
-    const text = [data.path, data.text, data.description, data.owner].join(" ").toLowerCase();
-    return words.every((word) => text.includes(word));
-  };
+function groupLink(path) {
+  return path === "." ? "Top level" : element("a", { href: linkTo({ key: path }), text: path.slice(1) });
+}
+
+/** How many flags have each state: "12 on, 3 partly on, 1 off". */
+function flagCounts(rows) {
+  const count = (status) => rows.filter(({ data }) => data.control === "switch" && data.status === status).length;
+  const unlessNone = (status) => count(status) > 0 && `${count(status)} ${status}`;
+  const parts = [`${count("on")} on`, unlessNone("partly on"), `${count("off")} off`, unlessNone("invalid")];
+  return parts.filter(Boolean).join(", ");
 }

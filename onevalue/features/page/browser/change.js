@@ -1,10 +1,12 @@
 // The confirmation for a change of one key: before and after, a reason and a duration. The node turns the change into
-// a merge patch of that key, so the write never touches another, and other writers cannot make it fail.
+// a merge patch of that key, so the write never touches another.
 
 import { byId, element, enable, enabled, setText } from "./dom.js";
+import { DurationField, FOR_MAX_S } from "./durations.js";
 import { changes } from "./history.js";
 import { indented, parsed } from "./json.js";
-import { Refusal, fetchBody } from "./requests.js";
+import { isSamePreview, previewOf, writeReviewed } from "./previews.js";
+import { Refusal } from "./requests.js";
 import { overlap } from "./route.js";
 import { AUTHOR, forDevice } from "./storage.js";
 import { clock, sentence } from "./words.js";
@@ -12,34 +14,32 @@ import { clock, sentence } from "./words.js";
 const CONFIRM_DELAY_MS = 350; // so that a double tap on a switch cannot confirm it
 const TYPING_PAUSE_MS = 250;
 const RETRY_MS = 1000;
-const FOR_MAX_S = 31 * 86400; // the longest duration that a node accepts
 const RETRY_HINT = " Retrying. The page of any other host can make the same change.";
-const JSON_BODY = { "Content-Type": "application/json" };
 
-/** The heading and the button for each kind of change. */
+/** The heading and the button for each kind of change. A request may have its own `heading`. */
 const WORDS = {
   on: ["Turn on KEY?", "Turn on"],
   off: ["Turn off KEY?", "Turn off"],
   set: ["Change KEY", "Save"],
   add: ["Add a key", "Add"],
   remove: ["Remove KEY?", "Remove"],
-  percent: ["Change the percentage of KEY?", "Save"],
-  include: ["Add to the audience of KEY?", "Add"],
-  exclude: ["Remove from the audience of KEY?", "Remove"],
+  create: ["New flag", "Create"],
+  create_segment: ["New segment", "Create"],
+  label: ["Change the description or owner of KEY?", "Save"],
+  percent: ["Set KEY to NAME?", "Save"],
+  include: ["Add to KEY?", "Add"],
+  exclude: ["Remove from KEY?", "Remove"],
+  keep_out: ["Keep out of KEY?", "Keep out"],
+  let_in: ["Stop keeping out of KEY?", "Stop keeping out"],
   extend: ["Extend the override of KEY?", "Extend"],
   keep: ["Make the override of KEY permanent?", "Make permanent"],
   end: ["End the override of KEY?", "End override"],
 };
 
-/** Ask the node what a change would do. Throws like `fetchBody`. */
-export async function previewOf({ path, action, text, base, user }) {
-  const body = JSON.stringify({ path, action: action === "extend" ? "keep" : action, text, base, user });
-  return JSON.parse(await fetchBody("v1/page/preview", { method: "POST", headers: JSON_BODY, body }));
-}
-
 export class Change {
-  /** `onWritten(path, state)` is called after each write. */
-  constructor(page, onWritten) {
+  /** `onWritten(path, state)` is called after each write, and `overrides()` returns the temporary overrides. */
+  constructor(page, onWritten, overrides) {
+    this.overrides = overrides;
     this.page = page;
     this.onWritten = onWritten;
     this.dialog = byId("change");
@@ -49,23 +49,28 @@ export class Change {
       if (enabled(byId("change-go"))) this.write();
     });
     byId("change-cancel").addEventListener("click", () => this.dialog.close());
-    for (const id of ["change-path", "change-text"]) byId(id).addEventListener("input", () => this.typed());
-    byId("change-for").addEventListener("change", () => this.ready());
+    for (const id of ["change-path", "change-text", "new-flag"]) byId(id).addEventListener("input", () => this.typed());
+    this.duration = new DurationField(() => this.ready());
   }
 
-  /** `request` has `path`, `action` and perhaps `text`. With `edits`, the user can edit the text. */
+  /**
+   * `request` has `path`, `action` and perhaps `text`. With `edits`, the user can edit the text, and with a `form`,
+   * that supplies the path and the text. It may also have a `name` for the heading, a `note`, a `summary` that replaces
+   * the JSON, an initial duration `forS`, and `done(path)`, which is called after the write.
+   */
   open(request) {
-    const { action, edits, path, strict, text } = request;
+    const { action, edits, form, path, strict, text } = request;
     this.request = request;
     this.preview = null;
     this.busy = false;
     this.state = this.page.state;
     this.requestId += 1;
     clearTimeout(this.typing);
-    setText(
-      "change-heading",
-      WORDS[action][0].replace("KEY", () => path.slice(1)),
-    );
+    const heading = request.heading ?? WORDS[action][0];
+    const fill = (word) => (word === "KEY" ? path.slice(1) : request.name);
+    setText("change-heading", heading.replace(/KEY|NAME/g, fill));
+    byId("new-flag").hidden = form === undefined;
+    this.dialog.classList.toggle("with-form", form !== undefined);
     byId("change-path-field").hidden = action !== "add";
     byId("change-path").value = action === "add" ? path : "";
     byId("change-text-field").hidden = !edits;
@@ -73,10 +78,13 @@ export class Change {
     byId("change-text").setSelectionRange(0, 0);
     this.dialog.classList.toggle("narrow", byId("change-text").value.split("\n").length < 8);
     byId("change-text").rows = Math.max(3, Math.min(16, byId("change-text").value.split("\n").length + 1));
-    byId("change-for-field").hidden = Boolean(strict) || action === "keep" || action === "end";
-    byId("change-forever").hidden = byId("change-forever").disabled = action === "extend";
-    setText("change-for-label", action === "extend" ? "Extend by" : "Duration");
-    byId("change-for").value = action === "extend" ? "3600" : "";
+    const isExtension = action === "extend";
+    this.duration.reset({
+      isOffered: !strict && form === undefined && !["keep", "end", "label"].includes(action),
+      isRequired: isExtension || request.forS !== undefined,
+      label: isExtension ? "Extend by" : "Duration",
+      initialS: isExtension ? 3600 : request.forS,
+    });
     byId("change-author-field").hidden = this.page.access.author !== ""; // the token names the author
     byId("change-author").value = forDevice.get(AUTHOR);
     byId("change-reason").value = "";
@@ -86,6 +94,7 @@ export class Change {
     // On a phone, the keyboard would cover the button.
     const first = matchMedia("(pointer: coarse)").matches ? "change-heading" : "change-reason";
     if (action === "add") byId("change-path").focus();
+    else if (form !== undefined) byId("new-name").focus();
     else byId(edits ? "change-text" : first).focus();
     if (action !== "add") this.check();
   }
@@ -105,7 +114,8 @@ export class Change {
 
   /** The change that the dialog currently shows. */
   get current() {
-    const { action, edits, path, text } = this.request;
+    const { action, edits, form, path, text } = this.request;
+    if (form !== undefined) return { action, ...form.read() };
     return {
       action,
       path: action === "add" ? byId("change-path").value : path,
@@ -119,6 +129,10 @@ export class Change {
     const requestId = ++this.requestId;
     const { current } = this;
     this.retryAt = Infinity;
+    if (current.missing !== undefined) {
+      this.clear();
+      return byId("change-diff").append(element("p", { class: "muted", text: current.missing }));
+    }
     if (current.path.trim() === "" || current.text?.trim() === "") return this.clear();
     this.awaited = requestId;
     const preview = await previewOf(current).catch((error) => error);
@@ -131,7 +145,7 @@ export class Change {
     if (!failed && this.preview !== null && isChanged) {
       setText("change-news", "Someone has changed this key in the meantime.");
     }
-    const isNew = failed || JSON.stringify(preview) !== JSON.stringify(this.preview);
+    const isNew = failed || !isSamePreview(preview, this.preview);
     this.preview = failed ? null : preview;
     // Writes of other keys change nothing here, so they do not wipe out the error of a failed write.
     if (isNew) {
@@ -146,14 +160,25 @@ export class Change {
   }
 
   lines(preview) {
-    const unchanged = element("p", { class: "muted", text: "The value stays as it is." });
     const notes = preview.warnings.map(sentence);
+    if (this.request.note) notes.push(this.request.note);
     if (preview.ends_rollout) notes.push("This ends the rollout that is in progress.");
     if (preview.differences.some((difference) => difference.new === '"DISABLED"'))
       notes.push("While a flag is disabled, programs use the default in their code.");
-    const lines = preview.differences_count === 0 ? [unchanged] : changes(preview);
-    if (preview.outcome) lines.unshift(element("p", { text: `The flag will be ${preview.outcome}.` }));
-    return [...lines, ...notes.map((text) => element("p", { class: "news", text }))];
+    return [...this.effect(preview), ...notes.map((text) => element("p", { class: "news", text }))];
+  }
+
+  /** What the change does: in words for a flag, unless the user has edited its JSON. */
+  effect(preview) {
+    const { action, edits, form, summary } = this.request;
+    const outcome = preview.outcome ? [element("p", { text: `The flag will be ${preview.outcome}.` })] : [];
+    if (preview.differences_count === 0) {
+      return [...outcome, element("p", { class: "muted", text: "The value stays as it is." })];
+    }
+    if (summary !== undefined) return [element("p", { text: summary })];
+    if (preview.comparison?.length > 0) return [form ? creation(preview) : comparison(preview)];
+    const isSwitched = !edits && ["on", "off"].includes(action);
+    return isSwitched && preview.outcome ? outcome : [...outcome, ...changes(preview)];
   }
 
   /** The button works only when it does what it says. */
@@ -163,7 +188,7 @@ export class Change {
     const waited = performance.now() - this.shownAt >= CONFIRM_DELAY_MS;
     const allowed = !forces || page.access.scope === undefined;
     const hasEffect = preview !== null && preview.patch !== "{}";
-    const canSend = !busy && page.live;
+    const canSend = !busy && page.live && !Number.isNaN(this.duration.seconds);
     enable(byId("change-go"), hasEffect && waited && allowed && canSend);
     let label = WORDS[request.action][1];
     if (forces && allowed) label += " anyway";
@@ -173,7 +198,7 @@ export class Change {
 
   /** The override that the change affects, if any. One of another field of the same flag is left alone. */
   get override() {
-    const { temporary } = this.page.state;
+    const temporary = this.overrides();
     const { path: key } = this.request;
     const written = this.preview?.named ?? [key];
     const isWritten = ({ path }) => written.some((writtenPath) => overlap(path, writtenPath));
@@ -182,7 +207,7 @@ export class Change {
 
   /** The duration of the write in seconds; 0 if it is permanent. An extension adds to the time that is left. */
   get forS() {
-    const chosen = byId("change-for-field").hidden ? 0 : Number(byId("change-for").value);
+    const chosen = this.duration.seconds;
     if (this.request.action !== "extend" || this.override === undefined) return chosen;
     // The node writes the duration into the history, so it is rounded up to whole minutes.
     const leftS = Math.ceil(Math.max(0, this.override.until - this.page.now()) / 60) * 60;
@@ -191,6 +216,7 @@ export class Change {
 
   effectOnOverride() {
     const { forS, override, page, request } = this;
+    if (Number.isNaN(forS)) return "Enter a duration from 1 second to 31 days.";
     if (override === undefined || ["keep", "end", "add"].includes(request.action)) return "";
     if (forS === 0) return "This key has an override. Without a duration, your change is permanent.";
     const before = clock(override.until, page.now());
@@ -215,21 +241,21 @@ export class Change {
     const { preview, request } = this;
     const author = byId("change-author-field").hidden ? "" : byId("change-author").value.trim();
     if (author !== "") forDevice.set(AUTHOR, author);
-    const all = {
+    const about = {
       author,
       message: byId("change-reason").value.trim(),
       for: this.forS || "",
       force: preview.refusal ? "true" : "",
     };
-    const query = new URLSearchParams(Object.entries(all).filter(([, text]) => text !== ""));
     this.busy = true;
     setText("change-problem", ""); // so that a repeated error is announced again
     this.ready();
     try {
-      const options = { method: "PATCH", headers: JSON_BODY, body: preview.patch };
-      const written = await fetchBody(`v1/value?${query}`, options);
-      if (request === this.request) this.dialog.close();
-      this.onWritten(preview.path, JSON.parse(written));
+      const written = await writeReviewed(this.current, preview, about);
+      const isStillOpen = request === this.request && this.dialog.open;
+      if (isStillOpen) this.dialog.close();
+      this.onWritten(preview.path, written);
+      if (isStillOpen) request.done?.(preview.path);
     } catch (error) {
       const isCertain = error instanceof Refusal && error.status !== 504;
       const why = isCertain ? `Not saved: ${error.message}` : `The outcome is unknown: ${error.message}`;
@@ -239,4 +265,39 @@ export class Change {
     this.busy = false;
     this.ready();
   }
+}
+
+/** A list of terms. Each is a name, its text, and whether it shows the result. */
+function terms(list) {
+  const items = list.flatMap(([name, text, isResult]) => [
+    element("dt", { text: name }),
+    element("dd", { class: isResult && "after", text }),
+  ]);
+  return element("dl", { class: "comparison" }, ...items);
+}
+
+/** Each fact about a flag that changes, before and after. */
+function comparison({ comparison: facts }) {
+  return terms(facts.flatMap(beforeAndAfter));
+}
+
+function beforeAndAfter({ name, old, new: next }) {
+  if (name === "Description" || name === "Owner") {
+    return [
+      [`${name} now`, old || "None", false],
+      [`${name} after`, next || "None", true],
+    ];
+  }
+  return [
+    ["Now", sentence(old), false],
+    ["After", sentence(next), true],
+  ];
+}
+
+/** A new flag or segment. Its labels are already in the form. */
+function creation({ path, comparison: [audience] }) {
+  return terms([
+    ["Full name", path.slice(1), true],
+    [audience.name, sentence(audience.new.replace(/^on: /, "")), true],
+  ]);
 }

@@ -1,27 +1,66 @@
-// A flag's own view: its rules, or the forms that edit its audience and evaluate it. The node supplies every fact.
+// The view of one flag or segment: who gets it, its description, and a test for one user. The node supplies every fact.
 
-import { previewOf } from "./change.js";
-import { button, byId, element, enable, enabled, refresh, setIfChanged, setText } from "./dom.js";
+import { byId, element, enable, enabled, keyLink, refresh, setIfChanged, setText } from "./dom.js";
 import { indented, parsed } from "./json.js";
+import { Members } from "./members.js";
+import { percentage } from "./new_flag.js";
+import { previewOf } from "./previews.js";
+import { isWithin } from "./route.js";
 import { whyLocked } from "./session.js";
-import { sentence } from "./words.js";
+import { brief, counted, sentence } from "./words.js";
 
 const TYPING_PAUSE_MS = 250;
-const MEMBERS_SHOWN_MAX = 24; // of each list; typing a name finds the others
+const RESULTS = { true: "Gets it", false: "Does not get it" };
+
+/** A plain switch is shown as a flag for everyone. Its first edit converts it. */
+function withPlainSwitch(data) {
+  if (data?.control !== "switch" || data.state !== undefined) return data;
+  const state = data.on ? "on for everyone" : "off for everyone";
+  const audience = { percent: data.on ? "100" : "0", lists: [], kept_out: [] };
+  return { ...data, state, audience, labels: { description: "", owner: "" }, isPlain: true };
+}
+
+/** A field that follows the stored value, unless the user has typed something else. */
+class Field {
+  constructor(id) {
+    this.input = byId(id);
+  }
+
+  get isEdited() {
+    return this.input.value !== this.stored;
+  }
+
+  show(stored, isAnotherFlag) {
+    const isFollowing = isAnotherFlag || !this.isEdited;
+    this.stored = stored.replace(/[\r\n]/g, ""); // as the browser does
+    if (isFollowing && this.input.value !== this.stored) this.input.value = this.stored;
+  }
+}
 
 export class FlagView {
   /** `board` carries out changes. */
   constructor(board) {
     this.board = board;
     this.requestId = 0; // a counter, to ignore responses to earlier evaluations
-    const submit = (id, action, text) =>
-      byId(`${id}-form`).addEventListener("submit", (event) => {
+    this.included = new Members(byId("included"), "enabled_for", this);
+    this.keptOut = new Members(byId("kept-out"), "disabled_for", this);
+    this.percent = new Field("percent");
+    this.labels = { description: new Field("flag-description"), owner: new Field("flag-owner") };
+    const onSubmit = (id, submit) =>
+      byId(id).addEventListener("submit", (event) => {
         event.preventDefault();
-        this.act(byId(`${id}-go`), action, text());
+        submit();
       });
-    submit("percent", "percent", () => `${byId("percent").value.trim().replace(/\s*%$/, "")}%`);
-    submit("member", "include", () => (this.adding = `${this.list}=${byId("member").value.trim()}`));
-    for (const id of ["member", "member-list"]) byId(id).addEventListener("input", () => this.drawAudience());
+    onSubmit("percent-form", () => this.setPercent(byId("percent-go"), percentage(byId("percent").value)));
+    onSubmit("labels", () => this.saveLabels());
+    for (const step of byId("percent-steps").children) {
+      step.addEventListener("click", () => this.setPercent(step, step.textContent));
+    }
+    byId("flag-more").addEventListener("click", () => {
+      this.isExpanded = true;
+      this.render(this.row, this.page);
+      byId("flag-state").focus();
+    });
     byId("trial").addEventListener("input", () => {
       this.requestId += 1;
       setText("trial-result", "");
@@ -30,74 +69,127 @@ export class FlagView {
     });
   }
 
-  /** The name of the list to add to. */
-  get list() {
-    return byId("member-list").value.trim();
-  }
-
-  act(control, action, text) {
-    if (enabled(control)) this.board.change({ path: this.data.path, action, text });
+  act(control, request) {
+    if (enabled(control)) this.board.change({ path: this.data.path, ...request });
     else this.board.refuse();
   }
 
-  /** Show the flag of a row, or nothing if `data` is undefined or not a flag. */
-  render(data, page) {
-    const before = this.data;
+  setPercent(control, text) {
+    const done = () => this.percent.show(String(parseFloat(text)), true);
+    this.act(control, { action: "percent", text, name: text, done });
+  }
+
+  /** Write only the labels that the user has edited, so that a colleague's edit of the other one stays. */
+  saveLabels() {
+    const edited = Object.entries(this.labels).filter(([, field]) => field.isEdited);
+    for (const [, { input }] of edited) input.value = input.value.trim();
+    const fields = Object.fromEntries(edited.map(([name, { input }]) => [name, input.value]));
+    this.act(byId("labels-go"), { action: "label", text: JSON.stringify(fields) });
+  }
+
+  /** Whether the client may change a field of the flag. */
+  mayChange(field, ...inner) {
+    const { control, isPlain, names } = this.data;
+    let key = [...names, field, ...inner];
+    if (control === "segment") key = [...names, ...inner];
+    if (isPlain) key = names;
+    return this.page.writable && whyLocked(this.page.access, key) === "";
+  }
+
+  /** Show the flag or segment of a row, or nothing if `row` is undefined or another key. */
+  render(row, page) {
+    const before = this.row;
+    const data = withPlainSwitch(row);
+    this.row = row;
     this.data = data;
     this.page = page;
     byId("flag").hidden = data?.state === undefined;
-    byId("audience").hidden = byId("trial").hidden = data?.audience === undefined;
     if (byId("flag").hidden) return;
+    const isAnother = row.path !== before?.path || row.control !== before.control;
+    if (isAnother) this.reset();
+    const isFolded = data.isPlain === true && !this.isExpanded; // most plain switches are kill switches
+    setText("flag-heading", data.control === "segment" ? "Members" : "Who gets it");
     setText("flag-state", sentence(data.state));
     setText("flag-problems", (data.problems ?? []).map(sentence).join(" "));
-    setText("flag-rules", data.rules === undefined ? "" : indented(parsed(data.rules)));
-    if (data.audience === undefined) return;
-    const isAnother = data.path !== before?.path;
-    if (isAnother) byId("member").value = "";
-    if (isAnother || byId("percent").value === before.audience?.percent) byId("percent").value = data.audience.percent;
-    this.drawAudience();
-    if (isAnother) setText("trial-result", "");
-    if (data !== before) this.evaluate(); // a segment may have changed, too
+    byId("flag-more").hidden = !isFolded;
+    byId("audience").hidden = isFolded || data.audience === undefined;
+    byId("labels").hidden = isFolded || data.labels === undefined;
+    byId("trial").hidden = data.isPlain === true || data.labels === undefined;
+    if (data.audience !== undefined) this.drawAudience(isAnother || before.status === "invalid");
+    if (data.labels !== undefined) this.drawLabels(isAnother || before.status === "invalid");
+    this.drawVariants();
+    this.drawUses();
+    if (row !== before && !byId("trial").hidden) this.evaluate(); // a segment may have changed, too
   }
 
-  /** Whether the client may change a key inside the audience. */
-  mayChange(...names) {
-    return this.page.writable && whyLocked(this.page.access, [...this.data.names, "enabled_for", ...names]) === "";
+  reset() {
+    this.isExpanded = false;
+    this.requestId += 1;
+    this.included.reset();
+    this.keptOut.reset();
+    setText("trial-result", "");
   }
 
-  drawAudience() {
-    const { lists } = this.data.audience;
-    if (lists.some(([list, members]) => members.some((name) => `${list}=${name}` === this.adding))) {
-      byId("member").value = "";
-      this.adding = undefined;
+  drawAudience(isAnother) {
+    const { audience, control, path } = this.data;
+    const isSegment = control === "segment";
+    const mayChangePercent = this.mayChange("enabled_for", "percent");
+    this.percent.show(audience.percent, isAnother);
+    byId("percent-form").hidden = isSegment && audience.percent === "0";
+    setIfChanged(byId("percent"), "readonly", mayChangePercent ? undefined : "");
+    enable(byId("percent-go"), mayChangePercent);
+    for (const step of byId("percent-steps").children) {
+      enable(step, mayChangePercent);
+      setIfChanged(step, "aria-current", step.textContent === `${audience.percent}%` ? "true" : undefined);
     }
-    const typed = byId("member").value.trim();
-    enable(byId("percent-go"), this.mayChange("percent"));
-    setIfChanged(byId("percent"), "readonly", this.mayChange("percent") ? undefined : "");
-    enable(byId("member-go"), this.mayChange(this.list, typed));
-    const names = new Set(["users", "segments", ...lists.map(([list]) => list)]);
-    refresh(
-      byId("member-lists"),
-      [...names].map((value) => element("option", { value })),
-    );
-    const hadFocus = byId("members").contains(document.activeElement);
-    const lines = lists.flatMap(([list, members]) => this.line(list, members, typed));
-    refresh(byId("members"), lines);
-    if (hadFocus && !byId("members").contains(document.activeElement)) byId("flag-state").focus();
+    const usable = this.board.allRows.filter((row) => row.control === "segment" && isWithin(path, row.scope));
+    const segments = [...new Set(usable.map(({ names }) => names.at(-1)))];
+    const overridesOf = (key) => this.board.overrides.filter((override) => isWithin(override.path, key));
+    byId("included-heading").hidden = byId("kept-out").hidden = isSegment;
+    this.included.render({
+      lists: audience.lists,
+      segments,
+      overrides: overridesOf(isSegment ? path : `${path}.enabled_for`),
+      isSegment,
+      hasTrials: !this.board.keys.strict,
+    });
+    const overrides = overridesOf(`${path}.disabled_for`);
+    this.keptOut.render({ lists: audience.kept_out ?? [], segments, overrides, isSegment, hasTrials: false });
   }
 
-  line(list, members, typed) {
-    const found = members.length > MEMBERS_SHOWN_MAX ? members.filter((name) => name.includes(typed)) : members;
-    const chips = found.slice(0, MEMBERS_SHOWN_MAX).map((name) => {
-      const chip = button(name, () => this.act(chip, "exclude", `${list}=${name}`), {
-        "aria-label": `Remove ${name} from ${list}`,
-      });
-      enable(chip, this.mayChange(list, name));
-      return chip;
+  drawLabels(isAnother) {
+    const { labels, variants } = this.data;
+    const mayChange = (name) => (variants ? this.mayChange("metadata", name) : this.mayChange(name));
+    for (const [name, field] of Object.entries(this.labels)) {
+      field.show(labels[name], isAnother);
+      setIfChanged(field.input, "readonly", mayChange(name) ? undefined : "");
+    }
+    enable(byId("labels-go"), Object.keys(this.labels).some(mayChange));
+  }
+
+  /** The variants of a flag in flagd's format, and its rules unless the variants' shares say it all. */
+  drawVariants() {
+    const { variants, rules, is_split_only: isSplitOnly } = this.data;
+    byId("variants").hidden = variants === undefined;
+    byId("flag-rules-box").hidden = rules === undefined || isSplitOnly;
+    setText("flag-rules", rules === undefined ? "" : indented(parsed(rules)));
+    if (variants === undefined) return;
+    const rows = variants.map((variant) => {
+      const value = element("code", { text: brief(variant.text, 200) });
+      const cells = [element("td", {}, value), element("td", { text: whoGets(variant, this.data) })];
+      return element("tr", {}, element("th", { scope: "row", text: variant.name }), ...cells);
     });
-    const more = members.length - chips.length;
-    const rest = more > 0 ? [element("span", { class: "muted", text: `${more} more: type a name to find it` })] : [];
-    return [element("h3", { text: list }), ...chips, ...rest];
+    refresh(byId("variants").tBodies[0], rows);
+  }
+
+  /** The flags that use a segment. */
+  drawUses() {
+    const paths = this.data.used_by;
+    byId("segment-uses").hidden = !(paths?.length > 0);
+    if (paths === undefined || paths.join() === this.usesShown) return;
+    this.usesShown = paths.join();
+    setText("segment-uses-count", `Used by ${counted(paths.length, "flag")}`);
+    byId("segment-flags").replaceChildren(...paths.map(keyLink));
   }
 
   async evaluate() {
@@ -107,7 +199,20 @@ export class FlagView {
     if (user === "" && text === "") return setText("trial-result", "");
     const found = await previewOf({ path: this.data.path, action: "evaluate", user, text }).catch((error) => error);
     if (requestId !== this.requestId) return;
-    setText("trial-result", found instanceof Error ? sentence(found.message) : `${found.value}: ${found.reason}`);
-    setIfChanged(byId("trial-result"), "data-value", String(found.value));
+    setText("trial-result", found instanceof Error ? sentence(found.message) : resultOf(found));
+    setIfChanged(byId("trial-result"), "data-gets", String(found.text === "true"));
   }
+}
+
+function resultOf({ text, reason }) {
+  if (text === undefined) return sentence(reason);
+  return `${RESULTS[text] ?? `Gets ${brief(text)}`}: ${reason}.`;
+}
+
+/** Who gets a variant while its flag is on. */
+function whoGets({ share, is_default: isDefault }, { rules, is_split_only: isSplitOnly }) {
+  if (rules === undefined) return isDefault ? "everyone" : "nobody";
+  if (isSplitOnly) return share === null ? "nobody" : `${share} of users`;
+  const parts = [share !== null && `${share} of the rules' split`, isDefault && "the default, if no rule applies"];
+  return parts.filter(Boolean).join(", and ") || "as the rules decide";
 }

@@ -1,15 +1,18 @@
 // The latest changes: each with its author, reason and replication time, and recent events.
 
 import { button, byId, element, enable, keyLink, refresh, setText } from "./dom.js";
+import { storiesOf, storyLine, untold } from "./narration.js";
 import { clock, duration } from "./words.js";
 
 const ROWS_MAX = 5;
 
 export class HistoryView {
-  /** `undo(state)` is called when the user wants to undo a change. */
-  constructor(undo) {
+  /** `undo(state)` is called when the user wants to undo a change, and `redraw()` when there is more to show. */
+  constructor(undo, redraw) {
     this.undo = undo;
+    this.redraw = redraw;
     this.rendered = null;
+    this.stories = new Map(); // by the tag of each listed state
   }
 
   render(page) {
@@ -24,16 +27,33 @@ export class HistoryView {
       if (rows.length === 0) byId("history").append(element("li", { class: "muted", text: "No changes yet." }));
       byId("events").replaceChildren(...events.map((event) => eventRow(event, now)));
       setText("events-host", page.hosts?.name ?? "this host");
+      if (page.state?.has_keys) this.loadStories(rows);
     }
     for (const undo of byId("history").querySelectorAll("button")) enable(undo, page.writable && page.access.write);
+  }
+
+  /** Get the words for the states that have none yet, one request at a time. Until then, they are shown as JSON. */
+  async loadStories(states) {
+    if (this.isLoading || states.every(({ tag }) => this.stories.has(tag))) return;
+    this.isLoading = true;
+    const stories = await storiesOf(states.map(({ differences }) => differences.map(changeOf)));
+    this.stories = new Map(states.map(({ tag }, at) => [tag, stories[at]]));
+    this.isLoading = false;
+    this.rendered = null;
+    this.redraw();
   }
 
   row(state, now) {
     const label = `Undo the change of ${clock(state.time, now)}`;
     const undo = button("Undo", () => this.undo(state), { "aria-label": label });
-    const what = element("div", {}, ...changes(state), about(state));
+    const what = element("div", {}, ...changes(state, this.stories.get(state.tag)), about(state));
     return element("li", { "data-tag": state.tag }, time(state.time, now), what, undo);
   }
+}
+
+/** A difference as `storiesOf` takes it. One with a note or an author of its own keeps its line, which shows them. */
+function changeOf({ path, old, new: next, note, by }) {
+  return note === undefined && by === undefined ? { key: path, old, new: next } : {};
 }
 
 /** The time of a change. */
@@ -56,9 +76,10 @@ export function changeLine({ path, old, new: now, by, note }, named = path !== "
   return line;
 }
 
-/** One line for the rollout step, and one per changed key: its path, then the old and new JSON. */
-export function changes({ differences, differences_count: count, rollout }) {
-  const lines = differences.map((difference) => changeLine(difference));
+/** One line for the rollout step, one per flag in the `story`, and one per other key with its old and new JSON. */
+export function changes({ differences, differences_count: count, rollout }, story = untold(differences)) {
+  const others = differences.filter((_, at) => story.others.includes(at));
+  const lines = [...story.lines.map((line) => storyLine(line)), ...others.map((other) => changeLine(other))];
   const more = count - differences.length;
   if (more > 0) lines.push(element("p", { class: "muted small", text: `and ${more} more` }));
   const step = rollout === "taken back" ? "rolled back" : rollout; // programs may depend on the node's words

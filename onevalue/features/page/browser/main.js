@@ -80,14 +80,15 @@ const ifWritable =
   };
 const edit = ifWritable(() => writing.edit());
 const undo = ifWritable((state) => writing.undo(state));
-const change = new Change(page, (path, written) => board.onWritten(path, written));
+const onWritten = (path, written) => board.onWritten(path, written);
+const change = new Change(page, onWritten, () => board.overrides);
 const changeKey = ifWritable((request) => change.open(request));
 const board = new Board(page, { change: changeKey, undo, signIn: () => session.open(), redraw: draw });
 const views = [
   { render: frame },
   session,
   new Toolbar(edit),
-  new TemporaryView(changeKey, () => board.refuse()),
+  new TemporaryView(changeKey, board),
   new ConflictsView(ifWritable((conflict, who) => writing.restoreChange(conflict, who))),
   new StaleView(),
   new RolloutView(ifWritable(() => writing.rollBack())),
@@ -95,7 +96,7 @@ const views = [
   new ValueView(),
   new AuditView(draw),
   new HostsView(),
-  new HistoryView(undo),
+  new HistoryView(undo, draw),
   writing,
   change,
 ];

@@ -1,6 +1,6 @@
 // What the page shows, kept in its URL so that every view can be linked: ?key=.shop.checkout, ?q=eu&filter=mine.
 
-const FIELDS = ["view", "key", "q", "filter", "author", "days"];
+const FIELDS = ["view", "key", "q", "filter", "state", "sort", "author", "days"];
 
 let changed = () => {};
 
@@ -50,7 +50,7 @@ export function followRoute(onChange) {
 }
 
 /** Whether the path `inner` is `outer` or below it. Both are dotted paths; "" and "." contain every key. */
-const isWithin = (inner, outer) => outer === "." || inner === outer || inner.startsWith(`${outer}.`);
+export const isWithin = (inner, outer) => outer === "." || inner === outer || inner.startsWith(`${outer}.`);
 
 /** Whether one of two paths contains the other. */
 export const overlap = (one, other) => isWithin(one, other) || isWithin(other, one);

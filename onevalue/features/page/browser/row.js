@@ -1,9 +1,9 @@
 // One key: its name, description and last change, and the switch, field or button that changes it.
 
-import { previewOf } from "./change.js";
 import { button, element, enable, enabled, setIfChanged } from "./dom.js";
-import { linkTo, navigate } from "./route.js";
-import { ago, brief, countdown, counted, quoted, sentence } from "./words.js";
+import { previewOf } from "./previews.js";
+import { linkTo } from "./route.js";
+import { ago, brief, capitalized, countdown, counted, quoted, sentence } from "./words.js";
 
 const TYPING_PAUSE_MS = 250; // then the node validates what was typed
 
@@ -15,26 +15,28 @@ export class Row {
     this.board = board;
     this.data = data;
     this.id = `key-${++ids}`;
-    const name = element("a", { class: "name", href: linkTo({ key: data.path }), text: quoted(data.names.at(-1)) });
+    this.name = element("a", { class: "name", href: linkTo({ key: data.path }) });
     this.badges = element("span", { class: "badges" });
     this.description = element("p", { class: "description", id: this.id });
     this.last = element("p", { class: "last" });
     this.control = this.makeControl();
-    const open = () => (this.data.audience ? navigate(linkTo({ key: data.path })) : this.editJson());
-    this.rules = button("", open, { class: "rules" });
-    this.title = element("p", {}, name, this.badges);
-    const about = element("div", { class: "about" }, this.title, this.description);
+    const about = element("div", { class: "about" }, element("p", {}, this.name, this.badges), this.description);
     this.cell = element("div", { class: "control" }, this.control);
-    this.node = element("li", { class: "key", "data-path": data.path }, about, this.cell, this.last);
+    this.node = element("li", { class: "key", "data-path": data.path }, about, this.cell);
+    if (data.control === "switch") {
+      this.reach = element("p", { class: "reach" });
+      this.why = element("p", { class: "why" });
+      this.owner = element("p", { class: "owner" });
+      this.node.append(element("div", { class: "who" }, this.reach, this.why), this.owner);
+    }
+    this.node.append(this.last);
   }
 
   makeControl() {
     const { control, path } = this.data;
     const named = { "aria-label": path.slice(1), "aria-describedby": this.id };
-    if (control === "switch") {
-      const flip = () => this.act({ action: this.data.on ? "off" : "on" }, this.controlLocked);
-      return button("", flip, { role: "switch", ...named });
-    }
+    if (control === "switch") return button("", () => this.flip(), { role: "switch", ...named });
+    if (control === "segment") return element("p");
     if (control === "json") return button("", () => this.editJson(), { class: "json", "aria-describedby": this.id });
     const options = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
     const field = control === "select" ? element("select", named) : element("input", { ...named, ...options });
@@ -48,32 +50,48 @@ export class Row {
   }
 
   /** Show a key's data. Nothing in the document changes unless something differs from the last call. */
-  render(data, { access, badges, locked, controlLocked, now, owner }) {
+  render(data, { access, badges, locked, controlLocked, now, owner, isFullyNamed }) {
     const isDirty = this.shown !== undefined && this.control.value !== this.shown;
     const isNew = data.text !== this.data.text || data.options?.join() !== this.data.options?.join();
     this.data = data;
-    if (data.control === "switch") {
-      setIfChanged(this.control, "aria-checked", String(data.on));
-      setIfChanged(this.node, "data-on", String(data.on));
-    } else if (data.control === "json") {
+    this.now = now;
+    if (data.control === "switch") this.showFlag();
+    else if (data.control === "segment") setIfChanged(this.control, "text", sentence(data.state));
+    else if (data.control === "json") {
       setIfChanged(this.control, "text", data.text === undefined ? "not set" : brief(data.text));
       setIfChanged(this.control, "aria-label", `${this.control.textContent}: edit ${data.path.slice(1)}`);
     } else if (this.shown === undefined || isNew) this.showValue(isDirty);
     this.locked = locked;
-    this.lock(controlLocked, access);
-    const about = [data.description, data.owner !== owner && `owner: ${data.owner}`].filter(Boolean).join(" · ");
+    if (data.control !== "segment") this.lock(controlLocked, access);
+    setIfChanged(this.name, "text", isFullyNamed ? data.path.slice(1) : quoted(data.names.at(-1)));
+    const isOwnerNamed = this.owner === undefined && data.owner !== undefined && data.owner !== owner;
+    const uses = data.used_by && `used by ${counted(data.used_by.length, "flag")}`;
+    const about = [data.description, uses, isOwnerNamed && `owner: ${data.owner}`].filter(Boolean).join(" · ");
     setIfChanged(this.description, "text", about);
-    setIfChanged(this.description, "title", about || undefined);
-    const { by } = data;
-    const last = by && [by.author, ago(Math.max(0, now - by.time)), by.message].filter(Boolean).join(" · ");
+    const { by, off_by: offBy } = data;
+    const message = by?.time === offBy?.time ? "" : by?.message; // the reason for turning it off is shown once
+    const last = by && [by.author, ago(Math.max(0, now - by.time)), message].filter(Boolean).join(" · ");
     setIfChanged(this.last, "text", last ?? "");
     setIfChanged(this.last, "title", last);
     this.showBadges(badgesOf(data, badges, now));
-    if (data.flag === undefined) return this.rules.remove();
-    if (this.rules.parentNode === null) this.title.insertBefore(this.rules, this.badges);
-    setIfChanged(this.rules, "text", brief(data.flag, data.audience ? 32 : 16));
-    setIfChanged(this.rules, "aria-label", `${this.rules.textContent}: edit ${data.path.slice(1)}`);
-    enable(this.rules, locked === "" || data.audience !== undefined);
+  }
+
+  showFlag() {
+    const { on, off_by: offBy, owner, status } = this.data;
+    setIfChanged(this.control, "aria-checked", String(on));
+    setIfChanged(this.node, "data-on", String(on));
+    setIfChanged(this.node, "data-status", status);
+    setIfChanged(this.reach, "text", reachOf(this.data));
+    setIfChanged(this.why, "text", offBy ? turnedOff(offBy, this.now) : "");
+    setIfChanged(this.owner, "text", owner ?? "");
+  }
+
+  /** Before a flag is turned on again, the confirmation says why it is off. */
+  flip() {
+    const { on, by, off_by: offBy, labels } = this.data;
+    const write = labels === undefined ? by : offBy; // a plain switch has nothing else to change
+    const note = !on && write?.message ? turnedOff(write, this.now) : "";
+    this.act({ action: on ? "off" : "on", note }, this.controlLocked);
   }
 
   lock(why, access) {
@@ -197,14 +215,38 @@ export class Row {
   }
 }
 
-function badgesOf({ pending, problems, on }, { override, conflict, stale }, now) {
-  const part = override?.names.includes("enabled_for") ? "audience: " : "";
+/** Who gets a flag, in a few words. */
+function reachOf({ on, status, who = "everyone", state = "" }) {
+  if (status === "invalid") return "Programs use their default";
+  if (state.startsWith("disabled")) return "Disabled";
+  if (status === "off") return on ? "Nobody yet" : "Nobody";
+  return brief(who, 60).replace(/^(everyone|by rules|no default|the |users )/, capitalized);
+}
+
+function turnedOff({ author, time, message }, now) {
+  return `Turned off by ${author} ${ago(Math.max(0, now - time))}${message && `: ${message}`}`;
+}
+
+function badgesOf(data, { override, conflict, stale }, now) {
+  const { pending } = data;
   const rollout = pending === null ? "rollout removes it" : `rollout to ${brief(pending ?? "", 16)}`;
   return [
-    override && ["override", `${part}${countdown(override, now)} left`],
-    problems && ["invalid", on === undefined ? "invalid" : "warning"],
+    override && ["override", expiryOf(override, now)],
+    data.problems && ["invalid", problemOf(data)],
     conflict && ["conflict", "conflict"],
     pending !== undefined && ["rollout", pending?.startsWith("{") ? "rollout" : rollout],
     stale && ["stale", "still off"],
   ].filter(Boolean);
+}
+
+/** What expires, and when: "acme's trial ends in 14 days". */
+function expiryOf(override, now) {
+  const subject = override.expiry?.subject.replace(/^the /, "");
+  const what = subject === undefined ? "reverts" : `${brief(subject, 32)} ends`;
+  return `${what} in ${countdown(override, now)}`;
+}
+
+function problemOf({ near_miss: isNearMiss, status }) {
+  if (isNearMiss) return "not a flag";
+  return status === "invalid" ? "invalid" : "warning";
 }

@@ -1,23 +1,23 @@
 // Temporary overrides, each with its countdown, the value that it reverts to, and the buttons that change it.
 
 import { button, byId, element, enable, enabled, keyLink, setIfChanged } from "./dom.js";
-import { inView } from "./route.js";
+import { inView, isWithin } from "./route.js";
 import { whyLocked } from "./session.js";
 import { brief, clock, countdown, duration } from "./words.js";
 
 const ACTIONS = { extend: "Extend", keep: "Make permanent", end: "End" };
 
 export class TemporaryView {
-  /** `change(request)` opens the confirmation, and `refuse()` handles a button that is disabled. */
-  constructor(change, refuse) {
+  /** `change(request)` opens the confirmation. `board` knows the flags, and handles a button that is disabled. */
+  constructor(change, board) {
     this.change = change;
-    this.refuse = refuse;
+    this.board = board;
     this.signature = "";
   }
 
   render(page) {
-    const overrides = (page.state?.temporary ?? []).filter(({ path }) => inView(path));
-    const signature = JSON.stringify(overrides.map(({ path }) => path));
+    const overrides = this.overrides(page);
+    const signature = JSON.stringify(overrides.map(({ path, expiry }) => [path, expiry]));
     if (signature !== this.signature) {
       byId("temporary").replaceChildren(...overrides.map((override) => this.row(override)));
     }
@@ -32,21 +32,43 @@ export class TemporaryView {
     });
   }
 
-  row({ path }) {
+  /** The overrides to list. Those inside a flag have an `expiry` in words, and those of its rules count as one. */
+  overrides({ state, view }) {
+    const all = view === "json" ? (state?.temporary ?? []) : this.board.overrides;
+    const isOfRules = ({ path, expiry }) => expiry !== undefined && isWithin(path, `${expiry.flag}.targeting`);
+    const firstOfRules = (flag) => all.find((override) => isOfRules(override) && override.expiry.flag === flag);
+    const isListed = (override) => !isOfRules(override) || override === firstOfRules(override.expiry.flag);
+    return all.filter((override) => inView(override.path) && isListed(override));
+  }
+
+  row({ path, expiry }) {
     const buttons = Object.entries(ACTIONS).map(([action, text]) => {
-      const press = () => (enabled(control) ? this.change({ action, path }) : this.refuse());
+      const request = { action, path, ...wordsFor(action, expiry) };
+      const press = () => (enabled(control) ? this.change(request) : this.board.refuse());
       const control = button(text, press, { "aria-label": `${text}: ${path.slice(1)}` });
       return control;
     });
-    const words = element("p", {}, keyLink(path), element("span", { class: "what" }));
+    const words = element("p", {}, keyLink(expiry?.flag ?? path), element("span", { class: "what" }));
     const actions = element("div", { class: "row" }, ...(path === "." ? [] : buttons));
     return element("li", {}, element("span", { class: "badge override" }), words, actions);
   }
 }
 
-function sentence({ back, until, author, origin }, now) {
-  const then = back === undefined ? "will be removed" : `reverts to ${brief(back)}`;
-  return ` ${then} ${until > now ? `at ${clock(until, now)}` : "now"} (set by ${author || origin || "someone"}).`;
+/** What the confirmation says about an override inside a flag. */
+function wordsFor(action, expiry) {
+  if (expiry === undefined) return {};
+  const flag = expiry.flag.slice(1);
+  const headings = { extend: "Extend NAME?", keep: "Make NAME permanent?", end: "End NAME?" };
+  const summary = `${flag}: ${expiry.outcome} now.`;
+  return { heading: headings[action], name: `${expiry.subject} in ${flag}`, summary };
+}
+
+function sentence({ back, until, author, origin, expiry }, now) {
+  let then = back === undefined ? " will be removed" : ` reverts to ${brief(back)}`;
+  if (expiry !== undefined) then = `: ${expiry.outcome}`;
+  const time = clock(until, now);
+  const when = time.includes(",") ? `on ${time}` : `at ${time}`;
+  return `${then} ${until > now ? when : "now"} (set by ${author || origin || "someone"}).`;
 }
 
 /** The overrides that end if the document `before` is replaced by `after`, both JSON, as entries of `timers`. */

@@ -1,4 +1,4 @@
-// The tabs, the search field and filters, the path to the key that the URL names, and two buttons.
+// The tabs, the search field, the buttons beside it, and the path to the key that the URL names.
 
 import { byId, element, enable, setIfChanged, setText } from "./dom.js";
 import { adjust, linkTo, route } from "./route.js";
@@ -13,10 +13,6 @@ export class Toolbar {
       setIfChanged(target, "aria-expanded", String(target.getAttribute("aria-expanded") !== "true")),
     );
     byId("search").addEventListener("input", ({ target }) => adjust({ q: target.value, key: "" }));
-    for (const chip of byId("filters").children) {
-      const { filter } = chip.dataset;
-      chip.addEventListener("click", () => adjust({ filter: route.filter === filter ? "" : filter }));
-    }
   }
 
   render({ access, live, state, view, writable }) {
@@ -29,10 +25,12 @@ export class Toolbar {
     byId("toolbar").hidden = key !== "";
     byId("search").hidden = view === "history" || (!hasKeys && (state?.size ?? 0) < 100);
     if (byId("search") !== document.activeElement) byId("search").value = route.q;
-    byId("filters").hidden = byId("add").hidden = byId("tools-toggle").hidden = view !== "keys";
-    for (const chip of byId("filters").children)
-      setIfChanged(chip, "aria-pressed", String(chip.dataset.filter === route.filter));
-    enable(byId("add"), writable && access.write);
+    byId("tools-toggle").hidden = view !== "keys";
+    for (const id of ["add-flag", "add-segment", "add"]) {
+      byId(id).hidden = view !== "keys";
+      enable(byId(id), writable && access.write);
+    }
+    if (state?.generation === 0) byId("add-flag").hidden = false; // the first flag replaces the initial value
     enable(byId("edit"), writable && (access.write || !access.signed_in));
     setText("why-not", writable || !live ? "" : "This node is not accepting writes right now.");
     byId("crumbs").hidden = key === "";

@@ -30,10 +30,12 @@ export const brief = (text, length = 80) => (text.length > length ? `${text.slic
 /** A name as it is written in a path: quoted if it is empty, or has a dot, a space or the like. */
 export const quoted = (name) => (/^[^\s."=[\]]+$/.test(name) ? name : JSON.stringify(name));
 
+export const capitalized = (text) => text.replace(/^./, (first) => first.toUpperCase());
+
 /** A clause as a sentence; "" stays "". A leading path keeps its spelling. */
 export function sentence(text) {
-  const capitalized = /^\w+[.\w]*\.\w/.test(text) ? text : text.replace(/^./, (first) => first.toUpperCase());
-  return text === "" || text.endsWith(".") ? capitalized : `${capitalized}.`;
+  const clause = /^\w+[.\w]*\.\w/.test(text) ? text : capitalized(text);
+  return text === "" || text.endsWith(".") ? clause : `${clause}.`;
 }
 
 const UNITS = [

@@ -58,15 +58,15 @@ class RowTests(SynchronousTestCase):
     def test_a_flag_is_one_switch(self):
         colours = {**ON_OFF, "variants": {"red": "#f00"}}
         for flag, expected in (
-            (ON_OFF, (True, "flag")),
-            ({**ON_OFF, "defaultVariant": "off"}, (False, "flag")),
-            ({**ON_OFF, "state": "DISABLED"}, (False, "disabled")),
-            (RULES, (True, "rules")),
-            ({**colours, "defaultVariant": "red"}, (True, "red")),
-            ({**colours, "defaultVariant": None}, (True, "no default")),
+            (ON_OFF, (True, "on", "everyone")),
+            ({**ON_OFF, "defaultVariant": "off"}, (False, "off", "everyone")),
+            ({**ON_OFF, "state": "DISABLED"}, (False, "off", "everyone")),
+            (RULES, (True, "partly on", "25% on, 75% off")),
+            ({**colours, "defaultVariant": "red"}, (True, "on", "red for everyone")),
+            ({**colours, "defaultVariant": None}, (True, "on", "no default")),
         ):
             [row] = PageNode({"flags": {"f": flag}}).rows().values()
-            assert (row["control"], row["on"], row["flag"]) == ("switch", *expected), flag
+            assert (row["control"], row["on"], row["status"], row["who"]) == ("switch", *expected), flag
 
     def test_owners_are_inherited_and_metadata_takes_precedence(self):
         fields = {"a": {"description": "x" * 1000}, "b": {"x-owner": "bob"}, "f": {"description": "schema"}}

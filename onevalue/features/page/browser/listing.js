@@ -1,0 +1,96 @@
+// Which rows the list shows, and in which order: the search, the filters and the sort order of the URL.
+
+import { byId, setIfChanged, setText } from "./dom.js";
+import { adjust, inView, route } from "./route.js";
+import { touchesScope } from "./session.js";
+import { AUTHOR, forDevice } from "./storage.js";
+
+const UNCHANGED_S = 30 * 86400;
+const UNCHANGED_HINT =
+  "A flag that everyone or nobody has had for this long can often be removed, first from the code and then here. " +
+  "Keep the kill switches.";
+
+const STATES = {
+  on: ({ status }) => status === "on",
+  partly: ({ status }) => status === "partly on",
+  off: ({ status }) => status === "off",
+  problems: ({ problems }) => problems !== undefined,
+};
+
+const changedAt = ({ data }) => data.by?.time ?? 0;
+
+/** Each order other than by name: how it compares two rows, and the heading under which it puts a row. */
+const ORDERS = {
+  owner: {
+    compare: ({ data: one }, { data: other }) =>
+      Number(!one.owner) - Number(!other.owner) || (one.owner ?? "").localeCompare(other.owner ?? ""),
+    heading: ({ data }) => data.owner ?? "No owner",
+  },
+  newest: { compare: (one, other) => changedAt(other) - changedAt(one), heading: () => "Newest change first" },
+  oldest: { compare: (one, other) => changedAt(one) - changedAt(other), heading: () => "Oldest change first" },
+};
+
+const chosen = (table, name) => (Object.hasOwn(table, name) ? table[name] : undefined);
+
+/** Whether flags are listed by name, under their groups. */
+export const isByName = () => chosen(ORDERS, route.sort) === undefined;
+
+/** Put rows into the order of the URL. Returns a Map from each heading to its rows. */
+export function ordered(rows) {
+  const { compare, heading } = ORDERS[route.sort];
+  const groups = new Map();
+  for (const row of [...rows].sort(compare)) {
+    const title = heading(row);
+    if (!groups.has(title)) groups.set(title, []);
+    groups.get(title).push(row);
+  }
+  return groups;
+}
+
+/** Return a function that says whether a row belongs in the view that the URL describes. */
+export function matcher({ access }, now) {
+  const words = route.q.toLowerCase().split(/\s+/).filter(Boolean);
+  const midnight = new Date(now * 1000).setHours(0, 0, 0, 0) / 1000;
+  const me = access.author || forDevice.get(AUTHOR);
+  const filters = {
+    overridden: (_, override) => override !== undefined,
+    today: ({ by }) => by?.time >= midnight,
+    mine: ({ names, owner, by }) => touchesScope(access, names) || (me && [owner, by?.author].includes(me)),
+    unchanged: ({ control, by }) => control === "switch" && now - by?.time >= UNCHANGED_S,
+  };
+  const tests = [chosen(filters, route.filter), chosen(STATES, route.state)].filter(Boolean);
+  return (data, override) => {
+    if (!inView(data.path) || !tests.every((test) => test(data, override))) return false;
+    if (words.length === 0) return true;
+    const text = [data.path, data.text, data.description, data.owner].join(" ").toLowerCase();
+    return words.every((word) => text.includes(word));
+  };
+}
+
+/** The bar above the list. */
+export class ListTools {
+  constructor() {
+    this.chips = byId("list-tools").querySelectorAll("button");
+    for (const chip of this.chips) {
+      const [field, name] = settingOf(chip);
+      chip.addEventListener("click", () => adjust({ [field]: route[field] === name ? "" : name }));
+    }
+    byId("sort").addEventListener("change", ({ target }) => adjust({ sort: target.value }));
+  }
+
+  /** `hasProblems` says whether any key has one. */
+  render({ isShown, hasProblems }) {
+    byId("list-tools").hidden = !isShown;
+    byId("with-problems").hidden = !hasProblems && route.state !== "problems";
+    for (const chip of this.chips) {
+      const [field, name] = settingOf(chip);
+      setIfChanged(chip, "aria-pressed", String(route[field] === name));
+    }
+    const sort = isByName() ? "" : route.sort;
+    if (byId("sort").value !== sort) byId("sort").value = sort;
+    setText("list-hint", isShown && route.filter === "unchanged" ? UNCHANGED_HINT : "");
+  }
+}
+
+/** The field of the URL that a button sets, and its value. */
+const settingOf = (chip) => Object.entries(chip.dataset)[0];

@@ -1,0 +1,112 @@
+// The fields of "New flag" and "New segment". The confirmation previews and writes what they hold.
+
+import { byId, element, setText } from "./dom.js";
+import { isWithin } from "./route.js";
+import { whyLocked } from "./session.js";
+import { quoted } from "./words.js";
+
+const TOP_LEVEL = "";
+
+const pathOf = (names) => names.map((name) => `.${quoted(name)}`).join("");
+
+/** The names in a field, separated by commas or line breaks. */
+const namesIn = (id) =>
+  byId(id)
+    .value.split(/[,\n]/)
+    .map((name) => name.trim())
+    .filter(Boolean);
+
+export class NewFlagForm {
+  constructor() {
+    byId("new-group").addEventListener("change", () => this.offerSegments());
+    byId("new-who").addEventListener("change", () => this.showChoice());
+  }
+
+  /** Empty the form. `rows` are those of all keys, and `group` is the path of the group that the page shows. */
+  reset({ isSegment, rows, access, group }) {
+    this.isSegment = isSegment;
+    this.segments = rows.filter(({ control }) => control === "segment");
+    for (const id of ["new-name", "new-description", "new-owner", "new-users"]) byId(id).value = "";
+    byId("new-percent").value = "10";
+    byId("new-name").placeholder = isSegment ? "e.g. staff" : "e.g. new_menu";
+    byId("new-labels").hidden = byId("new-who").hidden = isSegment;
+    byId("new-who").querySelector(`[value=${isSegment ? "users" : "nobody"}]`).checked = true;
+    const groups = groupsFor(rows, access);
+    const options = groups.map((path) => element("option", { value: path, text: path.slice(1) || "None" }));
+    byId("new-group").replaceChildren(...options);
+    if (group !== TOP_LEVEL && groups.includes(group)) byId("new-group").value = group;
+    const owners = [...new Set(rows.map(({ owner }) => owner).filter(Boolean))];
+    byId("new-owners").replaceChildren(...owners.map((value) => element("option", { value })));
+    this.offerSegments();
+    this.showChoice();
+  }
+
+  get choice() {
+    return byId("new-who").querySelector(":checked").value;
+  }
+
+  showChoice() {
+    for (const name of ["percent", "users", "segments"]) byId(`new-${name}-field`).hidden = this.choice !== name;
+  }
+
+  /** Offer the segments that flags of the chosen group can use. */
+  offerSegments() {
+    const group = byId("new-group").value || ".";
+    const usable = this.segments.filter(({ scope }) => isWithin(group, scope));
+    const ticked = this.tickedSegments;
+    const boxes = [...new Set(usable.map(({ names }) => names.at(-1)))].map((name) => {
+      const box = element("input", { type: "checkbox", value: name, checked: ticked.includes(name) });
+      return element("label", { class: "choice" }, box, name);
+    });
+    byId("new-segments").replaceChildren(...boxes);
+    setText("new-no-segments", boxes.length > 0 ? "" : "This group has no segments yet. Create one with New segment.");
+  }
+
+  get tickedSegments() {
+    if (byId("new-flag").hidden || !byId("change").open) return []; // left from the last use
+    return [...byId("new-segments").querySelectorAll(":checked")].map(({ value }) => value);
+  }
+
+  /** Return the `path` and `text` of the change, or else what is `missing`. */
+  read() {
+    const name = byId("new-name").value.trim().replace(/\s+/g, "_");
+    if (name === "") return { missing: "Enter a name." };
+    const audience = this.audience();
+    if (audience.entries?.length === 0) {
+      return { missing: this.choice === "users" ? "Enter at least one user." : "Choose at least one segment." };
+    }
+    const labels = { description: byId("new-description").value.trim(), owner: byId("new-owner").value.trim() };
+    const path = byId("new-group").value + (this.isSegment ? ".segments" : "") + pathOf(name.split("."));
+    return { path, text: JSON.stringify({ ...labels, ...audience }) };
+  }
+
+  audience() {
+    switch (this.choice) {
+      case "everyone":
+        return { percent: "100%" };
+      case "percent":
+        return { percent: percentage(byId("new-percent").value) };
+      case "users":
+        return { entries: namesIn("new-users").map((name) => `users=${name}`) };
+      case "segments":
+        return { entries: this.tickedSegments.map((name) => `segments=${name}`) };
+      default:
+        return {};
+    }
+  }
+}
+
+/** What was typed into a field for a percentage, with one percent sign. */
+export const percentage = (typed) => `${typed.trim().replace(/\s*%$/, "")}%`;
+
+/** The groups in which the client may create a flag: the teams, those that have flags, and its token's scopes. */
+function groupsFor(rows, access) {
+  const teams = rows.map(({ names }) => names.slice(0, -1).slice(0, 1));
+  const withFlags = rows.filter((row) => row.control === "switch" && !row.near_miss);
+  const all = [...teams, ...withFlags.map(({ names }) => names.slice(0, -1)), ...(access.scope?.write ?? []), []];
+  const isKey = (names) => rows.some(({ path }) => isWithin(pathOf(names), path));
+  const allowed = all.filter((names) => whyLocked(access, names) === "" && names[0] !== "segments");
+  const distinct = [...new Map(allowed.map((names) => [pathOf(names), names]))];
+  const paths = distinct.filter(([, names]) => !isKey(names)).map(([path]) => path);
+  return [...paths.filter((path) => path !== TOP_LEVEL).sort(), ...paths.filter((path) => path === TOP_LEVEL)];
+}

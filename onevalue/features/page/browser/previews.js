@@ -1,0 +1,53 @@
+// Ask the node what a change of one key would do, and write the merge patch that it proposes.
+
+import { Refusal, fetchBody } from "./requests.js";
+
+const JSON_BODY = { "Content-Type": "application/json" };
+const ATTEMPTS_MAX = 8; // of a conditional write, while others write other keys
+const CHANGED = "someone else was writing at the same time. Check the change, and try again";
+
+/** Ask the node what a change would do. Throws like `fetchBody`. */
+export async function previewOf({ path, action, text, base, user }) {
+  const body = JSON.stringify({ path, action: action === "extend" ? "keep" : action, text, base, user });
+  return JSON.parse(await fetchBody("v1/page/preview", { method: "POST", headers: JSON_BODY, body }));
+}
+
+/** Whether two previews show the same. Writes of other keys change only `if_match`. */
+export function isSamePreview(one, other) {
+  const shown = (preview) => JSON.stringify({ ...preview, if_match: undefined });
+  return shown(one) === shown(other);
+}
+
+/**
+ * Write a change that the user has reviewed, and return the new state. `about` has the parameters of the write.
+ * Most patches are unconditional. One that creates or converts a flag repeats what was read, so it is sent again only
+ * while its preview stays the same.
+ */
+export async function writeReviewed(change, reviewed, about) {
+  if (reviewed.if_match === undefined) return patch(reviewed.patch, about);
+  let preview = reviewed;
+  for (let attempt = 1; ; attempt += 1) {
+    try {
+      return await writeConditionally(preview, about);
+    } catch (error) {
+      if (error.status !== 412) throw error;
+    }
+    preview = await previewOf(change);
+    if (attempt === ATTEMPTS_MAX || !isSamePreview(preview, reviewed)) throw new Refusal(412, "", { detail: CHANGED });
+  }
+}
+
+async function writeConditionally(preview, about) {
+  const condition = { "If-Match": `"${preview.if_match}"` };
+  if (!about.for) return patch(preview.patch, about, condition);
+  // Only the change itself may expire, and the conversion must stay.
+  const [conversion, change] = preview.steps;
+  await patch(conversion, { ...about, for: "" }, condition);
+  return patch(change, about);
+}
+
+async function patch(body, about, condition = {}) {
+  const query = new URLSearchParams(Object.entries(about).filter(([, text]) => text !== ""));
+  const options = { method: "PATCH", headers: { ...JSON_BODY, ...condition }, body };
+  return JSON.parse(await fetchBody(`v1/value?${query}`, options));
+}

@@ -1,0 +1,180 @@
+"""Turn the page's forms for flags and segments into merge patches, which mean what `onevalue flag` would write."""
+
+import re
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.document import flag_switch
+from onevalue.document.audience_spellings import ENABLED_FOR
+from onevalue.document.flag_export import Export, Kind, export
+from onevalue.document.flag_switch import Entry
+from onevalue.document.paths import ABSENT, Path, patch_at, patched, path_text
+from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
+from onevalue.features.page.key_changes import setting
+from onevalue.features.page.segments import as_flag, audience_of, flags_by_segment, is_segment
+from onevalue.store.crdt.registers import is_within, leaves, value_at
+from onevalue.store.state import State, context_of
+
+FLAG_ACTIONS = ("create", "create_segment", "label", "percent", "include", "exclude", "keep_out", "let_in")
+"""`include` and `exclude` add and remove a name in `enabled_for`; `keep_out` and `let_in` do so in `disabled_for`."""
+
+BECOMES_OBJECT = (
+    "this plain switch becomes an object, which programs that read raw JSON always take for true. "
+    "Continue only if all programs evaluate it as a flag"
+)
+_NAME = re.compile(r"[\w-]+")
+
+
+class Plan(NamedTuple):
+    """The merge patches of one change.
+
+    Attributes:
+        base: creates the flag, or converts it or one of its lists to the form that `patch` edits. It depends on what
+            was read, so it must be written conditionally. It is permanent, even if `patch` has a duration.
+    """
+
+    patch: Value
+    base: Value = None
+
+    @property
+    def whole(self) -> Value:
+        """Both patches in one."""
+        return _combined(self.base, self.patch) if self.base else self.patch
+
+
+def _combined(first: Value, second: Value) -> Value:
+    """Merge two patches. Unlike `patched`, this keeps the nulls."""
+    if not (isinstance(first, dict) and isinstance(second, dict)):
+        return second
+    return first | {name: _combined(first.get(name), change) for name, change in second.items()}
+
+
+def plan_for(state: State, path: Path, action: str, text: str) -> Plan:
+    """Plan one of FLAG_ACTIONS. Raise RemoteProtocolError if the input is invalid, or the key cannot take it."""
+    if action in {"create", "create_segment"}:
+        return _creation(state, path, _form(text), is_flag=action == "create")
+    flags = export(state.value)
+    old = value_at(state.value, path)
+    if action == "label":
+        plan = _labelling(flags, path, _form(text))
+    elif is_segment(state.value, path, flags_by_segment(state.value, flags)):
+        plan = _segment_change(old, action, text)
+    else:
+        plan = _audience_change(_audience_flag(flags, path), action, text)
+    if not plan.patch:
+        return Plan({})
+    if not plan.base:
+        return Plan(patch_at(path, plan.patch))
+    base = patch_at(path, plan.base)
+    _require_no_override(state, [path] if isinstance(old, bool) else [key[:-1] for key, _ in leaves(base)])
+    return Plan(patch_at(path, plan.patch), base)
+
+
+def _require_no_override(state: State, converted: list[Path]) -> None:
+    for override in context_of(state).overrides:
+        if is_within(override.path, converted):
+            raise RemoteProtocolError(f"{path_text(override.path)} has an override. End it or make it permanent first")
+
+
+def _audience_flag(flags: Export, path: Path) -> Value:
+    flag = flag_switch.flag_at(flags, path)
+    if flag.audience is None and not isinstance(flag.source, bool):
+        raise RemoteProtocolError(f"{path_text(path)} has no audience any more")
+    source: Value = flag.source
+    return source
+
+
+def _audience_change(flag: Value, action: str, text: str) -> Plan:
+    percent = flag_switch.percentage(text) if action == "percent" else None
+    entries: dict[Entry, bool] = {}
+    exclusions: dict[Entry, bool] = {}
+    if action in {"include", "exclude"}:
+        entries = _entry_change(text, is_added=action == "include")
+    elif action in {"keep_out", "let_in"}:
+        exclusions = _entry_change(text, is_added=action == "keep_out")
+    if flag is False and action in {"percent", "include"}:  # turning it on must not reach more than was asked for
+        base: Value = {"enabled": False, ENABLED_FOR: {}}
+    elif isinstance(flag, bool):
+        base = flag_switch.as_object(on=flag)
+    else:
+        base = flag_switch.conversion_patch(flag, entries, exclusions)
+    return Plan(flag_switch.audience_patch(patched(flag, base), percent, entries, exclusions), base)
+
+
+def _entry_change(text: str, *, is_added: bool) -> dict[Entry, bool]:
+    entry = flag_switch.entry(text)
+    if is_added:
+        flag_switch.require_literal(entry)
+    return {entry: is_added}
+
+
+def _segment_change(segment: Value, action: str, text: str) -> Plan:
+    if action not in {"percent", "include", "exclude"}:
+        raise RemoteProtocolError("a segment cannot keep anyone out. Do that in each flag")
+    plan = _audience_change(as_flag(segment), action, text)
+    base = value_at(plan.base, (ENABLED_FOR,)) if plan.base else None
+    return Plan(value_at(plan.patch, (ENABLED_FOR,)) if plan.patch else {}, base)
+
+
+def _labelling(flags: Export, path: Path, form: Mapping[str, Any]) -> Plan:
+    flag = flag_switch.flag_at(flags, path)
+    base = None
+    if isinstance(flag.source, bool):
+        base = flag_switch.as_object(on=flag.source)
+    elif flag.kind is Kind.PLAIN:
+        raise RemoteProtocolError(f"{path_text(path)} is not a flag any more")
+    return Plan(flag_switch.labels_patch(flag.kind, form.get("description"), form.get("owner")), base)
+
+
+def _creation(state: State, path: Path, form: Mapping[str, Any], *, is_flag: bool) -> Plan:
+    if not _NAME.fullmatch(path[-1]):
+        raise RemoteProtocolError("a name has only letters, digits, _ and -, such as new_menu")
+    if any(value_at(value, path) is not ABSENT for value in (state.value, state.newest, state.view.permanent)):
+        raise RemoteProtocolError(f"{path_text(path)[1:]} exists already. Choose another name")
+    entries: dict[Entry, bool] = {}
+    for text in form.get("entries", []):
+        entries |= _entry_change(text, is_added=True)
+    percent: Value = None if entries else 0
+    if "percent" in form:
+        percent = flag_switch.percentage(form["percent"])
+    new = flag_switch.audience_patch({}, percent, entries)
+    document = state.value if isinstance(state.value, dict) else {}
+    if not is_flag:
+        return Plan({}, setting(document, path, new[ENABLED_FOR]))
+    labels = flag_switch.labels_patch(Kind.AUDIENCE, form.get("description") or None, form.get("owner") or None)
+    base = setting(document, path, {"enabled": True, **new, **labels})
+    flag_switch.flag_at(export(patched(state.value, base)), path)  # raises if programs would not get the flag
+    return Plan({}, base)
+
+
+def _form(text: str) -> dict[str, Any]:
+    """Parse the fields of a form. `entries` is a list of strings, and the others are strings."""
+    form: Any = parse_value(text.encode(), VALUE_SIZE_MAX)
+    if isinstance(form, dict) and isinstance(form.get("entries", []), list):
+        strings = [*form.get("entries", []), *(field for name, field in form.items() if name != "entries")]
+        if all(isinstance(field, str) for field in strings):
+            return form
+    raise RemoteProtocolError("text must be a JSON object with the fields of the form")
+
+
+def comparison(old: Value, new: Value, path: Path) -> list[dict[str, str]]:
+    """Return what a change of the document does to a flag or segment, in words. Empty for other keys."""
+    before = _facts(old, path)
+    after = _facts(new, path)
+    if not after:
+        return []
+    changed = [name for name, text in after.items() if text != before.get(name, "")]
+    return [{"name": name, "old": before.get(name, ""), "new": after[name]} for name in changed]
+
+
+def _facts(document: Value, path: Path) -> dict[str, str]:
+    flags = export(document)
+    used = flags_by_segment(document, flags)
+    if is_segment(document, path, used):
+        return {"Members": audience_of(value_at(document, path), path).describe()}
+    flag = flags.at(path)
+    if flag is None or flag.kind is Kind.GROUP:
+        return {}
+    description, owner = flag_switch.labels_of(flag)
+    return {"Who gets it": flag_switch.describe(flag), "Description": description, "Owner": owner}

@@ -1,0 +1,144 @@
+"""What a row says about a flag or a segment. The modules in `document` decide what each one means."""
+
+from collections.abc import Iterator
+from typing import Any
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.document.audience_spellings import DISABLED_FOR, ENABLED_FOR
+from onevalue.document.flag_audience import FlagAudience
+from onevalue.document.flag_export import Export, ExportedFlag
+from onevalue.document.flag_list import FlagState, state_of
+from onevalue.document.flag_switch import (
+    describe,
+    flag_at,
+    is_boolean,
+    is_on,
+    labels_of,
+    listed_names,
+    problems_of,
+    rules_of,
+)
+from onevalue.document.near_misses import of_audience
+from onevalue.document.paths import Path, path_text
+from onevalue.document.values import Value, canonical
+from onevalue.features.page.segments import as_flag, audience_of
+
+WHO_LENGTH_MAX = 28  # characters that fit in the list's column
+Row = dict[str, object]
+
+
+def flag_fields(path: Path, flags: Export) -> Row:
+    """Return the fields of a flag that is an object. `who` is the short form of `state`, for the list."""
+    try:
+        flag = flag_at(flags, path)
+    except RemoteProtocolError as error:
+        return invalid_fields([str(error)])
+    description, owner = labels_of(flag)
+    fields: Row = {
+        "control": "switch",
+        "on": is_on(flag),
+        "status": state_of(flag).value,
+        "state": describe(flag),
+        "labels": {"description": description, "owner": owner},
+    }
+    if problems := problems_of(flags, flag):
+        fields["problems"] = problems
+    if flag.audience is None:
+        return fields | _flagd_fields(flag)
+    fields["who"] = _who(flag.audience)
+    fields["audience"] = {
+        "percent": f"{flag.audience.included.percent:g}",
+        "lists": [*listed_names(flag.source, ENABLED_FOR).items()],
+        "kept_out": [*listed_names(flag.source, DISABLED_FOR).items()],
+    }
+    return fields
+
+
+def _who(audience: FlagAudience) -> str:
+    """Name who gets a flag if that is short, as in "the segment staff", and otherwise count them."""
+    if audience.is_everyone:
+        return "everyone"
+    named = audience.describe()
+    return named if len(named) <= WHO_LENGTH_MAX else audience.summary()
+
+
+def invalid_fields(problems: list[str]) -> Row:
+    return {"status": FlagState.INVALID.value, "state": "programs do not get this flag", "problems": problems}
+
+
+def segment_fields(path: Path, segment: Value, used_by: list[Path]) -> Row:
+    """Return the fields of a segment. `scope` is the group whose flags can use it."""
+    audience = audience_of(segment, path)
+    fields: Row = {
+        "control": "segment",
+        "state": audience.describe(),
+        "scope": path_text(path[:-2]),
+        "used_by": [*map(path_text, used_by)],
+        "audience": {
+            "percent": f"{audience.percent:g}",
+            "lists": [*listed_names(as_flag(segment), ENABLED_FOR).items()],
+        },
+    }
+    if problems := [*audience.problems, *of_audience(segment)]:
+        fields["problems"] = problems
+    return fields
+
+
+def _flagd_fields(flag: ExportedFlag) -> Row:
+    rules, _ = rules_of(flag.source)
+    splits = list(_splits(rules))
+    # With several splits, a variant has no single share.
+    shares = _shares(splits[0]) if len(splits) == 1 else {}
+    default = flag.definition["defaultVariant"]
+    variants = [
+        {"name": name, "text": canonical(value).decode(), "share": shares.get(name), "is_default": name == default}
+        for name, value in flag.source["variants"].items()
+    ]
+    is_split_only = bool(shares) and list(rules) == ["fractional"]
+    fields: Row = {"variants": variants, "is_split_only": is_split_only}
+    if rules:
+        fields["rules"] = canonical(rules).decode()
+    if is_split_only:
+        fields["who"] = ", ".join(f"{share} {name}" for name, share in shares.items())
+    else:
+        fields["who"] = _who_without_split(flag, has_rules=bool(rules))
+    return fields
+
+
+def _who_without_split(flag: ExportedFlag, *, has_rules: bool) -> str:
+    if has_rules:
+        return "by rules"
+    default = flag.definition["defaultVariant"]
+    if default is None:
+        return "no default"
+    return "everyone" if is_boolean(flag) else f"{default} for everyone"
+
+
+def _splits(rule: Any) -> Iterator[Any]:
+    """Yield the arguments of each `fractional` in a rule."""
+    if isinstance(rule, list):
+        for argument in rule:
+            yield from _splits(argument)
+    elif isinstance(rule, dict):
+        if "fractional" in rule:
+            yield rule["fractional"]
+        yield from _splits(list(rule.values()))
+
+
+def _shares(arguments: Any) -> dict[str, str]:
+    """Return each variant's share of a split, such as "25%". Empty if a rule computes a name or a weight."""
+    if not isinstance(arguments, list):
+        return {}
+    weights: dict[str, int] = {}
+    for bucket in arguments:
+        match bucket:
+            case [str(name)]:
+                weights[name] = weights.get(name, 0) + 1
+            case [str(name), int(weight)] if weight >= 0:
+                weights[name] = weights.get(name, 0) + weight
+            case _ if bucket is not arguments[0] or isinstance(bucket, list):  # the first may be what is hashed
+                return {}
+    total = sum(weights.values())
+    if not total:
+        return {}
+    return {name: f"{100 * weight / total:.3g}%" for name, weight in weights.items()}

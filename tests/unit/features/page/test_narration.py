@@ -1,0 +1,98 @@
+"""The words for a write, from the entries that the audit trail has for it."""
+
+import json
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.features.page.narration import CHANGES_MAX, span
+from tests.support.page_node import ON_OFF, RULES, PageNode
+
+DOCUMENT = {
+    "nav": {"enabled": True, "enabled_for": {"percent": 50}},
+    "split": RULES,
+    "sale": ON_OFF,
+    "segments": {"staff": {"users": ["ann"]}},
+}
+ACME = ".nav.enabled_for.users.acme"
+TWO_WEEKS_S = 14 * 86400
+
+
+def entry(key, old=None, new=None, **more):
+    sides = {side: json.dumps(value) for side, value in (("old", old), ("new", new)) if value is not None}
+    return {"key": key, **sides, **more}
+
+
+class NarrationTests(SynchronousTestCase):
+    def setUp(self):
+        self.node = PageNode(DOCUMENT)
+
+    def story(self, *entries):
+        [story] = self.node.preview("narrate", ".", json.dumps([entries])).json["writes"]
+        return story
+
+    def words(self, *entries):
+        story = self.story(*entries)
+        assert story["others"] == []
+        [line] = story["lines"]
+        return line["text"]
+
+    def test_an_edit_of_one_field(self):
+        for change, words in (
+            (entry(".nav.enabled_for.percent", "25%", 50), "25% → 50%"),
+            (entry(".nav.enabled", True, False), "turned off"),
+            (entry(".plain", False, True), "turned on"),
+            (entry(".nav.disabled_for.plan.free", None, True), "kept out users with plan free"),
+            (entry(".nav.disabled_for.users.acme", True), "stopped keeping out the user acme"),
+            (entry(".nav.owner", "ann"), "removed the owner"),
+            (entry(".segments.staff.users", ["ann"], ["ann", "bob", 7]), "added the users 7, bob"),
+            (entry(".sale.defaultVariant", "off", "on"), "default variant off → on"),
+        ):
+            assert self.words(change) == words
+
+    def test_the_life_of_a_trial(self):
+        for change, words in (
+            (entry(ACME, None, True, event="override", ttl=TWO_WEEKS_S), "added the user acme for 14 days"),
+            (entry(ACME, True, True, event="extend", ttl=3600), "acme's trial renewed for 1 hour"),
+            (entry(ACME, True, True, event="permanent"), "acme's trial made permanent"),
+            (entry(ACME, True, event="expire"), "acme's trial ended"),
+        ):
+            assert self.words(change) == words
+
+    def test_a_flag_that_is_created_or_removed_is_one_line(self):
+        fields = {".old.enabled": True, ".old.enabled_for.segments.staff": True, ".old.description": "Menu"}
+        created = [entry(key, None, value) for key, value in fields.items()]
+        assert self.words(*created) == "created the flag, added the segment staff"
+        assert self.words(*(entry(key, value) for key, value in fields.items())) == "removed the flag"
+
+    def test_a_conversion_shows_only_what_it_changes(self):
+        assert self.words(entry(".nav.enabled_for.users", ["a"], {"a": True, "b": True})) == "added the user b"
+        assert self.words(entry(".nav", True, DOCUMENT["nav"])) == "100% → 50%"
+        assert self.words(entry(".nav.enabled_for.users", "a", {"a": True})) == "changed the form, but not who gets it"
+
+    def test_rules_that_are_wrapped_are_turned_off(self):
+        rules = RULES["targeting"]
+        removed = entry(".split.targeting.fractional", rules["fractional"])
+        assert self.words(removed, entry(".split.targeting.if", None, [True, "off", rules])) == "turned off"
+
+    def test_a_change_without_words_is_left_over(self):
+        excerpt = {"key": ".nav.description", "old": '"Me…', "new": '"Menu"'}
+        rules = entry(".split.targeting.fractional", [["on", 1]], [["on", 2]])
+        story = self.story(entry(".rps", 1, 2), entry(".nav.enabled", False, True), excerpt, rules, {}, 7)
+        assert story == {"lines": [{"path": ".nav", "text": "turned on"}], "others": [0, 2, 3, 4, 5]}
+
+    def test_a_change_is_not_hidden_by_the_words_for_another(self):
+        for unread in (entry(".nav.enabled_for.percent", 0, "ten"), entry(".nav.enabled_for.users.a", None, "yes")):
+            assert self.story(entry(".nav.enabled", False, True), unread)["others"] == [1]
+
+    def test_invalid_input_is_refused(self):
+        for text in ("", "{}", "[1]", json.dumps([[{}] * (CHANGES_MAX + 1)])):
+            assert self.node.preview("narrate", ".", text).status == 400
+
+    def test_a_duration_has_its_largest_exact_unit(self):
+        assert [*map(span, (1, 90, 5400, 86400, 129600))] == [
+            "1 second",
+            "90 seconds",
+            "90 minutes",
+            "1 day",
+            "36 hours",
+        ]
