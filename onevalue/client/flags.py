@@ -118,7 +118,9 @@ class FixedFlags(FlagReader):
 
 def _check_of(name: str, flags: Export) -> bool | FlagAudience | str:
     """Return a flag's value for all users, or its audience, or else why it has neither."""
-    flag = flags.flags.get(name) or flags.flags.get(name.removeprefix("."))
+    if name.removeprefix(".") in flags.named:  # it wins over a key whose own name starts with a dot
+        name = name.removeprefix(".")
+    flag = flags.flags.get(name)
     if flag is None:
         return f"is invalid: {flags.invalid[name]}" if name in flags.invalid else "does not exist"
     if flag.audience is not None:

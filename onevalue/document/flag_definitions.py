@@ -5,6 +5,7 @@ from itertools import islice
 from typing import TypeGuard
 
 from onevalue.document.flag_rules import Rules, shown
+from onevalue.document.parser_limits import is_long_key
 from onevalue.document.values import Value
 
 _STATES = ("ENABLED", "DISABLED")
@@ -28,14 +29,19 @@ def is_whole_flag(item: Value) -> bool:
 def labels(metadata: Value) -> dict[str, Value]:
     """Return the scalar fields of metadata. Python's provider rejects a document that has others."""
     found = metadata.items() if isinstance(metadata, dict) else ()
-    return {name: value for name, value in found if name and isinstance(value, str | int | float)}
+    scalars = {name: value for name, value in found if isinstance(value, str | int | float)}
+    return {name: value for name, value in scalars.items() if name and not is_long_key(name)}
 
 
 def definition_of(flag: Mapping[str, Value], rules: Rules) -> dict[str, Value]:
     """Return a valid flag in the form that all providers accept. They reject unknown fields."""
-    found = {"state": flag["state"], "variants": flag["variants"], "defaultVariant": _name(_default_of(flag)) or None}
+    found = {"state": flag["state"], "variants": flag["variants"], "defaultVariant": default_variant(flag)}
     optional = {"targeting": rules.portable(flag.get("targeting")), "metadata": labels(flag.get("metadata"))}
     return found | {name: value for name, value in optional.items() if value}
+
+
+def default_variant(flag: Mapping[str, Value]) -> str | None:
+    return _name(_default_of(flag)) or None
 
 
 def _default_of(flag: Mapping[str, Value]) -> Value:

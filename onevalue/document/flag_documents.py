@@ -59,6 +59,8 @@ def _warnings(value: Value, exported: Export) -> Iterator[str]:
     if any(flag.kind is FLAGD and is_entry(flag.path) for flag in exported.named.values()):
         for mistake in _of_metadata(value.get("metadata")):
             yield f"programs cannot use the flags' metadata: {mistake}"
+    for name, why in exported.unreadable.items():
+        yield f"flagd's providers do not get flag {shown(name)}: it {why}"
     for name, flag in exported.named.items():
         if name == flag.name and isinstance(flag.source, dict):
             what = "part of flag" if flag.audience else "flag"

@@ -5,26 +5,33 @@ collide, those entries win, and otherwise the key that has the dots in its own n
 `export` fail, or make a provider reject `flagd_json`.
 """
 
-import json
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping
-from enum import Enum
 from typing import Any
 
 from onevalue.common.caching import cached_property
-from onevalue.document.audiences import Audience, is_audience_flag
+from onevalue.document.audiences import Audience
+from onevalue.document.exported_flag import AUDIENCE, FLAGD, GROUP, PLAIN, ExportedFlag, Kind, ascii_json, kind_of
 from onevalue.document.flag_audience import FlagAudience, segment_path, segments_named_by
-from onevalue.document.flag_definitions import definition_of, faults_of, is_whole_flag, labels, missing_variant
+from onevalue.document.flag_definitions import faults_of, labels
+from onevalue.document.flag_limits import constant_when_off, exceeded_limit
 from onevalue.document.flag_rules import Rules
 from onevalue.document.flag_shares import Need, divide
+from onevalue.document.parser_limits import LONG_KEY, is_long_key
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value, is_same
+
+# These are defined in exported_flag.py.
+__all__ = ["AUDIENCE", "FLAGD", "GROUP", "PLAIN", "ExportedFlag", "Kind", "kind_of"]
 
 PATH_DEPTH_MAX = 8  # Maximum number of keys in a flag's name. Each level of groups repeats its content.
 PATH_LENGTH_MAX = 200  # maximum number of characters in the name of a nested flag
 
 EXPORT_SIZE_MAX = 3 * 1024 * 1024
-"""Maximum bytes of flags in `flagd_json`, if each audience has its short rules. gRPC clients reject over 4 MiB."""
+"""Maximum bytes of flags in `flagd_json`, if each audience has its short rules. gRPC clients reject over 4 MiB.
+
+A flag counts at least one byte for each step of loading it, so this also bounds the work of all rules together.
+"""
 
 EXTRA_SIZE_MAX = 512 * 1024
 """Further bytes for replacing short rules with full ones, which can also use what is left of EXPORT_SIZE_MAX."""
@@ -32,112 +39,6 @@ EXTRA_SIZE_MAX = 512 * 1024
 FLAG_SET_PREFIX = "flagSetId="
 
 _WRAPPER_SIZE_MAX = 72  # bytes that an entry of `flagd_json` adds to the name and value of a plain flag
-_RULE_WRAPPER_SIZE_MAX = 150  # bytes that a definition adds to the tests of an audience
-_json = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode  # ASCII: providers read files in any encoding
-_OFF: dict[str, Value] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
-
-
-class Kind(Enum):
-    PLAIN = "plain"
-    GROUP = "group"
-    AUDIENCE = "audience"
-    FLAGD = "flagd"
-
-
-PLAIN, GROUP, AUDIENCE, FLAGD = Kind
-
-
-def kind_of(item: Value, path: Path) -> Kind:
-    """Return what a key is, unless it is inside a flag. The document and its `flags` are never flags themselves."""
-    if not isinstance(item, dict):
-        return PLAIN
-    if path in {(), ("flags",)}:
-        return GROUP
-    if is_audience_flag(item):
-        return AUDIENCE
-    return FLAGD if "variants" in item and is_whole_flag(item) else GROUP
-
-
-class ExportedFlag:
-    """One flag.
-
-    Attributes:
-        name: the name that programs use. An entry of `flags` is served both with and without that prefix.
-        value: what programs get for a PLAIN or GROUP flag. A group omits flags with an audience, and their segments.
-    """
-
-    enabled = False
-    audience: FlagAudience | None = None
-    rules = Rules({})
-    fault = ""
-
-    def __init__(self, name: str, path: Path, kind: Kind, source: Value) -> None:
-        self.name = name
-        self.path = path
-        self.kind = kind
-        self.source: Any = source
-        self.value = source
-
-    @cached_property
-    def definition(self) -> dict[str, Value]:
-        if self.kind is FLAGD:
-            return definition_of(self.source, self.rules)
-        if self.audience is None:
-            if self.value is None:  # this selects the program's default
-                return {"state": "DISABLED", "variants": {"value": False}, "defaultVariant": "value"}
-            return {"state": "ENABLED", "variants": {"value": self.value}, "defaultVariant": "value"}
-        if self.enabled and self.audience.is_everyone:
-            return {**_OFF, "defaultVariant": "on"}
-        return _OFF if self._targeted is None else {**_OFF, "targeting": self._targeted.rule()}
-
-    @cached_property
-    def _targeted(self) -> FlagAudience | None:
-        """The audience, if the flag's value depends on the user."""
-        if self.audience is None or not self.enabled or self.audience.is_everyone or self.audience.is_nobody:
-            return None
-        return self.audience
-
-    @cached_property
-    def problems(self) -> list[str]:
-        """What is wrong with the flag. Unless it has a `fault`, it is served nevertheless."""
-        if self.audience is not None:
-            if isinstance(self.source.get("enabled"), bool):
-                return list(self.audience.problems)
-            return ["it is off unless `enabled` is true", *self.audience.problems]
-        if self.fault:
-            return list(faults_of(self.source, self.rules))
-        if self.kind is not FLAGD:
-            return []
-        if fault := self.rules.fault(self.source.get("targeting")):
-            return [f"targeting: {fault}"]
-        missing = missing_variant(self.source, self.rules)
-        return [missing] if missing else []
-
-    @cached_property
-    def text(self) -> str:
-        return _json(self.definition)
-
-    @cached_property
-    def short_text(self) -> str:
-        """`text` with the audience's short rules."""
-        if self._targeted is None or not self.extra_size:
-            return self.text
-        return _json({**_OFF, "targeting": self._targeted.rule(is_short=True)})
-
-    @cached_property
-    def size(self) -> int:
-        """An upper bound on the length of `short_text`. Segments and shared rules can be large, so are not expanded."""
-        if self._targeted is not None and self._targeted.segments:
-            return self._targeted.segments_size + self._targeted.own_size + _RULE_WRAPPER_SIZE_MAX
-        repeated = self.rules.repeated_size(self.source.get("targeting")) if self.kind is FLAGD else 0
-        if not repeated:
-            return len(self.short_text)
-        return repeated + 4 * len(_json(self.source)) + 500
-
-    @cached_property
-    def extra_size(self) -> int:
-        """How many bytes longer `text` is than `short_text`."""
-        return 0 if self._targeted is None else self._targeted.extra_size
 
 
 class _Entries:
@@ -145,7 +46,7 @@ class _Entries:
 
     Attributes:
         texts: each entry's JSON, by name. A flag that does not fit is missing, unless it is in `off`.
-        off: the flags with an audience that are false, because their rules do not fit.
+        off: the flags that are exported as their `off_text`, because their rules do not fit.
         shortened: the flags with an audience that have room only for its short rules.
     """
 
@@ -154,7 +55,7 @@ class _Entries:
         self.off: set[str] = set()
         self.shortened: set[str] = set()
         self._flags = flags
-        self._quoted = {name: _json(name) for name in flags}
+        self._quoted = {name: ascii_json(name) for name in flags}
         self._extra_needs: list[Need] = []
         needs = [Need(flag.path, name, len(self._quoted[name]) + flag.size + 2) for name, flag in flags.items()]
         used_size = divide(needs, EXPORT_SIZE_MAX, self._take)
@@ -168,8 +69,8 @@ class _Entries:
             else:
                 self.texts[need.name] = self._entry(need.name, flag.text)
             return need.size
-        off = self._entry(need.name, _json(_OFF))
-        if flag.kind is AUDIENCE and len(off) < share_size:
+        off = self._entry(need.name, flag.off_text)
+        if flag.off_text and len(off) < share_size:
             self.texts[need.name] = off
             self.off.add(need.name)
             return len(off) + 1
@@ -209,10 +110,12 @@ class Export:
         if before is not None:
             self._old_flags = before._by_path  # noqa: SLF001  # as above
             self._old_segments = before._segments  # noqa: SLF001  # as above
-        self._private: set[Path] = set()  # flags with an audience, and their segments
+        self._private: set[Path] = set()  # flags with an audience, and segments
+        self._user_lists: set[Path] = set()  # the segments that have `users`, which are private even if unused
         self._groups: list[tuple[str, Path, Value]] = []
         for key, item in document.items():
             self._add(key, (key,), item, 1)
+        self._private |= self._user_lists
         self._add_groups()
         self._old_flags = {}
         self._old_segments = {}
@@ -232,6 +135,8 @@ class Export:
         elif kind is GROUP:
             for key, child in item.items():
                 self._add(f"{name}.{key}", (*path, key), child, depth + 1)
+        if kind is GROUP and path[-2:-1] == ("segments",) and isinstance(item.get("users"), dict | list):
+            self._user_lists.add(path)
         segments = self._segments_of(path, item) if kind is AUDIENCE else {}
         if is_named and kind is GROUP:
             self._groups.append((name, path, item))
@@ -250,6 +155,10 @@ class Export:
         elif kind is FLAGD:
             flag.rules = self._rules
             flag.fault = next(faults_of(item, self._rules), "")
+            if not flag.fault:
+                flag.exceeded_limit = exceeded_limit(item, self._rules)
+            if flag.exceeded_limit and constant_when_off(item) is None:
+                flag.fault = flag.exceeded_limit
         return flag
 
     def _segments_of(self, path: Path, flag: Mapping[str, Value]) -> dict[str, Audience]:
@@ -302,9 +211,9 @@ class Export:
 
     @cached_property
     def public(self) -> dict[str, ExportedFlag]:
-        """What browsers may request, valid or not: only `flags` if that key exists, and no segment that is in use."""
+        """What browsers may request, valid or not: only `flags` if that key exists, and no segment."""
         is_limited = "flags" in self._document
-        segments = self._private & self._segments.keys()
+        segments = self.segments_hidden_by_use | self._user_lists
         return {
             name: flag
             for name, flag in self.named.items()
@@ -313,14 +222,32 @@ class Export:
         }
 
     @cached_property
+    def segments_hidden_by_use(self) -> set[Path]:
+        """The keys that count as segments only because a flag names them."""
+        return (self._private & self._segments.keys()) - self._user_lists
+
+    @cached_property
+    def unused_user_lists(self) -> set[Path]:
+        """The segments that no flag names, but that are private because they have `users`."""
+        return self._user_lists - self._segments.keys()
+
+    @cached_property
+    def unreadable(self) -> dict[str, str]:
+        """Why `flagd_json` leaves out each flag that would make a provider's parser reject it, by name."""
+        found = {name: flag.why_unreadable for name, flag in self.flags.items() if flag.why_unreadable}
+        if max(map(len, self.flags), default=0) > PATH_LENGTH_MAX:
+            found |= dict.fromkeys(filter(is_long_key, self.flags), LONG_KEY)
+        return found
+
+    @cached_property
     def oversized(self) -> frozenset[str]:
         """The names that exceed their share of EXPORT_SIZE_MAX.
 
-        `flagd_json` leaves them out, except that a flag with an audience is false if there is room for that.
+        `flagd_json` has their `off_text` if there is room for that, and otherwise leaves them out.
         """
         if self._surely_fits:
             return frozenset()
-        return frozenset(self.flags.keys() - self._entries.texts.keys() | self._entries.off)
+        return frozenset(self.flags.keys() - self.unreadable.keys() - self._entries.texts.keys() | self._entries.off)
 
     @cached_property
     def shortened(self) -> frozenset[str]:
@@ -332,12 +259,12 @@ class Export:
         # Measure all plain values in one call. `_entries` would stall `status` if thousands of keys are new.
         plain = [flag.value for flag in self.flags.values() if flag.kind is PLAIN or flag.kind is GROUP]
         with_rules = [flag for flag in self.flags.values() if flag.kind is AUDIENCE or flag.kind is FLAGD]
-        plain_size = len(_json([[*self.flags], plain])) + _WRAPPER_SIZE_MAX * len(self.flags)
+        plain_size = len(ascii_json([[*self.flags], plain])) + _WRAPPER_SIZE_MAX * len(self.flags)
         return plain_size + sum(flag.size + flag.extra_size for flag in with_rules) <= EXPORT_SIZE_MAX
 
     @cached_property
     def _entries(self) -> _Entries:
-        return _Entries(self.flags)
+        return _Entries({name: flag for name, flag in self.flags.items() if name not in self.unreadable})
 
     @cached_property
     def _sorted_names(self) -> list[str]:
@@ -377,7 +304,7 @@ class Export:
         """Return the document for flagd's providers, with the flags that a selector matches."""
         texts = self._entries.texts
         flags = ",".join([texts[name] for name in self.selected(selector)])
-        return f'{{"flags":{{{flags}}},"metadata":{_json(self.metadata)}}}'.encode()
+        return f'{{"flags":{{{flags}}},"metadata":{ascii_json(self.metadata)}}}'.encode()
 
 
 def export(value: Value, before: Export | None = None) -> Export:

@@ -11,6 +11,7 @@ from difflib import get_close_matches
 from typing import TypeGuard
 
 from onevalue.common.escaping import ellipsized
+from onevalue.document.rule_cost import CONTEXT, NO_CONTEXT, Estimator
 from onevalue.document.values import Value, canonical
 
 SHOWN_LENGTH_MAX = 40
@@ -45,10 +46,18 @@ _VERSION = re.compile(r"[vV]?[0-9]+(\.[0-9]+){0,2}([-+][0-9A-Za-z.+-]+)?")
 
 
 class Rules:
-    """Validates the rules of one document. `shared` is its `$evaluators`, referenced as `{"$ref": NAME}`."""
+    """Validates the rules of one document. `shared` is its `$evaluators`, referenced as `{"$ref": NAME}`.
+
+    Attributes:
+        evaluation: bounds the work of evaluating a valid rule for a user.
+        loading: bounds the work that a valid rule needs without any user.
+    """
 
     def __init__(self, shared: dict[str, Value]) -> None:
         self.shared = shared
+        self.evaluation = Estimator(shared, CONTEXT)
+        self.loading = Estimator(shared, NO_CONTEXT)
+        self._nesting: dict[str, int] = {}  # of each shared rule
         self._portable: dict[str, tuple[Value, int]] = {}  # each shared rule for providers, and its size
         self._cache: dict[tuple[str, bool], tuple[str, frozenset[str]]] = {}  # error and outcomes of each shared rule
 
@@ -126,6 +135,20 @@ class Rules:
         if not self.shared or not isinstance(rule, dict | list):
             return 0
         return sum(map(self.repeated_size, rule.values() if isinstance(rule, dict) else rule))
+
+    def nesting(self, rule: Value) -> int:
+        """Return an upper bound on the levels of arrays and objects in the `portable` form of a valid rule."""
+        if isinstance(rule, list):
+            return 1 + max(map(self.nesting, rule), default=0)
+        if not isinstance(rule, dict):
+            return 0
+        name = rule.get("$ref")
+        if isinstance(name, str):
+            if name not in self._nesting:
+                self._nesting[name] = self.nesting(self.shared[name])
+            return self._nesting[name]
+        own_levels = 3 if _compared_with_string(rule) else 1
+        return own_levels + max(map(self.nesting, rule.values()), default=0)
 
     def _portable_shared(self, name: str) -> tuple[Value, int]:
         if name not in self._portable:

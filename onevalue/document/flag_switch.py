@@ -15,6 +15,7 @@ from typing import Any
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.audience_spellings import DISABLED_FOR, ENABLED_FOR, names_of, percent_of
 from onevalue.document.flag_export import Export, ExportedFlag, Kind
+from onevalue.document.flag_limits import unwrapped_rules
 from onevalue.document.flag_rules import PERCENT
 from onevalue.document.near_misses import COMPARISON, entry_mistake, near_misses
 from onevalue.document.paths import Path, find, patched, path_text
@@ -79,6 +80,8 @@ def flag_at(flags: Export, path: Path) -> ExportedFlag:
 def problems_of(flags: Export, flag: ExportedFlag) -> list[str]:
     """Return why a flag, or a group that is almost one, may not do what it seems to."""
     found = [flag.fault] if flag.fault else []
+    if flag.exceeded_limit and not flag.fault:
+        found = [*flag.problems]
     if flag.audience is not None:
         included = flag.audience.included.problems
         found = [f"{problem}, so it matches nobody" if problem in included else problem for problem in flag.problems]
@@ -106,12 +109,7 @@ def labels_of(flag: ExportedFlag) -> tuple[str, str]:
     return str(labels.get("description") or ""), str(labels.get("owner") or "")
 
 
-def rules_of(flag: Mapping[str, Any]) -> tuple[Any, bool]:
-    """Return the rules of a flag in flagd's format, and whether they are wrapped to turn it off."""
-    match flag.get("targeting"), flag.get("variants"):
-        case {"if": [True, str(name), dict(rules)]}, dict(variants) if variants.get(name) is False:
-            return rules, True
-    return flag.get("targeting"), False
+rules_of = unwrapped_rules
 
 
 def is_on(flag: ExportedFlag) -> bool:
@@ -165,10 +163,10 @@ def switch(flag: ExportedFlag, *, on: bool, pending: Value = None) -> Value:
         raise RemoteProtocolError(f"{path_text(flag.path)} is not a switch, so it has no on and off")
     if not is_boolean(flag):
         return {"state": "ENABLED" if on else "DISABLED"}
-    return _switch_boolean(source, on=on, pending=pending)
+    return switch_boolean(source, on=on, pending=pending)
 
 
-def _switch_boolean(source: Mapping[str, Any], *, on: bool, pending: Value) -> Value:
+def switch_boolean(source: Mapping[str, Any], *, on: bool, pending: Value = None) -> Value:
     """Return the merge patch that switches a boolean flag in flagd's format."""
     patch: dict[str, Value] = {}
     if on or source["state"] != "ENABLED":

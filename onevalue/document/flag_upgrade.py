@@ -7,7 +7,8 @@ from onevalue.common.escaping import first_few
 from onevalue.common.problems import NAMED_MAX
 from onevalue.document.audience_spellings import DISABLED_FOR
 from onevalue.document.audiences import Audience
-from onevalue.document.flag_export import Export, ExportedFlag, export
+from onevalue.document.flag_export import FLAGD, Export, ExportedFlag, export
+from onevalue.document.flag_limits import constant_when_off
 from onevalue.document.flag_rules import shown
 from onevalue.document.flag_switch import describe
 from onevalue.document.values import Value
@@ -26,6 +27,7 @@ def changed_since_0_4(flags: Export) -> list[ChangedFlag]:
     changed = []
     for name, flag in sorted(flags.named.items()):
         differences = [difference for check in _CHECKS for difference in check(flag)]
+        differences += _no_longer_exported(flags, flag)
         if name == flag.name and differences:
             changed.append(ChangedFlag(name, "; ".join(differences)))
     return changed
@@ -88,5 +90,20 @@ def _ignored_forms(flag: ExportedFlag) -> Iterator[str]:
         yield f"0.4 ignores {first_few(forms, ENTRIES_SHOWN_MAX)}. From 0.5, the flag is {describe(flag)}"
 
 
-_CHECKS: tuple[Callable[[ExportedFlag], Iterator[str]], ...] = (_ignored_forms,)
+def _exceeded_limits(flag: ExportedFlag) -> Iterator[str]:
+    if flag.exceeded_limit and flag.fault:  # one that is turned off keeps its result
+        yield f"From 0.5, programs use their default: {flag.exceeded_limit}"
+
+
+def _no_longer_exported(flags: Export, flag: ExportedFlag) -> Iterator[str]:
+    """Yield the changes that depend on the rest of the document."""
+    if why := flags.unreadable.get(flag.name):
+        yield f"From 0.5, flagd's providers do not get it: it {why}"
+    if flag.name in flags.oversized and flag.kind is FLAGD and constant_when_off(flag.source) is None:
+        yield "In 0.5, flagd's providers do not get it: its rules exceed its share of their document"
+    if flag.path in flags.unused_user_lists:
+        yield "From 0.5, OFREP does not serve it, and its group omits it: it is a segment with `users`"
+
+
+_CHECKS: tuple[Callable[[ExportedFlag], Iterator[str]], ...] = (_ignored_forms, _exceeded_limits)
 """Each yields how one change of this release affects a flag. Add a function for every change that alters a result."""

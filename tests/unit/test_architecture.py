@@ -73,10 +73,11 @@ PURE = (
         f"features.flags.{name}"
         for name in ("freshness", "grpc_messages", "pacing", "sync_documents", "sync_protocol", "sync_listings")
     ),
-    *(f"features.tokens.{name}" for name in ("grants", "ledger", "scopes")),
+    *(f"features.tokens.{name}" for name in ("grants", "ledger", "scopes", "flag_effects")),
     "store.authorization",
     "store.flag_guards",
     "store.audience_guard",
+    "store.limit_guards",
     "common.problems",
 )
 """Modules and packages that run in virtual time: no Twisted, clock, socket, log or global random source."""

@@ -1,11 +1,11 @@
 """Evaluate feature flags for a user, with flagd's library for its rules, within a CPU time limit."""
 
+import heapq
 import json
 import logging
-import re
 import signal
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from inspect import CO_GENERATOR
 from types import FrameType
@@ -17,14 +17,17 @@ from openfeature.exception import ErrorCode, GeneralError, OpenFeatureError, Par
 
 from onevalue.document.flag_definitions import labels
 from onevalue.document.flag_export import FLAGD, ExportedFlag
+from onevalue.document.flag_limits import evaluation_steps
+from onevalue.document.flag_rules import shown
 from onevalue.document.flag_switch import is_boolean, is_on
 from onevalue.document.values import Value
 
 RULES_TIME_MAX_S = 0.05
-"""Maximum CPU time for evaluating one flag's targeting rule. Nested loops could otherwise stall the reactor."""
+"""Maximum CPU time for evaluating one flag's targeting rule. Its static bound assumes a context of ordinary size."""
 
-REQUEST_TIME_MAX_S = 0.2  # CPU time after which a bulk evaluation starts no further rule. The cheapest rules go first.
-BYTE_COST_S = 1e-7  # estimated CPU time per byte of a rule without loops, until it has been measured
+REQUEST_TIME_MAX_S = 0.2  # CPU time after which a bulk evaluation starts no further rule
+FAIR_AFTER_S = 0.01  # CPU time after which teams take turns, which is slower than running the cheapest rule first
+STEP_COST_S = 1e-7  # estimated CPU time per step or byte of a rule, until it has been measured
 TICK_S = 0.005  # interval between repeated attempts to interrupt rules that have exceeded their time limit
 
 ERROR_CODES = {ErrorCode.PARSE_ERROR, ErrorCode.INVALID_CONTEXT, ErrorCode.FLAG_NOT_FOUND}
@@ -32,8 +35,6 @@ ERROR_CODES = {ErrorCode.PARSE_ERROR, ErrorCode.INVALID_CONTEXT, ErrorCode.FLAG_
 
 # Otherwise the library logs to stderr whenever a rule needs an attribute that the client omitted.
 logging.getLogger("openfeature.contrib").addHandler(logging.NullHandler())
-
-_MAY_BE_SLOW = re.compile(r"'(map|filter|reduce|all|some|none|\$ref)':")
 
 Response = tuple[int, bytes]  # HTTP status and JSON body
 
@@ -60,8 +61,8 @@ class Flag:
         if "targeting" not in self._definition or self._definition["state"] == "DISABLED":
             self.static = self._response_for(None)
         else:
-            has_loop = exported.kind is FLAGD and _MAY_BE_SLOW.search(repr(exported.source))
-            self.cost_s = RULES_TIME_MAX_S if has_loop else exported.size * BYTE_COST_S
+            rule = exported.source["targeting"] if exported.kind is FLAGD else None
+            self.cost_s = max(exported.size, evaluation_steps(rule, exported.rules)) * STEP_COST_S
 
     def evaluate(self, user: EvaluationContext) -> Response:
         """Return the value of the flag for a user, or an OFREP error."""
@@ -72,6 +73,8 @@ class Flag:
                 result = targeting(self._key, self._definition["targeting"], user)
             else:
                 result = "on" if audience.matches(user.targeting_key, user.attributes) else "off"
+            if result and isinstance(result, list | dict):  # printing it could take long, and cannot be interrupted
+                return error_response(GeneralError("the targeting rule returned a list or an object"), self._key)
             memo_key = repr(result)  # distinguishes 1 from True
             if memo_key not in self._by_result:
                 self._by_result[memo_key] = self._response_for(result)
@@ -93,7 +96,7 @@ class Flag:
             variant = str(result).lower() if isinstance(result, bool) else str(result)
             reason = "TARGETING_MATCH"
             if not variant or variant not in variants:
-                raise GeneralError(f"Resolved variant {variant} not in variants config.")
+                raise GeneralError(f"Resolved variant {variant and shown(variant)} not in variants config.")
         # Without a value, the client uses the default in its code. The Python client needs a variant even then.
         value = {} if variant is None else {"value": variants[variant]}
         if value and float in map(type, variants.values()):  # typed clients reject a 1 where they expect 0.5
@@ -120,12 +123,12 @@ def evaluate_all(flags: Sequence[Flag], user: EvaluationContext) -> list[Respons
         if frame is not None and _is_interpreter_frame(frame) and time.thread_time() >= started_s + RULES_TIME_MAX_S:
             raise _TimeLimitError
 
-    rules = sorted((flag for flag in flags if flag.static is None), key=lambda flag: flag.cost_s)
+    rules = [flag for flag in flags if flag.static is None]
     if rules:
         signal.signal(signal.SIGPROF, end)
         signal.setitimer(signal.ITIMER_PROF, RULES_TIME_MAX_S, TICK_S)
     try:
-        for flag in rules:
+        for flag in _in_order(rules):
             if started_s < first_s + REQUEST_TIME_MAX_S:
                 with suppress(_TimeLimitError):
                     found[flag] = flag.evaluate(user)
@@ -137,6 +140,44 @@ def evaluate_all(flags: Sequence[Flag], user: EvaluationContext) -> list[Respons
     finally:
         signal.setitimer(signal.ITIMER_PROF, 0)
     return [found.get(flag) or flag.evaluate(user) for flag in flags]
+
+
+def _in_order(flags: Sequence[Flag]) -> Iterator[Flag]:
+    """Yield the flags in the order of their evaluation. The caller updates each one's `cost_s` before the next."""
+    cheapest_first = sorted(flags, key=lambda flag: flag.cost_s)
+    used_s = 0.0
+    for index, flag in enumerate(cheapest_first):
+        if used_s >= FAIR_AFTER_S:
+            yield from _in_turns(cheapest_first[index:], 0)
+            return
+        yield flag
+        used_s += flag.cost_s
+
+
+def _in_turns(flags: Sequence[Flag], depth: int) -> Iterator[Flag]:
+    """Share time among sibling keys, at each level: the next rule is from the one that will then have used the least.
+
+    An estimate can be far too low, since a rule may be slow only for this user. Its team then pays for that.
+    """
+    if len(flags) == 1:
+        yield flags[0]
+        return
+    subtrees: dict[object, list[Flag]] = {}
+    for position, flag in enumerate(flags):
+        path = flag.exported.path
+        subtrees.setdefault(path[depth] if depth < len(path) else position, []).append(flag)
+    waiting = []
+    for position, subtree in enumerate(subtrees.values()):
+        rest = _in_turns(subtree, depth + 1)
+        first = next(rest)
+        waiting.append((first.cost_s, position, 0.0, first, rest))
+    heapq.heapify(waiting)
+    while waiting:
+        _, position, used_s, flag, rest = heapq.heappop(waiting)
+        yield flag
+        used_s += flag.cost_s
+        if (following := next(rest, None)) is not None:
+            heapq.heappush(waiting, (used_s + following.cost_s, position, used_s, following, rest))
 
 
 def _is_interpreter_frame(frame: FrameType) -> bool:

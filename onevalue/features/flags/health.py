@@ -95,7 +95,12 @@ class FlagHealth:
             yield from (Problem(text, remedy) for text in about_older_members(older, misread))
         if self._has_flagd:
             large = [f"flag {shown(name)} is too large for flagd's providers" for name in sorted(exported.oversized)]
-            yield from _bounded(large, "shorten its segments or shared rules, or use them in fewer flags")
+            yield from _bounded(large, "shorten its segments, loops or shared rules, or use them in fewer flags")
+            unreadable = [
+                f"flagd's providers do not get flag {shown(name)}: it {why}"
+                for name, why in sorted(exported.unreadable.items())
+            ]
+            yield from _bounded(unreadable, "shorten that key, or flatten that value")
             shortened = [
                 f"flag {shown(name)} is so large that flagd's providers match only its string attributes reliably"
                 for name in sorted(exported.shortened)

@@ -13,6 +13,8 @@ from onevalue.common.errors import JournalError
 from onevalue.common.logs import LimitedLog
 from onevalue.common.scheduler import cancel
 from onevalue.common.tokens import Right
+from onevalue.document.paths import Path
+from onevalue.features.tokens.flag_effects import ExportChanges
 from onevalue.features.tokens.grants import Grant, parse_grant
 from onevalue.features.tokens.history import parse_record, subject_of
 from onevalue.features.tokens.ledger import REVOKED, Entries, Ledger
@@ -58,6 +60,7 @@ class Registry(Service):
         self._journal = journal
         self._access = access
         self._pace = pace
+        self._exports = ExportChanges()
         self._changed = changed
         self._tokens: dict[str, IssuedToken] = {}
         self._valid_from = -inf  # no token expires between these two times
@@ -102,6 +105,11 @@ class Registry(Service):
         was_issued = bool(grants) or any(action.subject == subject_of(name) for _, action in self.history)
         return was_issued and all(grant.has_expired(self._wall_clock()) for grant in grants)
 
+    def _all_scopes(self) -> set[Path]:
+        now = self._wall_clock()
+        valid = [grant for grant in self.grants.values() if not grant.has_expired(now)]
+        return {scope for grant in valid for scope in (*grant.write, *grant.rollout)}
+
     def _stored(self) -> Entries:
         return {row.key: row.text for row in self._journal.contents.rows if row.feature == FEATURE}
 
@@ -115,9 +123,8 @@ class Registry(Service):
                 right = Right.WRITE if grant.write or grant.rollout else Right.READ
                 # Each token has its own limit, so that one cannot suppress the lines about another.
                 log = partial(_log_refusal, LimitedLog(self._log, self._reactor.seconds), grant.name)
-                self._tokens[digest] = IssuedToken(
-                    right, grant.name, Scope(grant, self._pace, log, self._has_lapsed), log
-                )
+                scope = Scope(grant, self._pace, log, self._has_lapsed, self._all_scopes, self._exports)
+                self._tokens[digest] = IssuedToken(right, grant.name, scope, log)
             elif (record := parse_record(text)) is not None:
                 self.history.append(record)
         if changed:

@@ -8,11 +8,15 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ForbiddenError, SchemaError, TooLargeError
 from onevalue.common.types import Generation
+from onevalue.features.tokens.flag_effects import ExportChanges
+from onevalue.features.tokens.grants import Grant
+from onevalue.features.tokens.scopes import Scope
 from onevalue.store.authorization import Unauthorized
 from onevalue.store.schema import Schema
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.write_options import DEFAULTS, WriteOptions
+from tests.support.flags import DOUBLING, segment_users
 from tests.support.local_voters import LocalVoters
 from tests.support.web_node import WebNode
 
@@ -24,6 +28,7 @@ OPERATIONS = ("write", "change")
 BAD_FOR_GUARD = {
     "broken_flag": {**FIRST, "sale": {**FLAG, "state": "on"}},
     "broken_audience": {**FIRST, "checkout": {"enabled": True, "description": "Kill switch"}},
+    "flag_over_limit": {**FIRST, "bomb": {**FLAG, "targeting": DOUBLING}},
     "hidden_by_flags": {**FIRST, "flags": {"nav": FLAG}},
 }
 
@@ -69,6 +74,15 @@ class CommitterTests(SynchronousTestCase):
         for value in BAD_FOR_GUARD.values():
             assert self.outcomes(value) == {SchemaError}
             assert self.outcomes(value, WriteOptions(force=True)) == {State}
+
+    def test_a_scoped_token_cannot_force_a_write_that_harms_others(self):
+        grant = Grant(name="ads", write=(("ads",), ("flags", "web")))
+        scope = Scope(grant, None, lambda _: None, lambda _: False, set, ExportChanges())
+        forced = WriteOptions(force=True, authorizer=scope)
+        assert self.outcomes({**FIRST, "ads": FLAG}, forced) == {State}
+        assert self.outcomes({**FIRST, "ads": {**FLAG, "targeting": DOUBLING}}, forced) == {SchemaError}
+        assert self.outcomes({**FIRST, "flags": {"web": True}}, forced) == {ForbiddenError}
+        assert self.outcomes({**FIRST, "ads": segment_users(120, 30_000)}, forced) == {ForbiddenError}
 
     def test_guards_see_the_new_value_of_a_rollout(self):
         rollout = staged(FIRST, Stage(("n1",), {**FIRST, "sale": {**FLAG, "defaultVariant": "off"}}, "r1"))

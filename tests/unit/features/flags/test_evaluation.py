@@ -17,7 +17,7 @@ from onevalue.document.flag_documents import flag_warnings
 from onevalue.document.flag_rules import OPERATORS
 from onevalue.document.values import Value
 from onevalue.features.flags.evaluation import REQUEST_TIME_MAX_S, RULES_TIME_MAX_S, evaluate_all
-from tests.support.flags import flags_of
+from tests.support.flags import flags_of, slow_rule
 from tests.support.skips import takes_long
 
 ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
@@ -171,19 +171,28 @@ class TimeTests(SynchronousTestCase):
         assert json.loads(evaluate_all([flag], user)[0][1])["value"] is True
 
     def test_rules_are_interrupted_repeatedly(self) -> None:
-        loops: Value = 1
-        for _ in range(12):
-            loops = {"map": [list(range(10)), loops]}
+        """The context is far larger than the static bound assumes."""
+        user = EvaluationContext("ann", {"rows": [[1] * 10_000] * 10_000})
         for operator in ("map", "all", "some", "none", "filter"):
-            rule: Value = {operator: [[1, 2, 3], {"!": loops}]}
+            inner: Value = {"map": [{"var": ""}, 1]}
+            rule: Value = {operator: [{"var": "rows"}, inner if operator == "all" else {"!": inner}]}
             flag = flags_of({"flags": {"sale": {**ON, "targeting": rule}}})["sale"]
-            assert b"0.05 s" in evaluate_all([flag], USERS[0])[0][1]
+            assert b"0.05 s" in evaluate_all([flag], user)[0][1]
+
+    def test_slow_rules_of_one_team_leave_time_for_the_rules_of_another(self) -> None:
+        """Those of `ads` look cheaper, and are slow only for this user."""
+        slow: Value = {**ON, "targeting": {"!": {"map": [{"var": "rows"}, 1]}}}
+        in_group: Value = {"some": [{"var": "groups"}, {"in": [{"var": ""}, ["beta", "staff"]]}]}
+        nav: Value = {**ON, "targeting": {"if": [in_group, "on", "off"]}}
+        teams: Value = {"ads": {f"g{n}": {"f": slow} for n in range(40)}, "shop": {f"f{n}": nav for n in range(5)}}
+        user = EvaluationContext("ann", {"rows": [1] * 1_000_000, "groups": ["beta"]})
+        flags = flags_of({"flags": teams})
+        found = dict(zip(flags, evaluate_all([*flags.values()], user), strict=True))
+        assert [json.loads(found[f"shop.f{n}"][1]).get("value") for n in range(5)] == [True] * 5
+        assert b"CPU time" in found["ads.g39.f"][1]
 
     def test_many_slow_rules_neither_stall_the_node_nor_fail_other_flags(self) -> None:
-        loops: Value = 1
-        for _ in range(12):
-            loops = {"map": [list(range(10)), loops]}
-        slow = {f"a{number}": {**ON, "targeting": loops} for number in range(100)}
+        slow = {f"a{number}": {**ON, "targeting": slow_rule()} for number in range(100)}
         quick = {"rule": {**ON, "targeting": AGED}, "nav": {"enabled": True, "enabled_for": {"percent": 50}}, "x": True}
         flags, started_s = flags_of({**slow, **quick}), time.thread_time()
         statuses = dict(zip(flags, evaluate_all([*flags.values()], USERS[0]), strict=True))

@@ -195,19 +195,12 @@ class InvalidFlagTests(SynchronousTestCase):
         assert value_of(node, "c", user(name="on")) is True
 
     def test_slow_rules_time_out(self) -> None:
-        loops: Value = 1
-        for _ in range(12):
-            loops = {"map": [list(range(10)), loops]}
-        twice = {"cat": [{"var": "accumulator"}, {"var": "accumulator"}]}
-        rules = {"long": loops, "large": {"reduce": [list(range(60)), twice, "x"]}}
-        flags = {key: {**ON, "targeting": rule} for key, rule in rules.items()}
-        node = node_with({"flags": {**flags, "sale": ON}})
-        for key in ("long", "large"):
-            check_wording(self.refused(evaluate_flag(node, key), "GENERAL"))
-        assert [each.get("value", each.get("errorCode")) for each in evaluate_flag(node).json["flags"]] == [
-            *["GENERAL"] * 2,
-            True,
-        ]
+        slow = {"map": [{"var": "rows"}, [{"!": {"var": ""}}] * 200]}
+        node = node_with({"flags": {"long": {**ON, "targeting": slow}, "sale": ON}})
+        body = user(rows=[1] * 5000)
+        check_wording(self.refused(evaluate_flag(node, "long", body), "GENERAL"))
+        flags = evaluate_flag(node, "", body).json["flags"]
+        assert [flag.get("value", flag.get("errorCode")) for flag in flags] == ["GENERAL", True]
         assert value_of(node, "sale") is True
 
     def test_a_malformed_request(self) -> None:

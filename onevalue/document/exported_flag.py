@@ -1,0 +1,167 @@
+"""One flag of an export (flag_export.py): its kind, its definition in flagd's format, and the room that it needs."""
+
+import json
+from enum import Enum
+from typing import Any
+
+from onevalue.common.caching import cached_property
+from onevalue.document.audiences import Audience, is_audience_flag
+from onevalue.document.flag_audience import FlagAudience
+from onevalue.document.flag_definitions import definition_of, faults_of, is_whole_flag, missing_variant
+from onevalue.document.flag_limits import constant_when_off, loading_steps
+from onevalue.document.flag_rules import Rules
+from onevalue.document.parser_limits import FIELD_NESTING_MAX, why_unreadable
+from onevalue.document.paths import Path
+from onevalue.document.rule_cost import LOOP_STEPS
+from onevalue.document.values import Value
+
+_RULE_WRAPPER_SIZE_MAX = 150  # bytes that a definition adds to the tests of an audience
+ascii_json = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode  # providers read files in any encoding
+_OFF: dict[str, Value] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
+_DISABLED: dict[str, Value] = {"state": "DISABLED", "variants": {"value": False}, "defaultVariant": "value"}
+
+
+class Kind(Enum):
+    PLAIN = "plain"
+    GROUP = "group"
+    AUDIENCE = "audience"
+    FLAGD = "flagd"
+
+
+PLAIN, GROUP, AUDIENCE, FLAGD = Kind
+
+
+def kind_of(item: Value, path: Path) -> Kind:
+    """Return what a key is, unless it is inside a flag. The document and its `flags` are never flags themselves."""
+    if not isinstance(item, dict):
+        return PLAIN
+    if path in {(), ("flags",)}:
+        return GROUP
+    if is_audience_flag(item):
+        return AUDIENCE
+    return FLAGD if "variants" in item and is_whole_flag(item) else GROUP
+
+
+class ExportedFlag:
+    """One flag.
+
+    Attributes:
+        name: the name that programs use. An entry of `flags` is served both with and without that prefix.
+        value: what programs get for a PLAIN or GROUP flag. A group omits flags with an audience, and their segments.
+        exceeded_limit: which limit of flag_limits.py it exceeds. That is also its `fault`, unless it is turned off.
+    """
+
+    enabled = False
+    audience: FlagAudience | None = None
+    rules = Rules({})
+    fault = ""
+    exceeded_limit = ""
+
+    def __init__(self, name: str, path: Path, kind: Kind, source: Value) -> None:
+        self.name = name
+        self.path = path
+        self.kind = kind
+        self.source: Any = source
+        self.value = source
+
+    @cached_property
+    def definition(self) -> dict[str, Value]:
+        if self.exceeded_limit:
+            return definition_of({**self.source, **(constant_when_off(self.source) or {}), "targeting": {}}, self.rules)
+        if self.kind is FLAGD:
+            return definition_of(self.source, self.rules)
+        if self.audience is None:
+            if self.value is None:  # this selects the program's default
+                return _DISABLED
+            return {"state": "ENABLED", "variants": {"value": self.value}, "defaultVariant": "value"}
+        if self.enabled and self.audience.is_everyone:
+            return {**_OFF, "defaultVariant": "on"}
+        return _OFF if self._targeted is None else {**_OFF, "targeting": self._targeted.rule()}
+
+    @cached_property
+    def _targeted(self) -> FlagAudience | None:
+        """The audience, if the flag's value depends on the user."""
+        if self.audience is None or not self.enabled or self.audience.is_everyone or self.audience.is_nobody:
+            return None
+        return self.audience
+
+    @cached_property
+    def problems(self) -> list[str]:
+        """What is wrong with the flag. Unless it has a `fault`, it is served nevertheless."""
+        if self.audience is not None:
+            if isinstance(self.source.get("enabled"), bool):
+                return list(self.audience.problems)
+            return ["it is off unless `enabled` is true", *self.audience.problems]
+        return self._problems_of_rules() if self.kind is FLAGD else []
+
+    def _problems_of_rules(self) -> list[str]:
+        if self.fault:
+            return list(faults_of(self.source, self.rules)) or [self.fault]
+        if self.exceeded_limit:
+            return [f"it would be invalid if it were turned on: {self.exceeded_limit}"]
+        if fault := self.rules.fault(self.source.get("targeting")):
+            return [f"targeting: {fault}"]
+        missing = missing_variant(self.source, self.rules)
+        return [missing] if missing else []
+
+    @cached_property
+    def text(self) -> str:
+        if self.exceeded_limit:
+            return self.off_text
+        if self.kind is FLAGD and self.definition["defaultVariant"] is None:
+            return ascii_json({**self.definition, "defaultVariant": ""})  # Rust's provider rejects a document with null
+        return ascii_json(self.definition)
+
+    @property
+    def off_text(self) -> str:
+        """What providers get if they cannot get `text`; "" if the flag is then left out."""
+        if self.kind is AUDIENCE:
+            return ascii_json(_OFF)
+        if self.kind is not FLAGD or constant_when_off(self.source) is None:
+            return ""
+        return ascii_json(_DISABLED if self.source["state"] == "DISABLED" else _OFF)
+
+    @cached_property
+    def why_unreadable(self) -> str:
+        """Why a provider's parser would reject the value of a plain flag or a group, or ""."""
+        return why_unreadable(self.value, FIELD_NESTING_MAX - 1) if self.kind in {PLAIN, GROUP} else ""
+
+    @cached_property
+    def short_text(self) -> str:
+        """`text` with the audience's short rules."""
+        if self._targeted is None or not self.extra_size:
+            return self.text
+        return ascii_json({**_OFF, "targeting": self._targeted.rule(is_short=True)})
+
+    @cached_property
+    def size(self) -> int:
+        """An upper bound on the length of `short_text`, and on the steps of loading it.
+
+        Segments and shared rules can be large, so they are not expanded.
+        """
+        if self._targeted is not None and self._targeted.segments:
+            size = self._targeted.segments_size + self._targeted.own_size + _RULE_WRAPPER_SIZE_MAX
+            return size + _steps_of_segments(self._targeted.excluded)
+        if self.kind is not FLAGD or self.exceeded_limit:
+            return len(self.short_text)
+        rule = self.source.get("targeting")
+        repeated = self.rules.repeated_size(rule)
+        size = repeated + 4 * len(ascii_json(self.source)) + 500 if repeated else len(self.short_text)
+        return max(size, loading_steps(rule, self.rules))
+
+    @cached_property
+    def extra_size(self) -> int:
+        """How much more room `text` needs than `short_text`."""
+        if self._targeted is None or not self._targeted.extra_size:
+            return 0
+        return self._targeted.extra_size + _steps_of_segments(self._targeted.included)
+
+
+def _steps_of_segments(audience: Audience) -> int:
+    """Return the work of loading the full rules of an audience's segments, which have a loop for each attribute."""
+    attribute_count = 0
+    for segment in audience.segments.values():
+        attribute_count += len(segment.lists)
+        if "users" in segment.lists:
+            attribute_count -= 1
+    return attribute_count * LOOP_STEPS
