@@ -77,6 +77,12 @@ def flag_at(flags: Export, path: Path) -> ExportedFlag:
     raise RemoteProtocolError(f"{path_text(path)} is not a flag: it is {why}")
 
 
+def flag_to_turn_off(flags: Export, path: Path) -> ExportedFlag:
+    """Like `flag_at`, but accept a flag that is invalid only by exceeding a limit. Off, it is served as a constant."""
+    over_limit = (flag for flag in flags.named.values() if flag.path == path and flag.exceeded_limit)
+    return next(over_limit, None) or flag_at(flags, path)
+
+
 def problems_of(flags: Export, flag: ExportedFlag) -> list[str]:
     """Return why a flag, or a group that is almost one, may not do what it seems to."""
     found = [flag.fault] if flag.fault else []

@@ -5,7 +5,7 @@ from typing import Any
 from onevalue.common.errors import TooLargeError
 from onevalue.document.flag_definitions import faults_of
 from onevalue.document.flag_export import FLAGD, kind_of, rules_of
-from onevalue.document.flag_limits import exceeded_limit, unwrapped_rules
+from onevalue.document.flag_limits import constant_when_off, exceeded_limit, unwrapped_rules
 from onevalue.document.flag_room import largest_to_store
 from onevalue.document.flag_rules import Rules, shown
 from onevalue.document.paths import Path, find, path_text
@@ -16,7 +16,7 @@ from onevalue.store.state import State, context_of
 
 
 def flag_over_limit(base: State, state: State) -> str | None:
-    """Return a refusal if a write adds a flag beyond the limits of flag_limits.py, or gives one other such rules.
+    """Return a refusal if a write adds a flag beyond the limits (flag_limits.py), changes its rules or turns it on.
 
     That includes a flag that is turned off, since a member of release 0.4 would pass its rules on to programs.
     """
@@ -28,7 +28,7 @@ def flag_over_limit(base: State, state: State) -> str | None:
             changes += [(path, item, item) for path, _, item in changed_keys({}, new) if find(old, path) == item]
         for path, before, after in changes:
             why = _exceeded_limit(path, after, new_rules)
-            if why and not (_exceeded_limit(path, before, old_rules) and _have_same_rules(before, after)):
+            if why and not (_exceeded_limit(path, before, old_rules) and _is_no_worse(before, after)):
                 return f"the flag {shown(path_text(path))} would harm programs that load it: {why}"
     return None
 
@@ -39,8 +39,9 @@ def _exceeded_limit(path: Path, item: Any, rules: Rules) -> str:
     return exceeded_limit(item, rules)
 
 
-def _have_same_rules(before: Any, after: Any) -> bool:
-    return is_same(unwrapped_rules(before)[0], unwrapped_rules(after)[0])
+def _is_no_worse(before: Any, after: Any) -> bool:
+    is_turned_on = constant_when_off(before) is not None and constant_when_off(after) is None
+    return not is_turned_on and is_same(unwrapped_rules(before)[0], unwrapped_rules(after)[0])
 
 
 def require_room_to_turn_off(base: State, state: State) -> None:

@@ -104,7 +104,8 @@ def _plan(options: argparse.Namespace, before: Reading) -> _Plan:
         similar = similar_path(before.value, path)
         hint = f"A similar key is {key_name(similar)}" if similar else "A percentage, such as 0%, creates it"
         raise CommandError(f"there is no flag {key_name(path)}, so nothing was written. {hint}")
-    found = flag_switch.flag_at(export(before.value), path)
+    look_up = flag_switch.flag_to_turn_off if options.to is False else flag_switch.flag_at
+    found = look_up(export(before.value), path)
     if found.kind is Kind.AUDIENCE:
         return _audience_plan(options, old)
     return _Plan(_patch_without_audience(options, found, pending))

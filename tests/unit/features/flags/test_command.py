@@ -13,6 +13,7 @@ from onevalue.document.flag_export import export
 from onevalue.store.state import EPOCH_SIZE, State
 from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.fakes import make_member
+from tests.support.flags import DOUBLING
 from tests.support.golden import check_wording
 from tests.support.page_node import ON_OFF, RULES, PageNode
 from tests.support.secured_node import ADMIN, SecuredNode
@@ -53,6 +54,14 @@ class FlagTestCase(CommandTestCase):
             return exchange(url, request, *more)
 
         self.patch(self, "exchange", interfering)
+
+
+class LimitTests(FlagTestCase):
+    def test_a_flag_beyond_the_limits_can_be_turned_off_but_not_on(self):
+        self.node = WebNode(state=State(Generation(1), {"shop": {"nav": {**ON_OFF, "targeting": DOUBLING}}}))
+        self.flag(".shop.nav off")
+        assert FixedFlags(self.node.store.current.value).enabled("shop.nav", default=True) is False
+        assert "steps" in self.refused(".shop.nav on")
 
 
 class AudienceTests(FlagTestCase):
