@@ -40,27 +40,31 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.limits import ACK_TIMEOUT_MAX_S, ACK_TIMEOUT_MIN_S, ACK_TIMEOUT_S
-from onevalue.document.paths import ABSENT, Path, patched, path_text, take_path, with_key
+from onevalue.document.paths import ABSENT, Path, find, patched, path_text, take_path, with_key
 from onevalue.document.values import Value, is_same
 
 
 def add_set_options(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s VALUE | .PATH=VALUE... [options]"
     parser.description = """\
-Write the value, or some of its keys, and print the new state's tag once the node has stored it on disk. On a
+Write some keys, or the whole value, and print the new state's tag once the node has stored it on disk. On a
 terminal, show what changed and how many hosts are in sync.
 
-  onevalue set 43 -m "INC-412"       VALUE is JSON: a number; -m records a reason in `onevalue history`
-  onevalue set '{"color": "blue"}'   an object, a list, true, false or null
-  onevalue set --string v1.2         a string; the same as '"v1.2"'
-  onevalue set @value.json           the contents of a file; - reads standard input
-  onevalue set .percent=25 .a=true   change only these keys
+  onevalue set .percent=25 .a=true   change only these keys; each value is JSON
+  onevalue set .a=false -m INC-412   -m records a reason in `onevalue history`
   onevalue set .release=v1.3         a string needs no quotes where a string is stored or the key is new
   onevalue set '.hosts[0]=web1'      change one element of a list
   onevalue set .percent=null         remove this key
   onevalue set .debug=true --for 1h  for an hour, then it reverts; repeat to extend, or without --for to keep it
-  onevalue set 44 --ack all          wait until all alive members have stored it on disk
-  onevalue set 44 --if-match TAG     only if nobody has written since you read TAG
+  onevalue set .a=true --ack all     wait until all alive members have stored it on disk
+  onevalue set .n=2 --if-match TAG   only if nobody has written since you read TAG
+  onevalue set .limits=@limits.json --warnings-as-errors      in a script: write nothing if there is a warning
+
+Without a path, `set` replaces the whole value, and so removes every key that the new value lacks:
+
+  onevalue set '{"color": "blue"}'   any JSON: an object, a list, a number, true, false or null
+  onevalue set --string v1.2         a string; the same as '"v1.2"'
+  onevalue set @value.json           the contents of a file; - reads standard input
 
 `onevalue edit` opens the value in your editor, and `onevalue undo` reverts a write."""
     parser.add_argument(
@@ -177,13 +181,23 @@ def _warn_in_advance(
 
     old = before.value
     if not yes:
-        warn_of_removals(old, write.makes, err, DROPPED_MIN if write.makes else 1)
+        _warn_of_removals(keys, old, write.makes, err)
         warn_of_types(old, write.makes, "planned", err)
     known = set(flag_warnings(old))  # another team's mistake must not block this
     found = (write.dry_run(nodes) or {}).get("warnings") or flag_warnings(write.makes, before=old)
     warn_about_flags(write.makes, "planned", err, {"warnings": [text for text in found if text not in known]}, old)
     warn_about_missed_flags(keys, old, err, write.for_s or 0.0, done="this would write")
     err.writelines(f"onevalue: planned, and {warning}\n" for warning in key_warnings(keys, old, new_keys=False))
+
+
+def _warn_of_removals(keys: dict[Path, Value], old: Value, new: Value, err: TextIO) -> None:
+    """Check the whole value, and each assigned object: one team's keys may be a small share of all."""
+    if warn_of_removals(old, new, err, DROPPED_MIN if new else 1):
+        return
+    for path, assigned in keys.items():
+        stored = find(old, path)
+        if assigned is not None and isinstance(stored, dict):  # null removes a key on purpose
+            warn_of_removals(stored, assigned, err, DROPPED_MIN if assigned else 1)
 
 
 def _check_usage(options: argparse.Namespace) -> None:

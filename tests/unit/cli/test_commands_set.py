@@ -195,6 +195,16 @@ class WarningsAsErrorsTests(CommandTestCase):
     def test_a_new_key_or_an_old_mistake_is_no_warning(self) -> None:
         assert self.run_("set", ".banner=true", "--warnings-as-errors")[0] == 0
 
+    def test_removals_from_one_team_count_beside_the_keys_of_many_others(self) -> None:
+        limits = {f"limit_{number}": number for number in range(6)}
+        others = {f"switch_{number}": True for number in range(100)}
+        self.node = WebNode(state=State(Generation(1), {"limits": limits, "others": others}))
+        for generated, removed in (("{}", 6), ('{"limit_0": 0}', 5)):
+            status, _, err = self.run_("set", f".limits={generated}", "--warnings-as-errors")
+            assert (status, self.node.store.current.generation) == (1, 1)
+            assert f"removes {removed} of 6 keys" in err
+        assert self.run_("set", ".limits=null", "--warnings-as-errors")[0] == 0
+
     def test_yes_accepts_removals(self) -> None:
         assert self.run_("set", "{}", "--warnings-as-errors", "--yes")[0] == 0
 
