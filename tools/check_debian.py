@@ -2,7 +2,7 @@
 
 A fresh installation listens only on loopback. The value survives upgrade, downgrade, removal and purge. A manual
 installation keeps its value and settings. A reload either applies every changed file or fails. The documented APT
-repository, unattended upgrade and rollback work.
+repository, staged upgrade and rollback work.
 """
 
 import json
@@ -257,15 +257,17 @@ def documented_blocks(page: str, heading: str) -> list[str]:
 
 
 def check_repository(before: Path, current: Path) -> None:
-    """Follow the documentation: publish a repository, upgrade from it unattended, and roll back."""
+    """Follow the documentation: publish a repository, upgrade from it with the script, and roll back."""
     root = bare_copy("repository")
-    install = ("apt-get", "install", "--yes", "--no-install-recommends", "apt-utils", "gnupg", "unattended-upgrades")
+    install = ("apt-get", "install", "--yes", "--no-install-recommends", "apt-utils", "gnupg")
     for command in (("apt-get", "update"), install):  # the booted host has no network
         output("chroot", root, "env", "DEBIAN_FRONTEND=noninteractive", "RUNLEVEL=1", *command)
     put(root, "etc/apt/sources.list", "")
     put(root, "etc/hosts", "127.0.0.1 localhost apt.example\n")
+    put(root, "usr/local/bin/ssh", '#!/bin/sh\nshift 2\nexec "$@"\n', 0o755)  # the only host is this one
+    shutil.copy(CLONE / "deploy/upgrade.sh", root / "root")
     (root / "srv/onevalue").mkdir()
-    create_key, publish, subscribe = documented_blocks("systemd.md", "Unattended upgrades")
+    create_key, publish, subscribe = documented_blocks("systemd.md", "APT repository")
     roll_back, _ = documented_blocks("upgrading.md", "Rollback")
     with booted(root) as host:
 
@@ -277,16 +279,14 @@ def check_repository(before: Path, current: Path) -> None:
         shutil.copy(before, root / "srv/onevalue")
         shell(create_key + publish + subscribe)
         host.expect_version(before)
-        enabled = host.run("apt-config", "dump", "--format=%v", "APT::Periodic::Unattended-Upgrade")
-        expect(enabled, "1", "daily upgrade setting")
 
         shutil.copy(current, root / "srv/onevalue")
-        shell(f"{publish}apt-get update && unattended-upgrade")
+        shell(f"{publish}CANARY_S=0 POLL_S=1 /root/upgrade.sh {version_of(current)} localhost")
         host.expect_version(current)
 
         shell(roll_back.replace("VERSION", version_of(before)).replace("apt ", "apt --yes "))
         host.expect_version(before)
-        host.run("unattended-upgrade")
+        host.run("apt-get", "upgrade", "--yes")
         host.expect_version(before)
 
 

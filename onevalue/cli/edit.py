@@ -45,12 +45,12 @@ def add_edit_options(parser: argparse.ArgumentParser) -> None:
 Open the value in your editor, show a diff, and write it after you confirm.
 
   onevalue edit                      the whole value
-  onevalue edit .flags -m "INC-412"  one key; -m records a reason in `onevalue history`
+  onevalue edit .shop -m "INC-412"   one key; -m records a reason in `onevalue history`
   EDITOR=nano onevalue edit          choose the editor (default: $VISUAL, $EDITOR, or vi)
 
 Changes that others make meanwhile are kept. You are asked again if they changed the same keys. A GUI editor must
 block until you close the file; `code`, `subl`, `gedit` and others get the right flag automatically."""
-    add_path(parser, "the key to edit, such as .flags")
+    add_path(parser, "the key to edit, such as .shop")
     add_message_option(parser)
     parser.add_argument(
         "--force", action="store_true", help="write even if the value violates the schema or breaks a flag"

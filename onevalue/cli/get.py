@@ -20,13 +20,13 @@ def add_get_options(parser: argparse.ArgumentParser) -> None:
 Print the value, or one key.
 
   onevalue get                       as JSON: 43, or "v1.2" with its quotes
-  onevalue get .flags.checkout       one key; quote names that contain a dot: '.flags."a.b"'
+  onevalue get .shop.checkout        one key; quote names that contain a dot: '.shop."a.b"'
   onevalue get '.hosts[0]'           one element of a list
   onevalue get --raw                 a string without quotes: v1.2
   onevalue get --json                with generation, tag, author and time
   onevalue get --max-stale 10        from a node that was in contact with a peer in the last 10 s
   onevalue get --consistent          the latest committed value of a strict cluster"""
-    add_path(parser, "the key to print, such as .flags")
+    add_path(parser, "the key to print, such as .shop")
     parser.add_argument("--raw", action="store_true", help="print a string without quotes")
     parser.add_argument(
         "--consistent", action="store_true", help="read from a majority of the voters (strict clusters only)"

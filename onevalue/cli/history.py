@@ -39,9 +39,9 @@ def add_history_options(parser: argparse.ArgumentParser) -> None:
 List the writes in the node's history, newest first: who wrote, when and why, and what each write changed.
 
   onevalue history                   the last hundred
-  onevalue history .flags.checkout   only those that changed this key: who turned it off, and why?
+  onevalue history .shop.checkout    only those that changed this key: who turned it off, and why?
   onevalue undo TAG                  revert one of them
-  onevalue set --from-history TAG    restore the whole value of one of them"""
+  onevalue set --from-history TAG    restore the whole value of one of them, reverting all later changes of every key"""
     add_path(parser, "list only writes that changed this key")
     parser.add_argument("--limit", type=within(int, 1, LIMIT_MAX), metavar="N", help="list at most N writes")
     add_node_options(parser)

@@ -43,7 +43,7 @@ def add_undo_options(parser: argparse.ArgumentParser) -> None:
     parser.description = """\
 Revert the last write that changed the value, or the write TAG. Shows a diff and asks for confirmation.
 
-  onevalue undo                      revert the last change
+  onevalue undo                      revert the last change, whoever made it
   onevalue undo 12                   revert write 12 (see `onevalue history`)
   onevalue undo .search.cache        revert the last change of this key, and no other key
   onevalue undo --yes                skip the confirmation, for scripts

@@ -4,7 +4,7 @@
     watched = client.watch()
     yield watched.ready()
     watched.value                      # from memory, at any time
-    yield client.set(43, if_match=watched.tag)
+    yield client.patch({"percent": 50}, if_match=watched.tag)
 
 Errors are subclasses of ClientError, and can be imported from `onevalue.client`. See docs/python-client.md.
 """

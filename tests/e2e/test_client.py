@@ -343,7 +343,7 @@ async def test_the_example_of_the_documentation_runs(sandbox: Sandbox) -> None:
             connection.sendall(STREAM_HEAD + event(6, 43))
             connection.recv(1)
         else:
-            connection.sendall(raw_response(200, state_json(6, 43) if line.startswith(b"PUT") else state_json(5, 42)))
+            connection.sendall(raw_response(200, state_json(6, 43) if line.startswith(b"PATCH") else state_json(5, 42)))
 
     [example] = [each.code for each in blocks_of("docs/python-client.md") if "react(main)" in each.code]
     path = sandbox.directory / "example.py"

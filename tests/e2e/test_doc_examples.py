@@ -1,4 +1,4 @@
-"""The documentation's commands work as described. Each page runs in an isolated environment."""
+"""The documentation's commands work as described, and keep other teams' keys. Each page runs in isolation."""
 
 import shutil
 import subprocess
@@ -11,12 +11,11 @@ import pytest
 from tests.support import namespaces, page_runner
 from tests.support.every_option import every_option_of_pages
 from tests.support.npm import node_modules
-from tests.support.page_blocks import ROOT, PageError, blocks, blocks_of, marks_of
+from tests.support.page_blocks import PAGES, ROOT, PageError, blocks, blocks_of, marks_of
 from tests.support.skips import skip_if_missing
 
 pytestmark = pytest.mark.clients
 
-PAGES = [str(path.relative_to(ROOT)) for path in sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])]
 FOLLOWED = [page for page in PAGES if marks_of(page).exists()]
 
 NEEDED = {
@@ -43,28 +42,49 @@ def test_documented_commands_produce_the_documented_output(page: str, tmp_path: 
     clone(tmp_path)
     if "```js\nimport" in (ROOT / page).read_text(encoding="utf-8"):
         (tmp_path / "node_modules").symlink_to(node_modules())
-    # An error response fails the example, although the page shows the command without this check.
-    (tmp_path / ".curlrc").write_text("fail-with-body\nsilent\nshow-error\n")
+    done = run_page(tmp_path, page)
+    assert done.returncode == 0, done.stdout + done.stderr
+    for line in done.stderr.splitlines():
+        if line.startswith(page_runner.SKIPPED):
+            warnings.warn(f"{page}: a block was {line}", stacklevel=1)
+
+
+# The first example of docs/backup.md in release 0.4, and the test of a token in docs/access.md.
+HARMFUL = ["""onevalue set '{"checkout": true}'""", "curl -X PUT -d 43 http://127.0.0.1:8080/v1/value"]
+
+
+@pytest.mark.parametrize("command", HARMFUL)
+def test_an_example_that_erases_the_keys_of_other_teams_fails(command: str, tmp_path: Path) -> None:
+    skip_if_missing(namespaces.why_not())
+    clone(tmp_path)
+    page = tmp_path / "harmful.md"
+    page.write_text(f"    {command}\n")
+    page.with_suffix(".txt").write_text(f"afresh: a-node\nrun\n    {command}\n")
+    done = run_page(tmp_path, str(page))
+    assert done.returncode == 1
+    assert "it changed or removed 400 of the 400 keys of other teams" in done.stderr
+
+
+def run_page(directory: Path, page: str) -> subprocess.CompletedProcess[str]:
     runner = [sys.executable, "-m", "tests.support.page_runner", page]
-    done = subprocess.run(
+    # An error response fails the example, although the page shows the command without this check.
+    (directory / ".curlrc").write_text("fail-with-body\nsilent\nshow-error\n")
+    return subprocess.run(
         [*APART, "sh", "-c", 'ip link set lo up && exec "$0" "$@"', *runner],
-        cwd=tmp_path,
+        cwd=directory,
         env={
-            "PATH": f"{tmp_path}/.venv/bin:{namespaces.ENVIRON['PATH']}",
-            "HOME": str(tmp_path),
+            "PATH": f"{directory}/.venv/bin:{namespaces.ENVIRON['PATH']}",
+            "HOME": str(directory),
+            "GOCACHE": str(Path.home() / ".cache" / "go-build"),
             "XDG_RUNTIME_DIR": "/run/user/0",
             "PYTHONPATH": str(ROOT),
-            **every_option_of_pages(tmp_path),
+            **every_option_of_pages(directory),
         },
         capture_output=True,
         text=True,
         timeout=TIME_MAX_S,
         check=False,
     )
-    assert done.returncode == 0, done.stdout + done.stderr
-    for line in done.stderr.splitlines():
-        if line.startswith(page_runner.SKIPPED):
-            warnings.warn(f"{page}: a block was {line}", stacklevel=1)
 
 
 def clone(directory: Path) -> None:

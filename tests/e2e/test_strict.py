@@ -92,10 +92,11 @@ async def test_one_host_becomes_the_primary(sandbox: Sandbox) -> None:
     nodes = await strict_cluster(sandbox)
     page = (ROOT / "docs" / "strict.md").read_text(encoding="utf-8")
     [lines] = re.findall(r"^    me=.*?\./be-primary\.sh$", page, re.DOTALL | re.MULTILINE)
-    await decides(nodes[0], None)
+    await decides(nodes[0], {"checkout": True})
     won = await at_once(*(is_primary(sandbox, node, lines) for node in nodes))
     assert won.count(True) == 1
     assert await at_once(*(is_primary(sandbox, node, lines) for node in nodes)) == won
+    assert (await nodes[0].value())["value"]["checkout"] is True
 
 
 @pytest.mark.long

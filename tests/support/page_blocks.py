@@ -23,6 +23,10 @@ Three more marks stand alone. `afresh: SETUP`, before a mark, ends what runs in 
 tests/data/pages/setups/SETUP.txt, which has whole blocks below its marks. `without: NAME NAME` takes options away from
 all later nodes; at first they have every option that can stand together. `says: TEXT`, after a block, is the last line
 that the block must print. Lines that begin with # are comments.
+
+A page's node has the keys of other teams (page_teams.py), and each block must leave them alone. A block that replaces
+the whole value on purpose is followed by the line `replaces the whole value`. The first paragraph of its section must
+then warn the reader in bold (tests/unit/test_harmless_examples.py).
 """
 
 import re
@@ -31,10 +35,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
+PAGES = [str(path.relative_to(ROOT)) for path in sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")])]
 MARKS = ROOT / "tests" / "data" / "pages"
 
 ALONE = ("afresh:", "without:")
 """Marks without a block."""
+
+REPLACES_VALUE = "replaces the whole value"
 
 _CODE = re.compile(
     r"^```(?P<language>.*)\n(?P<fenced>(?:.*\n)*?)```$"
@@ -62,6 +69,8 @@ class Block:
         code: the block; empty for a mark that stands alone.
         language: the language of fenced code; empty for bash.
         says: the last line that the block must print; None: any.
+        replaces_value: whether the block is marked as one that replaces the whole value.
+        introduction: the first paragraph of the block's section, if that comes before any code.
     """
 
     how: str
@@ -69,10 +78,12 @@ class Block:
     code: str = ""
     language: str = ""
     says: str | None = None
+    replaces_value: bool = False
+    introduction: str = ""
 
 
 def marks_of(page: str) -> Path:
-    """Return the file with the marks of a page, such as "docs/keys.md"."""
+    """Return the file with the marks of a page, such as "docs/keys.md". For an absolute path, it is beside the page."""
     return MARKS / Path(page).with_suffix(".txt")
 
 
@@ -101,7 +112,7 @@ def blocks(page: str, marks: str) -> list[Block]:
         PageError: a block has no mark, or a mark has no block.
     """
     marks, no_more_commands, _ = marks.partition("no commands below\n")
-    code = _code_of(page)
+    code = code_of(page)
     found = []
     for mark in marked(marks):
         if mark.how in ALONE:
@@ -110,7 +121,7 @@ def blocks(page: str, marks: str) -> list[Block]:
         block = next(code, Block(""))
         if _first_line(block) != _first_line(mark):
             raise PageError(_no_mark(block, mark) if block.code else f"no block begins with: {_first_line(mark)}")
-        found.append(replace(mark, code=block.code, language=block.language))
+        found.append(replace(mark, code=block.code, language=block.language, introduction=block.introduction))
     left = next(code, None)
     if left and not no_more_commands:
         raise PageError(_no_mark(left, None))
@@ -131,6 +142,8 @@ def marked(marks: str) -> list[Block]:
             found[-1] = replace(found[-1], code=f"{found[-1].code}{line[4:]}\n")
         elif line.startswith("says: ") and found:
             found[-1] = replace(found[-1], says=line.removeprefix("says: "))
+        elif line == REPLACES_VALUE and found:
+            found[-1] = replace(found[-1], replaces_value=True)
         elif line:
             mark = _MARK.fullmatch(line)
             if mark is None:
@@ -142,10 +155,21 @@ def marked(marks: str) -> list[Block]:
     return found
 
 
-def _code_of(page: str) -> Iterator[Block]:
+def code_of(page: str) -> Iterator[Block]:
+    """Yield all blocks of a page, without marks."""
+    introduction = ""
+    prose_start = 0
     for piece in _CODE.finditer(page):
+        sections = re.split(r"^#+ .*\n", page[prose_start : piece.start()], flags=re.MULTILINE)
+        if len(sections) > 1:
+            introduction = sections[-1].strip().partition("\n\n")[0]
+        prose_start = piece.end()
         code = piece["fenced"] or re.sub("^ {4}", "", piece["indented"] or "", flags=re.MULTILINE).strip("\n") + "\n"
-        yield Block("", code=code, language=piece["language"] or "")
+        yield Block("", code=code, language=piece["language"] or "", introduction=introduction)
+
+
+def prose_of(page: str) -> str:
+    return _CODE.sub("\n", page)
 
 
 def _first_line(block: Block) -> str:

@@ -16,11 +16,14 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from tests.support.page_blocks import Block, PageError, blocks_of, setup
+from tests.support.page_teams import OtherTeams
+from tests.support.page_writes import writes
 
 SKIPPED = "skipped: "
 """The beginning of a line that says why a block was not run."""
 
 PATIENCE_S = 120.0
+COMPILE_TIME_MAX_S = 400.0  # with an empty cache, Go compiles its standard library too
 POLL_S = 0.1
 POLL_MAX_S = 1.0
 PRINTED_MAX = 1 << 20
@@ -76,16 +79,33 @@ class Reader:
 
     def __init__(self) -> None:
         self._running: list[Running] = []
+        self._teams = OtherTeams()
 
     def follow(self, blocks: Sequence[Block]) -> None:
         """Run all blocks. Raise PageError if one does not behave as documented."""
         for block in blocks:
             sys.stderr.write(f"--- {block.how} {block.what}\n{block.code}")
-            self._do(block)
+            if block.how.startswith("run"):
+                self._do_beside_other_teams(block)
+            else:
+                self._do(block)
 
     def stop(self) -> None:
+        self._teams.forget()
         while self._running:
             self._running.pop().end()
+
+    def _do_beside_other_teams(self, block: Block) -> None:
+        if block.replaces_value:
+            self._teams.forget()
+            self._do(block)
+            return
+        if self._running:
+            self._teams.write()
+        if writes(block.code) and not self._teams.are_present:
+            raise PageError("it writes, but no node at 127.0.0.1:8080 could be given the keys of other teams")
+        self._do(block)
+        self._teams.check()
 
     def _do(self, block: Block) -> None:
         """Run a block according to its mark, unless its interpreter is missing."""
@@ -180,12 +200,20 @@ def _command(code: str, language: str) -> list[str]:
         case "js":
             return ["node", "--input-type=module", "-e", code]
         case "go":
-            with tempfile.NamedTemporaryFile("w", suffix="-block.go", dir=".", delete=False) as file:
-                file.write(code)  # `go run` takes no code from the command line
-            return ["go", "run", file.name]
+            return [_compiled_go(code)]
         case "php":
             return ["php", "-r", code.removeprefix("<?php\n")]
     raise PageError(f"nobody knows how to run {language}")
+
+
+def _compiled_go(code: str) -> str:
+    """Return the path of the program. Compiling comes first, so that it does not use up a later block's patience."""
+    with tempfile.NamedTemporaryFile("w", suffix="-block.go", dir=".", delete=False) as file:
+        file.write(code)
+    program = file.name.removesuffix(".go")
+    if subprocess.run(["go", "build", "-o", program, file.name], timeout=COMPILE_TIME_MAX_S, check=False).returncode:
+        raise PageError("it does not compile")
+    return program
 
 
 def _missing_program(language: str) -> str | None:

@@ -1,5 +1,6 @@
 """The documentation matches the code: departures, limits, settings, routes and options."""
 
+import json
 import re
 from dataclasses import fields
 from fractions import Fraction
@@ -7,9 +8,15 @@ from importlib import import_module
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
+from twisted.web.test.requesthelper import DummyRequest
 
+from onevalue.common import types
 from onevalue.gossip.settings import ReplicationSettings, SerfSettings, SwimSettings
+from onevalue.node import config
 from onevalue.node.config import OPTIONS
+from onevalue.web.openapi.document import document
+from onevalue.web.router import Router
+from tests.support.page_blocks import blocks_of
 from tests.support.web_node import WebNode
 
 ROOT = Path(__file__).parents[2]
@@ -106,8 +113,22 @@ class RouteTests(SynchronousTestCase):
             "give each route a row in docs/http.md"
         )
 
+    def test_the_example_of_a_new_route_responds_as_it_declares(self) -> None:
+        [example] = [block.code for block in blocks_of("CONTRIBUTING.md") if "Route(" in block.code]
+        names = {}
+        exec(example, names)  # our own page
+        route = names["route"]
+        body = Router([route]).execute_endpoint(route.line, DummyRequest([]))
+        success = document("1", 1024, [route], [])["paths"][route.path]["get"]["responses"]["200"]
+        assert list(json.loads(body)) == success["content"]["application/json"]["schema"]["required"]
+
 
 class OptionTests(SynchronousTestCase):
+    def test_every_default_port_is_in_the_table_of_ports(self) -> None:
+        page = (ROOT / "docs" / "operating.md").read_text(encoding="utf-8")
+        ports = {port for name, port in (vars(types) | vars(config)).items() if name.endswith("_PORT_DEFAULT")}
+        assert {int(port) for port in re.findall(r"^\| (\d+) ", section(page, "Ports"), re.MULTILINE)} == ports
+
     def test_documented_options_match_the_code(self) -> None:
         page = (ROOT / "docs" / "options.md").read_text(encoding="utf-8")
         rows = [f"| `{each.usage}` | {each.meaning} | {each.default} |" for each in OPTIONS.values()]
