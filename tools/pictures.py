@@ -383,7 +383,7 @@ def film(cluster: Cluster, camera: Camera) -> None:
     cluster.start(1, 2, 3)
     cluster.open_shop()
     driver = camera.browser.driver
-    camera.browser.open(cluster.url(1))
+    camera.browser.open(f"{cluster.url(1)}?q=shop")  # so that the checkout is on the first screen
     size = {"width": FILM_SIZE[0], "height": FILM_SIZE[1], "deviceScaleFactor": 1, "mobile": False}
     driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", size)
     wait_until(camera.shows("3 of 3 hosts in sync."), "the page knows three hosts")
