@@ -10,7 +10,7 @@ from onevalue.document.flag_export import Export, ExportedFlag
 from onevalue.document.flag_list import FlagState, state_of
 from onevalue.document.flag_switch import (
     describe,
-    flag_at,
+    flag_to_turn_off,
     is_boolean,
     is_on,
     labels_of,
@@ -30,9 +30,11 @@ Row = dict[str, object]
 def flag_fields(path: Path, flags: Export) -> Row:
     """Return the fields of a flag that is an object. `who` is the short form of `state`, for the list."""
     try:
-        flag = flag_at(flags, path)
+        flag = flag_to_turn_off(flags, path)
     except RemoteProtocolError as error:
         return invalid_fields([str(error)])
+    if flag.fault:  # it exceeds a limit. A program's default may be true, so it keeps its switch
+        return {"control": "switch", "on": True, **invalid_fields(problems_of(flags, flag))}
     description, owner = labels_of(flag)
     fields: Row = {
         "control": "switch",

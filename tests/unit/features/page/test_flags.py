@@ -5,6 +5,7 @@ import json
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.features.page.flag_changes import BECOMES_OBJECT
+from tests.support.flags import DOUBLING
 from tests.support.page_node import ON_OFF, RULES, PageNode
 
 NAV = {"enabled": True, "owner": "ann", "enabled_for": {"percent": 25, "users": {"a": True, "b": True, "c": False}}}
@@ -78,6 +79,15 @@ class FlagTests(SynchronousTestCase):
         assert node.preview("evaluate", ".f", "is_staff=true", user="ann").json["text"] == '"#00f"'
         node.change("off", ".f")
         assert "text" not in node.preview("evaluate", ".f", user="ann").json
+
+    def test_a_flag_beyond_the_limits_can_be_turned_off(self):
+        node = PageNode({"other": 1})
+        node.write("PATCH", {"f": {**ON_OFF, "targeting": DOUBLING}}, force="true")
+        row = node.rows()[".f"]
+        assert (row["control"], row["on"], row["status"]) == ("switch", True, "invalid")
+        node.change("off", ".f")
+        assert node.rows()[".f"]["status"] == "off"
+        assert node.preview("on", ".f").json["refusal"]
 
     def test_a_near_miss_is_marked_and_keeps_its_switch(self):
         rows = PageNode({"kill": {"enabled": True, "owner": "ann"}, "db": {"enabled": True, "host": "db1"}}).rows()
