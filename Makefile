@@ -13,7 +13,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # Sets iterate in the same order in every run. `make test-extended` tries other orders.
 test test-all unit: export PYTHONHASHSEED = 0
 
-.PHONY: run demo drills test test-all test-extended conformance unit lint format promises bench figures picture pictures simulate fuzz package deb packages clean
+.PHONY: run demo drills soak test test-all test-extended conformance unit lint format promises bench figures picture pictures simulate fuzz package deb packages clean
 
 # Keep the data in this clone, so that an experiment cannot become the initial value of a real fleet.
 run: export XDG_STATE_HOME = $(CURDIR)/demo
@@ -25,6 +25,9 @@ demo: $(VENV)/installed ## start three nodes with example settings on 127.0.0.1:
 
 drills: $(VENV)/installed ## failure drills (docs/drills.md); ARGS="kill stop" or ARGS=all, without ARGS a list
 	$(BIN)/python -m tests.drills $(ARGS)
+
+soak: $(VENV)/installed ## a large cluster under writes and faults (docs/drills.md); ARGS="--nodes 100 --minutes 30"; needs root
+	$(BIN)/python -m tests.drills.soak $(ARGS)
 
 test: $(VENV)/installed-test ## unit, integration and smoke tests, in two to three minutes; ARGS=--cov adds coverage
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow and not extended" $(ARGS)

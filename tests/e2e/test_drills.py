@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.drills import network
 from tests.drills.catalogue import DRILLS, run
 from tests.drills.exercise import QUICK
 from tests.support.skips import skip_if_missing
@@ -20,6 +21,7 @@ pytestmark = pytest.mark.clients
 
 ROOT = Path(__file__).parents[2]
 ENDS_WITHIN_S = 30.0
+SOAK = (sys.executable, "-m", "tests.drills.soak", "--nodes", "4", "--minutes", "0.3", "--seed", "1")
 
 
 def broken_by(name: str) -> list[str]:
@@ -97,6 +99,19 @@ def test_an_interrupted_drill_leaves_nothing_behind(tmp_path: Path) -> None:
         rest = program.stdout.read()
         assert program.wait(ENDS_WITHIN_S) == 130, rest
     assert "nothing is mounted any more" in rest
+    assert list(tmp_path.iterdir()) == []
+    assert processes_of(tmp_path) == []
+
+
+@pytest.mark.extended
+def test_a_short_soak_passes_its_checks_and_leaves_nothing_behind(tmp_path: Path) -> None:
+    skip_if_missing(network.why_not())
+    environ = {**os.environ, "TMPDIR": str(tmp_path)}
+    done = subprocess.run(SOAK, cwd=ROOT, env=environ, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "| partitions | 1 |" in done.stdout
+    assert "| kills | 0 |" not in done.stdout
+    assert "| spread: p99, ms |" in done.stdout
     assert list(tmp_path.iterdir()) == []
     assert processes_of(tmp_path) == []
 

@@ -1,0 +1,74 @@
+"""The programs: watches of the Python client, which share the drill's process.
+
+A thread inherits the network namespace of the thread that starts it, so each watch stays on the host where it began.
+"""
+
+import logging
+import time
+
+import onevalue
+from tests.drills.http_client import HTTP_PORT
+from tests.drills.soak.document import flattened
+from tests.drills.soak.evidence import Program, Read
+from tests.drills.waiting import until
+
+NODES_PER_LOCAL_PROGRAM = 3
+NODES_PER_REMOTE_PROGRAM = 10
+REMOTE_PROGRAMS_MIN = 2
+URLS_PER_REMOTE_PROGRAM = 3
+CONNECT_TIME_MAX_S = 60.0
+
+
+class Watcher:
+    """One watch, which records each change of a key in `program.reads`."""
+
+    def __init__(self, program, host, addresses, initial):
+        self.program = program
+        self._keys = initial
+        with host.namespace.inside():
+            nodes = onevalue.Nodes([f"{address}:{HTTP_PORT}" for address in addresses])
+            self._watch = nodes.watch(default={}, name=program.name)
+            until(self.keys, CONNECT_TIME_MAX_S, f"{program.name} has the document")
+            self._watch.observe(self._record)
+
+    def keys(self):
+        """Return what the program reads at this moment. Its observer may be behind."""
+        return flattened(self._watch.value)
+
+    def stop(self):
+        self._watch.stop()
+
+    def _record(self, reading):
+        now_s = time.monotonic()
+        keys = flattened(reading.value)
+        for key in {key for key, _ in keys.items() ^ self._keys.items()}:
+            self.program.reads.append(Read(key, keys.get(key), now_s))
+        self._keys = keys
+
+
+def start_watchers(members, remote_host, initial, rng, cleanup):
+    """Start programs on the hosts of some members, and on a host without a node, where they can fail over."""
+    watchers = []
+
+    def start(program, host, addresses):
+        watcher = Watcher(program, host, addresses, initial)
+        cleanup.callback(watcher.stop)
+        watchers.append(watcher)
+
+    for member in members[::NODES_PER_LOCAL_PROGRAM]:
+        start(Program(f"local-{member.name}", frozenset({member.name})), member.host, ["127.0.0.1"])
+    for number in range(max(REMOTE_PROGRAMS_MIN, len(members) // NODES_PER_REMOTE_PROGRAM)):
+        chosen = rng.sample(members, URLS_PER_REMOTE_PROGRAM)
+        program = Program(f"remote-{number}", frozenset(member.name for member in chosen), is_remote=True)
+        start(program, remote_host, [member.host.address for member in chosen])
+    return watchers
+
+
+def log_to(path, cleanup):
+    """Send the client's warnings to a file instead of the terminal."""
+    handler = logging.FileHandler(path)
+    handler.setFormatter(logging.Formatter("%(asctime)s %(message)s"))
+    logger = logging.getLogger("onevalue")
+    logger.addHandler(handler)
+    cleanup.callback(handler.close)
+    cleanup.callback(logger.removeHandler, handler)
