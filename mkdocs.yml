@@ -1,0 +1,91 @@
+# `make docs` copies the pages to build/manual as they lie in the repository, so that their links work in both places.
+site_name: OneValue
+docs_dir: build/manual
+site_dir: build/site
+use_directory_urls: false # a page keeps its depth, and so its relative links
+
+theme:
+  name: readthedocs
+  highlightjs: false # it would be loaded from another site
+
+extra_css: [docs/site.css]
+
+validation:
+  omitted_files: warn
+  unrecognized_links: warn
+  anchors: warn
+
+nav:
+  - Trying it:
+      - README.md
+      - docs/getting-started.md
+      - docs/layouts.md
+      - docs/guarantees.md
+      - docs/limits.md
+      - docs/glossary.md
+      - All pages: docs/README.md
+  - Developers:
+      - docs/feature-flags.md
+      - docs/git.md
+      - docs/rollouts.md
+      - Programs:
+          - docs/python-client.md
+          - docs/providers.md
+          - docs/flag-delivery.md
+          - docs/ofrep.md
+          - docs/value-file.md
+          - docs/failover.md
+      - Recipes:
+          - docs/recipes/haproxy.md
+          - docs/recipes/nginx.md
+          - docs/recipes/release.md
+          - docs/recipes/chat.md
+          - docs/recipes/node.md
+          - docs/recipes/go.md
+          - docs/recipes/php.md
+      - Reference:
+          - docs/command.md
+          - docs/http.md
+          - docs/promises.md
+      - Rarely needed:
+          - docs/strict.md
+          - docs/once.md
+          - docs/redis.md
+  - Product managers:
+      - docs/page.md
+      - docs/overrides.md
+      - docs/audit.md
+  - Operators:
+      - Installation:
+          - docs/systemd.md
+          - docs/kubernetes.md
+          - docs/options.md
+          - docs/cluster-names.md
+      - On call:
+          - docs/operating.md
+          - docs/monitoring.md
+          - docs/receipts.md
+          - docs/undo-and-reset.md
+          - docs/backup.md
+          - docs/drills.md
+      - Security:
+          - docs/security.md
+          - docs/keys.md
+          - docs/access.md
+          - docs/tokens.md
+          - SECURITY.md
+      - Upgrades:
+          - docs/upgrading.md
+          - CHANGELOG.md
+      - Serf:
+          - docs/agent.md
+          - docs/serf-tools.md
+          - docs/original-program.md
+  - Contributors:
+      - CONTRIBUTING.md
+      - docs/architecture.md
+      - docs/crdt.md
+      - docs/internals.md
+      - docs/gossip-wire.md
+      - docs/benchmarks.md
+      - docs/simulation.md
