@@ -13,7 +13,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # Sets iterate in the same order in every run. `make test-extended` tries other orders.
 test test-all unit: export PYTHONHASHSEED = 0
 
-.PHONY: run demo drills soak test test-all test-extended conformance unit lint format promises bench figures picture pictures simulate fuzz package deb packages clean
+.PHONY: run demo drills soak test test-all test-extended conformance unit lint format promises bench figures picture pictures simulate fuzz package deb packages lock release release-check docs clean
 
 # Keep the data in this clone, so that an experiment cannot become the initial value of a real fleet.
 run: export XDG_STATE_HOME = $(CURDIR)/demo
@@ -97,6 +97,23 @@ deb: $(VENV)/installed-lint ## build the package for Debian 12, build/onevalue_V
 packages: $(VENV)/installed-lint ## build and test the Debian package and the image; needs root, debootstrap, systemd-container, buildah
 	$(BIN)/python tools/check_debian.py
 	$(BIN)/python tools/check_image.py
+
+lock: $(VENV)/installed-release ## update the versions and hashes that the Debian package and the image install
+	$(BIN)/uv pip compile setup.py --quiet --upgrade --generate-hashes --no-header --python-version 3.11 \
+		--python-platform linux --output-file deploy/requirements.lock
+
+release: $(VENV)/installed-release ## build the files of a release in build/release; needs Debian 12
+	$(BIN)/python tools/build_release.py
+
+release-check: $(VENV)/installed-release ## the gate before a release: all that CI omits; needs root, and about an hour
+	$(BIN)/python tools/build_release.py --twice
+	CI=true $(MAKE) package packages conformance test-extended
+
+docs: $(VENV)/installed-docs ## the manual as a site with search, in build/site; fails on a broken link
+	rm -rf build/manual
+	mkdir -p build/manual
+	tar -c *.md LICENSE docs deploy onevalue/tap.py | tar -x -C build/manual
+	$(BIN)/mkdocs build --strict
 
 clean:
 	rm -rf $(VENV) build *.egg-info client/build client/*.egg-info .mypy_cache .ruff_cache .pytest_cache _trial_temp* demo

@@ -14,7 +14,10 @@ WORKDIR /src
 COPY . .
 # The last command creates Twisted's plugin cache, which the node's user cannot write.
 RUN python -m venv --without-pip /opt/onevalue \
-    && pip --python /opt/onevalue/bin/python install --quiet --no-cache-dir . \
+    && pip --python /opt/onevalue/bin/python install --quiet --no-cache-dir --only-binary=:all: \
+        --require-hashes --requirement deploy/requirements.lock \
+    && pip --python /opt/onevalue/bin/python install --quiet --no-cache-dir --no-deps . \
+    && pip --python /opt/onevalue/bin/python check \
     && /opt/onevalue/bin/twistd --help > /dev/null
 
 FROM python:${PYTHON}-slim

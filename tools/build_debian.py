@@ -2,15 +2,21 @@
 
 It packs a virtual environment with dpkg-deb; debhelper and dh-virtualenv would need more files and generate maintainer
 scripts that nobody reviews. The package bundles its libraries because Debian's are too old.
+
+Two builds of one commit are identical: the libraries are locked, and no file holds the time or directory of the build.
 """
 
+import math
 import os
+import re
+import shutil
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
 CLONE = Path(__file__).parents[1]
+LOCK = CLONE / "deploy" / "requirements.lock"
 PYTHON = "/usr/bin/python3"
 HOME = "opt/onevalue"
 """The same path as in manual installations, so that their units and symlinks keep working."""
@@ -40,21 +46,54 @@ def output(*command: str | Path) -> str:
     return done.stdout
 
 
-def make_environment(root: Path, wheel: Path) -> None:
-    """Install the wheel and its dependencies under `root`, with paths that are valid once `root` is /."""
+def make_reproducible() -> int:
+    """Have all tools date their output by the last commit, and return that time."""
+    os.umask(0o022)  # the service runs as another user and must be able to read the files
+    os.environ["PYTHONHASHSEED"] = "0"
+    if "SOURCE_DATE_EPOCH" not in os.environ:
+        os.environ["SOURCE_DATE_EPOCH"] = output("git", "log", "-1", "--format=%ct").strip()
+    return int(os.environ["SOURCE_DATE_EPOCH"])
+
+
+def make_environment(root: Path, wheel: Path, commit_time: int) -> None:
+    """Install the wheel and the locked libraries under `root`, with paths that are valid once `root` is /."""
     environment = root / HOME
     python = environment / "bin" / "python"
     output(PYTHON, "-m", "venv", "--without-pip", environment)
     pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", python]
-    output(*pip, "install", "--quiet", "--no-compile", wheel)
+    install = [*pip, "install", "--quiet", "--no-compile", "--only-binary=:all:"]
+    output(*install, "--require-hashes", "--requirement", LOCK)
+    output(*install, "--no-deps", wheel)
+    output(*pip, "check")  # fails if setup.py needs what the lock file lacks
+    _remove_build_paths(root)
+
+    # Create the bytecode and Twisted's plugin cache now, because the service cannot write them. Both count only if they
+    # are newer than the sources, and dpkg-deb dates all newer files by the commit.
+    for cache in list(environment.rglob("__pycache__")):
+        shutil.rmtree(cache)
+    for source in environment.rglob("*.py"):
+        os.utime(source, (commit_time - 2, commit_time - 2))
+    compile_all = [python, "-m", "compileall", "-q", "--invalidation-mode=timestamp"]
+    output(*compile_all, "-s", root, "-p", "/", environment / "lib")
+    output(python, environment / "bin" / "twistd", "--help")
+
+
+def _remove_build_paths(root: Path) -> None:
+    environment = root / HOME
     for file in [environment / "pyvenv.cfg", *(environment / "bin").iterdir()]:
         if not file.is_symlink():
             file.write_text(file.read_text().replace(f"{root}/", "/"))
-    for record in environment.glob("lib/*/site-packages/*/direct_url.json"):
-        record.unlink()  # contains the build path
-    # Create the bytecode and Twisted's plugin cache now, because the service cannot write them.
-    output(python, "-m", "compileall", "-q", "-s", root, "-p", "/", environment / "lib")
-    output(python, environment / "bin" / "twistd", "--help")
+    for origin in environment.glob("lib/*/site-packages/*/direct_url.json"):
+        origin.unlink()
+    for record in environment.glob("lib/*/site-packages/*/RECORD"):
+        # The hash of a script covered the build path in its first line.
+        text = re.sub(r"(?m)^(\.\./[^,]*),.*$", r"\1,,", record.read_text())
+        record.write_text(re.sub(r"(?m)^.*/direct_url\.json,.*\n", "", text))
+
+
+def _size_kib(root: Path) -> int:
+    """Estimate the installed size as Debian's policy does. `du` would depend on the file system."""
+    return sum(math.ceil(path.lstat().st_size / 1024) if path.is_file() else 1 for path in root.rglob("*"))
 
 
 def put(root: Path, path: str, text: str, mode: int = 0o644) -> None:
@@ -72,17 +111,15 @@ def add_scripts(root: Path) -> None:
         put(root, f"DEBIAN/{script}", (source / script).read_text(), 0o755)
 
 
-def main() -> None:
+def build_package(wheel: Path, directory: Path, commit_time: int) -> Path:
+    """Build the package from OneValue's wheel, and return its path in `directory`."""
     python = output(PYTHON, "--version").strip()
     if not python.startswith("Python 3.11."):
         sys.exit(f"{PYTHON} is {python}. The package is for Debian 12 and its Python 3.11: build it there")
-    os.umask(0o022)  # the service runs as another user and must be able to read these files
-    with tempfile.TemporaryDirectory() as directory:
-        root = Path(directory) / "root"
+    with tempfile.TemporaryDirectory() as temporary:
+        root = Path(temporary) / "root"
         root.mkdir()
-        output(sys.executable, "-m", "build", "--outdir", directory, ".")
-        (wheel,) = Path(directory).glob("*.whl")
-        make_environment(root, wheel)
+        make_environment(root, wheel, commit_time)
         for unit in ("onevalue.service", "onevalue.socket"):
             put(root, f"lib/systemd/system/{unit}", (CLONE / "deploy" / unit).read_text())
         put(root, "usr/share/doc/onevalue/copyright", (CLONE / "LICENSE").read_text())
@@ -91,14 +128,23 @@ def main() -> None:
         (root / "usr/bin").mkdir()
         (root / "usr/bin/onevalue").symlink_to(f"/{HOME}/bin/onevalue")
 
-        version, architecture = wheel.name.split("-")[1], output("dpkg", "--print-architecture").strip()
-        size_kib = output("du", "-sk", root).split()[0]
-        put(root, "DEBIAN/control", CONTROL.format(version=version, architecture=architecture, size_kib=size_kib))
+        version = wheel.name.split("-")[1]
+        architecture = output("dpkg", "--print-architecture").strip()
+        control = CONTROL.format(version=version, architecture=architecture, size_kib=_size_kib(root))
+        put(root, "DEBIAN/control", control)
         add_scripts(root)
-        package = CLONE / "build" / f"onevalue_{version}_{architecture}.deb"
-        package.parent.mkdir(exist_ok=True)
+        package = directory / f"onevalue_{version}_{architecture}.deb"
+        directory.mkdir(exist_ok=True)
         output("dpkg-deb", "--root-owner-group", "--build", root, package)
-        print(package.relative_to(CLONE))
+    return package
+
+
+def main() -> None:
+    commit_time = make_reproducible()
+    with tempfile.TemporaryDirectory() as directory:
+        output(sys.executable, "-m", "build", "--outdir", directory, ".")
+        (wheel,) = Path(directory).glob("*.whl")
+        print(build_package(wheel, CLONE / "build", commit_time).relative_to(CLONE))
 
 
 if __name__ == "__main__":

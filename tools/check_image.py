@@ -59,11 +59,9 @@ def unpack_clone(workspace: Path) -> None:
 
 def download(source: Path, wheels: Path) -> None:
     """Download all packages that the image installs."""
-    run(*PIP, "wheel", "--no-deps", "--wheel-dir", wheels, source)
-    (own,) = wheels.glob("*.whl")
     binary = ("--only-binary=:all:", "--python-version", PYTHON)
-    run(*PIP, "download", *binary, "--dest", wheels, own, "setuptools", "wheel")
-    own.unlink()  # the image builds its own
+    run(*PIP, "download", *binary, "--dest", wheels, "--requirement", source / "deploy" / "requirements.lock")
+    run(*PIP, "download", *binary, "--dest", wheels, "setuptools", "wheel")
 
 
 def build(workspace: Path, buildah: tuple[str, ...]) -> str:
