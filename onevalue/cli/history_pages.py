@@ -71,7 +71,8 @@ class History:
             page = [entry for entry in received if entry.generation <= bound or _is_copy(entry)]
             kept = document.get("history_max")
             self.history_max = kept if type(kept) is int else 0
-            is_full = bool(document.get("truncated")) or LIMIT_MAX > limit <= len(received)
+            is_at_limit = len(received) >= limit and limit < LIMIT_MAX  # no node keeps more than LIMIT_MAX
+            is_full = is_at_limit or bool(document.get("truncated"))
             lowest = page[-1].generation if page else bound
             is_stuck = not page or _is_copy(page[-1]) or lowest == bound
             if not is_full or (is_stuck and not is_first):

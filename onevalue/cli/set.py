@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TextIO
 
-from onevalue.cli.assignments import assignments_in, new_values, patch_of, sets_list_element
+from onevalue.cli.assignments import Assignment, assignments_in, new_values, patch_of, sets_list_element
 from onevalue.cli.flag_warnings import replaced_flags, warn_about_flags, warn_about_missed_flags
 from onevalue.cli.history import find_in_history
 from onevalue.cli.nodes import add_node_options, nodes_of
@@ -136,21 +136,7 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     assignments = assignments_in(options.value)
     nodes = nodes_of(options, writes=True)
     is_shown = out.isatty() and not options.json  # only a terminal shows the previous value and a diff
-    before: Reading | None
-    keys: dict[Path, Value] = {}
-    if assignments:
-        before = nodes.whole()
-        keys = new_values(assignments, before.value, err)
-        write = _patch_write(keys, before)
-    elif options.from_conflict is not None:
-        before = nodes.whole()
-        keys, write = _conflict_write(nodes, options.from_conflict, before)
-    elif options.from_history is not None:
-        before = nodes.whole()
-        value = find_in_history(nodes, options.from_history).value  # like `undo`, it bypasses the schema
-        write = Write(value, value, if_match=None if options.force else before.tag, force=True)
-    else:
-        write, before = _whole_write(options, nodes, err)
+    keys, write, before = _planned_write(options, assignments, nodes, err)
     old = None if before is None else before.value
     if options.warnings_as_errors:
         _warn_in_advance(with_options(write, options), keys, before or nodes.whole(), nodes, warnings, yes=options.yes)
@@ -171,6 +157,25 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         notes = key_warnings(others, before.value, new_keys=not is_shown)
         err.writelines(f"onevalue: written, and {note}\n" for note in notes)
     return Exit.DONE
+
+
+def _planned_write(
+    options: argparse.Namespace, assignments: list[Assignment], nodes: Nodes, err: TextIO
+) -> tuple[dict[Path, Value], Write, Reading | None]:
+    """Return the keys that the arguments name, the write, and the current state if it can be read."""
+    if assignments:
+        before = nodes.whole()
+        keys = new_values(assignments, before.value, err)
+        return keys, _patch_write(keys, before), before
+    if options.from_conflict is not None:
+        before = nodes.whole()
+        keys, write = _conflict_write(nodes, options.from_conflict, before)
+        return keys, write, before
+    if options.from_history is not None:
+        before = nodes.whole()
+        value = find_in_history(nodes, options.from_history).value  # like `undo`, it bypasses the schema
+        return {}, Write(value, value, if_match=None if options.force else before.tag, force=True), before
+    return {}, *_whole_write(options, nodes, err)
 
 
 def _warn_in_advance(
