@@ -87,7 +87,7 @@ class KeyRoutes:
         if action == "narrate":
             return respond_json(request, {"writes": narrate(state.value, text)})
         path = _path_in(body)
-        is_first_flag = action == "create" and state.count == 0  # it replaces the initial value
+        is_first_flag = action == "create" and state.is_placeholder
         if not (isinstance(state.value, dict) or is_first_flag):
             raise ProblemError(409, "the value is not an object, so it has no keys")
         if action == "evaluate":
