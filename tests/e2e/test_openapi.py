@@ -19,8 +19,8 @@ ROOT = Path(__file__).parents[2]
 SCHEMATHESIS = str(Path(sys.executable).with_name("schemathesis"))
 CONFIG = str(Path(__file__).with_name("schemathesis.toml"))
 KEYS = "^/v1/keys"
-TIME_MAX_S = 60.0
-"""For all requests, which take some ten seconds."""
+TIME_MAX_S = 240.0
+"""For all requests, which take some ten seconds on an idle machine, and a minute beside the other tests."""
 
 
 async def tried(node: Node, *options: str) -> int:
