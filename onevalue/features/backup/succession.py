@@ -11,7 +11,7 @@ from onevalue.store.state import State, state_from_json
 
 
 def why_not_successor(earlier: Document, export: Document) -> str | None:
-    """Return what replacing the earlier export would lose; None if the new one has its writes, or its document."""
+    """Return what replacing the earlier export would lose; None if the new one has all of its writes."""
     if earlier["cluster_name"] != export["cluster_name"]:
         return "it is the backup of another cluster"
     try:
@@ -19,7 +19,9 @@ def why_not_successor(earlier: Document, export: Document) -> str | None:
     except RemoteProtocolError:
         return None  # it could not be restored
     current = state_from_json(export["state"])
-    if _includes(current, saved) or is_same(current.view.permanent, saved.view.permanent):
+    # A restore into a strict cluster begins a new count, so only the document shows that it has the backup.
+    is_restored = current.is_strict and is_same(current.view.permanent, saved.view.permanent)
+    if is_restored or _includes(current, saved):
         return None
     return f"it has writes that this node lacks (generation {saved.count} there, {current.count} here)"
 

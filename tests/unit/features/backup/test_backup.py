@@ -338,6 +338,11 @@ class ReplacementTests(BackupTestCase):
             assert "onevalue restore" in self.fails("backup", self.file)
         assert self.file.read_bytes() == self.good
 
+    def test_the_same_document_without_the_tokens_and_the_trail_does_not_replace_it(self):
+        self.rebuild()
+        self.ok("set", json.dumps(VALUE))
+        assert "onevalue restore" in self.fails("backup", self.file)
+
     def test_the_restored_cluster_replaces_it(self):
         self.rebuild()
         self.ok("set", ".release=1")
