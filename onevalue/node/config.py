@@ -245,7 +245,7 @@ class NodeConfig:
     # The value
     initial: Value = option(
         "--initial VALUE: the value before the first write, as JSON. Use the same on all nodes."
-        " Writing a key replaces only the default",
+        " If it is neither an object nor the default, writing a key fails",
         initial_value,
         initial_value(INITIAL_DEFAULT),
         is_json=True,
