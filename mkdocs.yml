@@ -31,7 +31,6 @@ nav:
       - Programs:
           - docs/python-client.md
           - docs/providers.md
-          - docs/flag-delivery.md
           - docs/ofrep.md
           - docs/value-file.md
           - docs/failover.md
@@ -47,10 +46,6 @@ nav:
           - docs/command.md
           - docs/http.md
           - docs/promises.md
-      - Rarely needed:
-          - docs/strict.md
-          - docs/once.md
-          - docs/redis.md
   - Product managers:
       - docs/page.md
       - docs/overrides.md
@@ -61,6 +56,7 @@ nav:
           - docs/kubernetes.md
           - docs/options.md
           - docs/cluster-names.md
+          - docs/flag-delivery.md
       - On call:
           - docs/operating.md
           - docs/monitoring.md
@@ -77,10 +73,6 @@ nav:
       - Upgrades:
           - docs/upgrading.md
           - CHANGELOG.md
-      - Serf:
-          - docs/agent.md
-          - docs/serf-tools.md
-          - docs/original-program.md
   - Contributors:
       - CONTRIBUTING.md
       - docs/architecture.md
@@ -89,3 +81,10 @@ nav:
       - docs/gossip-wire.md
       - docs/benchmarks.md
       - docs/simulation.md
+  - Rarely needed:
+      - docs/strict.md
+      - docs/once.md
+      - docs/redis.md
+      - docs/agent.md
+      - docs/serf-tools.md
+      - docs/original-program.md
