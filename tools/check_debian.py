@@ -163,13 +163,13 @@ def booted(root: Path) -> Iterator[Host]:
 
 
 def check_new_host(before: Path, current: Path) -> None:
-    """Install without a running systemd, then boot, upgrade, downgrade, remove and purge."""
+    """Install without a running systemd, then boot, downgrade, upgrade, remove and purge."""
     root = bare_copy("new")
-    shutil.copy(before, root / "root")
+    shutil.copy(current, root / "root")
     files = files_of(root)
-    output(*SPAWN, f"--directory={root}", "dpkg", "--install", f"/root/{before.name}")
+    output(*SPAWN, f"--directory={root}", "dpkg", "--install", f"/root/{current.name}")
     with booted(root) as host:
-        host.expect_version(before)
+        host.expect_version(current)
         expect(
             {address.partition(":")[0] for address in host.listening_addresses()},
             {"0100007F"},
@@ -179,10 +179,13 @@ def check_new_host(before: Path, current: Path) -> None:
             "from urllib.request import urlopen; print('<title>' in urlopen('http://127.0.0.1:8080/').read().decode())"
         )
         expect(host.run("python3", "-c", page), "True\n", "the live page is served")
-        host.run("onevalue", "set", '"as it was"')
-        for package in (current, before, current):
+        for package in (before, current):
+            value = f'"written before {version_of(package)}"'
+            host.run("onevalue", "set", value)
             host.install(package)
-            expect(host.run("onevalue", "get"), '"as it was"\n', f"value after installing {package.name}")
+            expect(host.run("onevalue", "get"), f"{value}\n", f"value after installing {package.name}")
+        # The commands ran as root, so Python has replaced any bytecode that does not match the dates of its source.
+        expect(host.run("dpkg", "--verify", "onevalue"), "", "files that differ from the package")
         log = host.log()
         expect(
             [line for line in log.splitlines() if "plugin cache" in line or "State: " in line], [], "unwanted log lines"
@@ -324,18 +327,19 @@ def check_settings(released: list[Path], current: Path) -> None:
             expect((root / SETTINGS).read_text(), "ONEVALUE_NAME=edited\n", f"settings after {package.name}")
 
 
-def build(release: str | None = None) -> Path:
-    """Build the package of a release, or of the working tree."""
-    source = CLONE if release is None else BUILD / release
-    if release is not None:
-        shutil.rmtree(source, ignore_errors=True)
-        output("git", "clone", "--quiet", "--no-checkout", CLONE, source)
-        output("git", "-C", source, "checkout", "--quiet", release)
-    return source / output(sys.executable, source / "tools/build_debian.py").strip()
+def build_release(release: str) -> Path:
+    """Build the package of an earlier release. Compressing it would take most of the time."""
+    source = BUILD / release
+    shutil.rmtree(source, ignore_errors=True)
+    output("git", "clone", "--quiet", "--no-checkout", CLONE, source)
+    output("git", "-C", source, "checkout", "--quiet", release)
+    package = output("env", "DPKG_DEB_COMPRESSOR_TYPE=none", sys.executable, source / "tools/build_debian.py")
+    return source / package.strip()
 
 
 def main() -> None:
-    released, current = [build(release) for release in RELEASES], build()
+    current = CLONE / output(sys.executable, "tools/build_debian.py").strip()
+    released = [build_release(release) for release in RELEASES]
     before = released[-1]
     check_settings(released, current)
     check_new_host(before, current)
