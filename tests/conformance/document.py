@@ -1,5 +1,6 @@
 """The document of every scenario: 400 keys of three teams. The programs belong to the team `shop`."""
 
+PROGRAMS_TEAM = "shop"
 CHECKOUT, SEARCH, BANNER = FOLLOWED = ("shop.checkout", "shop.search", "shop.banner")
 """Switches that are on at first, and that every program evaluates continuously."""
 

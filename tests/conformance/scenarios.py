@@ -5,6 +5,7 @@ from signal import SIGKILL
 
 from tests.conformance import count_steps as count
 from tests.conformance import steps as do
+from tests.conformance import upgrade_steps as upgrading
 from tests.conformance.document import BANNER, CHECKOUT, SEARCH, audience, trials
 from tests.conformance.network import Haproxy, Nat
 from tests.conformance.programs import OUR_CLIENTS, PROGRAMS, PROVIDERS
@@ -40,7 +41,7 @@ class Scenario:
         goes_back: a known exception. These programs read a killed switch as on again, and the steps expect that.
         final_count: the last step of an audited scenario.
         is_slow: whether `--quick` leaves it out.
-        is_alone: whether it runs after all others, because its times depend on the CPU that the providers get.
+        is_alone: whether it runs after all others, because it keeps the providers busy, or its times depend on that.
     """
 
     row: str
@@ -439,16 +440,6 @@ def replace_member(member):
     return do.SendTo(others), do.Stop((member,)), do.Start((member,)), do.SendTo(ALL_MEMBERS), count.AllCounted()
 
 
-def upgrade(member, successor, flag):
-    return (
-        do.SendTo((successor,)),  # release 0.4 needs session affinity
-        do.Stop((member,)),
-        do.Upgrade(member),
-        *switch_off(flag, successor, FAILOVER_S),
-        do.Start((member,)),
-    )
-
-
 OPERATION = (
     Scenario(
         "operation",
@@ -478,6 +469,68 @@ OPERATION = (
             *switch_off(BANNER, within_s=FAILOVER_S),
         ),
     ),
+)
+
+
+def upgrade(member, successor, flag):
+    return (
+        do.SendTo((successor,)),  # release 0.4 needs session affinity
+        do.Stop((member,)),
+        upgrading.Upgrade(member),
+        *switch_off(flag, successor, FAILOVER_S),
+        do.Start((member,)),
+    )
+
+
+def install(change, successor, *while_down):
+    """Upgrade a member or roll it back, as docs/upgrading.md describes. It misses writes while it is down."""
+    return (
+        upgrading.AwaitWrites(),
+        upgrading.AwaitHealth(change.member),
+        do.SendTo((successor,)),  # release 0.4 needs session affinity
+        do.Stop((change.member,)),
+        change,
+        *while_down,
+        upgrading.AwaitWrites(),
+        do.Start((change.member,)),
+    )
+
+
+def under_writes(*steps):
+    return (
+        upgrading.StartWriters(),
+        *steps,
+        upgrading.AwaitWrites(),
+        upgrading.StopWriters(),
+        upgrading.NoWriteIsLost(),
+    )
+
+
+# In each direction, n1 misses a switch. The programs then move to n1, from a member that runs the other release.
+UPGRADE_AND_ROLLBACK = (
+    *switch_off(CHECKOUT),
+    upgrading.ValuePassesCheck(),
+    *under_writes(
+        *install(upgrading.Upgrade("n1"), "n2", *switch_off(SEARCH, "n2", FAILOVER_S)),
+        *install(upgrading.Upgrade("n2"), "n1"),
+        *install(upgrading.Upgrade("n3"), "n1"),
+        do.SendTo(ALL_MEMBERS),
+    ),
+    count.AllCounted(is_complete=True),
+    upgrading.ValuePassesCheck(),
+    *under_writes(
+        *install(upgrading.RollBack("n1"), "n2", *switch_off(BANNER, "n2", FAILOVER_S)),
+        count.Says("n2", "there may be more, because n1 runs an older release"),
+        *install(upgrading.RollBack("n2"), "n1"),
+        *install(upgrading.RollBack("n3"), "n1"),
+    ),
+    upgrading.AwaitHealth("n1"),
+    do.StayedOff(CHECKOUT),
+    do.StayedOff(SEARCH),
+    do.StayedOff(BANNER),
+)
+
+UPGRADES = (
     Scenario(
         "upgrade",
         "a rolling upgrade from 0.4, with 0.4 clients",
@@ -487,7 +540,7 @@ OPERATION = (
             *upgrade("n2", "n1", SEARCH),
             count.Says("n2", "there may be more, because n3 runs an older release"),
             do.Stop(("n3",)),
-            do.Upgrade("n3"),
+            upgrading.Upgrade("n3"),
             do.Start(("n3",)),
             count.AllCounted(is_complete=True),
             # Without affinity, the heartbeats of `watch --exec` reach each member. Then all of them go to one.
@@ -497,6 +550,9 @@ OPERATION = (
             *switch_off(BANNER),
             do.Idle(3.5 * EXEC_HEARTBEAT_S),
         ),
+    ),
+    Scenario(
+        "upgrade", "an upgrade from 0.4 and a rollback, under writes", UPGRADE_AND_ROLLBACK, is_slow=True, is_alone=True
     ),
 )
 
@@ -521,4 +577,5 @@ SCENARIOS = (
     UNREACHABLE_MEMBER,
     SILENT_HOSTS,
     *OPERATION,
+    *UPGRADES,
 )

@@ -130,16 +130,6 @@ class Start:
 
 
 @step
-class Upgrade:
-    """Let a member run the tree under test from its next start."""
-
-    member: str
-
-    def run(self, world):
-        world.members[self.member].is_upgraded = True
-
-
-@step
 class Freeze:
     """Stop the process. Its kernel still acknowledges packets and accepts connections."""
 

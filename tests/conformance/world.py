@@ -8,9 +8,10 @@ import time
 from collections import defaultdict
 from http.client import HTTPException
 
-from tests.conformance.document import FOLLOWED, document
+from tests.conformance.document import FOLLOWED, PROGRAMS_TEAM, document
 from tests.conformance.network import POD_ADDRESSES, ROUTER, Host, create_router
 from tests.conformance.programs import GUIDE, OUR_CLIENTS, Program, command_of
+from tests.conformance.writers import Writer
 from tests.drills.http_client import request
 from tests.support.manifests import STATEFUL_SET, object_in
 from tests.support.releases import PREVIOUS, code_of
@@ -105,7 +106,8 @@ class World:
     Attributes:
         began: the monotonic time of the last failure or write, from which deadlines count.
         programs: those that run. `all_programs` also has those that have ended.
-        problems: what each kind of program did wrong, and under COUNT what `status` said wrongly.
+        problems: what each kind of program did wrong, and under COUNT what the members lost or said wrongly.
+        writers: one for the programs' team and one for another. They write only if a step starts them.
         seconds: how long each program needed for the scenario's measured step.
     """
 
@@ -115,6 +117,7 @@ class World:
         self.members = {}
         self.programs = []
         self.all_programs = []
+        self.writers = []
         self.balancer = None
         self.began = time.monotonic()
         self.problems = defaultdict(list)
@@ -141,6 +144,11 @@ class World:
         self.wait_until_programs_read()
         self.balancer.admit_all()
         require(self.balancer.has_admitted_all, "the balancer uses all members")
+
+        for team in (PROGRAMS_TEAM, "ads"):
+            writer = Writer(team, self.members.values())
+            self.writers.append(writer)
+            self._cleanup.callback(writer.stop)
 
     def pod(self, name):
         """Return the host of this name. The first call creates it."""
