@@ -60,6 +60,13 @@ class Broadcasts:
         """Queue a join or leave intent. `take_finished` returns its token once it has left the queue."""
         self._add(self._intents, message, token=token)
 
+    def put_own_join(self, message: bytes) -> None:
+        """Queue this node's join intent in place of its previous one.
+
+        DEPARTURE (one-join): Serf gossips one intent for each join, and every member repeats each of them.
+        """
+        self._add(self._intents, message, slot="own join")
+
     def add_query(self, message: bytes) -> None:
         self._add(self._queries, message)
 

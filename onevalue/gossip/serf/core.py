@@ -6,7 +6,8 @@ beyond that:
 - `Intake` (incoming.py): messages of other nodes, which are intents, user events and push/pull states
 - `Roster` (members.py): the members, with tags and Serf's status: alive, leaving, left or failed
 - `Queries` (queries.py): queries of this node and of others, and the changes of keys
-- `Joins` and `Healing` (reconnect.py): joining, and finding failed members again
+- `Joins` (joins.py): the joins that the caller requests
+- `Healing` (reconnect.py): finding failed members again
 - `Leaving` (leave.py): the graceful leave
 - `CoordinateClient` (coordinates.py): estimated round trips
 - `Names` (names.py): two nodes of one name
@@ -26,6 +27,7 @@ from onevalue.gossip.serf.common import Broadcasts, SerfShared
 from onevalue.gossip.serf.coordinates import CoordinateClient
 from onevalue.gossip.serf.events import LeaveDone, ReceivedQuery, SerfEvent
 from onevalue.gossip.serf.incoming import Intake, apply_swim_event
+from onevalue.gossip.serf.joins import Joins
 from onevalue.gossip.serf.keys import KeyAction
 from onevalue.gossip.serf.lamport import Clocks
 from onevalue.gossip.serf.leave import INTENT_SENT, LeaveStage, Leaving
@@ -33,7 +35,7 @@ from onevalue.gossip.serf.members import Roster, SerfMember
 from onevalue.gossip.serf.names import Names
 from onevalue.gossip.serf.own_queries import OutgoingQuery
 from onevalue.gossip.serf.queries import Queries
-from onevalue.gossip.serf.reconnect import Healing, Joins
+from onevalue.gossip.serf.reconnect import Healing
 from onevalue.gossip.settings import SerfSettings, SwimSettings
 from onevalue.gossip.swim.core import Swim
 from onevalue.gossip.swim.events import (
@@ -120,7 +122,7 @@ class Serf:
         self._queries = Queries(common, envelope, swim_settings.gossip_interval_s, saved.query)
         self._intake = Intake(common, self._queries, saved, held_events)
         self._healing = Healing(common)
-        self._joins = Joins(self._healing, self._joined, emit)
+        self._joins = Joins(common, self._healing, self._joined)
         self._leaving = Leaving(common, self._intake, self._healing)
         self.coordinates = CoordinateClient(name, rng)
         self.names = Names(common, self._healing)

@@ -5,7 +5,7 @@ except those from a push/pull. `EventLog` deduplicates user events. `apply_swim_
 events, and returns the resulting Serf events.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
 from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
@@ -36,6 +36,10 @@ from onevalue.gossip.wire.serf_messages import (
 )
 
 EVENTS_PER_BATCH_MAX: Final = 200  # the most user events of a push/pull in one UserEvents batch
+
+HELD_EVENT_TIMES_MAX: Final = 32
+"""A push/pull carries held events of only this many of the latest Lamport times, since newer ones supersede them."""
+
 _JOIN_COST: Final = 0.25
 _LEAVE_COST: Final = 1.0
 _EVENT_COST: Final = 0.5
@@ -81,9 +85,19 @@ class EventLog:
                 else:
                     yield None
 
-    def slots(self) -> tuple[EventSlot | None, ...]:
-        """Return the buffer for a push/pull; empty slots are None."""
-        return tuple(None if entry is None else EventSlot(*entry) for entry in self._ring.entries())
+    def slots(self, held: Collection[str]) -> tuple[EventSlot | None, ...]:
+        """Return the buffer for a push/pull, without old events that have a `held` name. Empty slots are None.
+
+        DEPARTURE (recent-values): Serf sends all remembered events. With 512 value events, they are most of the work
+        of a push/pull.
+        """
+        slots: list[EventSlot | None] = []
+        for entry in self._ring.entries():
+            ltime, found = entry or (LamportTime(0), ())
+            if ltime < self._clock.time - HELD_EVENT_TIMES_MAX:
+                found = tuple((name, payload) for name, payload in found if name not in held)
+            slots.append(EventSlot(ltime, found) if found else None)
+        return tuple(slots)
 
 
 def _size(message: UserEventMessage) -> int:
@@ -116,7 +130,7 @@ class Intake:
         """Gossip this node's join intent, which declares that it is a member and is not leaving."""
         intent = JoinIntent(self._member_clock.time, self._common.name)
         self._receive_join(intent, now)
-        self._common.broadcasts.add_intent(encode_serf(intent))
+        self._common.broadcasts.put_own_join(encode_serf(intent))
 
     def announce_leave(self, name: str, now: float, *, prune: bool = False, token: object | None = None) -> None:
         """Gossip a leave intent about `name`. The queue returns `token` once the intent has been sent often enough."""
@@ -236,7 +250,7 @@ class Intake:
             status_ltimes=self._common.roster.status_ltimes(),
             left_members=self._common.roster.left_names(),
             event_ltime=self._event_clock.time,
-            events=self.event_log.slots(),
+            events=self.event_log.slots(self._held),
             query_ltime=self._queries.clock.time,
         )
 

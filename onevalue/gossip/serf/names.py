@@ -183,7 +183,7 @@ class Names:
         """Join the node at the address that claimed a member's name, if that node really has the name."""
         claimed = self._moved.pop(name, None)
         if claimed is not None:
-            self._healing.dial(claimed, name, lambda _: None, now)
+            self._healing.dial(claimed, name, now)
 
 
 def _remember(memory: dict[_Key, _Value], key: _Key, value: _Value) -> None:

@@ -1,19 +1,16 @@
-"""Reconnect to failed members, and run the joins that the caller requests (gossip-wire.md 5.12).
+"""Reconnect to failed members (gossip-wire.md 5.12).
 
 `Healing` has two periodic tasks. `_reconnect` dials a random failed or lost member; the resulting push/pull heals a
-partition. `_reap` forgets long-departed members, and resends failure notices that a member did not receive. `Joins`
-tracks requested joins, and emits a JoinDone for each.
+partition. `_reap` forgets long-departed members, and resends failure notices that a member did not receive.
 """
 
-from collections.abc import Callable
 from typing import Final
 
 from onevalue.common.members import Status
 from onevalue.common.types import Address, LamportTime
 from onevalue.gossip.serf.common import SerfShared
-from onevalue.gossip.serf.events import JoinDone, MemberFailed, MemberJoin, MemberReap, SerfEvent
+from onevalue.gossip.serf.events import MemberFailed, MemberJoin, MemberReap, SerfEvent
 from onevalue.gossip.serf.members import SerfMember
-from onevalue.gossip.swim.events import PushPullDone
 from onevalue.gossip.wire.serf_messages import LeaveIntent, encode_serf
 
 REMINDERS_MAX: Final = 8  # the maximum number of leaving members that are sent their leave intent again in one `_reap`
@@ -109,77 +106,29 @@ class Healing:
             return
         self._common.counters["serf_reconnects"] += 1
         member = missing[self._common.rng.randrange(len(missing))]
-        self.dial(member.gossip_address, member.name if is_lost else "", _ignore, now)
+        self.dial(member.gossip_address, member.name if is_lost else "", now)
 
     def _others(self, members: list[SerfMember]) -> list[SerfMember]:
         """Filter out members at this node's own address, which may be this node under an earlier name."""
         host, port = self._common.swim.local.address
         return [member for member in members if member.port != port or member.address != host]
 
-    def dial(self, address: Address, name: str, begun: Callable[[int | None], object], now: float) -> None:
-        """Start a push/pull with the node at `address`, and call `begun` with its id.
+    def dial(self, address: Address, name: str, now: float) -> None:
+        """Start a push/pull with the node at `address`. If it succeeds, that node becomes a member.
 
         With a `name`, first verify that the node has that name, since a long-departed member's address may have been
-        reused. If the name differs, `begun` is called with None.
+        reused.
         """
 
-        def responded(is_there: bool, then: float) -> None:
-            begun(self._common.swim.join(address, then) if is_there and not self.stopped else None)
+        def name_checked(is_there: bool, then: float) -> None:
+            if is_there and not self.stopped:
+                self._common.swim.join(address, then)
 
         if name:
-            self._common.swim.ping_by_stream(address, name, responded, now)
+            self._common.swim.ping_by_stream(address, name, name_checked, now)
         else:
-            begun(self._common.swim.join(address, now))
+            self._common.swim.join(address, now)
 
     @property
     def _is_alone(self) -> bool:
         return not self._common.swim.alive_others()
-
-
-def _ignore(_request_id: int | None) -> None:
-    """Do nothing: if the push/pull succeeds, the member joins."""
-
-
-class Joins:
-    """The pending joins.
-
-    Args:
-        announce: gossips the join intent of this node; called after each successful join, before the JoinDone.
-    """
-
-    def __init__(
-        self,
-        healing: Healing,
-        announce: Callable[[float], object],
-        emit: Callable[[SerfEvent], object],
-    ) -> None:
-        self._healing = healing
-        self._announce = announce
-        self._emit = emit
-        self._begun = 0
-        self._pending: dict[int, int] = {}  # ids of joins by the ids of their push/pulls
-
-    def begin(self, address: Address, name: str, now: float) -> int:
-        """Begin a join and return its id. A JoinDone with that id ends the join, perhaps before this method returns.
-
-        With a `name`, the join fails unless the node there has that name.
-        """
-        self._begun += 1
-        join_id = self._begun
-
-        def begun(request_id: int | None) -> None:
-            if request_id is None:
-                self._emit(JoinDone(join_id, f"no node named {name} responds there"))
-            else:
-                self._pending[request_id] = join_id
-
-        self._healing.dial(address, name, begun, now)
-        return join_id
-
-    def ended(self, done: PushPullDone, now: float) -> None:
-        """Finish the join that started this push/pull, if there is one."""
-        join_id = self._pending.pop(done.request_id, None)
-        if join_id is not None:
-            if done.error is None:
-                self._announce(now)
-            self._emit(JoinDone(join_id, done.error))

@@ -119,7 +119,7 @@ class EventLogTests(SynchronousTestCase):
     def test_the_buffer_survives_a_push_pull(self) -> None:
         for ltime, name in [(520, "c"), (3, "too old"), (9, "a"), (9, "b")]:
             self.log.receive(UserEventMessage(time_of(ltime), name, b""))
-        slots = self.log.slots()
+        slots = self.log.slots(held=())
         assert len(slots) == RING_SLOTS
         assert slots[9] == EventSlot(time_of(9), (("a", b""), ("b", b"")))
         other = EventLog(SerfSettings(), LamportClock(), time_of(0))
