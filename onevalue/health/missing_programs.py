@@ -5,6 +5,7 @@ from typing import Final, NamedTuple
 
 from onevalue.common.problems import Problem
 from onevalue.health.checks import coarse_duration
+from onevalue.health.node_status import SharedLosses
 from onevalue.health.streams import REMEMBERED_S, Ending, Stream
 from onevalue.health.tally import Tally
 
@@ -18,7 +19,7 @@ _EVENTS: Final = {
     Ending.SILENT: "its host went silent",
 }
 _REMEDY: Final = (
-    "restart it, or check that it can reach a member; `onevalue status --all` lists such programs."
+    "give it the address of a member that is up, and restart it; `onevalue status --all` lists such programs."
     f" If it is gone, this clears {REMEMBERED_S / 60:g} min after it was last seen"
 )
 
@@ -64,8 +65,24 @@ def problems_of(missing: Sequence[Missing], now: float, *, here: bool) -> list[P
     if not alarming:
         return []
     worst = max(alarming, key=_urgency)
-    others = f"; {len(alarming) - 1} more are missing" if len(alarming) > 1 else ""
+    others = f"; {len(alarming) - 1} more missing" if len(alarming) > 1 else ""
     return [Problem(f"program {worst.stream.program} lacks the value, and {worst.reason(now)}{others}", _REMEDY, here)]
+
+
+def losses_of(missing: Sequence[Missing], now: float, uptime_s: float) -> SharedLosses | None:
+    if not missing:
+        return None
+    tally = tally_of(missing, now)
+    alarming = sum(program.is_alarming for program in missing)
+    return SharedLosses(int(uptime_s), tally.missing, tally.missing_have, alarming, tally.unseen)
+
+
+def reported_problems(member: str, losses: SharedLosses) -> list[Problem]:
+    """Return a problem if that member knows of an alarming program."""
+    if not losses.alarming:
+        return []
+    detail = losses.unseen or "it is missing"
+    return [Problem(f"{member} reports a program that lacks the value: {detail}", _REMEDY, here=False)]
 
 
 def _urgency(program: Missing) -> tuple[bool, bool, float]:

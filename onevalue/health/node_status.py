@@ -32,6 +32,21 @@ class SharedTable(NamedTuple):
     loss_revision: int
 
 
+class SharedLosses(NamedTuple):
+    """The missing remote programs that a node knows of, for members that started too late to know them.
+
+    Attributes:
+        missing: their number. `missing_have` of them have the node's value, and `alarming` fail `status --check`.
+        unseen: a clause about the most urgent one.
+    """
+
+    uptime_s: int
+    missing: int
+    missing_have: int
+    alarming: int
+    unseen: str
+
+
 @dataclass(frozen=True, slots=True)
 class HostStatus:
     """A node's report about itself.
@@ -44,6 +59,7 @@ class HostStatus:
         works: whether a program on the host applied the rollout's value successfully; None if no program has reported.
         digests: digests of configuration that should be the same on all hosts, by name.
         table: None if the node shares no streams.
+        losses: None if the node knows of no missing remote program.
     """
 
     tag: str
@@ -56,6 +72,7 @@ class HostStatus:
     digests: Mapping[str, str] = field(default_factory=dict)
     programs: Tally = field(default_factory=Tally)
     table: SharedTable | None = None
+    losses: SharedLosses | None = None
 
 
 def encode_host_status(  # noqa: PLR0913  # the fields of the response
@@ -71,6 +88,7 @@ def encode_host_status(  # noqa: PLR0913  # the fields of the response
     digests: Mapping[str, str] | None = None,
     programs: Tally | None = None,
     table: SharedTable | None = None,
+    losses: SharedLosses | None = None,
 ) -> bytes:
     """Return this node's status as JSON of at most RESPONSE_SIZE_MAX bytes.
 
@@ -90,22 +108,26 @@ def encode_host_status(  # noqa: PLR0913  # the fields of the response
         response["digests"] = dict(digests)
     if table is not None:
         response["table"] = [*table]
+    if losses is not None:
+        response["losses"] = [losses.uptime_s, losses.missing, losses.missing_have, losses.alarming]
     if programs is not None and programs != Tally():
         response["programs"] = _counts(programs)
     for name, text in (("trouble", problem), ("worry", warning)):
         if text:
             response[name] = shortened(text, PROBLEM_SIZE_MAX)
-    for more in _optional_fields(state, programs or Tally()):
+    for more in _optional_fields(state, programs or Tally(), losses):
         if len(canonical({**response, **more})) <= RESPONSE_SIZE_MAX:
             response |= more
     return canonical(response)
 
 
-def _optional_fields(state: State, programs: Tally) -> Iterator[dict[str, Value]]:
+def _optional_fields(state: State, programs: Tally, losses: SharedLosses | None) -> Iterator[dict[str, Value]]:
     """Yield the groups of fields that a response has if there is room, the most important first."""
     for name, text in (("gap", programs.gap), ("slowest", programs.slowest), ("unseen", programs.unseen)):
         if text:
             yield {name: shortened(text, CLAUSE_SIZE_MAX)}
+    if losses is not None:
+        yield {"lost": shortened(losses.unseen, CLAUSE_SIZE_MAX)}
     yield {"origin": state.origin, "time": state.time}
     if len(state.text) <= RESPONSE_SIZE_MAX:
         yield {"value": state.whole}
@@ -137,6 +159,7 @@ def decode_host_status(payload: bytes | str) -> HostStatus | None:
         {name: _short_string(digest) for name, digest in digests.items()},
         _tally(obj),
         _table(obj.get("table")),
+        _losses(obj),
     )
 
 
@@ -171,6 +194,14 @@ def _table(obj: object) -> SharedTable | None:
         case [str(run), int(loss_revision)]:
             return SharedTable(run, loss_revision)
     return None
+
+
+def _losses(response: Mapping[str, object]) -> SharedLosses | None:
+    counts = response.get("losses")
+    if not isinstance(counts, list) or len(counts) < 4 or not all(map(_is_count, counts[:4])):
+        return None
+    uptime_s, missing, missing_have, alarming = counts[:4]
+    return SharedLosses(uptime_s, missing, min(missing_have, missing), alarming, _clause(response.get("lost")))
 
 
 def _is_count(obj: object) -> bool:

@@ -3,6 +3,9 @@
 Each member counts its connected programs, and reports them when it is polled. A missing program may return to any
 member, so members share the streams of such programs, and each node counts the missing ones in its own table. A program
 on a member's own host is not shared: that member reports it, also while it is missing.
+
+A member that starts after another has failed gets no copy of that one's streams. Until those are forgotten, it takes
+the count of missing remote programs from a member that has been up for longer, the *witness*.
 """
 
 from collections.abc import Callable, Iterator
@@ -15,8 +18,8 @@ from onevalue.common.members import Status, runs_at_least
 from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.health.fleet import Fleet, LastResponse
 from onevalue.health.hosts import Hosts, is_ours
-from onevalue.health.missing_programs import Missing, problems_of, tally_of
-from onevalue.health.node_status import SharedTable
+from onevalue.health.missing_programs import Missing, losses_of, problems_of, reported_problems, tally_of
+from onevalue.health.node_status import SharedLosses, SharedTable
 from onevalue.health.programs import Programs
 from onevalue.health.stream_changes import ChangeLog, Changes
 from onevalue.health.stream_copies import Copies, Copy
@@ -46,6 +49,11 @@ class Lacking(NamedTuple):
     address: str
     member: str
     why: str
+
+
+class _Witness(NamedTuple):
+    name: str
+    losses: SharedLosses
 
 
 class ProgramCount:
@@ -141,6 +149,28 @@ class ProgramCount:
             return None
         return SharedTable(self._programs.run, self.shared.loss_revision)
 
+    def shared_losses(self) -> SharedLosses | None:
+        now = self._seconds()
+        return losses_of(self._shared_missing(), now, now - self._started_s)
+
+    def _shared_missing(self) -> list[Missing]:
+        return [program for program in self.missing() if self._is_shared(program.stream)]
+
+    def _witness(self, known: int) -> _Witness | None:
+        """Return the older member that knows of the most missing remote programs, if that is more than `known`."""
+        uptime_s = self._seconds() - self._started_s
+        if not self._is_sharing or uptime_s >= REMEMBERED_S:
+            return None
+        witnesses = []
+        for name, response in self._fleet.program_responses().items():
+            losses = response.status.losses
+            if losses is None or losses.missing <= known or losses.uptime_s <= uptime_s:
+                continue
+            if response.status.tag != self._store.current.tag:
+                losses = losses._replace(missing_have=0)
+            witnesses.append(_Witness(name, losses))
+        return max(witnesses, key=lambda witness: witness.losses.missing, default=None)
+
     # Counts -----------------------------------------------------------------------------------------------------------
 
     def missing(self) -> list[Missing]:
@@ -178,8 +208,11 @@ class ProgramCount:
 
     def total(self) -> Tally:
         """Count the programs of the whole fleet, or of its sample."""
-        shared = [program for program in self.missing() if self._is_shared(program.stream)]
-        return sum(self._by_member().values(), tally_of(shared, self._seconds()) + self.own())
+        shared = tally_of(self._shared_missing(), self._seconds())
+        if witness := self._witness(shared.missing):
+            losses = witness.losses
+            shared = Tally(missing=losses.missing, missing_have=losses.missing_have, unseen=losses.unseen)
+        return sum(self._by_member().values(), shared + self.own())
 
     def _by_member(self) -> dict[str, Tally]:
         """Count the programs of the other members that are up."""
@@ -241,11 +274,22 @@ class ProgramCount:
         for program in self.missing():
             if program.lacking_s is not None:
                 yield _lacking(program.stream, program.reason(now))
+        yield from self._lacking_at_witness()
         for _, own in self._programs.behind():
             yield _lacking(own, _UNCONFIRMED)
         for name, tally in self._by_member().items():
             if tally.total_have < tally.total:
                 yield from self._lacking_at(name, tally)
+
+    def _lacking_at_witness(self) -> Iterator[Lacking]:
+        known = tally_of(self._shared_missing(), self._seconds())
+        witness = self._witness(known.missing)
+        if witness is None:
+            return
+        count = witness.losses.missing - witness.losses.missing_have - known.missing_lack
+        if count > 0:
+            why = f"{count} missing; to list them, run on {witness.name}: onevalue status --all"
+            yield Lacking("", witness.name, witness.name, why)
 
     def _lacking_at(self, member: str, tally: Tally) -> Iterator[Lacking]:
         """Yield another member's programs. Its response names only one of those that it does not share."""
@@ -268,7 +312,10 @@ class ProgramCount:
             else:
                 seen_by_all.append(program)
         now = self._seconds()
-        return [*problems_of(seen_by_all, now, here=False), *problems_of(only_here, now, here=True)]
+        problems = problems_of(seen_by_all, now, here=False)
+        if not problems and (witness := self._witness(len(self._shared_missing()))):
+            problems = reported_problems(witness.name, witness.losses)
+        return [*problems, *problems_of(only_here, now, here=True)]
 
 
 def _lacking(stream: Stream, why: str) -> Lacking:

@@ -54,6 +54,7 @@ class StatusResponder:
             digests=digests,
             programs=self.program_count.own(),
             table=self.program_count.shared_table,
+            losses=self.program_count.shared_losses(),
         )
 
     def serve_problem_query(self, payload: bytes) -> bytes:

@@ -101,6 +101,32 @@ class FailureTests(ClusterTestCase):
         self.cluster.write(1, "off")
         assert self.text().startswith("1 of 2 have the value; grpc-node-js on 10.2.0.7 has not been seen")
 
+    def test_the_empty_replacement_of_a_failed_member_counts_its_programs_until_they_return(self):
+        self.cluster.crash(self.first)
+        self.cluster.write(1, "off")
+        self.cluster.run_for(ALARM_AFTER_S + 8)
+        self.cluster.start_member(0)
+        self.cluster.run_for(5)
+        status = self.cluster.status(0)
+        assert status["text"].startswith("1 of 2 have the value; grpc-node-js on 10.2.0.7 has not been seen")
+        [problem] = status["problems"]
+        assert "reports a program that lacks the value: grpc-node-js on 10.2.0.7" in problem
+        [lacking] = status["lacking"]
+        assert lacking["why"].startswith("1 missing; to list them, run on n0000")
+        self.cluster.move(self.lost, 0)
+        self.cluster.run_for(3)
+        status = self.cluster.status(0)
+        assert (status["text"], status["problems"], status["lacking"]) == ("2 of 2 have the value", [], [])
+
+    def test_a_reported_program_has_the_value_only_until_the_next_write(self):
+        self.cluster.crash(self.first)
+        self.cluster.run_for(20)
+        self.cluster.start_member(0)
+        self.cluster.run_for(5)
+        assert self.text(0).startswith("2 of 2 ")
+        self.cluster.write(0, "off")
+        assert self.text(0).startswith("1 of 2 ")
+
     def test_after_a_graceful_stop_a_missing_program_is_only_a_warning(self):
         self.cluster.stop(self.first)
         self.cluster.run_for(5)
