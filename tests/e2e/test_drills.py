@@ -21,7 +21,19 @@ pytestmark = pytest.mark.clients
 
 ROOT = Path(__file__).parents[2]
 ENDS_WITHIN_S = 30.0
-SOAK = (sys.executable, "-m", "tests.drills.soak", "--nodes", "4", "--minutes", "0.3", "--seed", "1")
+SOAK = (
+    sys.executable,
+    "-m",
+    "tests.drills.soak",
+    "--nodes",
+    "4",
+    "--minutes",
+    "0.3",
+    "--timing",
+    "default",
+    "--seed",
+    "1",
+)
 
 
 def broken_by(name: str) -> list[str]:

@@ -21,8 +21,9 @@ class Prediction:
     bytes_per_node_s: float
 
 
-def predict(node_count, duration_s, seed):
-    cluster = Cluster(seed, node_count, Link(LATENCIES["lan"]), Settings(with_journal=False))
+def predict(node_count, timing, duration_s, seed):
+    settings = Settings(swim=timing.swim_settings(), with_journal=False)
+    cluster = Cluster(seed, node_count, Link(LATENCIES["lan"]), settings)
     clock = cluster.clock
     rng = Random(seed)
     keys = initial_keys()

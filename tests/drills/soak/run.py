@@ -28,14 +28,14 @@ EXTRA_ROUNDS_MAX = 5  # for a run of full duration that has too few writers, bec
 NODES_PER_QUIET_S = 10  # a cluster of 100 gets 10 s to finish the gossip about its start
 
 
-def soak(evidence, duration_s, seed, directory, say):
+def soak(evidence, timing, duration_s, seed, directory, say):
     """Fill in the evidence, and return the measurements. No node, thread or namespace outlives the call."""
     with ExitStack() as cleanup:
-        return _Run(evidence, seed, directory, say, cleanup).run(duration_s)
+        return _Run(evidence, timing, seed, directory, say, cleanup).run(duration_s)
 
 
 class _Run:
-    def __init__(self, evidence, seed, directory, say, cleanup):
+    def __init__(self, evidence, timing, seed, directory, say, cleanup):
         self._evidence = evidence
         self._seed = seed
         self._say = say
@@ -47,7 +47,7 @@ class _Run:
         self._router = Router(cleanup)
         self._hosts = [self._router.add_host() for _ in range(evidence.node_count)]
         self._remote_host = self._router.add_host()
-        self._cluster = Cluster(self._hosts, directory, evidence.failures)
+        self._cluster = Cluster(self._hosts, timing, directory, evidence.failures)
         cleanup.callback(self._join_threads)
         cleanup.callback(self._cluster.close)
 

@@ -10,7 +10,7 @@ from tests.drills.http_client import connect, request_on
 from tests.drills.soak.document import TEAMS, is_switch, nested
 from tests.drills.soak.evidence import Outcome, Receipt, Write
 
-WRITE_INTERVAL_S = 7.5
+WRITE_INTERVAL_S = 9.0
 """For each team. A write costs every node about 10 ms of CPU, and 100 nodes must fit on two cores."""
 
 WRITES_PER_S = len(TEAMS) / WRITE_INTERVAL_S
