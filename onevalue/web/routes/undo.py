@@ -1,5 +1,6 @@
 """/v1/undo: GET previews an undo, and POST writes it."""
 
+from dataclasses import replace
 from functools import partial
 
 from twisted.web.iweb import IRequest
@@ -19,6 +20,9 @@ from onevalue.web.responses import ProblemError, object_text, respond_json_bytes
 from onevalue.web.views.overrides import serialize_timer_changes
 from onevalue.web.write_request import condition_of
 from onevalue.web.writes import Writes
+
+ATTEMPTS_MAX = 10
+"""How often an undo without If-Match is computed, if other writes keep arriving before it is committed."""
 
 
 class UndoRoutes:
@@ -47,7 +51,21 @@ class UndoRoutes:
         found = await self._reversal(tag)
         _require(condition, found.current)
         options = WriteOptions(Condition.of(found.current.tag), force=True)
+        if condition is None and tag is not None and _names_one_write(tag, found.current):
+            return await self._writes.execute(request, partial(self._write_with_retries, tag, found), options)
         return await self._writes.execute(request, partial(self._write, found), options)
+
+    async def _write_with_retries(self, tag: str, found: Reversal, options: WriteOptions) -> State:
+        """Write an undo, and compute it again if another write arrived while the history was read."""
+        for _ in range(ATTEMPTS_MAX - 1):
+            try:
+                return await self._write(found, options)
+            except ConflictError:
+                if self._store.current.tag == found.current.tag:
+                    raise
+            found = await self._reversal(tag)
+            options = replace(options, condition=Condition.of(found.current.tag))
+        return await self._write(found, options)
 
     async def _write(self, found: Reversal, options: WriteOptions) -> State:
         if found.layers is None:
@@ -67,6 +85,11 @@ class UndoRoutes:
             raise ProblemError(409, str(error), extras=extras) from None
         except JournalError as error:
             raise ProblemError(503, str(error)) from None
+
+
+def _names_one_write(tag: str, current: State) -> bool:
+    # The tag of a merge stands for its newest change while it is current, and afterwards for all that it brought.
+    return not (tag == current.tag and current.is_merged)
 
 
 def _require(condition: Condition | None, current: State) -> None:

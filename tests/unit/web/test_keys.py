@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from itertools import count, islice
 from typing import Any
 
 from twisted.internet.defer import succeed
@@ -10,6 +11,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.types import Generation
 from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX, State
 from onevalue.store.store import Source
+from onevalue.store.undo import Undo
+from onevalue.web.routes.undo import ATTEMPTS_MAX
 from tests.support.fakes import make_member
 from tests.support.journals import SlowJournal
 from tests.support.web_cases import Cluster, FullJournal
@@ -158,6 +161,44 @@ class UndoTests(KeysTestCase):
         assert response["detail"] == f".percent was changed again after {first}"
         assert [each["tag"] for each in response["candidates"]] == [first]
         assert "no state 9-x" in self.undo("9-x", 404)["detail"]
+
+    def undo_during(self, tag, patches, headers=None):
+        """POST an undo. Each time that the node has computed it, another client's next patch is written first."""
+        propose = Undo.propose
+        patches = iter(patches)
+
+        async def propose_and_write(undo, tag):
+            found = await propose(undo, tag)
+            for patch in islice(patches, 1):
+                await self.node.context.writer.change(lambda value, patch=patch: {**value, **patch})
+            return found
+
+        self.patch(Undo, "propose", propose_and_write)
+        return self.node.request("POST", "/v1/undo", json.dumps({"tag": tag} if tag else {}).encode(), headers)
+
+    def test_writes_to_other_keys_do_not_stop_the_undo_of_a_tag(self) -> None:
+        wrong = self.change({"percent": 7}).json["tag"]
+        assert self.undo_during(wrong, [{"a": 1}, {"b": 2}]).status == 200
+        assert self.value() == {"flags": {"a/b": True, "pay": [1, 2]}, "percent": 5, "a": 1, "b": 2}
+
+    def test_a_write_to_the_same_key_stops_it(self) -> None:
+        wrong = self.change({"percent": 7}).json["tag"]
+        assert self.undo_during(wrong, [{"percent": 8}]).status == 409
+        assert self.value()["percent"] == 8
+
+    def test_any_write_stops_an_undo_with_if_match(self) -> None:
+        wrong = self.change({"percent": 7}).json["tag"]
+        assert self.undo_during(wrong, [{"a": 1}], {"If-Match": f'"{wrong}"'}).status == 412
+
+    def test_any_write_stops_an_undo_without_a_tag(self) -> None:
+        self.change({"percent": 7})
+        assert self.undo_during(None, [{"a": 1}]).status == 412
+        assert (self.value()["percent"], self.value()["a"]) == (7, 1)
+
+    def test_an_undo_that_loses_every_race_gives_up(self) -> None:
+        wrong = self.change({"percent": 7}).json["tag"]
+        assert self.undo_during(wrong, ({"a": number} for number in count(1))).status == 412
+        assert (self.value()["percent"], self.value()["a"]) == (7, ATTEMPTS_MAX)
 
     def test_nothing_to_undo(self) -> None:
         response = self.undo(status=409)
