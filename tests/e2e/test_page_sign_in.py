@@ -58,6 +58,29 @@ async def test_the_page_offers_what_the_token_allows(sandbox: Sandbox, browser: 
 
 
 @ensure_deferred
+async def test_the_history_offers_to_undo_only_changes_within_the_scope(sandbox: Sandbox, browser: Browser) -> None:
+    node, page = await secured(sandbox, f"write {ADMIN} ann\nread {READER}\n"), Switchboard(browser)
+    scoped = await issue(node, "storefront", write=[".shop"])
+    browser.open(node.url)
+    await page.sign_in(ADMIN)
+    for path in (".shop.checkout", ".pay.refunds"):
+        await page.click(switch(path))
+        await page.confirm()
+        await page.shows("#history li:first-child", path[1:])
+    await page.click("#sign-out")
+    await page.sign_in(scoped)
+    await page.shows("#user", "storefront")
+    await page.shows("#history li:first-child > button[aria-disabled=true]")
+    await page.click("#history li:nth-child(2) > button")
+    await page.shows("#undone", "shop.checkout: turned off")
+    assert violations(browser) == []
+    await page.click("#writing-go")
+    await page.lacks("#writing")
+    await page.shows(row(".shop.checkout", ".last"), "storefront")
+    assert browser.console_errors() == []
+
+
+@ensure_deferred
 async def test_tabs_share_a_sign_in(sandbox: Sandbox, browser: Browser) -> None:
     node, page = await secured(sandbox, f"write {ADMIN} ann\n"), Switchboard(browser)
     scoped = await issue(node, "storefront", write=[".shop"])

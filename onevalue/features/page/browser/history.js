@@ -2,12 +2,16 @@
 
 import { button, byId, element, enable, keyLink, refresh, setText } from "./dom.js";
 import { storiesOf, storyLine, untold } from "./narration.js";
+import { mayUndo } from "./session.js";
 import { clock, duration } from "./words.js";
 
 const ROWS_MAX = 5;
 
 export class HistoryView {
-  /** `undo(state)` is called when the user wants to undo a change, and `redraw()` when there is more to show. */
+  /**
+   * `undo(state, lines)` is called when the user wants to undo a change, with elements that describe it.
+   * `redraw()` is called when there is more to show.
+   */
   constructor(undo, redraw) {
     this.undo = undo;
     this.redraw = redraw;
@@ -29,7 +33,10 @@ export class HistoryView {
       setText("events-host", page.hosts?.name ?? "this host");
       if (page.state?.has_keys) this.loadStories(rows);
     }
-    for (const undo of byId("history").querySelectorAll("button")) enable(undo, page.writable && page.access.write);
+    for (const state of page.history.states) {
+      const undo = byId("history").querySelector(`[data-tag="${CSS.escape(state.tag)}"] > button`);
+      if (undo !== null) enable(undo, page.writable && mayUndo(page.access, state));
+    }
   }
 
   /** Get the words for the states that have none yet, one request at a time. Until then, they are shown as JSON. */
@@ -45,8 +52,9 @@ export class HistoryView {
 
   row(state, now) {
     const label = `Undo the change of ${clock(state.time, now)}`;
-    const undo = button("Undo", () => this.undo(state), { "aria-label": label });
-    const what = element("div", {}, ...changes(state, this.stories.get(state.tag)), about(state));
+    const describe = () => [...changes(state, this.stories.get(state.tag)), about(state)];
+    const undo = button("Undo", () => this.undo(state, describe()), { "aria-label": label });
+    const what = element("div", {}, ...describe());
     return element("li", { "data-tag": state.tag }, time(state.time, now), what, undo);
   }
 }

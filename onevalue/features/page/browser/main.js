@@ -10,7 +10,7 @@ import { HostsView } from "./hosts.js";
 import { token } from "./requests.js";
 import { RolloutView } from "./rollout.js";
 import { followRoute, route } from "./route.js";
-import { Session } from "./session.js";
+import { Session, mayUndo } from "./session.js";
 import { StaleView } from "./stale.js";
 import { SILENCE_MAX_MS, Stream } from "./stream.js";
 import { TemporaryView } from "./temporary.js";
@@ -80,6 +80,7 @@ const ifWritable =
   };
 const edit = ifWritable(() => writing.edit());
 const undo = ifWritable((state) => writing.undo(state));
+const undoListed = ifWritable((state, lines) => mayUndo(page.access, state) && writing.undo(state, lines));
 const onWritten = (path, written) => board.onWritten(path, written);
 const change = new Change(page, onWritten, () => board.overrides);
 const changeKey = ifWritable((request) => change.open(request));
@@ -96,7 +97,7 @@ const views = [
   new ValueView(),
   new AuditView(draw),
   new HostsView(),
-  new HistoryView(undo, draw),
+  new HistoryView(undoListed, draw),
   writing,
   change,
 ];

@@ -13,6 +13,18 @@ export const inScope = ({ scope }, names) =>
 export const touchesScope = (access, names) =>
   inScope(access, names) || (access.scope?.write.some((path) => startsWith(path, names)) ?? false);
 
+/** The names in a path such as `.shop."nav.bar"`. */
+function namesOf(path) {
+  const parts = path.matchAll(/\.(?:("(?:[^"\\]|\\.)*")|([^.[]+))/g);
+  return [...parts].map(([, quoted, plain]) => plain ?? JSON.parse(quoted));
+}
+
+/** Whether the client may undo a change. It may not if one of the changed keys is outside its token's scopes. */
+export function mayUndo(access, { differences }) {
+  if (access.scope === undefined) return access.write;
+  return access.write && differences.every(({ path }) => touchesScope(access, namesOf(path)));
+}
+
 /** Why the client may not change a key at once; "" if it may. */
 export function whyLocked(access, names) {
   if (!access.write) return access.signed_in ? "Your token is read-only" : "Sign in to change this";

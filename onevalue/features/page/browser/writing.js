@@ -70,9 +70,10 @@ export class Writing {
     this.review();
   }
 
-  /** Open the dialog to undo a state, by default the newest change. */
-  async undo(state) {
+  /** Open the dialog to undo a state, by default the newest change. `lines` describe that change in words. */
+  async undo(state, lines = []) {
     this.open("Undo this change?", state?.tag ?? "");
+    byId("undone").replaceChildren(...lines);
     this.enter("review");
     await this.propose();
   }
@@ -102,6 +103,7 @@ export class Writing {
     byId("author").value = byId("author-field").hidden ? "" : forDevice.get(AUTHOR);
     byId("diff").replaceChildren();
     byId("candidates").replaceChildren();
+    byId("undone").replaceChildren();
     for (const id of ["writing-news", "writing-fault", "writing-problem", "as-text"]) setText(id, "");
     setText("writing-heading", heading);
     this.dialog.showModal();
