@@ -39,8 +39,8 @@ test-all: $(VENV)/installed-test $(VENV)/installed-workers ## the slow tests: si
 	$(BIN)/python -m pytest -m "alone and not extended" tests/e2e $(ARGS)
 
 test-extended: $(VENV)/installed-lint $(VENV)/installed-test ## what CI omits: new seeds, larger clusters and longer runs of the same tests
-	NEW_SEEDS=yes $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal tests/unit tests/integration $(ARGS)
-	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "extended and not alone" $(ARGS)
+	NEW_SEEDS=yes $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not extended" tests/unit tests/integration $(ARGS)
+	NEW_SEEDS=yes $(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "extended and not alone" $(ARGS)
 	$(BIN)/python -m pytest -m "extended and alone" tests/e2e $(ARGS)
 	$(BIN)/python tools/check_package.py --all
 	$(BIN)/python tools/check_client.py --all

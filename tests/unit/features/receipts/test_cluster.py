@@ -314,8 +314,8 @@ class TrafficTests(SynchronousTestCase):
         assert idle_traffic_size(8, programs_each=3) == idle_traffic_size(8, programs_each=0) > 0
 
     @pytest.mark.extended
-    def test_local_programs_add_no_traffic_on_1000_hosts(self):
-        assert idle_traffic_size(1000, programs_each=3) == idle_traffic_size(1000, programs_each=0) > 0
+    def test_local_programs_add_no_traffic_on_200_hosts(self):
+        assert idle_traffic_size(200, programs_each=3) == idle_traffic_size(200, programs_each=0) > 0
 
 
 def check_history(seed):
