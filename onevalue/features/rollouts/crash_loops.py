@@ -25,6 +25,7 @@ from onevalue.store.store import Change, Store
 from onevalue.store.transition import EVERYWHERE
 
 WRITES_MAX: Final = 4096
+ROLLBACKS_MAX: Final = 64
 ROOTS_MAX: Final = 8  # a write to more top-level keys is taken to concern every program
 STREAMS_PER_S: Final = 4000  # a search reads all streams, so with many of them it is repeated less often
 
@@ -60,6 +61,20 @@ class _Loop(NamedTuple):
     stable_s: float
 
 
+class _Rollback(NamedTuple):
+    """The time from a rollout's first stage until it was rolled back."""
+
+    began_s: float
+    ended_s: float
+
+    def has_cured(self, loop: _Loop, runs: Sequence[Run], now: float) -> bool:
+        # A stage crashes a program, but another team's write reaches it just before it exits, and gets the blame.
+        if not self.began_s <= loop.write.time_s <= self.ended_s:
+            return False
+        later_exits = sum(self.ended_s < run.began_s and run.ended_s <= now for run in runs)
+        return later_exits <= RESTARTS_PER_PROGRAM
+
+
 class CrashLoops:
     """The caller calls `tick` regularly while `needs_ticks` is true. `problems` only reads the last result."""
 
@@ -69,6 +84,8 @@ class CrashLoops:
         self._programs = programs
         self._writes: deque[_Write] = deque(maxlen=WRITES_MAX)
         self._loops: dict[Group, _Loop] = {}
+        self._rollout_began_s = -inf
+        self._rollbacks: deque[_Rollback] = deque(maxlen=ROLLBACKS_MAX)
         self._last_ended: OwnStream | None = None
         self._next_search_s = -inf
         store.observe(self._changed)
@@ -84,6 +101,7 @@ class CrashLoops:
             yield Problem(text, f"check its log. If that write is the cause: onevalue undo {tag}", here=True)
 
     def _changed(self, change: Change) -> None:
+        self._note_rollout(change)
         if not self._programs.open:
             return
         transition = change.transition
@@ -91,6 +109,14 @@ class CrashLoops:
             self._writes.append(_Write(self._seconds(), "", None))
         elif transition.differences:
             self._writes.append(_Write(self._seconds(), change.new.tag, _roots(transition.differences)))
+
+    def _note_rollout(self, change: Change) -> None:
+        was_staged = change.old.stage is not None
+        is_staged = change.new.stage is not None
+        if is_staged and not was_staged:
+            self._rollout_began_s = self._seconds()
+        elif was_staged and not is_staged and change.transition.step != EVERYWHERE:
+            self._rollbacks.append(_Rollback(self._rollout_began_s, self._seconds()))
 
     def tick(self) -> None:
         now = self._seconds()
@@ -107,9 +133,12 @@ class CrashLoops:
         for group in sorted(suspects, key=attrgetter("name")):
             runs = runs_of(streams.get(group, ()))
             loop = self._loops.pop(group, None) or self._new_loop(group, runs, now)
-            if loop is not None and not _has_recovered(loop, runs, now):
-                restarts = sum(loop.write.time_s <= run.ended_s <= now for run in runs)
-                self._loops[group] = loop._replace(restarts=max(restarts, loop.restarts))
+            if loop is None or _has_recovered(loop, runs, now):
+                continue
+            if any(rollback.has_cured(loop, runs, now) for rollback in self._rollbacks):
+                continue
+            restarts = sum(loop.write.time_s <= run.ended_s <= now for run in runs)
+            self._loops[group] = loop._replace(restarts=max(restarts, loop.restarts))
 
     def _groups_with_new_exits(self) -> set[Group]:
         """Return the groups in which a program that started after a remembered write has ended since the last call."""

@@ -260,6 +260,25 @@ class PlainWriteTests(ProgramsTestCase):
         assert self.problems() == [f"program api on n1 has restarted 5 times since write {tag}"]
         assert self.value["release"] == "bad"
 
+    def write_during_a_crashing_rollout(self):
+        """Return the tag of another team's write, and the program that runs after the rollback."""
+        program = self.start()
+        self.wait(30)
+        self.stage()
+        tag = self.write(search=1)
+        program = self.crash(program, 4)
+        assert self.rollback()
+        return tag, program
+
+    def test_a_write_during_a_rollout_is_not_blamed_if_the_rollback_ends_the_loop(self):
+        self.write_during_a_crashing_rollout()
+        assert self.problems() == []
+
+    def test_it_is_named_if_the_loop_goes_on_after_the_rollback(self):
+        tag, program = self.write_during_a_crashing_rollout()
+        self.crash(program, 5)
+        assert self.problems() == [f"program api on n1 has restarted 9 times since write {tag}"]
+
     def test_a_program_that_had_only_just_started_is_reported(self):
         program = self.start()
         tag = self.write(release="bad")
