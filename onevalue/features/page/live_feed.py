@@ -17,6 +17,7 @@ from twisted.python.failure import Failure
 
 from onevalue.common.scheduler import cancel
 from onevalue.features.page.poll_schedule import PollSchedule
+from onevalue.features.page.polled_hosts import PolledHosts
 from onevalue.features.page.topics import HISTORY_SENT_MAX, LiveTopics, RecentEvents, RecentStates, serialize_node
 from onevalue.health.fleet import ALL_POLLED_MAX
 from onevalue.health.poller import RESPONSE_TIME_MAX_S
@@ -75,10 +76,12 @@ class LiveFeed:
         self._polling: Deferred[None] | None = None
         self._next_poll: IDelayedCall | None = None
         topics = LiveTopics(context, self._recent, self._events, stale_switches)
+        self._count_hosts = topics.hosts
+        self._polled = PolledHosts()
         self._state, self._hosts, self._history = map(LiveTopic, ("state", "hosts", "history"))
         self._compose: Mapping[LiveTopic, Compose] = {
             self._state: topics.state,
-            self._hosts: topics.hosts,
+            self._hosts: self._compose_hosts,
             self._history: topics.history,
         }
         self._heartbeat = LiveTopic("life")  # its events are comments
@@ -148,6 +151,7 @@ class LiveFeed:
                 topic.event = b""
                 topic.version = 0
             self._recent.clear()
+            self._polled.forget()
         return result
 
     def _beat(self) -> None:
@@ -182,6 +186,13 @@ class LiveFeed:
             self._watchers.notify()
             await deferLater(self._context.clock, PAUSE_S, lambda: None)
 
+    async def _compose_hosts(self) -> Mapping[str, object]:
+        polled = self._polled.report(self._context.now)
+        if polled is None:
+            return await self._count_hosts()
+        self._touched[self._hosts] = None  # count again when the writes pause
+        return polled
+
     async def _event_of(self, topic: LiveTopic) -> bytes:
         return named_event(topic.name, json.dumps(await self._compose[topic](), allow_nan=False).encode())
 
@@ -201,6 +212,7 @@ class LiveFeed:
             now = self._context.now
             measured = 1 < len(self._context.fleet.up()) <= ALL_POLLED_MAX
             self._recent.add(change.transition.listed, now, measured=measured, transition=change.transition)
+            self._polled.changed(now)
             self._schedule.want(now)
             self._arm()
             self._touch(self._state, self._hosts, self._history)
@@ -210,11 +222,13 @@ class LiveFeed:
         self._touch(self._state, self._hosts, self._history)
 
     def _members_changed(self) -> None:
+        self._polled.forget()
         if self._pages:
             self._arm()
             self._touch(self._hosts)
 
     def _add_event(self, kind: str, text: str) -> None:
+        self._polled.forget()
         self._events.add(kind, text, self._context.wall_clock())
         self._touch(self._hosts, self._history)
 
@@ -256,6 +270,13 @@ class LiveFeed:
         if not self._context.program_count.total().is_settled:
             self._touch(self._hosts)
             await self._context.poller.settle(RESPONSE_TIME_MAX_S, programs=True)
+        if self._polled.is_busy(self._context.now) and self._is_conclusive():
+            self._polled.keep(await self._count_hosts(), self._context.now)
+
+    def _is_conclusive(self) -> bool:
+        """Return whether no host and no program may still be about to report the current state."""
+        hosts = self._context.fleet.hosts()
+        return not hosts.behind and not hosts.silent and self._context.program_count.total().is_settled
 
     def _poll_ended(self, _: object) -> None:
         self._polling = None

@@ -13,6 +13,7 @@ from onevalue.common.tokens import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.features.page.live_feed import BEAT_INTERVAL_S, PAUSE_S, PREAMBLE
 from onevalue.features.page.poll_schedule import ASK_PAUSE_S, ASK_SOON_S
+from onevalue.features.page.polled_hosts import REPORT_AGE_MAX_S
 from onevalue.features.page.topics import VALUE_SENT_SIZE_MAX
 from onevalue.store.reports import Report
 from onevalue.store.stage import Stage, staged
@@ -357,6 +358,46 @@ class InSyncTests(LiveTestCase):
         self.settle(ASK_PAUSE_S)
         self.settle(PAUSE_S)
         assert self.of_kind(wire, "history")[-1]["states"][0]["spread_s"] == pytest.approx(0.25, abs=0.01)
+
+    def keep_writing(self, duration_s, responding=("n2", "n3")):
+        """Write five times a second. These hosts receive each write at once."""
+        for _ in range(round(5 * duration_s)):
+            state = self.change(self.node.store.current.generation, "n1")
+            self.report_tags(**dict.fromkeys(responding, (state.tag, 0.0)))
+            self.settle(0.1)
+            self.settle(0.1)
+
+    def busy_page(self):
+        wire = self.open_page()
+        self.keep_writing(2 * ASK_PAUSE_S)
+        wire.take_bytes()
+        return wire
+
+    def test_hosts_that_keep_up_with_a_steady_writer_stay_in_sync(self) -> None:
+        wire = self.busy_page()
+        self.keep_writing(3 * ASK_PAUSE_S)
+        found = self.of_kind(wire, "hosts")
+        assert {hosts["have"] for hosts in found} == {3}
+        assert found[-1]["generation"] > found[0]["generation"]
+
+    def test_a_host_that_stops_responding_is_shown_despite_a_steady_writer(self) -> None:
+        wire = self.busy_page()
+        self.keep_writing(REPORT_AGE_MAX_S + PAUSE_S, responding=["n2"])
+        assert conditions(self.of_kind(wire, "hosts")[-1])[-1] == "unknown"
+
+    def test_a_failed_host_is_shown_at_once_despite_a_steady_writer(self) -> None:
+        wire = self.busy_page()
+        self.node.membership.set_members(make_member("n1"), make_member("n2", status=Status.FAILED))
+        self.settle(PAUSE_S)
+        assert conditions(self.of_kind(wire, "hosts")[-1]) == ["down", "has it"]
+
+    def test_the_last_of_many_writes_is_counted(self) -> None:
+        wire = self.busy_page()
+        state = self.change("last", "n1")
+        for _ in range(round(2 * ASK_PAUSE_S / PAUSE_S)):
+            self.settle(PAUSE_S)
+        hosts = self.of_kind(wire, "hosts")[-1]
+        assert (hosts["generation"], hosts["have"]) == (state.generation, 1)
 
     def test_a_host_that_is_behind_is_shown_and_polled_again(self) -> None:
         wire = self.open_page()

@@ -1,0 +1,42 @@
+"""Show a busy cluster's hosts as the last poll found them.
+
+A poll proves something only about the state that was current then. If writes arrive faster than the page polls, a
+fresh count would nearly always find hosts that have not reported, and programs that have not confirmed.
+"""
+
+from collections.abc import Mapping
+from math import inf
+
+from onevalue.features.page.poll_schedule import ASK_PAUSE_S
+
+REPORT_AGE_MAX_S = 2.5 * ASK_PAUSE_S  # bridges one poll that a write has spoiled
+
+
+class PolledHosts:
+    def __init__(self) -> None:
+        self._report: Mapping[str, object] | None = None
+        self._reported_s = -inf
+        self._changed_s = -inf
+        self._changed_before_s = -inf
+
+    def changed(self, now: float) -> None:
+        self._changed_before_s = self._changed_s
+        self._changed_s = now
+
+    def is_busy(self, now: float) -> bool:
+        """Return whether the last two writes are both more recent than the pause between polls."""
+        return now - self._changed_before_s < ASK_PAUSE_S
+
+    def keep(self, report: Mapping[str, object], now: float) -> None:
+        """Keep the `hosts` event of a poll that found no host or program on its way to the current state."""
+        self._report = report
+        self._reported_s = now
+
+    def forget(self) -> None:
+        self._report = None
+
+    def report(self, now: float) -> Mapping[str, object] | None:
+        """Return the event to send instead of a fresh count, if there is one."""
+        if self.is_busy(now) and now - self._reported_s < REPORT_AGE_MAX_S:
+            return self._report
+        return None
