@@ -335,5 +335,5 @@ async def test_a_strict_cluster_offers_no_duration(sandbox: Sandbox, browser: Br
     assert not browser.shown("change-for")
     page.fill("#change-reason", "INC-1")
     await page.confirm()
-    await page.shows(row(".flags.sale", ".last"), "INC-1")
+    await page.shows(row(".flags.sale"), "INC-1")
     assert browser.console_errors() == []
