@@ -53,7 +53,8 @@ async def test_the_page_offers_what_the_token_allows(sandbox: Sandbox, browser: 
     await page.confirm()
     await page.shows(row(".pay.refunds", ".last"), "ann")
     await page.click("#history-all")
-    await page.shows("#audit-entries", "token storefront revoked")
+    await page.shows("#audit-entries li:nth-child(2)", "token storefront revoked")
+    await page.lacks("#audit-entries li:nth-child(2) > button")  # a token change cannot be undone
     assert browser.console_errors() == []
 
 

@@ -1,13 +1,14 @@
 // The cluster's audit trail, one row per write and a page at a time: for one key, or filtered by key, author and age.
 
 import { byId, element, refresh, setText } from "./dom.js";
-import { changeLine, time } from "./history.js";
+import { changeLine, lockUndoButtons, time, undoButton } from "./history.js";
 import { storiesOf, storyLine } from "./narration.js";
 import { fetchBody } from "./requests.js";
 import { adjust, linkTo, route } from "./route.js";
 import { counted, sentence } from "./words.js";
 
 const PAGE_SIZE = 26; // entries. The last write waits for the next page, which may have more of its entries.
+const SEARCHED_MAX = 200; // entries, among which a key's newest change is looked for
 const GAPS_SHOWN_MAX = 3;
 const UNFOLDED_LENGTH_MAX = 500; // characters of JSON
 const TYPING_PAUSE_MS = 300;
@@ -26,10 +27,13 @@ const EVENTS = {
   unknown: "previous value unknown",
 };
 const TOLD_EVENTS = ["override", "extend", "permanent"]; // a story about a flag includes these
+const UNDOABLE_EVENTS = ["set", "override", "extend", "permanent", "promote"];
 const FIELDS = { "audit-key": "key", "audit-author": "author", "audit-days": "days" };
 
 export class AuditView {
-  constructor(redraw) {
+  /** `undo` and `redraw` are as for `HistoryView`. */
+  constructor(undo, redraw) {
+    this.undo = undo;
     this.redraw = redraw;
     this.requestId = 0; // a counter, to ignore responses to earlier queries
     this.loadedAt = -Infinity;
@@ -47,6 +51,7 @@ export class AuditView {
     const shown = page.view === "history" || (page.view === "keys" && route.key !== "");
     byId("audit").hidden = !shown;
     if (!shown) this.queryKey = undefined;
+    lockUndoButtons(byId("audit-entries").children, page);
     if (!shown || !page.live) return;
     byId("audit-filters").hidden = page.view !== "history";
     byId("audit-heading").classList.toggle("unseen", page.view === "history");
@@ -88,9 +93,13 @@ export class AuditView {
       return setText("audit-note", sentence(`cannot load the history: ${found.message}`));
     }
     this.incomplete = incomplete;
-    const rows = writes.map((entries, at) => row(entries, stories[at], page.now()));
-    if (cursor === null) refresh(byId("audit-entries"), rows);
-    else byId("audit-entries").append(...rows);
+    const rows = writes.map((entries, at) => this.row(entries, stories[at], page.now()));
+    lockUndoButtons(rows, page);
+    if (cursor === null) this.showFirstPage(rows);
+    else {
+      this.displaced?.remove(); // it belongs to a later page
+      byId("audit-entries").append(...rows);
+    }
     this.next = found.next;
     if (found.next === null && byId("audit-more") === document.activeElement) rows[0]?.querySelector("a")?.focus();
     byId("audit-more").hidden = found.next === null;
@@ -101,13 +110,58 @@ export class AuditView {
     setText("audit-note", gaps === "" ? none : `Changes may be missing: ${gaps}.`);
     this.redraw();
   }
+
+  /** The row that has the keyboard focus stays, even if newer changes have pushed it off the page. */
+  showFirstPage(rows) {
+    const focused = document.activeElement?.closest("#audit-entries > li");
+    const at = rows.findIndex((row) => row.dataset.write === focused?.dataset.write);
+    const shown = [...rows];
+    this.displaced = undefined;
+    if (at >= 0) shown[at] = focused;
+    else if (focused) {
+      this.displaced = focused;
+      shown.push(focused);
+    }
+    refresh(byId("audit-entries"), shown);
+  }
+
+  row(entries, story, now) {
+    const what = element("div", {}, ...describe(entries, story));
+    const row = element("li", { "data-write": writeIdOf(entries[0]) }, time(entries[0].time, now), what);
+    if (!isUndoable(entries)) return row;
+    const change = undoTargetOf(entries);
+    row.append(undoButton(change, now, () => this.undo(change, describe(entries, story, true))));
+    return row;
+  }
 }
+
+/** Return the newest change of a key and the `lines` that describe it, or null. Throws like `fetchBody`. */
+export async function newestChangeOf(path, isRollingOut) {
+  const query = new URLSearchParams({ path, limit: SEARCHED_MAX });
+  const found = JSON.parse(await fetchBody(`v1/audit?${query}`));
+  const writes = byWrite(found.entries);
+  const isRunningStage = (write) => isRollingOut && write === writes[0] && write.some(({ event }) => event === "stage");
+  const entries = writes.find((write) => isUndoable(write) || isRunningStage(write));
+  if (entries === undefined) return null;
+  const [story] = await storiesOf([entries.map(changeOf)]);
+  return { change: undoTargetOf(entries), lines: describe(entries, story, true) };
+}
+
+const isUndoable = (entries) => entries.some(({ event }) => UNDOABLE_EVENTS.includes(event));
+
+function undoTargetOf(entries) {
+  const { tag, time, host } = entries[0];
+  const changed = entries.filter(({ event }) => event !== "unchanged");
+  return { tag, time, host, paths: changed.map(({ key }) => key) };
+}
+
+const writeIdOf = ({ id, tag, time, host }) => (tag === "" ? id : `${tag} ${time} ${host}`);
 
 /** Group entries by the write that made them. Each change of a token is a write of its own. */
 function byWrite(entries) {
   const writes = new Map();
   for (const entry of entries) {
-    const id = entry.tag === "" ? entry.id : `${entry.tag} ${entry.time} ${entry.host}`;
+    const id = writeIdOf(entry);
     if (!writes.has(id)) writes.set(id, []);
     writes.get(id).push(entry);
   }
@@ -116,17 +170,17 @@ function byWrite(entries) {
 
 const changeOf = ({ key, old_text: old, new_text: next, event, ttl }) => ({ key, old, new: next, event, ttl });
 
-function row(entries, story, now) {
+/** The lines of a write. In a key's own view they omit its name, unless `namesKey` is set. */
+function describe(entries, story, namesKey = false) {
   const { author, host, message } = entries[0];
   const others = story.others.map((at) => entries[at]).reverse(); // by key
-  const lines = story.lines.map((line) => storyLine(line, line.path !== route.key));
+  const lines = story.lines.map((line) => storyLine(line, namesKey || line.path !== route.key));
   const detailed = entries.filter((entry) => others.includes(entry) || !TOLD_EVENTS.includes(entry.event));
   const details = new Set(detailed.map(detailOf));
   const who = author === "" ? [] : [element("a", { href: linkTo({ view: "history", author }), text: author }), " "];
   const rest = [`at ${host}`, ...details, message].filter(Boolean).join(" · ");
   const about = element("p", { class: "muted small" }, ...who, rest);
-  const what = element("div", {}, ...lines, ...others.map(foldedLine), about);
-  return element("li", {}, time(entries[0].time, now), what);
+  return [...lines, ...others.map((entry) => foldedLine(entry, namesKey)), about];
 }
 
 function detailOf({ event, hosts_count: hosts }) {
@@ -134,14 +188,16 @@ function detailOf({ event, hosts_count: hosts }) {
 }
 
 /** A large write is logged as one long entry, which would bury the other rows. */
-function foldedLine(entry) {
+function foldedLine(entry, namesKey) {
   const { key, old_text: old = "", new_text: next = "" } = entry;
-  if (old.length + next.length <= UNFOLDED_LENGTH_MAX) return entryLine(entry);
+  const line = entryLine(entry, namesKey);
+  if (old.length + next.length <= UNFOLDED_LENGTH_MAX) return line;
   const what = key === "." ? "the whole value" : key.slice(1);
-  return element("details", {}, element("summary", { text: `A large change of ${what}` }), entryLine(entry));
+  return element("details", {}, element("summary", { text: `A large change of ${what}` }), line);
 }
 
-function entryLine({ key, old_text: old, new_text: next, event }) {
-  if (event !== "action") return changeLine({ path: key, old, new: next }, key !== (route.key || "."));
+function entryLine({ key, old_text: old, new_text: next, event }, namesKey) {
+  const isNamed = namesKey || key !== (route.key || ".");
+  if (event !== "action") return changeLine({ path: key, old, new: next }, isNamed);
   return element("p", { text: `${key} ${next === undefined ? "revoked" : "created"}`, title: next ?? old });
 }

@@ -1,15 +1,17 @@
 // The latest changes: each with its author, reason and replication time, and recent events.
 
-import { button, byId, element, enable, keyLink, refresh, setText } from "./dom.js";
+import { button, byId, element, enable, keyLink, refresh, setIfChanged, setText } from "./dom.js";
 import { storiesOf, storyLine, untold } from "./narration.js";
-import { mayUndo } from "./session.js";
+import { whyNoUndo } from "./session.js";
 import { clock, duration } from "./words.js";
 
 const ROWS_MAX = 5;
 
+const pathsOfButton = new WeakMap(); // the paths that each Undo button would revert
+
 export class HistoryView {
   /**
-   * `undo(state, lines)` is called when the user wants to undo a change, with elements that describe it.
+   * `undo(change, lines)` is called when the user wants to undo a change, with elements that describe it.
    * `redraw()` is called when there is more to show.
    */
   constructor(undo, redraw) {
@@ -27,16 +29,14 @@ export class HistoryView {
       const now = page.now();
       const rows = states.filter((state) => state.generation > 0).slice(0, ROWS_MAX);
       const items = rows.map((state) => this.row(state, now));
+      lockUndoButtons(items, page); // first, so that unchanged rows equal those that are shown
       refresh(byId("history"), items);
       if (rows.length === 0) byId("history").append(element("li", { class: "muted", text: "No changes yet." }));
       byId("events").replaceChildren(...events.map((event) => eventRow(event, now)));
       setText("events-host", page.hosts?.name ?? "this host");
       if (page.state?.has_keys) this.loadStories(rows);
     }
-    for (const state of page.history.states) {
-      const undo = byId("history").querySelector(`[data-tag="${CSS.escape(state.tag)}"] > button`);
-      if (undo !== null) enable(undo, page.writable && mayUndo(page.access, state));
-    }
+    lockUndoButtons(byId("history").children, page);
   }
 
   /** Get the words for the states that have none yet, one request at a time. Until then, they are shown as JSON. */
@@ -51,12 +51,35 @@ export class HistoryView {
   }
 
   row(state, now) {
-    const label = `Undo the change of ${clock(state.time, now)}`;
+    const change = { tag: state.tag, time: state.time, paths: state.differences.map(({ path }) => path) };
     const describe = () => [...changes(state, this.stories.get(state.tag)), about(state)];
-    const undo = button("Undo", () => this.undo(state, describe()), { "aria-label": label });
+    const undo = undoButton(change, now, () => this.undo(change, describe()));
     const what = element("div", {}, ...describe());
     return element("li", { "data-tag": state.tag }, time(state.time, now), what, undo);
   }
+}
+
+/** The Undo button of a row. */
+export function undoButton({ time: at, paths }, now, press) {
+  const node = button("Undo", press, { "aria-label": `Undo the change of ${clock(at, now)}` });
+  pathsOfButton.set(node, paths);
+  return node;
+}
+
+/** Enable the Undo button of each row, or disable it with the reason as its title. */
+export function lockUndoButtons(rows, page) {
+  for (const row of rows) {
+    const undo = row.querySelector(":scope > button");
+    if (undo === null) continue;
+    const why = whyNoUndo(page.access, pathsOfButton.get(undo)) || whyUnavailable(page);
+    enable(undo, why === "");
+    setIfChanged(undo, "title", why || undefined);
+  }
+}
+
+function whyUnavailable({ live, writable }) {
+  if (writable) return "";
+  return live ? "This node is not accepting writes" : "The page is not connected";
 }
 
 /** A difference as `storiesOf` takes it. One with a note or an author of its own keeps its line, which shows them. */

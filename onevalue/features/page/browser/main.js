@@ -1,6 +1,6 @@
 // The page's entry point: one event stream, the latest event of each kind, and views that render once per frame.
 
-import { AuditView } from "./audit.js";
+import { AuditView, newestChangeOf } from "./audit.js";
 import { Board } from "./board.js";
 import { Change } from "./change.js";
 import { ConflictsView } from "./conflicts.js";
@@ -10,7 +10,7 @@ import { HostsView } from "./hosts.js";
 import { token } from "./requests.js";
 import { RolloutView } from "./rollout.js";
 import { followRoute, route } from "./route.js";
-import { Session, mayUndo } from "./session.js";
+import { Session, whyNoUndo } from "./session.js";
 import { StaleView } from "./stale.js";
 import { SILENCE_MAX_MS, Stream } from "./stream.js";
 import { TemporaryView } from "./temporary.js";
@@ -80,7 +80,13 @@ const ifWritable =
   };
 const edit = ifWritable(() => writing.edit());
 const undo = ifWritable((state) => writing.undo(state));
-const undoListed = ifWritable((state, lines) => mayUndo(page.access, state) && writing.undo(state, lines));
+const undoListed = ifWritable((listed, lines) => {
+  if (whyNoUndo(page.access, listed.paths) === "") writing.undo(listed, lines);
+});
+const undoNewest = ifWritable(() => {
+  if (route.key === "") return writing.undo();
+  return writing.undoOnceFound(newestChangeOf(route.key, page.state.rollout !== undefined));
+});
 const onWritten = (path, written) => board.onWritten(path, written);
 const change = new Change(page, onWritten, () => board.overrides);
 const changeKey = ifWritable((request) => change.open(request));
@@ -95,7 +101,7 @@ const views = [
   new RolloutView(ifWritable(() => writing.rollBack())),
   board,
   new ValueView(),
-  new AuditView(draw),
+  new AuditView(undoListed, draw),
   new HostsView(),
   new HistoryView(undoListed, draw),
   writing,
@@ -205,7 +211,7 @@ document.addEventListener("keydown", (event) => {
   const typing = event.target.closest("input, select, textarea, dialog");
   const hasModifier = event.ctrlKey || event.metaKey || event.altKey;
   if (typing || hasModifier || event.repeat) return;
-  const press = { e: edit, u: () => undo(), "/": () => byId("search").focus() }[event.key];
+  const press = { e: edit, u: undoNewest, "/": () => byId("search").focus() }[event.key];
   if (press === undefined) return;
   event.preventDefault();
   press();

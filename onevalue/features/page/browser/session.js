@@ -3,7 +3,8 @@
 import { byId, setText } from "./dom.js";
 import { token } from "./requests.js";
 
-const startsWith = (names, prefix) => prefix.every((name, at) => names[at] === name);
+/** Whether the key with these `names` is the key `prefix`, or is below it. */
+export const startsWith = (names, prefix) => prefix.every((name, at) => names[at] === name);
 
 /** Whether a key is in one of the scopes of a scoped token. */
 export const inScope = ({ scope }, names) =>
@@ -14,15 +15,16 @@ export const touchesScope = (access, names) =>
   inScope(access, names) || (access.scope?.write.some((path) => startsWith(path, names)) ?? false);
 
 /** The names in a path such as `.shop."nav.bar"`. */
-function namesOf(path) {
+export function namesOf(path) {
   const parts = path.matchAll(/\.(?:("(?:[^"\\]|\\.)*")|([^.[]+))/g);
   return [...parts].map(([, quoted, plain]) => plain ?? JSON.parse(quoted));
 }
 
-/** Whether the client may undo a change. It may not if one of the changed keys is outside its token's scopes. */
-export function mayUndo(access, { differences }) {
-  if (access.scope === undefined) return access.write;
-  return access.write && differences.every(({ path }) => touchesScope(access, namesOf(path)));
+/** Why the client may not undo a change of these paths; "" if it may. The dialog checks the exact keys. */
+export function whyNoUndo(access, paths) {
+  if (!access.write || access.scope === undefined) return whyLocked(access, []);
+  const outside = paths.map(namesOf).find((names) => !touchesScope(access, names));
+  return outside === undefined ? "" : whyLocked(access, outside);
 }
 
 /** Why the client may not change a key at once; "" if it may. */

@@ -8,7 +8,8 @@ import { indented, member, merged, next, parsed, plain, syntaxErrorOf, withFloat
 import { Refusal, fetchBody } from "./requests.js";
 import { AUTHOR, forDevice } from "./storage.js";
 import { endedBy, timerChange } from "./temporary.js";
-import { clock, duration } from "./words.js";
+import { changedKeys, foldDiff, otherKeysWarning, scopeProblem, unknownStateAdvice } from "./undoing.js";
+import { clock, duration, sentence } from "./words.js";
 
 const CONFIRM_DELAY_MS = 800; // so that a double click cannot skip the review
 const ENDS = "A rollout is in progress. This write ends it, and applies to all hosts.";
@@ -70,12 +71,25 @@ export class Writing {
     this.review();
   }
 
-  /** Open the dialog to undo a state, by default the newest change. `lines` describe that change in words. */
-  async undo(state, lines = []) {
-    this.open("Undo this change?", state?.tag ?? "");
+  /** Open the dialog to undo a change, by default the newest. It has a `tag`, and `lines` describe its `paths`. */
+  async undo(change = {}, lines = []) {
+    this.open("Undo this change?", change.tag ?? "");
+    this.undone = change;
     byId("undone").replaceChildren(...lines);
     this.enter("review");
     await this.propose();
+  }
+
+  /** Open the dialog at once, and undo the change that the promise `search` finds. */
+  async undoOnceFound(search) {
+    this.open("Undo this change?", "");
+    this.enter("review");
+    const { opened } = this;
+    const found = await search.catch((error) => error);
+    if (opened !== this.opened || !this.dialog.open) return;
+    if (found instanceof Error) setText("writing-problem", sentence(`cannot load the history: ${found.message}`));
+    else if (found === null) setText("writing-news", "This key has no recent change to undo.");
+    else await this.undo(found.change, found.lines);
   }
 
   async rollBack() {
@@ -88,6 +102,8 @@ export class Writing {
   open(heading, undoes) {
     this.opened += 1;
     this.undoes = undoes; // the tag; null: the text is edited
+    this.undone = undefined; // the change that `undo` was called with
+    this.locked = ""; // why the token may not write what is shown
     this.base = null; // the state that is compared: {tag, text}
     this.wanted = null; // the JSON to write
     this.busy = false;
@@ -104,9 +120,10 @@ export class Writing {
     byId("diff").replaceChildren();
     byId("candidates").replaceChildren();
     byId("undone").replaceChildren();
-    for (const id of ["writing-news", "writing-fault", "writing-problem", "as-text"]) setText(id, "");
+    foldDiff(false);
+    for (const id of ["writing-news", "writing-fault", "writing-problem", "undo-note", "as-text"]) setText(id, "");
     setText("writing-heading", heading);
-    this.dialog.showModal();
+    if (!this.dialog.open) this.dialog.showModal();
   }
 
   /** Load the newest state as the base. Returns false on failure, or if the dialog has been reopened since. */
@@ -130,9 +147,14 @@ export class Writing {
     } catch (error) {
       if (opened !== this.opened) return null;
       if (error instanceof Refusal && error.response.candidates) await this.offer(error);
+      else if (error.status === 404 && this.undone?.tag) this.explainUnknownState();
       else setText("writing-problem", `${error.message[0].toUpperCase()}${error.message.slice(1)}.`);
       return null;
     }
+  }
+
+  explainUnknownState() {
+    setText("writing-news", unknownStateAdvice(this.undone.host, this.page.hosts.name));
   }
 
   async propose() {
@@ -222,7 +244,20 @@ export class Writing {
     if (this.forS !== undefined) timers.push(`This change will expire in ${duration(this.forS)}.\n`);
     this.same = !shown.some((line) => line.matches("del, ins")) && this.timers === undefined;
     byId("diff").replaceChildren(...(this.same ? ["Nothing would change."] : [...timers, ...shown]));
+    if (this.undone !== undefined) this.checkUndo(timers.length > 0);
     this.delayConfirm();
+  }
+
+  /** Say if an undo is outside the token's scope, or reverts more than its words describe. */
+  checkUndo(changesTimers) {
+    const { access, state } = this.page;
+    const { paths } = this.undone;
+    const keys = [...changedKeys(this.base.text, this.wanted), ...(this.timers ?? []).map(({ names }) => names)];
+    const warning = paths === undefined ? "" : otherKeysWarning(keys, paths);
+    this.locked = scopeProblem(access, keys, this.rollsBack);
+    setText("undo-note", this.locked || warning);
+    const wordsSuffice = paths !== undefined && warning === "" && !changesTimers && !this.same && !this.rollsBack;
+    foldDiff(wordsSuffice && state.has_keys);
   }
 
   /** Disable the button briefly, so that the user can see what it now does. */
@@ -239,7 +274,7 @@ export class Writing {
   /** The button works only when it does what it says. */
   ready() {
     const { base, busy, delayed, page, same, step, wanted } = this;
-    const isReviewed = wanted !== null && !delayed && !same;
+    const isReviewed = wanted !== null && !delayed && !same && this.locked === "";
     const fits = step === "edit" ? syntaxErrorOf(this.text.value) === "" : isReviewed;
     enable(this.submitButton, base !== null && !busy && page.live && fits);
     const rollout = step === "review" && !this.rollsBack ? page.state.rollout : undefined;
@@ -354,7 +389,8 @@ export class Writing {
     this.text.value = this.source = text;
     this.undoes = this.wanted = null;
     this.rollsBack = false;
-    this.timers = this.byNode = undefined;
+    this.timers = this.byNode = this.undone = undefined;
+    foldDiff(false);
     byId("candidates").replaceChildren();
     setText("writing-heading", "Change the value");
     setText("writing-news", "");
@@ -395,6 +431,9 @@ export class Writing {
       this.wanted = null;
       byId("diff").replaceChildren();
       this.offer(error);
+    } else if (status === 404 && this.undone?.tag) {
+      this.wanted = null;
+      this.explainUnknownState();
     } else if (status === 412) {
       setText("writing-problem", "Not saved: the value changed in the meantime."); // the stream delivers that change
     } else {

@@ -1,0 +1,91 @@
+"""Undoing a change from the page's history, and with the shortcut."""
+
+from selenium.webdriver.common.keys import Keys
+
+from tests.support.browser import Browser
+from tests.support.harness import Node, Sandbox
+from tests.support.page_actions import NEEDS_BROWSER, SMALL_TARGETS, patch, shop, value_of, violations
+from tests.support.secured_processes import ADMIN, AS_ADMIN, issue, secured
+from tests.support.switchboard import SHOP, Switchboard
+from tests.support.waiting import ensure_deferred
+
+pytestmark = NEEDS_BROWSER
+
+NEWEST_UNDO = "#audit-entries li:first-child > button"
+
+
+async def patch_as_admin(node: Node, body: object) -> None:
+    assert (await node.call("PATCH", "/v1/value", json=body, headers=AS_ADMIN)).status == 200
+
+
+@ensure_deferred
+async def test_the_history_undoes_one_write_of_another_host(sandbox: Sandbox, browser: Browser) -> None:
+    writer, viewer = await shop(sandbox, hosts=2)
+    page = Switchboard(browser)
+    await patch(writer, {"shop": {"checkout": False, "theme": "summer"}})
+    browser.open(f"{viewer.url}/?key=.shop.checkout", 390, touch=True)
+    await page.shows("#history", "summer")  # the viewer has this state before the next one arrives
+    await patch(writer, {"shop": {"rps": 900}})
+    await page.shows("#history", "800 → 900")
+    await page.click(NEWEST_UNDO)
+    await page.shows("#undone", "shop.checkout: turned off")
+    await page.shows("#undo-note", "also reverts shop.theme,")
+    await page.click("#writing-go")
+    await page.shows("#audit-entries li", "Turned on", within_s=10)
+    assert await value_of(viewer) == {**SHOP, "shop": {**SHOP["shop"], "rps": 900}}
+    assert (browser.script(SMALL_TARGETS), browser.overflow()) == ([], 0)
+    assert browser.console_errors() == []
+
+
+@ensure_deferred
+async def test_a_row_keeps_the_focus_and_explains_that_it_is_too_old(sandbox: Sandbox, browser: Browser) -> None:
+    [node] = await shop(sandbox, options=["--history-max", "10"])
+    page = Switchboard(browser)
+    await patch(node, {"shop": {"checkout": False}})
+    browser.open(f"{node.url}/?view=history")
+    await page.shows(NEWEST_UNDO)
+    browser.script("document.querySelector(arguments[0]).focus()", NEWEST_UNDO)
+    for number in range(30):  # more than a page
+        await patch(node, {"pay": {"retries": 10 + number}})
+    await page.shows("#audit-entries li", "38 → 39", within_s=10)
+    browser.press(Keys.ENTER)
+    await page.shows("#undone", "shop.checkout: turned off")
+    await page.shows("#writing-news", "too old to undo")
+    await page.shows("#writing-news", "set the key back yourself")
+    assert page.is_locked("#writing-go")
+
+
+@ensure_deferred
+async def test_a_scoped_token_is_offered_only_its_own_changes(sandbox: Sandbox, browser: Browser) -> None:
+    node = await secured(sandbox, f"write {ADMIN} ann\n")
+    page = Switchboard(browser)
+    scoped = await issue(node, "storefront", write=[".shop"])
+    await patch_as_admin(node, {"shop": {"checkout": False}})
+    await patch_as_admin(node, {"pay": {"refunds": False}})
+    browser.open(f"{node.url}/?view=history")
+    await page.click("#sign-in")
+    await page.sign_in(scoped)
+    await page.shows("#user", "storefront")
+    for undo in (NEWEST_UNDO, "#history li:first-child > button"):
+        await page.shows(f'{undo}[aria-disabled][title="Outside your token\'s scope"]')
+    assert violations(browser) == []
+
+    await page.click("[data-view=keys]")
+    browser.press("u")
+    await page.shows("#undo-note", "You cannot undo this change of pay.refunds. Outside your token's scope.")
+    await page.until("performance.now() > arguments[0] + 1000", browser.script("return performance.now()"))
+    assert page.is_locked("#writing-go")  # also after the delay that guards against a double click
+    browser.press(Keys.ESCAPE)
+
+    await page.click("#history a[href$='shop.checkout']")
+    browser.press("u")
+    await page.shows("#undone", "shop.checkout: turned off")
+    await page.shows("#diff-toggle")
+    assert not browser.shown("diff")
+    assert violations(browser) == []
+    await page.click("#diff-toggle")
+    await page.shows("#diff", '"checkout": true')
+    await page.click("#writing-go")
+    await page.lacks("#writing")
+    assert await value_of(node) == {**SHOP, "pay": {**SHOP["pay"], "refunds": False}}
+    assert browser.console_errors() == []
