@@ -20,11 +20,11 @@ async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> N
     await browser.wait_for_text("value", "level")
     assert not browser.shown("temporary")
     await node.call("PATCH", "/v1/value?for=3600&author=ann", json={"debug": True, "log": {"level": 2}})
-    await browser.wait_for_text("temporary", "debug reverts to false at")
+    await browser.wait_for_text("temporary", "debug reverts to false ")
     listed = browser.text("temporary")
     assert re.search(r"(1:00:00|59:\d\d) left", listed), listed
     assert "(set by ann)." in listed, listed
-    assert "log.level reverts to 1 at" in listed, listed
+    assert re.search(r"log\.level reverts to 1 (at|on \d+ \w+,) \d\d:\d\d", listed), listed  # tomorrow, after 23:00
     assert violations(browser) == []
     await node.call("PATCH", "/v1/value", json={"debug": True, "log": {"level": 2}})  # makes both permanent
     await browser.wait_for_text("by", "n1")
@@ -32,7 +32,7 @@ async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> N
     await browser.wait_for_text("diff", "The override of debug will expire in 60 min.")
     await write(browser)
     await browser.wait_for_text("by", "undo of")
-    await browser.wait_for_text("temporary", "debug reverts to false at")
+    await browser.wait_for_text("temporary", "debug reverts to false ")
     enter_value(browser, '{"debug": false, "log": {"level": 2}}')
     await browser.wait_for_text("diff", "The override of debug will end.")
     assert "log.level" not in browser.text("diff")

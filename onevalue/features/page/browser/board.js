@@ -9,7 +9,7 @@ import { totalsOf } from "./programs.js";
 import { fetchBody } from "./requests.js";
 import { linkTo, navigate, overlap, route } from "./route.js";
 import { Row } from "./row.js";
-import { inScope, touchesScope, whyLocked } from "./session.js";
+import { inScope, touchesScope, whyLocked, whyUnavailable } from "./session.js";
 import { counted, quoted, sentence } from "./words.js";
 
 const RETRY_MS = 2000;
@@ -286,11 +286,6 @@ export class Board {
 }
 
 /** Why no key can be changed at the moment; "" if the node accepts writes. */
-function whyUnavailable({ live, writable }) {
-  if (writable) return "";
-  return live ? "This node is not accepting writes" : "The page is not connected";
-}
-
 function groupLink(path) {
   return path === "." ? "Top level" : element("a", { href: linkTo({ key: path }), text: path.slice(1) });
 }

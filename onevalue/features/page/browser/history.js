@@ -2,7 +2,7 @@
 
 import { button, byId, element, enable, keyLink, refresh, setIfChanged, setText } from "./dom.js";
 import { storiesOf, storyLine, untold } from "./narration.js";
-import { whyNoUndo } from "./session.js";
+import { whyNoUndo, whyUnavailable } from "./session.js";
 import { clock, duration } from "./words.js";
 
 const ROWS_MAX = 5;
@@ -75,11 +75,6 @@ export function lockUndoButtons(rows, page) {
     enable(undo, why === "");
     setIfChanged(undo, "title", why || undefined);
   }
-}
-
-function whyUnavailable({ live, writable }) {
-  if (writable) return "";
-  return live ? "This node is not accepting writes" : "The page is not connected";
 }
 
 /** A difference as `storiesOf` takes it. One with a note or an author of its own keeps its line, which shows them. */

@@ -27,6 +27,12 @@ export function whyNoUndo(access, paths) {
   return outside === undefined ? "" : whyLocked(access, outside);
 }
 
+/** Why no client can write through this page now; "" if it can. */
+export function whyUnavailable({ live, writable }) {
+  if (writable) return "";
+  return live ? "This node is not accepting writes" : "The page is not connected";
+}
+
 /** Why the client may not change a key at once; "" if it may. */
 export function whyLocked(access, names) {
   if (!access.write) return access.signed_in ? "Your token is read-only" : "Sign in to change this";
