@@ -267,7 +267,8 @@ class LiveFeed:
 
     async def _ask(self) -> None:
         await self._context.poller.ask()
-        if not self._context.program_count.total().is_settled:
+        may_be_outdated = self._polled.is_busy(self._context.now) and not self._is_conclusive()
+        if may_be_outdated or not self._context.program_count.total().is_settled:
             self._touch(self._hosts)
             await self._context.poller.settle(RESPONSE_TIME_MAX_S, programs=True)
         if self._polled.is_busy(self._context.now) and self._is_conclusive():

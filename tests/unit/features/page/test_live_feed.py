@@ -380,6 +380,12 @@ class InSyncTests(LiveTestCase):
         assert {hosts["have"] for hosts in found} == {3}
         assert found[-1]["generation"] > found[0]["generation"]
 
+    def test_a_poll_that_a_write_has_outdated_is_repeated_at_once(self) -> None:
+        self.busy_page()
+        self.asked.clear()
+        self.keep_writing(ASK_PAUSE_S + PAUSE_S, responding=["n2"])
+        assert len(self.asked) > 2
+
     def test_a_host_that_stops_responding_is_shown_despite_a_steady_writer(self) -> None:
         wire = self.busy_page()
         self.keep_writing(REPORT_AGE_MAX_S + PAUSE_S, responding=["n2"])
