@@ -105,7 +105,7 @@ lock: $(VENV)/installed-release ## update the versions and hashes that the Debia
 release: $(VENV)/installed-release ## build the files of a release in build/release; needs Debian 12
 	$(BIN)/python tools/build_release.py
 
-release-check: $(VENV)/installed-release ## the gate before a release: all that CI omits; needs root, and about an hour
+release-check: $(VENV)/installed-release ## the gate before a release: all that CI omits; needs root, and about half an hour
 	$(BIN)/python tools/build_release.py --twice
 	CI=true $(MAKE) package packages conformance test-extended
 

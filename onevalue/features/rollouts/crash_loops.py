@@ -71,8 +71,10 @@ class _Rollback(NamedTuple):
         # A stage crashes a program, but another team's write reaches it just before it exits, and gets the blame.
         if not self.began_s <= loop.write.time_s <= self.ended_s:
             return False
+        # A supervisor that has given up causes no more exits either, so a replacement must be running.
+        is_running = any(loop.write.time_s < run.began_s and now < run.ended_s for run in runs)
         later_exits = sum(self.ended_s < run.began_s and run.ended_s <= now for run in runs)
-        return later_exits <= RESTARTS_PER_PROGRAM
+        return is_running and later_exits <= RESTARTS_PER_PROGRAM
 
 
 class CrashLoops:

@@ -279,6 +279,11 @@ class PlainWriteTests(ProgramsTestCase):
         self.crash(program, 5)
         assert self.problems() == [f"program api on n1 has restarted 9 times since write {tag}"]
 
+    def test_it_is_named_if_the_program_stays_down_after_the_rollback(self):
+        tag, program = self.write_during_a_crashing_rollout()
+        program.end()
+        assert self.problems() == [f"program api on n1 has restarted 5 times since write {tag}"]
+
     def test_a_program_that_had_only_just_started_is_reported(self):
         program = self.start()
         tag = self.write(release="bad")
