@@ -10,7 +10,7 @@ from typing import NamedTuple
 from onevalue.client.nodes import Nodes, variable
 from onevalue.common.errors import UnreachableError
 from onevalue.common.stream_ids import addressed_id
-from onevalue.health.progress import INTERVAL_S, Progress
+from onevalue.programs.progress import INTERVAL_S, Progress
 
 TICK_S = 1.0
 

@@ -11,7 +11,7 @@ from typing import Any
 from onevalue.cli.exec_errors import why_failed, why_not_started
 from onevalue.client.responses import Reading
 from onevalue.common.escaping import escape_controls
-from onevalue.health.progress import Progress
+from onevalue.programs.progress import Progress
 
 STOP_TIME_MAX_S = 10  # grace period between SIGTERM and SIGKILL
 GROUP_POLL_INTERVAL_S = 0.05  # interval between checks for whether all processes of a run have exited

@@ -39,7 +39,7 @@ from onevalue.client.subscription import Disconnected, Received, Subscription
 from onevalue.common.errors import UnreachableError
 from onevalue.common.stream_ids import member_of
 from onevalue.common.types import Rng
-from onevalue.health.progress import STUCK_AFTER_S, Progress
+from onevalue.programs.progress import STUCK_AFTER_S, Progress
 from onevalue.store.state import State
 from onevalue.store.transition import Transition
 

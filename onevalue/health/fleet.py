@@ -15,7 +15,7 @@ from onevalue.common.signals import Signal
 from onevalue.common.types import Generation
 from onevalue.health.hosts import Absences, Hosts, is_ours
 from onevalue.health.node_status import HostStatus
-from onevalue.store.reports import Report, fails_on
+from onevalue.programs.reports import Report, fails_on
 from onevalue.store.state import generation_of
 from onevalue.store.store import Change, Store
 

@@ -6,8 +6,8 @@ from typing import Final, NamedTuple
 from onevalue.common.problems import Problem
 from onevalue.health.checks import coarse_duration
 from onevalue.health.node_status import SharedLosses
-from onevalue.health.streams import REMEMBERED_S, Ending, Stream
-from onevalue.health.tally import Tally
+from onevalue.programs.streams import REMEMBERED_S, Ending, Stream
+from onevalue.programs.tally import Tally
 
 ALARM_AFTER_S: Final = 30.0
 """How long a missing program may lack a write. That gives it time to notice a silent member, and to find another."""

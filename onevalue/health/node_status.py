@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from onevalue.common.escaping import escape_controls
 from onevalue.document.values import Value, canonical
-from onevalue.health.tally import Tally
-from onevalue.store.reports import Report, report_from_json
+from onevalue.programs.reports import Report, report_from_json
+from onevalue.programs.tally import Tally
 from onevalue.store.state import State, shortened
 
 PROBLEM_QUERY_NAME = "onevalue-trouble"

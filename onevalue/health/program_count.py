@@ -20,11 +20,11 @@ from onevalue.health.fleet import Fleet, LastResponse
 from onevalue.health.hosts import Hosts, is_ours
 from onevalue.health.missing_programs import Missing, losses_of, problems_of, reported_problems, tally_of
 from onevalue.health.node_status import SharedLosses, SharedTable
-from onevalue.health.programs import Programs
-from onevalue.health.stream_changes import ChangeLog, Changes
-from onevalue.health.stream_copies import Copies, Copy
-from onevalue.health.streams import REMEMBERED_S, Ending, Stream
-from onevalue.health.tally import Tally
+from onevalue.programs.registry import Programs
+from onevalue.programs.stream_changes import ChangeLog, Changes
+from onevalue.programs.stream_copies import Copies, Copy
+from onevalue.programs.streams import REMEMBERED_S, Ending, Stream
+from onevalue.programs.tally import Tally
 from onevalue.store.store import Store
 
 if TYPE_CHECKING:

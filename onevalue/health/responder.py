@@ -6,14 +6,14 @@ from dataclasses import dataclass
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import EVENT_NAME
 from onevalue.common.membership import IMembership
-from onevalue.health.applied import Applied
 from onevalue.health.fleet import FOLLOWING_S
 from onevalue.health.node_status import PROBLEM_QUERY_NAME, encode_host_status
 from onevalue.health.program_count import ProgramCount
 from onevalue.health.report import HealthReport
+from onevalue.programs.applied import Applied
+from onevalue.programs.reports import fails_on
 from onevalue.replication.core import Replicator
 from onevalue.store.journal.journal import Journal
-from onevalue.store.reports import fails_on
 from onevalue.store.state import generation_of
 from onevalue.store.store import Change, Store
 

@@ -9,12 +9,12 @@ from onevalue import __version__
 from onevalue.common.membership import IMembership
 from onevalue.common.metrics import LagFigures
 from onevalue.document.values import VALUE_SIZE_DEFAULT
-from onevalue.health.applied import Applied
 from onevalue.health.fleet import Fleet
 from onevalue.health.poller import FleetPoller
 from onevalue.health.program_count import ProgramCount
-from onevalue.health.programs import Programs
 from onevalue.health.report import HealthReport
+from onevalue.programs.applied import Applied
+from onevalue.programs.registry import Programs
 from onevalue.replication import Replicator
 from onevalue.replication.signing import Signer
 from onevalue.store.countdown import Countdown

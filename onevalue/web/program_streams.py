@@ -11,8 +11,8 @@ from twisted.python.failure import Failure
 from onevalue.common.host_counts import remote_host
 from onevalue.common.silent_hosts import disable_user_timeout, silence_s
 from onevalue.common.stream_ids import addressed_id
-from onevalue.health.programs import Programs
-from onevalue.health.streams import Ending
+from onevalue.programs.registry import Programs
+from onevalue.programs.streams import Ending
 from onevalue.store.state import ORIGIN_LENGTH_MAX
 from onevalue.web.event_stream import BEHIND_TIME_MAX_S, EventStream, named_event
 from onevalue.web.server.request import LimitedRequest

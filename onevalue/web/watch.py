@@ -14,7 +14,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import LoopingCall
 
 from onevalue.common.scheduler import FanOut, cancel
-from onevalue.health.programs import Programs
+from onevalue.programs.registry import Programs
 from onevalue.store.state import State, generation_of
 from onevalue.store.store import Store
 from onevalue.web.counters import Traffic

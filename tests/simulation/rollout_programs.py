@@ -17,10 +17,10 @@ from onevalue.common.types import Generation
 from onevalue.features.rollouts.evidence import Question, decode_evidence, encode_evidence
 from onevalue.features.rollouts.judge import Judge
 from onevalue.features.rollouts.plan import Finish, MemberResponses, RollBack, plan
-from onevalue.features.rollouts.probes import TICK_S
 from onevalue.health.node_status import HostStatus
-from onevalue.health.programs import Programs
-from onevalue.health.streams import Ending
+from onevalue.programs.probes import TICK_S
+from onevalue.programs.registry import Programs
+from onevalue.programs.streams import Ending
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store

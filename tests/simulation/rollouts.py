@@ -30,10 +30,10 @@ from onevalue.features.rollouts.plan import (
 )
 from onevalue.features.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end_rollout, promote
 from onevalue.health.node_status import HostStatus, decode_host_status
+from onevalue.programs.reports import Report
 from onevalue.simulation.cluster import Cluster, Host, SimNode
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.journal.journal import RETRY_MAX_S
-from onevalue.store.reports import Report
 from onevalue.store.stage import ROLLOUT, Stage
 from onevalue.store.state import EPOCH_SIZE, State, generation_of
 from onevalue.store.store import Condition

@@ -6,7 +6,7 @@ from twisted.internet.defer import Deferred
 
 from onevalue.common.members import VERSION_TAG
 from onevalue.health.minority import MinorityGate
-from onevalue.health.streams import Ending
+from onevalue.programs.streams import Ending
 from onevalue.simulation.cluster import Cluster, Settings
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.web.views.programs import serialize_programs

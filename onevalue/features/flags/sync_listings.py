@@ -10,8 +10,8 @@ from functools import partial
 from math import inf
 from typing import Final
 
-from onevalue.health.programs import Programs
-from onevalue.health.streams import Ending
+from onevalue.programs.registry import Programs
+from onevalue.programs.streams import Ending
 
 RENEWAL_TIME_MAX_S: Final = 8.0  # by default, the providers for Python and Node.js pause for about 5 s
 RENEWING_MAX: Final = 32

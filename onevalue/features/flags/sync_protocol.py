@@ -25,8 +25,8 @@ from onevalue.features.flags.grpc_messages import EMPTY_METADATA, parse_request
 from onevalue.features.flags.pacing import Pacer, needs_pacing
 from onevalue.features.flags.sync_documents import Document
 from onevalue.features.flags.sync_listings import RENEWAL_TIME_MAX_S, Listing, Listings
-from onevalue.health.programs import Programs
-from onevalue.health.streams import Ending, Version
+from onevalue.programs.registry import Programs
+from onevalue.programs.streams import Ending, Version
 
 METHODS: Final = ("SyncFlags", "FetchAllFlags")  # those that return flags, and are counted
 

@@ -22,11 +22,11 @@ from onevalue.features.flags.health import FlagHealth
 from onevalue.features.flags.sync_documents import Document, Documents, RecentWrites
 from onevalue.features.flags.sync_protocol import METHODS, READ_TIME_MAX_S, Status, SyncConnection
 from onevalue.health.minority import MinorityGate
-from onevalue.health.programs import REFUSAL_SHOWN_S
-from onevalue.health.streams import Ending
 from onevalue.node.config import NodeConfig
 from onevalue.node.http_endpoint import endpoint_of
 from onevalue.node.world import World
+from onevalue.programs.registry import REFUSAL_SHOWN_S
+from onevalue.programs.streams import Ending
 from onevalue.web.context import Context
 
 TICK_S: Final = 0.25  # the precision of deadlines. Only connections that have one are checked

@@ -1,1 +1,1 @@
-"""Keep the table of streams when its member fails: send it to the other members, and save it to disk."""
+"""Record the receipts of programs, share the table of streams with the other members, and save it to disk."""

@@ -1,11 +1,12 @@
-"""The services that share and save the table of streams, within a node."""
+"""The heartbeat route, and the services that share and save the table of streams."""
 
 from functools import partial
 
 from twisted.application.service import Service
 
+from onevalue.features.receipts import forwarding, sharing
+from onevalue.features.receipts.routes import HeartbeatRoutes
 from onevalue.features.receipts.saving import FILE_NAME, Saving
-from onevalue.features.receipts.sharing import PATH, Sharing
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
@@ -19,19 +20,47 @@ from onevalue.web.router import Level, Route
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
-    calls = MemberCalls(parts.replicator, partial(world.call_member, path=PATH))
-    sharing = Sharing(world.reactor, parts.program_count, calls)
-    services: list[Service] = [sharing]
+    def calls_to(path: str) -> MemberCalls:
+        return MemberCalls(parts.replicator, partial(world.call_member, path=path))
+
+    forwarder = forwarding.Forwarder(world.reactor, calls_to(forwarding.PATH))
+    handlers = HeartbeatRoutes(parts.name, parts.programs, forwarder, parts.access)
+    sharer = sharing.Sharing(world.reactor, parts.program_count, calls_to(sharing.PATH))
+    services: list[Service] = [forwarder, sharer]
     if config.data_dir is not None:
         path = config.data_dir / FILE_NAME
         services.append(Saving(world.reactor, world.wall_clock, path, parts.name, parts.programs, parts.program_count))
-    return Feature(services=services, routes=lambda _, http: _routes(http), calls={PATH: sharing.receive})
+    return Feature(
+        services=services,
+        routes=lambda _, http: _routes(handlers, http),
+        calls={forwarding.PATH: handlers.receive_batch, sharing.PATH: sharer.receive},
+    )
 
 
-def _routes(http: HttpParts) -> list[Route]:
+def _routes(handlers: HeartbeatRoutes, http: HttpParts) -> list[Route]:
     return [
         Route(
-            f"POST {PATH}",
+            "POST /v1/heartbeat",
+            Level.READ,
+            handlers.heartbeat,
+            "reportHeartbeat",
+            "Confirm the state that a stream delivered (`tag`), or report a watcher's progress (`program`, `state`)",
+            response("an object; after a receipt, `pause_s` is the time to wait before the next", OBJECT),
+            (409,),
+            body="Heartbeat",
+        ),
+        Route(
+            f"POST {forwarding.PATH}",
+            Level.OPEN,
+            http.receive_call,
+            "forwardHeartbeats",
+            "Internal: record the heartbeats that another node has received for this one",
+            response("the result of each heartbeat", OBJECT),
+            (503,),
+            parameters=(NONCE_HEADER, SIGNATURE_HEADER),
+        ),
+        Route(
+            f"POST {sharing.PATH}",
             Level.OPEN,
             http.receive_call,
             "shareStreams",
@@ -39,5 +68,5 @@ def _routes(http: HttpParts) -> list[Route]:
             response("the revision from which to continue", OBJECT),
             (503,),
             parameters=(NONCE_HEADER, SIGNATURE_HEADER),
-        )
+        ),
     ]

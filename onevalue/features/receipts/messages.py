@@ -5,8 +5,8 @@ from typing import Final
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.escaping import escape_controls
-from onevalue.health.stream_changes import BATCH_LENGTH_MAX, BEHIND_LISTED_MAX, Changes
-from onevalue.health.streams import Ending, Stream
+from onevalue.programs.stream_changes import BATCH_LENGTH_MAX, BEHIND_LISTED_MAX, Changes
+from onevalue.programs.streams import Ending, Stream
 
 FIELD_LENGTH_MAX: Final = 256  # room for the longest member name
 _ENDINGS: Final = {ending.value: ending for ending in Ending}

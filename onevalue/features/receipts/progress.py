@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import Final
 
-from onevalue.health.stream_changes import Changes
+from onevalue.programs.stream_changes import Changes
 
 TICK_S: Final = 1.0
 

@@ -23,11 +23,11 @@ from onevalue.common.types import Reactor
 from onevalue.features.receipts.messages import encode_changes, parse_changes
 from onevalue.features.receipts.progress import HEARTBEAT_INTERVAL_S, TICK_S, Progress
 from onevalue.health.program_count import ProgramCount
-from onevalue.health.programs import Programs
-from onevalue.health.stream_changes import ChangeLog
-from onevalue.health.stream_copies import Copies
-from onevalue.health.stream_table import StreamTable
-from onevalue.health.streams import REMEMBERED_S, Ending, Stream
+from onevalue.programs.registry import Programs
+from onevalue.programs.stream_changes import ChangeLog
+from onevalue.programs.stream_copies import Copies
+from onevalue.programs.stream_table import StreamTable
+from onevalue.programs.streams import REMEMBERED_S, Ending, Stream
 from onevalue.store.journal.storage import daemon_thread_pool
 
 FILE_NAME: Final = "programs.jsonl"

@@ -3,7 +3,6 @@
 from functools import partial
 
 from onevalue.features.rollouts.api import description, routes
-from onevalue.features.rollouts.crash_loops import CrashLoops
 from onevalue.features.rollouts.evidence import QUERY_NAME
 from onevalue.features.rollouts.judge import Judge
 from onevalue.features.rollouts.routes import RolloutRoutes
@@ -13,6 +12,7 @@ from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
 from onevalue.node.world import World
+from onevalue.programs.crash_loops import CrashLoops
 from onevalue.store.store import Store
 from onevalue.web.router import Level
 

@@ -15,8 +15,9 @@ from onevalue.common.caching import cached_property
 from onevalue.document.flag_export import Export, export
 from onevalue.document.values import Value, canonical, tag_of
 from onevalue.features.rollouts.evidence import Evidence, GroupCount, Question
-from onevalue.features.rollouts.probes import Prober, probe_interval_s
-from onevalue.features.rollouts.runs import (
+from onevalue.programs.probes import Prober, probe_interval_s
+from onevalue.programs.registry import Programs
+from onevalue.programs.runs import (
     Group,
     Run,
     crash_loop,
@@ -26,9 +27,8 @@ from onevalue.features.rollouts.runs import (
     streams_by_group,
     usual_life_s,
 )
-from onevalue.health.programs import Programs
-from onevalue.health.streams import OwnStream
-from onevalue.health.tally import OVERDUE_AFTER_S
+from onevalue.programs.streams import OwnStream
+from onevalue.programs.tally import OVERDUE_AFTER_S
 from onevalue.store.stage import Stage
 from onevalue.store.store import Store
 

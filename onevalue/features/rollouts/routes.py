@@ -13,10 +13,10 @@ from onevalue.document.values import Value
 from onevalue.features.rollouts.evidence import QUERY_NAME, Question, encode_question
 from onevalue.features.rollouts.plan import QUERY_TIME_S
 from onevalue.features.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end_rollout, promote
+from onevalue.programs.reports import REASON_SIZE_MAX, Report
 from onevalue.store.crdt.local_writes import SETS_STAGE
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.operations import Operations
-from onevalue.store.reports import REASON_SIZE_MAX, Report
 from onevalue.store.stage import Stage, UnfitRolloutError
 from onevalue.store.state import shortened
 from onevalue.store.write_options import WriteOptions

@@ -13,7 +13,7 @@ from onevalue.common.scheduler import cancel
 from onevalue.features.rollouts.judge import Judge
 from onevalue.features.rollouts.plan import ROLLBACK_PREFIX
 from onevalue.features.rollouts.stages import NoRolloutError, end_rollout
-from onevalue.health.applied import Applied
+from onevalue.programs.applied import Applied
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
 from onevalue.store.store import Store
 from onevalue.store.write_options import WriteOptions

@@ -6,10 +6,10 @@ from twisted.application.service import Service
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from onevalue.common.scheduler import cancel
-from onevalue.features.rollouts.crash_loops import CrashLoops
 from onevalue.features.rollouts.evidence import decode_question, encode_evidence
 from onevalue.features.rollouts.judge import Judge
-from onevalue.features.rollouts.probes import TICK_S
+from onevalue.programs.crash_loops import CrashLoops
+from onevalue.programs.probes import TICK_S
 from onevalue.store.store import Store
 
 

@@ -8,7 +8,7 @@ from onevalue.document.values import VALUE_DEPTH_MAX
 from onevalue.gossip.serf.filters import FILTERS_MAX
 from onevalue.gossip.serf.own_queries import RELAY_FACTOR_MAX
 from onevalue.health.hosts import CONDITIONS
-from onevalue.health.progress import STATES
+from onevalue.programs.progress import STATES
 from onevalue.replication.sync_messages import STATE_SENT_SIZE_MAX
 from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX, ORIGIN_LENGTH_MAX
 from onevalue.store.store import Source

@@ -5,7 +5,7 @@ from typing import Final
 
 from onevalue.health.hosts import Hosts
 from onevalue.health.program_count import SAMPLED, ProgramCount
-from onevalue.health.tally import Tally
+from onevalue.programs.tally import Tally
 
 LAG_SHOWN_MIN_S: Final = 0.5  # a shorter lag is normal
 

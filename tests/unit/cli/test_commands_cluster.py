@@ -10,7 +10,7 @@ from onevalue.client.responses import Response
 from onevalue.common.key_text import encode_key
 from onevalue.common.members import KeyResult, QueryResult, Status
 from onevalue.common.types import Generation
-from onevalue.store.reports import Report
+from onevalue.programs.reports import Report
 from onevalue.store.state import State
 from tests.support.command_in_memory import URL, CommandTestCase, json_response
 from tests.support.fakes import make_member

@@ -7,7 +7,7 @@ from typing import Any
 from onevalue.cli import status as status_
 from onevalue.cli.subcommand import utc
 from onevalue.client.failover import Lost
-from onevalue.store.reports import Report
+from onevalue.programs.reports import Report
 from onevalue.store.stage import Stage, staged
 from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.golden import check_wording

@@ -7,7 +7,7 @@ from onevalue.common.problems import Problem
 from onevalue.common.types import Generation
 from onevalue.health.node_status import decode_host_status
 from onevalue.health.responder import StatusResponder
-from onevalue.store.reports import Report
+from onevalue.programs.reports import Report
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.journals import FailingJournal

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import TooLargeError
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value
-from onevalue.store.reports import Report, fails_on, report_from_json
+from onevalue.programs.reports import Report, fails_on, report_from_json
 from onevalue.store.stage import ROLLOUT, Stage, UnfitRolloutError, plain, stage_of, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store

@@ -9,7 +9,7 @@ from twisted.trial.unittest import TestCase
 
 from onevalue.features.receipts import saving
 from onevalue.features.receipts.saving import Saving
-from onevalue.health.streams import REMEMBERED_S, Ending
+from onevalue.programs.streams import REMEMBERED_S, Ending
 from tests.support.web_node import WebNode
 
 

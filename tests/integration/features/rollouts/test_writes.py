@@ -17,7 +17,7 @@ from onevalue.document.values import Value
 from onevalue.features.rollouts import writes
 from onevalue.features.rollouts.stages import end_rollout
 from onevalue.health.node_status import encode_host_status
-from onevalue.store.reports import Report
+from onevalue.programs.reports import Report
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.command_in_memory import URL, CommandTestCase, json_response

@@ -25,9 +25,9 @@ from onevalue.features.flags.sync_protocol import (
     SyncConnection,
 )
 from onevalue.features.flags.sync_server import HOST_CHECK_INTERVAL_S
-from onevalue.health import programs
-from onevalue.health.programs import REFUSAL_SHOWN_S
-from onevalue.health.tally import Tally
+from onevalue.programs import registry
+from onevalue.programs.registry import REFUSAL_SHOWN_S
+from onevalue.programs.tally import Tally
 from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
@@ -484,7 +484,7 @@ class SlowClientTests(SyncTestCase):
         assert [client.documents()[-1]["number"] for client in (self.client, without_window)] == [9, 9]
 
     def test_a_stream_without_a_window_is_reset_with_an_error_that_is_retried(self):
-        self.patch(programs, "STALLED_MAX", 0)
+        self.patch(registry, "STALLED_MAX", 0)
         self.write_large_values()
         self.client.receive()
         self.wait(READ_TIME_MAX_S + 1)
@@ -492,14 +492,14 @@ class SlowClientTests(SyncTestCase):
         assert self.service.programs.tally().disconnected == 0
 
     def test_a_client_that_never_reads_is_disconnected_if_there_is_no_room_for_it(self):
-        self.patch(programs, "STALLED_MAX", 0)
+        self.patch(registry, "STALLED_MAX", 0)
         self.client.open_windows()
         self.write_large_values()
         self.wait(READ_TIME_MAX_S + 1)
         assert (self.client.socket.lost, self.other.socket.lost) == (True, False)
 
     def test_a_dropped_client_is_missing_until_it_reconnects(self):
-        self.patch(programs, "STALLED_MAX", 0)
+        self.patch(registry, "STALLED_MAX", 0)
         self.client.open_windows()
         self.write_large_values()
         self.other.socket.lose()

@@ -19,8 +19,8 @@ from onevalue.common.types import Generation
 from onevalue.features.serf_rpc.server import CONNECTIONS_MAX
 from onevalue.gossip.serf.common import COUNTER_NAMES as SERF_COUNTERS
 from onevalue.gossip.swim.common import COUNTER_NAMES as SWIM_COUNTERS
+from onevalue.programs.reports import Report
 from onevalue.replication.core import COUNTERS as SPREAD_COUNTERS
-from onevalue.store.reports import Report
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source

@@ -15,7 +15,7 @@ from onevalue.features.page.live_feed import BEAT_INTERVAL_S, PAUSE_S, PREAMBLE
 from onevalue.features.page.poll_schedule import ASK_PAUSE_S, ASK_SOON_S
 from onevalue.features.page.polled_hosts import REPORT_AGE_MAX_S
 from onevalue.features.page.topics import VALUE_SENT_SIZE_MAX
-from onevalue.store.reports import Report
+from onevalue.programs.reports import Report
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source

@@ -10,7 +10,7 @@ from onevalue.document.values import Value
 from onevalue.features.page.live_feed import BEAT_INTERVAL_S, PAUSE_S
 from onevalue.features.page.poll_schedule import ASK_PAUSE_S
 from onevalue.features.page.topics import VALUE_SENT_SIZE_MAX
-from onevalue.store.reports import Report
+from onevalue.programs.reports import Report
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from tests.support.live_feed import LiveTestCase

@@ -7,12 +7,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.health import stream_changes
 from onevalue.health.minority import REFUSAL_TIME_S
 from onevalue.health.missing_programs import ALARM_AFTER_S
 from onevalue.health.node_status import HostStatus
 from onevalue.health.program_count import SHARING_MEMBERS_MAX
-from onevalue.health.streams import REMEMBERED_S, Ending
+from onevalue.programs import stream_changes
+from onevalue.programs.streams import REMEMBERED_S, Ending
 from onevalue.simulation.cluster import known_to_all
 from tests.support.program_cluster import ProgramCluster
 from tests.support.skips import takes_long

@@ -7,8 +7,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.features.receipts.messages import encode_changes, parse_changes, parse_revision
-from onevalue.health.stream_changes import BATCH_LENGTH_MAX, BEHIND_LISTED_MAX, Changes
-from onevalue.health.streams import NAME_SIZE_MAX, Ending, Stream
+from onevalue.programs.stream_changes import BATCH_LENGTH_MAX, BEHIND_LISTED_MAX, Changes
+from onevalue.programs.streams import NAME_SIZE_MAX, Ending, Stream
 from onevalue.web.server.request import BODY_SIZE_MAX
 
 STREAM = Stream(id="r-1", member="n1", name="api", address="10.2.0.7", began_s=3, ended_s=8, ending=Ending.SILENT)

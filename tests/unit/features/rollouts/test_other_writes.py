@@ -6,10 +6,10 @@ from typing import Any
 from onevalue.common.members import KEYS_TAG
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_DEFAULT, canonical, tag_of
-from onevalue.health import applied
-from onevalue.health.applied import SILENT_S
-from onevalue.health.progress import STUCK_AFTER_S
-from onevalue.store.reports import Report
+from onevalue.programs import applied
+from onevalue.programs.applied import SILENT_S
+from onevalue.programs.progress import STUCK_AFTER_S
+from onevalue.programs.reports import Report
 from onevalue.store.schema import Schema
 from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State, context_of

@@ -25,7 +25,7 @@ from onevalue.features.rollouts.plan import (
     stages_of,
 )
 from onevalue.health.node_status import HostStatus
-from onevalue.store.reports import Report
+from onevalue.programs.reports import Report
 
 HOSTS: Mapping[str, Mapping[str, str]] = {f"web-{n}": {"canary": "yes"} if n in {3, 7} else {} for n in range(1, 13)}
 NEXT = {"release": "v1.3"}

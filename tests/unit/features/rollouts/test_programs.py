@@ -9,9 +9,9 @@ from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import QueryResult
 from onevalue.features.rollouts.evidence import QUERY_NAME, Question, decode_evidence, encode_question, missing_proof
 from onevalue.features.rollouts.plan import ROLLBACK_PREFIX
-from onevalue.features.rollouts.probes import FREEZE_TICKS, PROBES_PER_TICK
-from onevalue.health.programs import Programs
-from onevalue.health.streams import REMEMBERED_S, Ending
+from onevalue.programs.probes import FREEZE_TICKS, PROBES_PER_TICK
+from onevalue.programs.registry import Programs
+from onevalue.programs.streams import REMEMBERED_S, Ending
 from tests.support.rollout_node import NEXT, RolloutTestCase
 
 

@@ -10,8 +10,8 @@ from onevalue.common.tokens import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical, tag_of
 from onevalue.features.rollouts.service import RETRY_S
-from onevalue.health.applied import SILENT_S
-from onevalue.store.reports import REASON_SIZE_MAX, Report
+from onevalue.programs.applied import SILENT_S
+from onevalue.programs.reports import REASON_SIZE_MAX, Report
 from onevalue.store.stage import ROLLOUT, Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source

@@ -6,10 +6,10 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.features.heartbeats.forwarding import WAITING_MAX, Forwarder
-from onevalue.features.heartbeats.messages import BATCH_LENGTH_MAX, Heartbeat, encode_batch, parse_batch
-from onevalue.features.heartbeats.routes import HeartbeatRoutes
-from onevalue.health.tally import OVERDUE_AFTER_S
+from onevalue.features.receipts.forwarding import WAITING_MAX, Forwarder
+from onevalue.features.receipts.heartbeats import BATCH_LENGTH_MAX, Heartbeat, encode_batch, parse_batch
+from onevalue.features.receipts.routes import HeartbeatRoutes
+from onevalue.programs.tally import OVERDUE_AFTER_S
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
 from tests.support.web_node import WebNode
 

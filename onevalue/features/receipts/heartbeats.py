@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.values import canonical
-from onevalue.health.progress import STATES
+from onevalue.programs.progress import STATES
 from onevalue.replication.sync_messages import load_json
 
 BATCH_LENGTH_MAX: Final = 100

@@ -4,9 +4,9 @@ from math import inf
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.health import stream_table
-from onevalue.health.stream_table import StreamTable
-from onevalue.health.streams import REMEMBERED_S, Ending, Stream
+from onevalue.programs import stream_table
+from onevalue.programs.stream_table import StreamTable
+from onevalue.programs.streams import REMEMBERED_S, Ending, Stream
 
 FAILED, CLOSED = Ending.FAILED, Ending.CLOSED
 

@@ -13,10 +13,10 @@ from onevalue.common.escaping import escape_controls
 from onevalue.common.problems import Problem
 from onevalue.common.signals import Signal
 from onevalue.document.values import tag_of
-from onevalue.health.exec_watchers import ExecWatchers, Watcher
-from onevalue.health.stream_table import StreamTable
-from onevalue.health.streams import NAME_SIZE_MAX, REMEMBERED_S, Ending, Label, OwnStream, Stream, Version
-from onevalue.health.tally import OVERDUE_AFTER_S, Tally
+from onevalue.programs.exec_watchers import ExecWatchers, Watcher
+from onevalue.programs.stream_table import StreamTable
+from onevalue.programs.streams import NAME_SIZE_MAX, REMEMBERED_S, Ending, Label, OwnStream, Stream, Version
+from onevalue.programs.tally import OVERDUE_AFTER_S, Tally
 from onevalue.store.state import shortened
 from onevalue.store.store import Store
 

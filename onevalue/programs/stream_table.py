@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from math import inf
 from typing import Final
 
-from onevalue.health.streams import REMEMBERED_S, Ending, Label, Stream
-from onevalue.health.succession import Unreplaced, unreplaced
+from onevalue.programs.streams import REMEMBERED_S, Ending, Label, Stream
+from onevalue.programs.succession import Unreplaced, unreplaced
 
 CLOSED_MAX: Final = 60_000
 LOST_MAX: Final = 120_000

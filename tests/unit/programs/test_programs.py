@@ -12,14 +12,14 @@ from onevalue.client.event_stream import StateFollower
 from onevalue.client.failover import Request
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import HostIdentity, Response
-from onevalue.health import exec_watchers, programs
-from onevalue.health.exec_watchers import SILENT_AFTER_S
 from onevalue.health.node_status import RESPONSE_SIZE_MAX, decode_host_status, encode_host_status
 from onevalue.health.program_count import DISCONNECTED_SHOWN_S
-from onevalue.health.progress import STUCK_AFTER_S, Progress
-from onevalue.health.streams import REMEMBERED_S, Ending
-from onevalue.health.tally import OVERDUE_AFTER_S, Tally
-from onevalue.store.reports import Report
+from onevalue.programs import exec_watchers, registry
+from onevalue.programs.exec_watchers import SILENT_AFTER_S
+from onevalue.programs.progress import STUCK_AFTER_S, Progress
+from onevalue.programs.reports import Report
+from onevalue.programs.streams import REMEMBERED_S, Ending
+from onevalue.programs.tally import OVERDUE_AFTER_S, Tally
 from onevalue.web import program_streams
 from tests.support.fleet_node import FleetTestCase
 from tests.support.followers import start_stream
@@ -88,7 +88,7 @@ class ReceiptTests(WatchTestCase):
         assert self.tally() == Tally(1, 1, disconnected=1)
 
     def test_one_for_which_there_is_no_room_is_missing_until_it_is_forgotten(self):
-        self.patch(programs, "STALLED_MAX", 0)
+        self.patch(registry, "STALLED_MAX", 0)
         stream, follower = self.connect()
         self.confirm(stream, follower)
         self.stall(stream)
@@ -201,7 +201,7 @@ class ReceiptTests(WatchTestCase):
         assert self.tally().slowest == "é\\u001b[2J\\r\\n" + "x" * 33 + " on n1"
 
     def test_one_address_cannot_fill_the_table(self):
-        self.patch(programs, "PROGRAMS_MAX", 4)
+        self.patch(registry, "PROGRAMS_MAX", 4)
         assert [self.confirm(*self.connect()) for _ in range(3)] == [200, 200, 409]
         assert self.confirm(*self.connect(peer="10.2.0.8")) == 200
 

@@ -12,7 +12,7 @@ from math import inf
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from onevalue.health.streams import Ending, Stream
+from onevalue.programs.streams import Ending, Stream
 
 REPLACEMENT_TIME_MAX_S: Final = 5.0
 

@@ -15,7 +15,7 @@ from twisted.logger import Logger
 
 from onevalue.common.deferreds import InFlight
 from onevalue.common.logs import LimitedLog, shown
-from onevalue.features.heartbeats.messages import BATCH_LENGTH_MAX, Heartbeat, Result, encode_batch, parse_results
+from onevalue.features.receipts.heartbeats import BATCH_LENGTH_MAX, Heartbeat, Result, encode_batch, parse_results
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S, MemberCalls
 
 PATH: Final = "/peer/heartbeats"
@@ -26,7 +26,7 @@ _Waiting = deque[tuple[Heartbeat, Deferred[Result]]]
 
 class Forwarder(Service):
     name = "heartbeats"
-    _log = Logger(namespace="onevalue.features.heartbeats")
+    _log = Logger(namespace="onevalue.features.receipts")
 
     def __init__(self, reactor: IReactorTime, calls: MemberCalls) -> None:
         self._reactor = reactor

@@ -6,8 +6,8 @@ from twisted.web.iweb import IRequest
 
 from onevalue.common.host_counts import remote_host
 from onevalue.common.stream_ids import member_of
-from onevalue.features.heartbeats.forwarding import Forwarder
-from onevalue.features.heartbeats.messages import (
+from onevalue.features.receipts.forwarding import Forwarder
+from onevalue.features.receipts.heartbeats import (
     ANONYMOUS,
     FIELD_SIZE_MAX,
     Heartbeat,
@@ -15,8 +15,8 @@ from onevalue.features.heartbeats.messages import (
     encode_results,
     parse_batch,
 )
-from onevalue.health.programs import Programs
-from onevalue.health.progress import STATES
+from onevalue.programs.progress import STATES
+from onevalue.programs.registry import Programs
 from onevalue.store.state import shortened
 from onevalue.web.access import Access
 from onevalue.web.requests import Body

@@ -5,8 +5,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from onevalue.health.programs import Programs
-from onevalue.health.streams import Ending, Stream
+from onevalue.programs.registry import Programs
+from onevalue.programs.streams import Ending, Stream
 
 BATCH_LENGTH_MAX: Final = 400
 

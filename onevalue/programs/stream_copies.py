@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import Final
 
-from onevalue.health.programs import PROGRAMS_MAX
-from onevalue.health.stream_changes import Changes
-from onevalue.health.stream_table import StreamTable
-from onevalue.health.streams import REMEMBERED_S, Ending, Stream
+from onevalue.programs.registry import PROGRAMS_MAX
+from onevalue.programs.stream_changes import Changes
+from onevalue.programs.stream_table import StreamTable
+from onevalue.programs.streams import REMEMBERED_S, Ending, Stream
 
 SILENT_AFTER_S: Final = 30.0
 """A member with open streams sends changes every few seconds. After this long without any, it counts as failed."""

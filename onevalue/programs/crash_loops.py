@@ -10,7 +10,8 @@ from typing import Final, NamedTuple
 from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.document.diffs import Difference
 from onevalue.document.flag_export import FLAG_SET_PREFIX, name_of
-from onevalue.features.rollouts.runs import (
+from onevalue.programs.registry import Programs
+from onevalue.programs.runs import (
     RESTARTS_PER_PROGRAM,
     Group,
     Run,
@@ -19,8 +20,7 @@ from onevalue.features.rollouts.runs import (
     runs_of,
     streams_by_group,
 )
-from onevalue.health.programs import Programs
-from onevalue.health.streams import REMEMBERED_S, OwnStream
+from onevalue.programs.streams import REMEMBERED_S, OwnStream
 from onevalue.store.store import Change, Store
 from onevalue.store.transition import EVERYWHERE
 

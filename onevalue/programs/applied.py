@@ -6,8 +6,8 @@
 from collections.abc import Callable
 
 from onevalue.common.signals import Signal
-from onevalue.health.progress import STUCK_AFTER_S
-from onevalue.store.reports import Report
+from onevalue.programs.progress import STUCK_AFTER_S
+from onevalue.programs.reports import Report
 from onevalue.store.store import Change, Store
 
 SILENT_S = 10.0

@@ -5,7 +5,7 @@ from collections.abc import Collection
 from math import ceil, inf
 from typing import Final, NamedTuple
 
-from onevalue.health.streams import OwnStream
+from onevalue.programs.streams import OwnStream
 
 TICK_S: Final = 1.0
 PROBES_PER_TICK: Final = 1000

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from onevalue.common.problems import NAMED_MAX, Problem
-from onevalue.health.progress import INTERVAL_S
-from onevalue.health.streams import REMEMBERED_S, Label, Version
+from onevalue.programs.progress import INTERVAL_S
+from onevalue.programs.streams import REMEMBERED_S, Label, Version
 
 SILENT_AFTER_S: Final = 3 * INTERVAL_S
 WATCHERS_MAX: Final = 1024

@@ -12,8 +12,8 @@ from operator import attrgetter
 from statistics import median_low
 from typing import Final, NamedTuple
 
-from onevalue.health.programs import ENDED_MAX, Programs
-from onevalue.health.streams import REMEMBERED_S, Ending, OwnStream
+from onevalue.programs.registry import ENDED_MAX, Programs
+from onevalue.programs.streams import REMEMBERED_S, Ending, OwnStream
 
 RESTARTS_PER_PROGRAM: Final = 2
 """A crash loop has more restarts than this for each program that has gone. Three deployments in a row have not."""
