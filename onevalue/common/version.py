@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 
-RELEASE = "0.5.0"
+RELEASE = "0.6.0"
 """The newest release in CHANGELOG.md. Its `.postN` builds sort after it, so the next release needs a higher number."""
 
 SAME_TIME_COMMITS_MAX = 1000

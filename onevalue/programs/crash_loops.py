@@ -149,7 +149,7 @@ class CrashLoops:
             if stream is self._last_ended or not self._writes or stream.ended_s < self._writes[0].time_s:
                 break
             if stream.began_s > self._writes[0].time_s:
-                groups.add(Group(stream.name, stream.selector))
+                groups.add(Group(stream.name, stream.traits.selector))
         self._last_ended = self._programs.ended[-1] if self._programs.ended else None
         return groups
 

@@ -15,8 +15,22 @@ from onevalue.common.signals import Signal
 from onevalue.document.values import tag_of
 from onevalue.programs.exec_watchers import ExecWatchers, Watcher
 from onevalue.programs.stream_table import StreamTable
-from onevalue.programs.streams import NAME_SIZE_MAX, REMEMBERED_S, Ending, Label, OwnStream, Stream, Version
+from onevalue.programs.streams import (
+    HOSTNAME_SIZE_MAX,
+    NAME_SIZE_MAX,
+    NO_TRAITS,
+    REMEMBERED_S,
+    SELECTOR_SIZE_MAX,
+    UNCONFIRMED,
+    Ending,
+    Label,
+    OwnStream,
+    Stream,
+    Traits,
+    Version,
+)
 from onevalue.programs.tally import OVERDUE_AFTER_S, Tally
+from onevalue.store.stage import Place
 from onevalue.store.state import shortened
 from onevalue.store.store import Store
 
@@ -47,7 +61,7 @@ class Programs:
         version: the value that programs on this host should have.
         table: the streams that count, of this node and of others.
         ended: this run's recently ended streams, oldest first. It includes those of programs that never confirmed.
-        changed: sent when a stream of this node enters the table, or ends.
+        changed: sent when a stream of this node enters the table, is amended, or ends.
     """
 
     def __init__(self, seconds: Callable[[], float], store: Store) -> None:
@@ -58,7 +72,7 @@ class Programs:
         self.changed: Signal[[Stream]] = Signal(store.on_error)
         self._seconds = seconds
         self._store = store
-        self._value_tag = store.here.value_tag
+        self._value_tag = self._served_tag()
         self._state_tag = store.current.tag
         self._versions: dict[str, Version] = {}  # by state tag
         self._superseded_s: dict[str, float] = {}  # by state tag
@@ -80,12 +94,19 @@ class Programs:
     def open(self) -> Collection[OwnStream]:
         return self._open.values()
 
+    def _served_tag(self) -> str:
+        """Return a tag that changes whenever any of this node's programs should get another value."""
+        current = self._store.current
+        if current.stage is None or current.stage.canaries is None:
+            return self._store.here.value_tag
+        return current.value_tag
+
     def _state_changed(self, _: object = None) -> None:
         current = self._store.current
-        if self._value_tag != self._store.here.value_tag:
+        if self._value_tag != self._served_tag():
             self.version.superseded_s = self._seconds()
             self.version = Version()
-            self._value_tag = self._store.here.value_tag
+            self._value_tag = self._served_tag()
         self.version.tag = current.tag
         for state in (current, self._store.here):
             _put_last(self._versions, state.tag, self.version)
@@ -106,30 +127,30 @@ class Programs:
         address: str,
         *,
         process: str = "",
-        selector: str | None = None,
-        stage_host: str | None = None,
+        traits: Traits = NO_TRAITS,
         probe: Callable[[], object] | None = None,
-    ) -> None:
-        """List a stream. It counts from its first `confirm`, because a proxy may block the client's heartbeats.
+    ) -> Place:
+        """List a stream, and return its program's place in rollouts. The arguments are those of `OwnStream`.
 
-        The arguments are those of `OwnStream`. `stage_host` is this host by default.
+        The stream counts from its first `confirm`, because a proxy may block the client's heartbeats.
         """
-        if len(self._open) >= PROGRAMS_MAX or self._addresses[address] >= PROGRAMS_MAX // 2:
-            self._uncounted.add(key)
-            return
         self._streams_begun += 1
-        self._addresses[address] += 1
-        self._open[key] = OwnStream(
+        stream = OwnStream(
             id=f"{self.run}-{self._streams_begun}",
             member=self._store.host,
             name=program_name(name),
             address=address,
             process=shortened(escape_controls(process), NAME_SIZE_MAX),
             began_s=self._seconds(),
-            selector=selector,
-            stage_host=self._store.host if stage_host is None else stage_host,
+            traits=_bounded(traits),
             probe=probe,
         )
+        if len(self._open) >= PROGRAMS_MAX or self._addresses[address] >= PROGRAMS_MAX // 2:
+            self._uncounted.add(key)
+        else:
+            self._addresses[address] += 1
+            self._open[key] = stream
+        return stream.place
 
     def confirm(self, key: object, version: Version | str | None = None) -> bool:
         """Record that a program has this version, or the state with this tag. Return whether the stream is listed."""
@@ -141,6 +162,10 @@ class Programs:
         if version is not None:
             stream.responded_s = self._seconds()
             self._stalled.discard(key)
+            if stream.silent_s < inf:
+                stream.silent_s = inf
+                stream.is_frozen = False
+                self.amend(stream)
         if stream.version is not None:
             stream.version = version or stream.version
             return True
@@ -178,16 +203,24 @@ class Programs:
         now = self._seconds()
         ended_s = max(stream.began_s, now - silence_s)
         stream.probe = None
-        if stream.version is None:
+        if stream.version is not None:
+            self.table.set_ending(stream, ending, ended_s, stream.version.tag)
+        elif ending is Ending.CLOSED:
             stream.ending = ending
             stream.ended_s = ended_s
+            stream.tag = UNCONFIRMED
+            self.table.add(stream)
         else:
-            self.table.set_ending(stream, ending, ended_s, stream.version.tag)
-            self.table.prune(now)
-            self.changed.send(stream)
+            return
+        self.table.prune(now)
+        self.changed.send(stream)
         self.ended.append(stream)
         while self.ended and now - self.ended[0].ended_s >= REMEMBERED_S:
             self.ended.popleft()
+
+    def amend(self, stream: Stream) -> None:
+        """Announce a change to `silent_s`, `is_frozen` or `failed_trial` of one of this node's streams."""
+        self.changed.send(stream)
 
     def restore(self, stream: Stream) -> None:
         """Add an ended stream of an earlier run of this node."""
@@ -301,6 +334,12 @@ class Programs:
 def program_name(name: str) -> str:
     """Return the name under which a client's program is listed."""
     return shortened(escape_controls(name), NAME_SIZE_MAX) or "unnamed"
+
+
+def _bounded(traits: Traits) -> Traits:
+    if traits.selector is not None and shortened(traits.selector, SELECTOR_SIZE_MAX) != traits.selector:
+        traits = traits._replace(selector=None)
+    return traits._replace(hostname=shortened(escape_controls(traits.hostname), HOSTNAME_SIZE_MAX))
 
 
 def _put_last(by_tag: dict[str, _V], tag: str, value: _V) -> None:

@@ -51,7 +51,7 @@ class Run(NamedTuple):
 def streams_by_group(programs: Programs) -> dict[Group, list[OwnStream]]:
     by_key = defaultdict(list)
     for stream in chain(programs.ended, programs.open):
-        by_key[stream.name, stream.selector].append(stream)
+        by_key[stream.name, stream.traits.selector].append(stream)
     return {Group(*key): streams for key, streams in by_key.items()}
 
 

@@ -85,6 +85,9 @@ class Copies:
             self._table.add(new)
         else:
             self._table.set_ending(known, new.ending, new.ended_s, new.tag)
+            known.silent_s = new.silent_s
+            known.is_frozen = new.is_frozen
+            known.failed_trial = new.failed_trial
         if known.ending is None:
             copy.open[known.id] = known
         else:

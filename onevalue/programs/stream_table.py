@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import Final
 
-from onevalue.programs.streams import REMEMBERED_S, Ending, Label, Stream
+from onevalue.programs.streams import REMEMBERED_S, UNCONFIRMED, Ending, Label, Stream
 from onevalue.programs.succession import Unreplaced, unreplaced
 
 CLOSED_MAX: Final = 60_000
@@ -56,7 +56,7 @@ class StreamTable:
         """Add a stream with a new id."""
         self._by_id[stream.id] = stream
         self._by_label.setdefault(stream.label, {})[stream.id] = stream
-        if stream.process:
+        if stream.process and stream.tag != UNCONFIRMED:
             self._add_to_process(stream)
         self._index(stream)
 
@@ -103,6 +103,8 @@ class StreamTable:
         begun = []
         ended = []
         for stream in self.namesakes(label):
+            if stream.tag == UNCONFIRMED:
+                continue
             # The streams of one process replace each other, so only its first and its last concern namesakes.
             process = self._processes.get((stream.name, stream.process))
             if process is None or process.first is stream:

@@ -3,16 +3,67 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import lru_cache
 from math import inf
-from typing import Final
+from typing import Final, NamedTuple
+
+from onevalue.document.values import canonical, tag_of
+from onevalue.store.stage import Place
 
 REMEMBERED_S: Final = 900.0
 """How long an ended stream is kept. A program that has been missing for longer may have been removed on purpose."""
 
 NAME_SIZE_MAX: Final = 48
+HOSTNAME_SIZE_MAX: Final = 128
+SELECTOR_SIZE_MAX: Final = 128  # a program with a longer selector is taken to receive every change
+
+APPLICATION_ID_LENGTH: Final = 6
+HOST_ID_LENGTH: Final = 8
+IDS_CACHED_MAX: Final = 16_384
+
+UNCONFIRMED: Final = "-"
+"""The tag of a stream that was closed before its first receipt. It shows a crash, but is not part of any count."""
 
 Label = tuple[str, str]
 """A program's name and address. Many programs can share one."""
+
+
+class Application(NamedTuple):
+    """Programs that are taken to run the same code. The selector is None for those that use the whole document."""
+
+    name: str
+    selector: str | None
+
+
+@lru_cache(IDS_CACHED_MAX)
+def replica_id(application: Application, host: str) -> str:
+    """Return the short id by which a stage names a replica. The ids of one application have a common prefix."""
+    return tag_of(canonical([*application]))[:APPLICATION_ID_LENGTH] + tag_of(host.encode())[:HOST_ID_LENGTH]
+
+
+class Traits(NamedTuple):
+    """What a program says about itself when it connects, and what its connection shows.
+
+    Attributes:
+        selector: the flags or keys that it uses; None for the whole document.
+        hostname: its host or pod; "" if only its address is known, or if it runs on its member's host.
+        pid: 0 if unknown.
+        stage_host: the member that it follows in a rollout; None for the member of the stream, and "" if unknown.
+        is_remote: whether it runs on another host than the member that it follows.
+        can_be_canary: whether a stage can name it. Clients before release 0.6 and `watch --exec` only follow members.
+        gives_proof: False if a proxy responds to probes in its place.
+    """
+
+    selector: str | None = None
+    hostname: str = ""
+    pid: int = 0
+    stage_host: str | None = None
+    is_remote: bool = False
+    can_be_canary: bool = False
+    gives_proof: bool = True
+
+
+NO_TRAITS: Final = Traits()
 
 
 class Ending(StrEnum):
@@ -46,6 +97,9 @@ class Stream:
         address: the program's IP address; "" if it is on the member's host.
         process: the random id that our clients send with each of their streams; "" for other programs.
         tag: the tag of the last state that the program confirmed, once the stream has ended; "" if unknown.
+        silent_s: since when the program has ignored probes; infinity while it responds, or is only a little late.
+        is_frozen: whether it has ignored them for so long that it has failed (probes.py).
+        failed_trial: the change that it had when it failed, if that was then rolled back (`Trial.digest`).
         refused_s: when this node first sent the program's next stream away (minority.py). It is not shared.
     """
 
@@ -58,7 +112,38 @@ class Stream:
     ended_s: float = inf
     ending: Ending | None = None
     tag: str = ""
+    traits: Traits = NO_TRAITS
+    silent_s: float = inf
+    is_frozen: bool = False
+    failed_trial: str = ""
     refused_s: float = inf
+
+    @property
+    def application(self) -> Application:
+        return Application(self.name, self.traits.selector)
+
+    @property
+    def stage_host(self) -> str:
+        return self.member if self.traits.stage_host is None else self.traits.stage_host
+
+    @property
+    def host_at_member(self) -> str:
+        """The name of the program's replica if many hosts share its address (replicas.py)."""
+        return f"{self.host}@{self.stage_host}"
+
+    @property
+    def is_known_by_address(self) -> bool:
+        return bool(self.address) and not self.traits.hostname
+
+    @property
+    def place(self) -> Place:
+        hosts = []
+        if self.traits.can_be_canary:
+            hosts.append(self.host)
+            if self.is_known_by_address:
+                hosts.append(self.host_at_member)
+        ids = tuple(replica_id(self.application, host) for host in hosts)
+        return Place(self.stage_host, ids, self.traits.is_remote)
 
     @property
     def label(self) -> Label:
@@ -66,7 +151,7 @@ class Stream:
 
     @property
     def host(self) -> str:
-        return self.address or self.member
+        return self.traits.hostname or self.address or self.member
 
     @property
     def program(self) -> str:
@@ -81,16 +166,12 @@ class OwnStream(Stream):
     Attributes:
         version: the last that the program confirmed; None until it is known to send receipts.
         responded_s: when it last confirmed anything.
-        selector: that of a flagd provider; None if the program gets the whole document.
-        stage_host: the host whose rollout stage the program reads; "" if unknown.
         probe: asks the program to confirm its version again. It must not raise.
         kept: the keys in which the program has had writes that this node lacks, since `kept_since_s`.
     """
 
     version: Version | None = None
     responded_s: float = -inf
-    selector: str | None = None
-    stage_host: str = ""
     probe: Callable[[], object] | None = None
     kept: str = ""
     kept_since_s: float = inf

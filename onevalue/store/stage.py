@@ -6,6 +6,8 @@ During a rollout every node holds the same document, for example
 
 Programs on web-1 read `{"release": "v1.3"}`, and programs on all other hosts `{"release": "v1.2"}` (`State.on`).
 
+A stage may also list `canaries`: single replicas, which read the new value at any member (`Stage.includes`).
+
 A rollout with an `id` owns the registers in which `next` differs from the value. Changes to other registers are applied
 to both documents (rebasing.py). A stage without an `id` ends with any write.
 
@@ -15,6 +17,7 @@ to both documents (rebasing.py). A stage without an `id` ends with any write.
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from onevalue.common.errors import OneValueError, RemoteProtocolError
 from onevalue.document.paths import Path
@@ -23,6 +26,24 @@ from onevalue.store.crdt.stamps import NO_STAMP, Stamp
 
 ROLLOUT = "$rollout"  # The key that describes a rollout. Programs never see it.
 STAGE_PATH: Path = (ROLLOUT,)  # the path of the rollout stage within the replicated document
+
+CANARIES_MAX = 2000
+EVERYONE = "*"  # among the canaries: all remote programs
+WITH_PROGRAMS = "@"  # among the canaries, before a member's name: the remote programs that follow that member
+
+
+class Place(NamedTuple):
+    """What decides whether a program is in a stage. Its member works that out (`Stream.place`).
+
+    Attributes:
+        member: the member that the program follows; "" if unknown.
+        replica_ids: the ids by which a stage may name the program; none if it can only follow its member.
+        is_remote: whether it runs on another host than that member.
+    """
+
+    member: str
+    replica_ids: tuple[str, ...] = ()
+    is_remote: bool = False
 
 
 class UnfitRolloutError(OneValueError):
@@ -37,12 +58,24 @@ class Stage:
         id: identifies the rollout across its stages; "" for a stage that ends with any write.
         start: the stamp of the first write of a rollout with an id. The stamp is stored in the stage, so it is never
             pruned.
+        canaries: replica ids, EVERYONE and members WITH_PROGRAMS. None if all programs follow their members.
     """
 
     on: tuple[str, ...]
     next: Mapping[str, Value]
     id: str = ""
     start: Stamp = NO_STAMP
+    canaries: frozenset[str] | None = None
+
+    def includes(self, place: Place) -> bool:
+        """Return whether a program reads the new value."""
+        if self.canaries is None or not place.replica_ids:
+            return place.member in self.on
+        if not self.canaries.isdisjoint(place.replica_ids):
+            return True
+        if place.is_remote:
+            return EVERYONE in self.canaries or WITH_PROGRAMS + place.member in self.canaries
+        return place.member in self.on
 
     @property
     def next_tag(self) -> str:
@@ -77,13 +110,23 @@ def stage_of(value: Value) -> Stage | None:
             return None
     match value[ROLLOUT]:
         case {"id": str(rollout_id), "start": [int(time) | float(time), int(generation), str(writer), str(author)]}:
-            return Stage(hosts, next_value, rollout_id, Stamp(time, generation, writer, author))
+            start = Stamp(time, generation, writer, author)
+            return Stage(hosts, next_value, rollout_id, start, _canaries_in(value[ROLLOUT]))
     return Stage(hosts, next_value)
+
+
+def _canaries_in(rollout: Value) -> frozenset[str] | None:
+    match rollout:
+        case {"canaries": list(canaries)}:
+            return frozenset(canary for canary in canaries if isinstance(canary, str))
+    return None
 
 
 def is_same_stage(one: Stage | None, other: Stage | None) -> bool:
     """Return whether two stages are the same step of one rollout with an id, even if rebased onto different values."""
-    return one is not None and other is not None and bool(one.id) and (one.id, one.on) == (other.id, other.on)
+    if one is None or other is None or not one.id:
+        return False
+    return (one.id, one.on, one.canaries) == (other.id, other.on, other.canaries)
 
 
 def stage_field_of(value: Value) -> Value:
@@ -127,6 +170,8 @@ def staged(value: Value, stage: Stage) -> Value:
     rollout: dict[str, Value] = {"on": list(stage.on), "next": dict(stage.next), "from": tag_of(canonical(value))}
     if stage.id:
         rollout |= {"id": stage.id, "start": [*stage.start.key, stage.start.author]}
+    if stage.canaries is not None:
+        rollout["canaries"] = [*sorted(stage.canaries)]
     result: Value = {**value, ROLLOUT: rollout}
     require_size(result, VALUE_SIZE_MAX)
     if is_deeper(canonical(result), VALUE_DEPTH_MAX):

@@ -12,7 +12,7 @@ from onevalue.common.host_counts import remote_host
 from onevalue.common.silent_hosts import disable_user_timeout, silence_s
 from onevalue.common.stream_ids import addressed_id
 from onevalue.programs.registry import Programs
-from onevalue.programs.streams import Ending
+from onevalue.programs.streams import Ending, Traits
 from onevalue.store.state import ORIGIN_LENGTH_MAX
 from onevalue.web.event_stream import BEHIND_TIME_MAX_S, EventStream, named_event
 from onevalue.web.server.request import LimitedRequest
@@ -44,7 +44,7 @@ class ProgramStream:
             _header(request, PROGRAM_HEADER),
             remote_host(request.getClientAddress()) or "",
             process=_header(request, b"OneValue-Process"),
-            stage_host=_stage_host(request),
+            traits=Traits(stage_host=_stage_host(request)),
             probe=lambda: stream.beat(PROBE),
         )
         disable_user_timeout(request.transport)

@@ -11,7 +11,7 @@ from math import inf
 from typing import Final
 
 from onevalue.programs.registry import Programs
-from onevalue.programs.streams import Ending
+from onevalue.programs.streams import Ending, Traits
 
 RENEWAL_TIME_MAX_S: Final = 8.0  # by default, the providers for Python and Node.js pause for about 5 s
 RENEWING_MAX: Final = 32
@@ -48,7 +48,9 @@ class Listings:
                 self._renewing.remove(listing)
                 return listing
         listing = Listing(name, selector)
-        self._programs.connect(listing, name, self._address, selector=selector, probe=partial(self._probe, listing))
+        self._programs.connect(
+            listing, name, self._address, traits=Traits(selector), probe=partial(self._probe, listing)
+        )
         self._programs.confirm(listing)
         return listing
 

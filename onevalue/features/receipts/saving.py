@@ -20,9 +20,9 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.logs import LimitedLog
 from onevalue.common.services import RepeatingService
 from onevalue.common.types import Reactor
-from onevalue.features.receipts.messages import encode_changes, parse_changes
 from onevalue.features.receipts.progress import HEARTBEAT_INTERVAL_S, TICK_S, Progress
 from onevalue.health.program_count import ProgramCount
+from onevalue.programs.messages import encode_changes, parse_changes
 from onevalue.programs.registry import Programs
 from onevalue.programs.stream_changes import ChangeLog
 from onevalue.programs.stream_copies import Copies

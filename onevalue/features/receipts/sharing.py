@@ -9,9 +9,9 @@ from twisted.logger import Logger
 from onevalue.common.deferreds import InFlight
 from onevalue.common.logs import LimitedLog, shown
 from onevalue.common.services import RepeatingService
-from onevalue.features.receipts.messages import encode_changes, encode_revision, parse_changes, parse_revision
 from onevalue.features.receipts.progress import HEARTBEAT_INTERVAL_S, TICK_S, Progress
 from onevalue.health.program_count import ProgramCount
+from onevalue.programs.messages import encode_changes, encode_revision, parse_changes, parse_revision
 from onevalue.programs.stream_changes import Changes
 from onevalue.replication.feature_calls import MemberCalls
 from onevalue.replication.sync_messages import load_json

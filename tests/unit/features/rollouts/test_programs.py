@@ -11,7 +11,7 @@ from onevalue.features.rollouts.evidence import QUERY_NAME, Question, decode_evi
 from onevalue.features.rollouts.plan import ROLLBACK_PREFIX
 from onevalue.programs.probes import FREEZE_TICKS, PROBES_PER_TICK
 from onevalue.programs.registry import Programs
-from onevalue.programs.streams import REMEMBERED_S, Ending
+from onevalue.programs.streams import REMEMBERED_S, Ending, Traits
 from tests.support.rollout_node import NEXT, RolloutTestCase
 
 
@@ -34,7 +34,14 @@ class ProgramsTestCase(RolloutTestCase):
     def start(self, name="api", *, is_frozen=False, **keywords):
         programs = self.node.context.programs
         program = Program(programs, is_frozen)
-        programs.connect(program, name, "10.0.0.1", probe=program.respond, **keywords)
+        programs.connect(
+            program,
+            name,
+            "10.0.0.1",
+            probe=program.respond,
+            process=keywords.pop("process", ""),
+            traits=Traits(**keywords),
+        )
         program.respond()
         return program
 

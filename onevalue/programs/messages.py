@@ -1,12 +1,14 @@
 """The JSON of `Changes`. Times are ages in seconds, because the clocks of members may differ."""
 
 import json
+from math import inf
 from typing import Final
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.escaping import escape_controls
 from onevalue.programs.stream_changes import BATCH_LENGTH_MAX, BEHIND_LISTED_MAX, Changes
-from onevalue.programs.streams import Ending, Stream
+from onevalue.programs.streams import Ending, Stream, Traits
+from onevalue.store.state import is_text
 
 FIELD_LENGTH_MAX: Final = 256  # room for the longest member name
 _ENDINGS: Final = {ending.value: ending for ending in Ending}
@@ -24,6 +26,8 @@ def encode_changes(changes: Changes, now: float, **more: object) -> bytes:
         "behind": changes.behind,
         "last": changes.is_last,
     }
+    if changes.streams:  # a list of their own, because release 0.5 counts the fields of a stream
+        fields["details"] = [_encode_details(stream, now) for stream in changes.streams]
     return json.dumps(fields | more, separators=(",", ":")).encode()
 
 
@@ -32,6 +36,11 @@ def _encode_stream(stream: Stream, now: float) -> list[object]:
     if stream.ending is not None:
         fields += [stream.ending.value, _age(stream.ended_s, now), stream.tag]
     return fields
+
+
+def _encode_details(stream: Stream, now: float) -> list[object]:
+    silence_s = None if stream.silent_s == inf else _age(stream.silent_s, now)
+    return [stream.traits, silence_s, stream.is_frozen, stream.failed_trial]
 
 
 def _age(time_s: float, now: float) -> float:
@@ -51,12 +60,16 @@ def parse_changes(fields: object, now: float) -> Changes:
             "behind": dict(behind),
             "last": bool(is_last),
         } if len(streams) <= BATCH_LENGTH_MAX and len(behind) <= BEHIND_LISTED_MAX:
+            parsed = [_parse_stream(stream, _string(member), now) for stream in streams]
+            if isinstance(all_details := fields.get("details"), list):
+                for stream, details in zip(parsed, all_details, strict=False):
+                    _add_details(stream, details, now)
             return Changes(
                 member=_string(member),
                 run=_string(run),
                 since=since,
                 revision=revision,
-                streams=[_parse_stream(stream, _string(member), now) for stream in streams],
+                streams=parsed,
                 tag=_string(tag),
                 behind={_string(stream_id): _string(confirmed) for stream_id, confirmed in behind.items()},
                 is_last=is_last,
@@ -83,8 +96,34 @@ def _parse_stream(fields: object, member: str, now: float) -> Stream:
     return stream
 
 
+def _add_details(stream: Stream, details: object, now: float) -> None:
+    match details:
+        case [traits, silence_s, bool(is_frozen), failed_trial, *_]:
+            stream.traits = _parse_traits(traits)
+            stream.silent_s = inf if silence_s is None else _time(silence_s, now)
+            stream.is_frozen = is_frozen
+            stream.failed_trial = _string(failed_trial)
+        case _:
+            raise RemoteProtocolError("the details of a stream must be a list of four fields")
+
+
+def _parse_traits(fields: object) -> Traits:
+    match fields:
+        case [selector, hostname, int(pid), stage_host, bool(is_remote), bool(can_be_canary), bool(gives_proof), *_]:
+            return Traits(
+                selector=None if selector is None else _string(selector),
+                hostname=escape_controls(_string(hostname)),
+                pid=pid,
+                stage_host=None if stage_host is None else _string(stage_host),
+                is_remote=is_remote,
+                can_be_canary=can_be_canary,
+                gives_proof=gives_proof,
+            )
+    raise RemoteProtocolError("the traits of a program must be a list of seven fields")
+
+
 def _string(field: object) -> str:
-    if not isinstance(field, str) or len(field) > FIELD_LENGTH_MAX:
+    if not is_text(field, FIELD_LENGTH_MAX):
         raise RemoteProtocolError(f"expected a string of at most {FIELD_LENGTH_MAX} characters")
     return field
 

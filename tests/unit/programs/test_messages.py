@@ -6,7 +6,7 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.features.receipts.messages import encode_changes, parse_changes, parse_revision
+from onevalue.programs.messages import encode_changes, parse_changes, parse_revision
 from onevalue.programs.stream_changes import BATCH_LENGTH_MAX, BEHIND_LISTED_MAX, Changes
 from onevalue.programs.streams import NAME_SIZE_MAX, Ending, Stream
 from onevalue.web.server.request import BODY_SIZE_MAX
