@@ -25,12 +25,14 @@ class _Target(NamedTuple):
 class Heartbeat:
     """Reports to the first member that responds, which is taken to be the local one, until that leaves or fails."""
 
-    def __init__(self, nodes: Nodes, program: str, progress: Progress) -> None:
+    def __init__(self, nodes: Nodes, program: str, progress: Progress, *, reports_runs: bool = False) -> None:
         self._nodes = nodes
         self.name = variable("ONEVALUE_PROGRAM") or PurePath(program).name
         self._token = secrets.token_hex(8)
         self._streaming = _Target("", "")
         self._progress = progress
+        self._reports_runs = reports_runs
+        self._last_run = {"etag": ""}
         self._stopped = threading.Event()
         self._thread: threading.Thread | None = None
 
@@ -42,6 +44,10 @@ class Heartbeat:
             thread.start()
             self._thread = thread
 
+    def ended(self, etag: str, why: str | None) -> None:
+        """Note a finished run. `why` is the reason for its failure, or None."""
+        self._last_run = {"etag": etag, "failure": why or ""}
+
     def sign_off(self) -> None:
         """Report that the watcher was stopped on purpose."""
         self._stopped.set()
@@ -49,15 +55,17 @@ class Heartbeat:
             self._thread.join(SIGN_OFF_TIME_MAX_S)
 
     def _beat(self, target: _Target) -> None:
-        sent = ""
+        state = ""
+        sent = None
         sent_s = 0.0
-        while sent != "stopped":
+        while state != "stopped":
             state = "stopped" if self._stopped.is_set() else self._progress.state
-            if state != sent or time.monotonic() - sent_s >= INTERVAL_S:
-                sent = state
+            if (state, self._last_run) != sent or time.monotonic() - sent_s >= INTERVAL_S:
+                sent = state, self._last_run
                 sent_s = time.monotonic()
                 if self._send(target, state) == 409 and target != self._streaming:  # that member is gone
                     target = self._streaming
+                    self._reports_runs = False  # the program may not be in the stages of the next member
                     self._send(target, state)
             self._stopped.wait(TICK_S)
 
@@ -65,7 +73,12 @@ class Heartbeat:
         """Return the response's status; None without one."""
         watcher_id = addressed_id(self._token, target.member) if target.member else self._token
         node = replace(self._nodes, urls=[target.url])
+        progress = {"id": watcher_id, "program": self.name, "state": state}
         try:
-            return node.ask("/v1/heartbeat", {"id": watcher_id, "program": self.name, "state": state}).status
+            if self._reports_runs:
+                status = node.ask("/v1/heartbeat", progress | self._last_run).status
+                if status != 400:  # a node before release 0.6 refuses those fields
+                    return status
+            return node.ask("/v1/heartbeat", progress).status
         except UnreachableError:
             return None

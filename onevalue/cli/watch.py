@@ -115,7 +115,7 @@ def watch(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         if missing := why_missing(" ".join(options.command[:1])):
             raise UsageError(f"--exec: {missing}")
         progress = Progress(time.monotonic, options.stuck_after)
-        heartbeat = Heartbeat(nodes, options.command[0], progress)
+        heartbeat = Heartbeat(nodes, options.command[0], progress, reports_runs=options.own_writes is None)
         if options.own_writes is not None:
             program = Program(options.command, inherited(), progress)
             run_for_own_writes(
@@ -123,9 +123,12 @@ def watch(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
             )
         else:
             reports = Reports(nodes)
-            runner = Runner(
-                options.command, log, inherited(), reports.ended, all_writes=options.all_writes, progress=progress
-            )
+
+            def report(reading: Reading, why: str | None) -> None:
+                reports.ended(reading, why)
+                heartbeat.ended(reading.state.value_tag, why)
+
+            runner = Runner(options.command, log, inherited(), report, all_writes=options.all_writes, progress=progress)
 
             def follow() -> Iterator[Reading]:
                 rng = secrets.SystemRandom()

@@ -7,10 +7,15 @@ from typing import Final
 
 from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.programs.progress import INTERVAL_S
+from onevalue.programs.reports import Report
 from onevalue.programs.streams import REMEMBERED_S, Label, Version
 
 SILENT_AFTER_S: Final = 3 * INTERVAL_S
+LATE_AFTER_S: Final = 1.5 * INTERVAL_S
 WATCHERS_MAX: Final = 1024
+
+NO_RUN: Final = Report("-", ok=False)
+"""Stands in for the report of a watcher whose first run has not ended."""
 
 _STUCK: Final = {
     "hung": ("hangs", "kill that run; if it is only slow, give `onevalue watch` a longer --stuck-after"),
@@ -28,6 +33,7 @@ class Watcher:
 
     Attributes:
         version: this host's value at that time.
+        report: the result of its last run; None if it sends none, as with `--own-writes` or before release 0.6.
         is_roaming: whether its next heartbeats may go to other members, as those of release 0.4 do behind a balancer.
         is_replaced: whether a namesake has started since.
     """
@@ -36,6 +42,7 @@ class Watcher:
     state: str
     heartbeat_s: float
     version: Version
+    report: Report | None = None
     is_roaming: bool = False
     is_replaced: bool = False
 
@@ -84,6 +91,15 @@ class ExecWatchers:
 
         del self._watchers[max(reversed(self._watchers), key=crowding)]
 
+    def reports(self, since_s: float) -> list[Report]:
+        """Return the last report of each watcher that has run since this time, unless it was stopped or replaced."""
+        reports = []
+        for watcher in self._watchers.values():
+            is_gone = watcher.is_replaced or since_s - watcher.heartbeat_s > LATE_AFTER_S
+            if watcher.report is not None and not is_gone:
+                reports.append(watcher.report)
+        return reports
+
     def problems(self, current: Version, now: float, *, failure_is_reported: bool) -> Iterator[Problem]:
         """Yield a problem for each of the first few stuck watchers, and one for all others."""
         stuck: dict[tuple[Label, str], None] = {}
@@ -107,6 +123,6 @@ class ExecWatchers:
             return ""
         if watcher.is_roaming and self._has_stream(watcher.label):
             return ""  # the receipts of its stream show whether it is frozen
-        if self._has_moved(watcher.label, watcher.heartbeat_s + 1.5 * INTERVAL_S):
+        if self._has_moved(watcher.label, watcher.heartbeat_s + LATE_AFTER_S):
             return ""  # it has outlived its heartbeats here, and has reported to that member since this one stalled
         return "silent"

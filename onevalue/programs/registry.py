@@ -14,6 +14,7 @@ from onevalue.common.problems import Problem
 from onevalue.common.signals import Signal
 from onevalue.document.values import tag_of
 from onevalue.programs.exec_watchers import ExecWatchers, Watcher
+from onevalue.programs.reports import Report
 from onevalue.programs.stream_table import StreamTable
 from onevalue.programs.streams import (
     HOSTNAME_SIZE_MAX,
@@ -83,7 +84,7 @@ class Programs:
         self._streams_begun = 0
         self._refused_s = -inf
         self._rebuilt_s = -inf
-        self._watchers = ExecWatchers(store.host, lambda label: bool(self.table.namesakes(label)), self._has_moved)
+        self.watchers = ExecWatchers(store.host, lambda label: bool(self.table.namesakes(label)), self._has_moved)
         self._state_changed()
         store.observe(self._state_changed)
 
@@ -245,7 +246,14 @@ class Programs:
         self._rebuilt_s = self._seconds()
 
     def report(
-        self, watcher_id: str, label: Label, state: str, *, is_anonymous: bool = False, is_roaming: bool = False
+        self,
+        watcher_id: str,
+        label: Label,
+        state: str,
+        last_run: Report | None = None,
+        *,
+        is_anonymous: bool = False,
+        is_roaming: bool = False,
     ) -> None:
         """Record the progress of a `watch --exec`. A remote client without a token must have an open stream."""
         name, address = label
@@ -256,9 +264,10 @@ class Programs:
             state=state,
             heartbeat_s=self._seconds(),
             version=self.version,
+            report=last_run,
             is_roaming=is_roaming,
         )
-        self._watchers.report(shortened(watcher_id, NAME_SIZE_MAX), watcher)
+        self.watchers.report(shortened(watcher_id, NAME_SIZE_MAX), watcher)
 
     def _has_moved(self, label: Label, after_s: float) -> bool:
         elsewhere = (stream for stream in self.table.namesakes(label) if stream.member != self._store.host)
@@ -321,7 +330,7 @@ class Programs:
         if now - self._refused_s < REFUSAL_SHOWN_S:
             yield Problem(f"{self._store.host} refuses programs: it is at its connection limit", _MAKE_ROOM, here=True)
         yield from self._programs_ahead(now)
-        yield from self._watchers.problems(self.version, now, failure_is_reported=failure_is_reported)
+        yield from self.watchers.problems(self.version, now, failure_is_reported=failure_is_reported)
 
     def _programs_ahead(self, now: float) -> Iterator[Problem]:
         ahead = [stream for stream in self._open.values() if now - stream.kept_since_s >= OVERDUE_AFTER_S]

@@ -94,6 +94,17 @@ async def test_a_release_that_fails_everywhere_reaches_two_of_twelve_hosts(sandb
                 assert "Rolled back on all hosts: n1: sh failed with status 1" in command.errors
 
 
+@ensure_deferred
+async def test_a_watcher_that_hangs_fails_the_stage_although_another_succeeds(sandbox: Sandbox) -> None:
+    async with fleet(sandbox, await sandbox.cluster(2)) as found:
+        hanging = "echo started >&2; case $ONEVALUE_VALUE in *v2*) exec sleep 600;; esac"
+        watcher = found.begin(found.nodes[0], "watch", "--exec", "sh", "-c", hanging)
+        await eventually(partial(_has_printed, watcher, "started"), 30, "the second watcher runs")
+        command = found.begin(found.nodes[1], "rollout", '.release="v2"', "--stages", "n1,100%", "--every", "1s")
+        assert await command.ended(60) == 1
+        assert "n1 has not reported that it works" in command.errors
+
+
 async def _has_printed(command: Command, text: str) -> bool:
     return text in command.errors
 

@@ -4,9 +4,13 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.escaping import escape_controls
 from onevalue.document.values import canonical
+from onevalue.programs.exec_watchers import NO_RUN
 from onevalue.programs.progress import STATES
+from onevalue.programs.reports import REASON_SIZE_MAX, Report
 from onevalue.replication.sync_messages import load_json
+from onevalue.store.state import shortened
 
 BATCH_LENGTH_MAX: Final = 100
 ANONYMOUS: Final = "anonymous"
@@ -22,6 +26,8 @@ class Heartbeat(NamedTuple):
         kept: the keys in which the program has newer writes than the state with that tag.
         address: the watcher's host; "" if it is the host of the member that records the heartbeat.
         sender: ANONYMOUS if the node that received it has tokens, and the request had no valid one.
+        etag: the tag of the value in the watcher's last run; "" if it does not report its runs.
+        failure: why that run failed; "" if it succeeded.
     """
 
     id: str
@@ -31,6 +37,16 @@ class Heartbeat(NamedTuple):
     state: str = ""
     address: str = ""
     sender: str = ""
+    etag: str = ""
+    failure: str = ""
+
+    @property
+    def last_run(self) -> Report | None:
+        if not self.etag:
+            return None
+        if self.etag == NO_RUN.etag:
+            return NO_RUN
+        return Report(self.etag, not self.failure, shortened(escape_controls(self.failure), REASON_SIZE_MAX))
 
 
 Result = float | None

@@ -1,5 +1,6 @@
 """Record the heartbeats that are meant for this member, and forward the others."""
 
+import re
 from typing import Final
 
 from twisted.web.iweb import IRequest
@@ -15,6 +16,7 @@ from onevalue.features.receipts.heartbeats import (
     encode_results,
     parse_batch,
 )
+from onevalue.programs.exec_watchers import NO_RUN
 from onevalue.programs.progress import STATES
 from onevalue.programs.registry import Programs
 from onevalue.store.state import shortened
@@ -57,6 +59,7 @@ class HeartbeatRoutes:
                 heartbeat.id,
                 (heartbeat.program, heartbeat.address),
                 heartbeat.state,
+                heartbeat.last_run,
                 is_anonymous=heartbeat.sender == ANONYMOUS,
                 is_roaming=bool(heartbeat.address) and not member_of(heartbeat.id),
             )
@@ -69,12 +72,21 @@ class HeartbeatRoutes:
 
 def _heartbeat_in(request: IRequest) -> Heartbeat:
     """Raise ProblemError (400) if the request is malformed."""
-    body = Body(request, ("id", "program", "state", "tag", "kept"))
+    body = Body(request, ("id", "program", "state", "tag", "kept", "etag", "failure"))
     if body.has("tag"):
         heartbeat = Heartbeat(body.text("id"), tag=body.text("tag"), kept=body.optional("kept", (str,), ""))
     elif (state := body.text("state")) in STATES:
         address = remote_host(request.getClientAddress()) or ""
         heartbeat = Heartbeat(body.text("id"), program=body.text("program"), state=state, address=address)
+        if body.has("etag"):
+            heartbeat = heartbeat._replace(etag=_etag_in(body), failure=body.optional("failure", (str,), ""))
     else:
         raise ProblemError(400, f"state must be one of {', '.join(STATES)}")
     return Heartbeat(*(shortened(field, FIELD_SIZE_MAX) for field in heartbeat))
+
+
+def _etag_in(body: Body) -> str:
+    etag = body.optional("etag", (str,), "")
+    if not re.fullmatch("([0-9a-f]{16})?", etag):
+        raise ProblemError(400, "etag must be the ETag of /v1/value.json without quotes, or empty before the first run")
+    return etag or NO_RUN.etag

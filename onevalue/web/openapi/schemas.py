@@ -327,7 +327,8 @@ def _cluster(feature_fields: Part) -> Part:
 
 
 def _bodies() -> Part:
-    progress = fields({"id": NAME, "program": NAME, "state": words(STATES)}, {})
+    last_run = {"etag": {"type": "string", "pattern": "^([0-9a-f]{16})?$"}, "failure": TEXT}
+    progress = fields({"id": NAME, "program": NAME, "state": words(STATES)}, last_run)
     payload: Part = {"payload": TEXT, "payload_base64": BASE64}
     both_payloads = record({"payload": TEXT, "payload_base64": TEXT})
     relays: Part = {"relay_factor": number(0, RELAY_FACTOR_MAX)}
