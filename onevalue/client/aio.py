@@ -37,9 +37,13 @@ patch = _in_thread(Nodes.patch)
 
 
 async def watch(
-    default: Value = None, *, name: str | None = None, cache_dir: str | os.PathLike[str] | None = None
+    default: Value = None,
+    *,
+    name: str | None = None,
+    cache_dir: str | os.PathLike[str] | None = None,
+    select: str | None = None,
 ) -> Watched:
     """Like `Nodes.watch`, but wait for the first state without blocking the event loop."""
-    watched = here().watch(default, name=name, cache_dir=cache_dir)
+    watched = here().watch(default, name=name, cache_dir=cache_dir, select=select)
     await asyncio.to_thread(lambda: watched.value)
     return watched

@@ -34,7 +34,7 @@ from twisted.web.iweb import IPolicyForHTTPS, IResponse
 
 from onevalue.client import failover
 from onevalue.client.failover import Lost, NotSent, Outcome, Plan, Request
-from onevalue.client.nodes import program_name
+from onevalue.client.nodes import program_name, program_selector
 from onevalue.client.responses import RESPONSE_SIZE_MAX, HostIdentity, Reading, Response, reading, refusal
 from onevalue.client.tls import Endpoints
 from onevalue.client.watched_value import Watched
@@ -137,13 +137,17 @@ class Client:
         """
         return self._track(self._write("PATCH", dict(changes), if_match, ack, timeout_s, author, message))
 
-    def watch(self, *, name: str | None = None) -> Watched:
-        """Return an in-memory copy of the value, which is updated until the copy or this client is stopped."""
+    def watch(self, *, name: str | None = None, select: str | None = None) -> Watched:
+        """Return an in-memory copy of the value, which is updated until the copy or this client is stopped.
+
+        The arguments are as for `onevalue.Nodes.watch`.
+        """
         if self._stopped:
             raise UnreachableError("the client was stopped")
         name = name or program_name()
+        select = program_selector(select)
         send = partial(self._exchange, time_s=self._timeout_s)
-        watched = Watched(self._reactor, self._urls, self._open_stream, self._rng, self._identity, name, send)
+        watched = Watched(self._reactor, self._urls, self._open_stream, self._rng, self._identity, name, send, select)
         self._watched.append(watched)
         return watched
 

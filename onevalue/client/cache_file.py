@@ -38,12 +38,10 @@ class Saved(NamedTuple):
     """The content of a cache file.
 
     Attributes:
-        host: the host whose view of a rollout the program read.
         current_at: the Unix time at which a process last knew the state to be current.
     """
 
     held: Held
-    host: str
     current_at: float
 
 
@@ -73,10 +71,10 @@ class CacheFile:
             _LOG.warning("ignoring the cache file %s: %s", self.path, error)
         return None
 
-    def save(self, held: Held, host: str) -> None:
+    def save(self, held: Held) -> None:
         """Record that a state is current. A failure is logged once, until a save succeeds."""
         try:
-            self._save(held, host)
+            self._save(held)
         except OSError as error:
             failure = error.strerror or str(error)
             if failure != self._failure:
@@ -86,7 +84,7 @@ class CacheFile:
         else:
             self._failure = ""
 
-    def _save(self, held: Held, host: str) -> None:
+    def _save(self, held: Held) -> None:
         is_news = self._saved is None or self._saved.reading is not held.reading
         try:
             saved = self._read()
@@ -95,7 +93,7 @@ class CacheFile:
         if saved is not None and (saved.held.reading.tag, saved.held.cursor) == (held.reading.tag, held.cursor):
             os.utime(self.path)
         elif saved is None or _may_replace(saved, held, is_news=is_news):
-            self._write(held, host)
+            self._write(held)
         self._saved = held
 
     def _read(self) -> Saved:
@@ -123,14 +121,14 @@ class CacheFile:
         reading = reading_of(fields["state"])
         hidden = patch_from_json(fields["hidden"])
         if time.time() - current_at > CURRENT_FOR_S:
-            return Saved(Held(reading, is_outdated=True), fields["host"], current_at)
-        return Saved(Held(reading, fields["cursor"], hidden), fields["host"], current_at)
+            return Saved(Held(reading, is_outdated=True), current_at)
+        return Saved(Held(reading, fields["cursor"], hidden), current_at)
 
-    def _write(self, held: Held, host: str) -> None:
+    def _write(self, held: Held) -> None:
         fields: dict[str, Any] = {
             "format": FORMAT,
             "urls": self._urls,
-            "host": host,
+            "host": "",  # release 0.5 requires this field
             "state": dict(held.reading.document),
             "cursor": dict(held.cursor),
             "hidden": patch_to_json(held.hidden),

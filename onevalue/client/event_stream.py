@@ -2,7 +2,6 @@
 
 import json
 import math
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -10,6 +9,7 @@ from typing import Any
 from onevalue.client.failover import Request
 from onevalue.client.held_state import Held, changed_cursor, kept_keys, supersedes, updated
 from onevalue.client.receipts import Receipts
+from onevalue.client.replica import Replica, place_of, quoted
 from onevalue.client.responses import HostIdentity, Reading, decode, reading_of
 from onevalue.client.sse import EventParser, ServerSentEvent
 from onevalue.common.errors import RemoteProtocolError
@@ -17,6 +17,7 @@ from onevalue.document.diffs import clipped
 from onevalue.document.paths import path_text
 from onevalue.document.values import Value
 from onevalue.store.crdt.registers import Patch, patch_from_json
+from onevalue.store.stage import Place
 
 EVENTS = "/v1/watch"
 
@@ -48,6 +49,7 @@ class _Stream:
         reading, cursor, hidden: the node's newest state.
         is_followed: whether the program has taken a whole state. Every later state of the stream is newer.
         agrees_since_s: since when the node has had the program's value without having all of its writes.
+        place: applies from the stream's first state, because the held one may have a rollout that has since ended.
     """
 
     parser: EventParser = field(default_factory=EventParser)
@@ -59,6 +61,7 @@ class _Stream:
     hidden: Patch = field(default_factory=dict)
     is_followed: bool = False
     agrees_since_s: float = math.inf
+    place: Place | None = None
 
 
 class StateFollower:
@@ -68,6 +71,7 @@ class StateFollower:
         program: the name under which nodes count the program.
         process: a random id, by which members recognize the program when it reconnects. A fork needs a new one.
         place: says whose rollout stage the program reads, which it reports to each node.
+        replica: says more about the program, and receives its place.
 
     Attributes:
         held: the program's state; None before the first. It may come from before a fork, or from a cache file.
@@ -79,7 +83,12 @@ class StateFollower:
     """
 
     def __init__(
-        self, held: Held | None = None, program: str | None = None, process: str = "", place: HostIdentity | None = None
+        self,
+        held: Held | None = None,
+        program: str | None = None,
+        process: str = "",
+        place: HostIdentity | None = None,
+        replica: Replica | None = None,
     ) -> None:
         self.held = held
         self.trouble: str | None = None
@@ -90,6 +99,7 @@ class StateFollower:
         self._program = program
         self._process = process
         self._place = place
+        self._replica = replica
         self._stream = _Stream()
 
     @property
@@ -113,11 +123,13 @@ class StateFollower:
         """
         headers = {"Accept": "text/event-stream", "Cache-Control": "no-cache"}
         if self._program is not None:
-            headers["OneValue-Program"] = _quoted(self._program[:64])
+            headers["OneValue-Program"] = quoted(self._program[:64])
             if self._process:
                 headers["OneValue-Process"] = self._process
             if self._place is not None and self._place.host:
-                headers["OneValue-Host"] = _quoted(self._place.host)
+                headers["OneValue-Host"] = quoted(self._place.host)
+            if self._replica is not None:
+                headers |= self._replica.headers()
         cursor: Mapping[str, Value] = {}
         if self.held is not None:
             cursor = self.held.cursor
@@ -144,6 +156,8 @@ class StateFollower:
     def receive(self, data: bytes, now_s: float = 0.0) -> list[Reading]:
         """Parse `data`, and return each reading that the program moves on to. `now_s` is from a monotonic clock.
 
+        The held reading is returned again if the program's place changes.
+
         Raises:
             RemoteProtocolError: the stream is invalid. The caller must close it.
         """
@@ -154,9 +168,18 @@ class StateFollower:
                 self._handle(event, now_s)
             except _MALFORMED:
                 raise RemoteProtocolError(f"invalid response: a malformed {event.kind} event") from None
-            if self.reading is not None and self.reading is not before:
+            has_moved = self._take_place()
+            if self.reading is not None and (has_moved or self.reading is not before):
                 readings.append(self.reading)
         return readings
+
+    def _take_place(self) -> bool:
+        """Adopt the stream's place once it has had a state. Return whether the program's place has changed."""
+        place = self._stream.place
+        if self._replica is None or place is None or not self.has_state or place == self._replica.place:
+            return False
+        self._replica.move_to(place)
+        return True
 
     def _handle(self, event: ServerSentEvent, now_s: float) -> None:
         stream = self._stream
@@ -172,6 +195,8 @@ class StateFollower:
                 if self.has_received and not stream.has_cursors:  # the node omits a state that the program has
                     self.has_state = True
                     self._confirm(self.reading)
+            case "place":
+                stream.place = place_of(decode(event.data))
             case "probe" if self.receipts is not None:
                 self.receipts.repeat()
             case "message":
@@ -249,7 +274,3 @@ class StateFollower:
 
 def _is_repetition(new: Reading, held: Reading) -> bool:
     return new.tag == held.tag and new.document.get("founded") == held.document.get("founded")
-
-
-def _quoted(name: str) -> str:
-    return re.sub(rb"[^\w.-]", lambda found: b"%%%02X" % found[0][0], name.encode(errors="replace")).decode()

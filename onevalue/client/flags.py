@@ -23,7 +23,8 @@ _Check = bool | FlagAudience | None  # None selects the caller's default
 class FlagReader(ABC):
     """Adds `enabled` to a holder of a document. It is thread-safe: all that derives from a document is one tuple."""
 
-    def __init__(self) -> None:
+    def __init__(self, selector: str | None = None) -> None:
+        self._selector = selector
         self._prepared: tuple[Value, Export, dict[str, _Check]] = None, export(None), {}
         self._warned: set[tuple[str, str]] = set()
 
@@ -93,8 +94,18 @@ class FlagReader(ABC):
         self._warned.add((subject, problem))
         return True
 
+    def _warn_if_unselected(self, name: str, flags: Export) -> None:
+        name = _exported_name(name, flags)
+        if not self._selector or name not in flags.flags or flags.is_selected(name, self._selector):
+            return
+        if self._is_first_warning(name, "is not selected"):
+            _LOG.warning(
+                "flag %r is outside select=%r, so its rollouts do not watch this program", name, self._selector
+            )
+
     def _prepare(self, name: str, flags: Export, *, has_document: bool) -> _Check:
         check = _check_of(name, flags) if has_document else "is unknown, because no node has sent a value"
+        self._warn_if_unselected(name, flags)
         if not isinstance(check, str):
             return check
         if self._is_first_warning(name, check):
@@ -116,10 +127,15 @@ class FixedFlags(FlagReader):
         return self.value
 
 
+def _exported_name(name: str, flags: Export) -> str:
+    if name.removeprefix(".") in flags.named:  # it wins over a key whose own name starts with a dot
+        return name.removeprefix(".")
+    return name
+
+
 def _check_of(name: str, flags: Export) -> bool | FlagAudience | str:
     """Return a flag's value for all users, or its audience, or else why it has neither."""
-    if name.removeprefix(".") in flags.named:  # it wins over a key whose own name starts with a dot
-        name = name.removeprefix(".")
+    name = _exported_name(name, flags)
     flag = flags.flags.get(name)
     if flag is None:
         return f"is invalid: {flags.invalid[name]}" if name in flags.invalid else "does not exist"

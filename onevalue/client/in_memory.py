@@ -4,6 +4,7 @@ import atexit
 import copy
 import math
 import os
+import socket
 import threading
 import weakref
 from collections.abc import AsyncIterator, Callable, Generator, Iterator
@@ -12,6 +13,7 @@ from time import monotonic
 from onevalue.client.cache_file import CacheFile
 from onevalue.client.flags import FlagReader
 from onevalue.client.http import close_inherited_streams
+from onevalue.client.replica import Replica
 from onevalue.client.responses import Reading
 from onevalue.client.subscription import Streams
 from onevalue.client.threads import wait_for_threads
@@ -34,12 +36,13 @@ class Watched(FlagReader):
     node responds. The object is fork-safe: the first use in each process waits again.
 
     No key goes back to an older value, even after failover to a lagging node. A rebuilt cluster is followed from its
-    first write. During a rollout, the object holds the value meant for the host of the first node that responded.
+    first write. During a rollout, the object holds the value meant for this replica, at any node.
 
     Args:
         nodes: the nodes to subscribe to, one at a time.
         default: the value until a node first responds. If None, reading raises UnreachableError until then.
         cache_dir: a directory for the last state, which a new process reads until a node responds.
+        select: the keys that the program uses; None for all.
     """
 
     def __init__(
@@ -48,10 +51,12 @@ class Watched(FlagReader):
         default: Value = None,
         name: str | None = None,
         cache_dir: str | os.PathLike[str] | None = None,
+        select: str | None = None,
     ) -> None:
-        super().__init__()
+        super().__init__(select)
+        replica = Replica(nodes.place, socket.gethostname(), os.getpid, select)
         cache = CacheFile(cache_dir, nodes.urls) if cache_dir else None
-        self._setup = Setup(nodes, name, cache, has_default=default is not None)
+        self._setup = Setup(nodes, name, replica, cache, has_default=default is not None)
         self._default = default
         self._default_document = copy.deepcopy(default)
         self._updater = Updater(self._setup, Copy())  # never started; each process runs a successor

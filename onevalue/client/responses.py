@@ -17,6 +17,7 @@ from onevalue.common.errors import (
 from onevalue.common.escaping import blanked
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
+from onevalue.store.stage import Place
 from onevalue.store.state import GENERATION_MAX, State
 
 RESPONSE_SIZE_MAX = 32 * 1024 * 1024
@@ -64,11 +65,15 @@ class Reading:
         return self.state.generation
 
     def on(self, host: str) -> "Reading":
-        """Return the state as programs on `host` see it, which differs only during a rollout.
+        """Return the state as programs on `host` see it, which differs only during a rollout."""
+        return self.at(Place(host))
+
+    def at(self, place: Place) -> "Reading":
+        """Return the state as the program with this place in rollouts sees it.
 
         The tag is kept if the rollout has ended and an older node merely left remnants of it in the value.
         """
-        seen = self.state.on(host)
+        seen = self.state.at(place)
         if seen is self.state:
             return self
         return self._with(seen, self.tag if self.state.stage is None else seen.tag)

@@ -17,6 +17,7 @@ from functools import partial
 from onevalue.client.cache_file import REFRESH_INTERVAL_S, CacheFile
 from onevalue.client.event_stream import StateFollower
 from onevalue.client.held_state import Held
+from onevalue.client.replica import Replica
 from onevalue.client.responses import TOKEN_ADVICE, Reading
 from onevalue.client.subscription import Disconnected, Received, Streams, Subscription
 from onevalue.client.threads import Worker, start_thread
@@ -44,6 +45,7 @@ class Setup:
 
     nodes: Streams
     name: str | None
+    replica: Replica
     cache: CacheFile | None
     has_default: bool
     observers: dict[object, Callable[[Reading], object]] = field(default_factory=dict)
@@ -55,7 +57,7 @@ class Copy:
     """All that a watch knows of the value. It is replaced whole, so other threads and forked processes can read it.
 
     Attributes:
-        reading: the state as this host sees it. Callers get this one, and may modify its value.
+        reading: the state as this program sees it. Callers get this one, and may modify its value.
         document: the same value for evaluating flags, which no caller can reach.
         change: the last reading that changed the value.
         is_cached: whether the state comes from the cache file, and no node has confirmed it.
@@ -112,7 +114,7 @@ class Updater:
         cache = self._setup.cache
         saved = None if cache is None else cache.load()
         if saved is not None and saved.current_at > self.copy.current_at:
-            copy = self.copy.showing(saved.held, saved.held.reading.on(saved.host), is_cached=True)
+            copy = self.copy.showing(saved.held, self._setup.replica.read_cached(saved.held.reading), is_cached=True)
             self.copy = replace(copy, current_at=saved.current_at)
         if saved is not None:
             self._wait_until_s = min(self._wait_until_s, time.monotonic() + CACHED_WAIT_MAX_S)
@@ -160,8 +162,9 @@ class Updater:
             self._saving.close()
 
     def _follow(self) -> None:
-        follower = StateFollower(self.copy.held, self._setup.name, secrets.token_hex(8), self._setup.nodes.place)
-        self._subscription = Subscription(self._setup.nodes, follower, secrets.SystemRandom())
+        setup = self._setup
+        follower = StateFollower(self.copy.held, setup.name, secrets.token_hex(8), setup.nodes.place, setup.replica)
+        self._subscription = Subscription(setup.nodes, follower, secrets.SystemRandom())
         if self._is_stopped:  # before there was a subscription to close
             return
         is_streaming = False
@@ -193,7 +196,7 @@ class Updater:
         if self.copy.is_cached and not readings:  # the node has confirmed the cached state
             readings = [held.reading]
         for reading in readings:
-            self._show(self.copy.showing(held, self._setup.nodes.place.read(reading), is_cached=False))
+            self._show(self.copy.showing(held, self._setup.replica.read(reading), is_cached=False))
         if follower.is_ignoring:
             self._known.set()
         else:
@@ -220,7 +223,7 @@ class Updater:
             self._saving.submit(partial(self._write_cache, cache, held))
 
     def _write_cache(self, cache: CacheFile, held: Held) -> None:
-        cache.save(held, self._setup.nodes.place.host)
+        cache.save(held)
         self._known.set()
 
     def _failed(self, event: Disconnected) -> None:

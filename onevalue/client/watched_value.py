@@ -1,7 +1,9 @@
 """The result of `Client.watch`: an in-memory copy of the value, updated from a node's event stream."""
 
 import math
+import os
 import secrets
+import socket
 import typing
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
@@ -21,6 +23,7 @@ from onevalue.client.event_stream import HEARTBEAT, SILENCE_MAX_S, StateFollower
 from onevalue.client.failover import Outcome, Request
 from onevalue.client.flags import FlagReader
 from onevalue.client.reconnection import JitteredBackoff
+from onevalue.client.replica import Replica
 from onevalue.client.responses import HostIdentity, Reading
 from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import RemoteProtocolError
@@ -47,6 +50,7 @@ class Watched(FlagReader):
         rng: jitters the delay between attempts.
         place: the host whose view of the value the program reads.
         name: the program's name for `onevalue status`. It needs `send`, which sends a receipt to one node.
+        select: the keys that the program uses; None for all.
 
     Attributes:
         value: the value, which all callers share; None until the first state arrives (see `ready`).
@@ -67,8 +71,9 @@ class Watched(FlagReader):
         place: HostIdentity,
         name: str | None = None,
         send: Callable[[str, Request], Awaitable[Outcome]] | None = None,
+        select: str | None = None,
     ) -> None:
-        super().__init__()
+        super().__init__(select)
         self.value: Value = None
         self.generation: int | None = None
         self.tag: str | None = None
@@ -80,9 +85,9 @@ class Watched(FlagReader):
         self._failed_urls: set[str] = set()
         self._has_warned = False
         self._open_stream = open_stream
-        self._identity = place
+        self._replica = Replica(place, socket.gethostname(), os.getpid, select)
         self._backoff = JitteredBackoff(rng)
-        self._follower = StateFollower(program=name, process=secrets.token_hex(8), place=place)
+        self._follower = StateFollower(program=name, process=secrets.token_hex(8), place=place, replica=self._replica)
         self._send = send
         self._confirming: Deferred[None] = succeed(None)
         self._observers: Signal[[Reading]] = Signal(lambda _: self._log.failure("an observer of the value failed"))
@@ -205,7 +210,7 @@ class Watched(FlagReader):
         elif self.trouble is not None and data == HEARTBEAT:  # a node that merely lagged has caught up by now
             self._warn_once(self.trouble)
         for whole in readings:
-            self._show(self._identity.read(whole))
+            self._show(self._replica.read(whole))
         if self._confirming.called and not self._stopping:  # after an error, the next data starts another attempt
             self._confirming = Deferred.fromCoroutine(self._confirm(url)).addErrback(lambda _: None)
         return follower.silence_max_s

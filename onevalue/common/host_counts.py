@@ -40,3 +40,13 @@ def remote_host(addr: object) -> str | None:
         return None if ip_address(host).is_loopback else host
     except ValueError:
         return host
+
+
+def program_address(peer: object, own: object) -> str:
+    """Return the address of a program, given both ends of its connection; "" if it runs on this host.
+
+    A connection from loopback to a routable address is remote: Istio's sidecar relays other pods from 127.0.0.6.
+    """
+    if remote_host(peer) is None and remote_host(own) is None:
+        return ""
+    return getattr(peer, "host", "")

@@ -275,12 +275,23 @@ class Export:
         """The names by `flagSetId`. As in flagd, a flag's own metadata overrides the document's."""
         flag_sets: dict[str, list[str]] = {}
         for name in self._sorted_names:
-            flag = self.flags[name]
-            own = labels(flag.source.get("metadata")) if flag.kind is FLAGD else {}
-            flag_set = own.get("flagSetId", self.metadata.get("flagSetId"))
+            flag_set = self._flag_set_of(name)
             if isinstance(flag_set, str):
                 flag_sets.setdefault(flag_set, []).append(name)
         return flag_sets
+
+    def _flag_set_of(self, name: str) -> object:
+        flag = self.flags[name]
+        own = labels(flag.source.get("metadata")) if flag.kind is FLAGD else {}
+        return own.get("flagSetId", self.metadata.get("flagSetId"))
+
+    def is_selected(self, name: str, selector: str) -> bool:
+        """Return whether a selector matches one of `flags`. Unlike `selected`, this serializes no flag."""
+        flag_set = selector.removeprefix(FLAG_SET_PREFIX)
+        root = flag_set.removeprefix(".")
+        if not root or name == root or name.startswith(f"{root}."):
+            return True
+        return selector.startswith(FLAG_SET_PREFIX) and self._flag_set_of(name) == flag_set
 
     def selected(self, selector: str) -> list[str]:
         """Return the sorted names in `flagd_json`.

@@ -60,6 +60,7 @@ RPC_PORT_DEFAULT = 7373
 REDIS_PORT_DEFAULT = 6379
 
 FLAGD_PORT_DEFAULT = 8015
+FLAGD_PROXIED_PORT_DEFAULT = 8016
 
 AGENT_DEFAULT: Address = (LOOPBACK, RPC_PORT_DEFAULT)
 
@@ -227,6 +228,13 @@ class NodeConfig:
         partial(read_local_http, default_port=FLAGD_PORT_DEFAULT),
         None,
         feature="flags",
+    )
+    flagd_proxied: Address | None = option(
+        "--flagd-proxied [HOST:]PORT: a second `--flagd` port, for a proxy that sends each client's address with"
+        " the PROXY protocol ([providers.md](providers.md)), on loopback unless HOST is given",
+        partial(_local_address, FLAGD_PROXIED_PORT_DEFAULT),
+        None,
+        only_with="--flagd",
     )
     flagd_anonymous: bool = option(
         "--flagd-anonymous: let `--flagd` clients read the whole value without a token, since most cannot send one",

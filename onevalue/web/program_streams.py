@@ -1,6 +1,9 @@
 """List a /v1/watch stream as a program, and find out how it ends."""
 
+import json
+import re
 import secrets
+import socket
 from collections.abc import Callable
 from typing import Final
 from urllib.parse import unquote
@@ -8,7 +11,7 @@ from urllib.parse import unquote
 from twisted.internet.error import ConnectionAborted
 from twisted.python.failure import Failure
 
-from onevalue.common.host_counts import remote_host
+from onevalue.common.host_counts import program_address
 from onevalue.common.silent_hosts import disable_user_timeout, silence_s
 from onevalue.common.stream_ids import addressed_id
 from onevalue.programs.registry import Programs
@@ -18,6 +21,9 @@ from onevalue.web.event_stream import BEHIND_TIME_MAX_S, EventStream, named_even
 from onevalue.web.server.request import LimitedRequest
 
 PROGRAM_HEADER: Final = b"OneValue-Program"
+
+PLACE_HEADER: Final = b"OneValue-Place"
+"""Asks for a `place` event. It says `local` or `remote` as the last such event did, and `new` before the first."""
 
 PROBE: Final = named_event("probe", b"{}")
 """Asks for another receipt. A client of release 0.4 sends one after an event of any kind."""
@@ -33,20 +39,25 @@ class ProgramStream:
     def __init__(self, programs: Programs, host: str, request: LimitedRequest) -> None:
         self.id = addressed_id(secrets.token_hex(8), host)
         self._programs = programs
+        self._host = host
         self._request = request
         self._channel = request.channel  # the request forgets it when the connection is lost
 
     def begin(self, stream: EventStream) -> None:
-        """List the program until the request ends."""
+        """List the program until the request ends, and send it its place if it asks for that."""
         request = self._request
-        self._programs.connect(
+        address = program_address(request.getClientAddress(), request.getHost())
+        traits = _traits(request, address, self._host)
+        place = self._programs.connect(
             self.id,
             _header(request, PROGRAM_HEADER),
-            remote_host(request.getClientAddress()) or "",
+            address,
             process=_header(request, b"OneValue-Process"),
-            traits=Traits(stage_host=_stage_host(request)),
+            traits=traits,
             probe=lambda: stream.beat(PROBE),
         )
+        if traits.can_be_canary:
+            request.write(named_event("place", json.dumps(place._asdict()).encode()))
         disable_user_timeout(request.transport)
         self._channel.extension_s = self._extension_s
         request.notifyFinish().addBoth(self._ended)
@@ -75,6 +86,30 @@ class ProgramStream:
         # The node aborts a connection that its client has half-closed.
         is_by_program = self._channel.is_half_closed or not is_by_node
         self._programs.disconnect(self.id, Ending.CLOSED if is_by_program else Ending.ENDED)
+
+
+def _traits(request: LimitedRequest, address: str, member: str) -> Traits:
+    stage_host = _stage_host(request)
+    hostname = _header(request, b"OneValue-Hostname")
+    last_place = _header(request, PLACE_HEADER)
+    is_beside_member = not address and stage_host in {None, member}
+    if last_place in {"local", "remote"}:
+        is_local = last_place == "local"
+    else:
+        is_local = is_beside_member and hostname in {"", socket.gethostname()}
+    if is_local and is_beside_member:
+        hostname = ""
+    elif is_local:  # it has failed over, and remains the replica on its own member's host
+        hostname = stage_host or member
+    pid = _header(request, b"OneValue-Pid")
+    return Traits(
+        selector=_header(request, b"OneValue-Select") or None,
+        hostname=hostname,
+        pid=int(pid) if re.fullmatch("[0-9]{1,10}", pid) else 0,
+        stage_host=stage_host,
+        is_remote=not is_local,
+        can_be_canary=bool(last_place),
+    )
 
 
 def _stage_host(request: LimitedRequest) -> str | None:

@@ -74,6 +74,7 @@ class Member:
             "ONEVALUE_CLUSTER_SIZE": str(len(MEMBERS)),
             "ONEVALUE_DATA_DIR": str(self.volume),
             "ONEVALUE_FLAGD": "0.0.0.0:8015",
+            "ONEVALUE_FLAGD_PROXIED": "0.0.0.0:8016",
             "ONEVALUE_FLAGD_ANONYMOUS": "yes",
             "ONEVALUE_OFREP": "yes",
         }

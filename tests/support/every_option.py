@@ -31,6 +31,7 @@ APART: Mapping[str, str] = {
     "agent": "with `engine`",
     "agent-auth-file": "with `engine`",
     "rpc-auth-file": "Serf's tools need a key then",
+    "flagd-proxied": "needs a proxy; the conformance tests give it",
     "flagd-anonymous": "weaker than the default",
     "verify-incoming": "weaker than the default",
     "verify-outgoing": "weaker than the default",

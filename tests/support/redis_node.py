@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from twisted.internet.protocol import connectionDone
 from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -43,7 +44,7 @@ class Client(StalledWire):
     def lose(self) -> None:
         if not self.lost:
             self.lost = True
-            self.connection.connectionLost()
+            self.connection.connectionLost(connectionDone)
 
     def send(self, data: bytes) -> bytes:
         """Send bytes, and return all that the node has written since the last call."""

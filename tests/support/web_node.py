@@ -93,7 +93,8 @@ class Wire(StringTransport):
 
     def __init__(self, clock: Clock, peer: str) -> None:
         self.peer = IPv4Address("TCP", peer, 40000)
-        super().__init__(peerAddress=self.peer, lenient=True)
+        own = IPv4Address("TCP", "127.0.0.1", 12345) if peer.startswith("127.") or peer == "::1" else None
+        super().__init__(hostAddress=own, peerAddress=self.peer, lenient=True)
         self.reads = True
         self.lost = False
         self.channel: LimitedChannel | None = None

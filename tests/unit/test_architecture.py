@@ -72,6 +72,8 @@ PURE = (
         f"features.flags.{name}"
         for name in ("freshness", "grpc_messages", "pacing", "sync_documents", "sync_protocol", "sync_listings")
     ),
+    "features.flags.sync_callers",
+    "client.replica",
     *(f"features.tokens.{name}" for name in ("grants", "ledger", "scopes", "flag_effects")),
     "store.authorization",
     "store.flag_guards",

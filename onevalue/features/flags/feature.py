@@ -46,6 +46,10 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         server = SyncService(config, world, parts, health, gate.freshness)
         built = replace(built, services=[server], clients=server.figures, exposure=server.exposure)
         built = replace(built, connections_max=server.connections_max - world.spare_files)
+        if config.flagd_proxied is not None:
+            from onevalue.features.flags.sync_proxied import ProxiedPort
+
+            built = replace(built, services=[server, ProxiedPort(server, config.flagd_proxied)])
     return replace(built, copies=[gate], gauges=lambda: {name: read() for name, read in gauges.items()})
 
 

@@ -12,6 +12,7 @@ from typing import Final
 
 from onevalue.programs.registry import Programs
 from onevalue.programs.streams import Ending, Traits
+from onevalue.store.stage import Place
 
 RENEWAL_TIME_MAX_S: Final = 8.0  # by default, the providers for Python and Node.js pause for about 5 s
 RENEWING_MAX: Final = 32
@@ -19,55 +20,61 @@ RENEWING_MAX: Final = 32
 
 @dataclass(slots=True, eq=False)
 class Listing:
-    """A program's key in `Programs`. `until_s` is when it counts as closed, unless it has made a new call."""
+    """A program's key in `Programs`. `reset_s` is when it last cancelled a call."""
 
     name: str
-    selector: str
-    until_s: float = inf
+    traits: Traits
+    place: Place | None = None
+    reset_s: float = inf
 
 
 class Listings:
     """The programs of one connection. `probe` asks one of them for another receipt."""
 
-    __slots__ = ("_address", "_probe", "_programs", "_renewing")
+    __slots__ = ("_probe", "_programs", "_renewing")
 
-    def __init__(self, programs: Programs, address: str, probe: Callable[[Listing], None]) -> None:
+    def __init__(self, programs: Programs, probe: Callable[[Listing], None]) -> None:
         self._programs = programs
-        self._address = address
         self._probe = probe
         self._renewing: list[Listing] = []  # oldest first
 
     @property
     def next_deadline_s(self) -> float:
-        return self._renewing[0].until_s if self._renewing else inf
+        return self._renewing[0].reset_s + RENEWAL_TIME_MAX_S if self._renewing else inf
 
-    def begin(self, name: str, selector: str) -> Listing:
+    def begin(self, name: str, address: str, traits: Traits) -> Listing:
         """Return the listing of a call that gets its first document."""
         for listing in self._renewing:
-            if (listing.name, listing.selector) == (name, selector):
+            if (listing.name, listing.traits) == (name, traits):
                 self._renewing.remove(listing)
                 return listing
-        listing = Listing(name, selector)
-        self._programs.connect(
-            listing, name, self._address, traits=Traits(selector), probe=partial(self._probe, listing)
-        )
+        listing = Listing(name, traits)
+        probe = partial(self._probe, listing)
+        listing.place = self._programs.connect(listing, name, address, traits=traits, probe=probe)
         self._programs.confirm(listing)
         return listing
 
-    def end(self, listing: Listing, ending: Ending, now: float) -> None:
+    def end(self, listing: Listing, ending: Ending, now: float, *, may_renew: bool) -> None:
         """End a call on a connection that stays open."""
-        if ending is Ending.CLOSED and len(self._renewing) < RENEWING_MAX:
-            listing.until_s = now + RENEWAL_TIME_MAX_S
+        if may_renew and ending is Ending.CLOSED and len(self._renewing) < RENEWING_MAX:
+            listing.reset_s = now
             self._renewing.append(listing)
         else:
             self._programs.disconnect(listing, ending)
 
     def expire(self, now: float) -> None:
-        while self._renewing and now >= self._renewing[0].until_s:
-            self._programs.disconnect(self._renewing.pop(0), Ending.CLOSED)
+        while now >= self.next_deadline_s:
+            self._close_oldest(now)
 
-    def end_all(self, listings: list[Listing], ending: Ending, silence_s: float) -> None:
+    def end_all(self, listings: list[Listing], ending: Ending, now: float, silence_s: float) -> None:
         """End the calls of a connection that has closed. A program that was renewing its call shares their fate."""
+        while self._renewing and ending is Ending.CLOSED:
+            self._close_oldest(now)
         for listing in (*listings, *self._renewing):
             self._programs.disconnect(listing, ending, silence_s)
         self._renewing.clear()
+
+    def _close_oldest(self, now: float) -> None:
+        """Record that a call was not renewed, so its program has been gone since the reset."""
+        listing = self._renewing.pop(0)
+        self._programs.disconnect(listing, Ending.CLOSED, now - listing.reset_s)

@@ -23,10 +23,12 @@ from h2.settings import SettingCodes, Settings
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.features.flags.grpc_messages import EMPTY_METADATA, parse_request
 from onevalue.features.flags.pacing import Pacer, needs_pacing
+from onevalue.features.flags.sync_callers import Origin, is_relayed, renewal_age_s, split_provider_id
 from onevalue.features.flags.sync_documents import Document
 from onevalue.features.flags.sync_listings import RENEWAL_TIME_MAX_S, Listing, Listings
 from onevalue.programs.registry import Programs
 from onevalue.programs.streams import Ending, Version
+from onevalue.store.stage import Place
 
 METHODS: Final = ("SyncFlags", "FetchAllFlags")  # those that return flags, and are counted
 
@@ -78,6 +80,9 @@ class Call:
         pacer: None if the client needs no pacing.
         is_held: whether the pacer holds back a newer document.
         is_unmatched: whether the selector matches no flag.
+        hostname: the host in the provider's id.
+        is_relayed: whether it comes through an HTTP/2 proxy.
+        renewable_s: the time from which a reset may be a renewal.
     """
 
     stream_id: int
@@ -97,6 +102,9 @@ class Call:
     pacer: Pacer | None = None
     is_held: bool = False
     is_unmatched: bool = False
+    hostname: str = ""
+    is_relayed: bool = False
+    renewable_s: float = inf
 
     @property
     def next_deadline_s(self) -> float:
@@ -109,8 +117,11 @@ class Server(Protocol):
     requests: dict[str, int]
     programs: Programs
 
-    def document(self, selector: str) -> Document | None:
-        """Return the response message with the newest flags; None while the node must not export any."""
+    def may_export(self) -> bool:
+        """Return False while the node's value may be older than what programs have."""
+
+    def document(self, selector: str, place: Place | None) -> Document:
+        """Return the response message with the newest flags for a program's place, or else for this host."""
 
     def may_read(self, authorization: Sequence[bytes]) -> bool:
         """Return whether a call with these `authorization` headers may read the flags."""
@@ -130,20 +141,19 @@ class SyncConnection:
     """The caller passes in data and the time, and calls `data_to_send` only while the socket accepts more.
 
     Args:
-        host: the client's address; "" if it is local.
         wake: called when a probe has produced output.
     """
 
     def __init__(
-        self, server: Server, peer: str, now: float, host: str = "", wake: Callable[[], None] = lambda: None
+        self, server: Server, peer: str, now: float, origin: Origin, wake: Callable[[], None] = lambda: None
     ) -> None:
         self.calls: dict[int, Call] = {}
         self.is_closed = False
+        self.origin = origin
         self._server = server
         self._peer = peer
-        self._host = host
         self._wake = wake
-        self._listings = Listings(server.programs, host, self._probe)
+        self._listings = Listings(server.programs, self._probe)
         self._allowance_size = float(INPUT_BURST_SIZE)
         self._received_s = now
         self._unused_until_s = now + WAIT_TIME_MAX_S  # when to close the connection, if it has no authorized call
@@ -162,13 +172,13 @@ class SyncConnection:
         self._received_s = now
         if self._allowance_size < 0:
             self._server.report("malformed", self._peer, "it sent too much data")
-            self._go_away(ErrorCodes.ENHANCE_YOUR_CALM)
+            self._go_away(ErrorCodes.ENHANCE_YOUR_CALM, now)
             return
         try:
             self._handle_events(self._h2.receive_data(data), now)
         except ProtocolError as error:
             self._server.report("malformed", self._peer, f"invalid HTTP/2: {error}")
-            self._go_away(error.error_code)
+            self._go_away(error.error_code, now)
 
     def data_to_send(self, now: float) -> bytes:
         """Return the pending output, with the next part of each call's document."""
@@ -224,20 +234,20 @@ class SyncConnection:
         """End all calls with a status that clients retry, and close the connection."""
         for call in list(self.calls.values()):
             self._end(call, Status.UNAVAILABLE, "the node is closing this connection", now)
-        self._go_away(ErrorCodes.NO_ERROR)
+        self._go_away(ErrorCodes.NO_ERROR, now)
 
-    def connection_lost(self, ending: Ending, silence_s: float = 0.0) -> None:
+    def connection_lost(self, ending: Ending, now: float, silence_s: float = 0.0) -> None:
         self.is_closed = True
         listings = [call.listing for call in self.calls.values() if call.listing is not None]
         self.calls.clear()
-        self._listings.end_all(listings, ending, silence_s)
+        self._listings.end_all(listings, ending, now, silence_s)
 
     def _handle_events(self, received: Sequence[events.Event], now: float) -> None:
         # h2 has already processed all of these events, so nothing may be sent on a stream that a later one closes.
         reset: set[int] = set()
         for event in received:
             if isinstance(event, events.ConnectionTerminated):
-                self._go_away(ErrorCodes.NO_ERROR, Ending.CLOSED)
+                self._go_away(ErrorCodes.NO_ERROR, now, Ending.CLOSED)
                 return
             if isinstance(event, events.StreamReset):
                 reset.add(event.stream_id)
@@ -266,6 +276,8 @@ class SyncConnection:
         user_agent = headers.get(b"user-agent", b"")
         name = user_agent.partition(b"/")[0].decode(errors="replace")  # Node.js has no provider_id
         call = Call(event.stream_id, name, method, selector, authorization, now + WAIT_TIME_MAX_S)
+        call.is_relayed = is_relayed(headers)
+        call.renewable_s = now + renewal_age_s(headers)
         if needs_pacing(user_agent):
             call.pacer = Pacer()
         self.calls[call.stream_id] = call
@@ -293,12 +305,13 @@ class SyncConnection:
             return
         call.request = None
         call.selector = call.selector or selector
-        call.name = provider_id or call.name
+        if provider_id:
+            call.name, call.hostname = split_provider_id(provider_id)
         # Other calls do not prove that the connection is in use: Java's provider asks for metadata at the same time.
         is_first = all(other.listing is None for other in self.calls.values())
-        if call.method == "SyncFlags" and is_first and self._server.sends_away(call.name, self._host):
+        if call.method == "SyncFlags" and is_first and self._server.sends_away(call.name, self.origin.address):
             self._refuse(call, Status.UNAVAILABLE, _IN_MINORITY, now, "withheld")
-            self._go_away(ErrorCodes.NO_ERROR)  # so that the load balancer chooses again
+            self._go_away(ErrorCodes.NO_ERROR, now)  # so that the load balancer chooses again
         elif call.method in METHODS:
             self._server.requests[call.method] += 1
 
@@ -317,14 +330,15 @@ class SyncConnection:
             self._queue(call, call.document, now)
 
     def _catch_up(self, call: Call, now: float) -> None:
-        document = self._server.document(call.selector)
-        if document is None:
+        if not self._server.may_export():
             return
         programs = self._server.programs
         if not call.document:
             self._h2.send_headers(call.stream_id, _RESPONSE_HEADERS)
             if call.method == "SyncFlags":
-                call.listing = self._listings.begin(call.name, call.selector)
+                traits = self.origin.traits(call.selector, call.hostname, is_relayed=call.is_relayed)
+                call.listing = self._listings.begin(call.name, self.origin.address, traits)
+        document = self._server.document(call.selector, call.listing.place if call.listing else None)
         is_new = document.message != call.document
         call.is_held = is_new and call.pacer is not None and now < call.pacer.next_s
         if call.is_held:
@@ -407,13 +421,13 @@ class SyncConnection:
     def _remove(self, call: Call, ending: Ending, now: float) -> None:
         del self.calls[call.stream_id]
         if call.listing is not None:
-            self._listings.end(call.listing, ending, now)
+            self._listings.end(call.listing, ending, now, may_renew=now >= call.renewable_s)
         if call.listing is not None and ending is Ending.CLOSED:
             self._unused_until_s = now + RENEWAL_TIME_MAX_S
         elif call.request is None:
             self._unused_until_s = max(self._unused_until_s, now + WAIT_TIME_MAX_S)
 
-    def _go_away(self, code: int, ending: Ending = Ending.ENDED) -> None:
+    def _go_away(self, code: int, now: float, ending: Ending = Ending.ENDED) -> None:
         if not self.is_closed:
-            self.connection_lost(ending)
+            self.connection_lost(ending, now)
             self._h2.close_connection(code)

@@ -1,5 +1,6 @@
 """`--flagd`: the port, sockets and timers of flagd's sync protocol (sync_protocol.py)."""
 
+import socket
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from math import inf
@@ -10,8 +11,9 @@ from twisted.internet.protocol import connectionDone
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from onevalue.common.addresses import HttpAddress, http_at
 from onevalue.common.early_ports import EarlyPorts
-from onevalue.common.host_counts import remote_host
+from onevalue.common.host_counts import program_address
 from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.common.scheduler import FanOut, cancel
 from onevalue.common.services import ClientConnection, ClientsService, readable_address, share_of
@@ -19,7 +21,8 @@ from onevalue.common.silent_hosts import shorten_keepalive, silence_s
 from onevalue.document.flag_rules import shown
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.health import FlagHealth
-from onevalue.features.flags.sync_documents import Document, Documents, RecentWrites
+from onevalue.features.flags.sync_callers import Origin
+from onevalue.features.flags.sync_documents import RecentWrites, StagedDocuments
 from onevalue.features.flags.sync_protocol import METHODS, READ_TIME_MAX_S, Status, SyncConnection
 from onevalue.health.minority import MinorityGate
 from onevalue.node.config import NodeConfig
@@ -53,12 +56,13 @@ class SyncService(ClientsService):
         )
         self.sends_away = minority.sends_away
         self.recent_writes = RecentWrites()
-        self._address = config.flagd
-        self._health = health
+        self.document = StagedDocuments(parts.store, lambda: health.export).document
+        self._addresses = [config.flagd]
+        if config.flagd_proxied is not None:
+            self._addresses.append(http_at(*config.flagd_proxied))
         self._freshness = gate
         self._access = world.access
         self._anonymous = config.flagd_anonymous
-        self._documents: Documents | None = None
         self._deadlines_s: dict[Connection, float] = {}
         self._next_tick: IDelayedCall | None = None
         self._fan_out: FanOut[Connection] = FanOut(world.reactor, self.connections.values, Connection.flush)
@@ -70,13 +74,8 @@ class SyncService(ClientsService):
         gate.became_fresh.connect(self._fan_out.notify)
         world.access.changed.connect(self._tokens_changed)
 
-    def document(self, selector: str) -> Document | None:
-        if not self._freshness.is_fresh:
-            return None
-        export = self._health.export
-        if self._documents is None or self._documents.export is not export:
-            self._documents = Documents(export)
-        return self._documents.selected_by(selector)
+    def may_export(self) -> bool:
+        return self._freshness.is_fresh
 
     def may_read(self, authorization: Sequence[bytes]) -> bool:
         return self._anonymous or self._access.may_read(authorization)
@@ -111,12 +110,15 @@ class SyncService(ClientsService):
             yield Problem(f"{len(unmatched) - NAMED_MAX} more flagd selectors match no flag", here=True)
 
     def exposure(self) -> list[str]:
-        where = f"the {self.meaning} on {self._address}"
-        if not self._address.open_to_others:
+        return [warning for address in self._addresses for warning in self._exposure_of(address)]
+
+    def _exposure_of(self, address: HttpAddress) -> list[str]:
+        where = f"the {self.meaning} on {address}"
+        if not address.open_to_others:
             return []
         if self.may_read(()):
             return [f"{where} is open: anyone who can reach it can read the value"]
-        is_encrypted = self._address.scheme == "https"
+        is_encrypted = address.scheme == "https"
         return [] if is_encrypted else [f"{where} is not encrypted: an eavesdropper can read the tokens and the value"]
 
     def acceptableProtocols(self) -> list[bytes]:
@@ -169,8 +171,8 @@ class Connection(ClientConnection):
 
     def connectionMade(self) -> None:
         service, peer = self._service, self.transport.getPeer()
-        host = remote_host(peer) or ""
-        self._sync = SyncConnection(service, readable_address(peer), service.reactor.seconds(), host, self.flush)
+        origin = Origin(program_address(peer, self.transport.getHost()), node_hostname=socket.gethostname())
+        self._sync = SyncConnection(service, readable_address(peer), service.reactor.seconds(), origin, self.flush)
         if service.admits(peer):
             self._register(service, self._sync)
             shorten_keepalive(self.transport)
@@ -188,7 +190,7 @@ class Connection(ClientConnection):
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:  # noqa: ARG002  # Protocol's signature
         # The node aborts a connection only after recording why, except when it stops.
-        self._sync.connection_lost(Ending.ENDED if self._is_gone else Ending.CLOSED)
+        self._sync.connection_lost(Ending.ENDED if self._is_gone else Ending.CLOSED, self._service.reactor.seconds())
         self._stop_writing()
         self._unregister(self._service, self._sync)
 
@@ -199,7 +201,7 @@ class Connection(ClientConnection):
     def _end_if_silent(self) -> bool:
         silent_for_s = silence_s(self.transport)
         if silent_for_s:
-            self._sync.connection_lost(Ending.SILENT, silent_for_s)
+            self._sync.connection_lost(Ending.SILENT, self._service.reactor.seconds(), silent_for_s)
         return bool(silent_for_s)
 
     def pauseProducing(self) -> None:
@@ -244,7 +246,7 @@ class Connection(ClientConnection):
             self.abort()
         elif now >= self._blocked_s + READ_TIME_MAX_S:
             self._service.events["clients_too_slow"] += 1
-            self._sync.connection_lost(Ending.DROPPED)
+            self._sync.connection_lost(Ending.DROPPED, now)
             self.abort()
         else:
             self._sync.handle_timer(now)

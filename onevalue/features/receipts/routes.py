@@ -5,7 +5,7 @@ from typing import Final
 
 from twisted.web.iweb import IRequest
 
-from onevalue.common.host_counts import remote_host
+from onevalue.common.host_counts import program_address
 from onevalue.common.stream_ids import member_of
 from onevalue.features.receipts.forwarding import Forwarder
 from onevalue.features.receipts.heartbeats import (
@@ -76,7 +76,7 @@ def _heartbeat_in(request: IRequest) -> Heartbeat:
     if body.has("tag"):
         heartbeat = Heartbeat(body.text("id"), tag=body.text("tag"), kept=body.optional("kept", (str,), ""))
     elif (state := body.text("state")) in STATES:
-        address = remote_host(request.getClientAddress()) or ""
+        address = program_address(request.getClientAddress(), request.getHost())
         heartbeat = Heartbeat(body.text("id"), program=body.text("program"), state=state, address=address)
         if body.has("etag"):
             heartbeat = heartbeat._replace(etag=_etag_in(body), failure=body.optional("failure", (str,), ""))

@@ -1,0 +1,68 @@
+"""`--flagd-proxied`: a second port of the sync server, where each connection begins with a PROXY protocol header.
+
+Anyone who reaches the port can write that header. So its address only names the program's host, and connection limits
+apply to the real peer.
+"""
+
+from contextlib import suppress
+from ipaddress import ip_address
+
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IListeningPort
+from twisted.internet.protocol import ServerFactory
+from twisted.logger import Logger
+from twisted.protocols.haproxy import proxyEndpoint
+
+from onevalue.common.addresses import http_at
+from onevalue.common.early_ports import EarlyPorts
+from onevalue.common.services import STOP_GRACE_S, ListeningService, readable_address
+from onevalue.common.types import Address
+from onevalue.features.flags.sync_server import Connection, SyncService
+from onevalue.node.http_endpoint import endpoint_of
+
+
+class ProxiedPort(ListeningService):
+    """Accepts connections for a `SyncService`, which counts and closes them."""
+
+    name = "flagd-proxied"
+    stop_time_s = STOP_GRACE_S
+    _log = Logger(namespace="onevalue.flags")
+
+    def __init__(self, service: SyncService, address: Address) -> None:
+        endpoint = endpoint_of(EarlyPorts(service.reactor), http_at(*address).description)
+        super().__init__(proxyEndpoint(endpoint))
+        factory = ServerFactory.forProtocol(lambda: _ProxiedConnection(service))
+        factory.noisy = False
+        self._factory = factory
+
+    def stopService(self) -> Deferred[None]:
+        super().stopService()
+        return self._close_port()
+
+    def _listens(self, port: IListeningPort) -> None:
+        super()._listens(port)
+        self._log.info("flagd sync protocol for proxies at {address}", address=readable_address(port.getHost()))
+
+
+class _ProxiedConnection(Connection):
+    """Its transport's peer is the proxy until the header has arrived, and then the client."""
+
+    def connectionMade(self) -> None:
+        self._proxy = self.transport.getPeer()
+        self._has_header = False
+        super().connectionMade()
+
+    def dataReceived(self, data: bytes) -> None:
+        if not self._has_header:
+            self._has_header = True
+            self._sync.origin = self._sync.origin._replace(address=self._proxy.host, forwarded_for=self._client_host())
+        super().dataReceived(data)
+
+    def _client_host(self) -> str:
+        """Return the IP address in the header; "" if it has none."""
+        client = self.transport.getPeer()
+        if client != self._proxy:
+            with suppress(ValueError):
+                address = ip_address(getattr(client, "host", ""))
+                return str(getattr(address, "ipv4_mapped", None) or address)
+        return ""
