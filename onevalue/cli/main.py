@@ -63,9 +63,13 @@ SUBCOMMANDS: dict[str, tuple[str, str, str]] = {
 HEADINGS = {"get": "Daily work", RUN: "Administration", "query": "Serf's commands, and the simulator"}
 """The groups in the help, each by its first subcommand."""
 
+_OF_CHECK = dict.fromkeys(("--ch", "--che", "--chec"), "--check")
+
 ABBREVIATIONS = {
+    "apply": _OF_CHECK,
     "get": {"--c": "--ca-file"},
     "init": {"--d": "--dir"},
+    "rollout": _OF_CHECK,
     "set": {"--fo": "--force", "--fr": "--from-history"},
     "simulate": {"--d": "--duration"},
     "status": {"--c": "--ca-file"},

@@ -17,5 +17,8 @@ QUERY_TIME_MAX_S = 25.0
 
 STALE_MAX_S = 1e9  # the largest `max_stale`: about thirty years
 
+FIRST_STAGE_SHARE_MAX = 0.25
+"""For a token with `--rollout`: the first stage's share of the hosts, and of each application's replicas."""
+
 STAGE_TIME_MIN_S = 60.0
 """For a token with `--rollout`: the least time between two stages, and between the last stage and the promotion."""

@@ -10,8 +10,7 @@ from typing import Final, NamedTuple
 from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.document.diffs import Difference
 from onevalue.document.flag_export import FLAG_SET_PREFIX, name_of
-from onevalue.programs.registry import Programs
-from onevalue.programs.runs import (
+from onevalue.programs.loop_rates import (
     RESTARTS_PER_PROGRAM,
     Group,
     Run,
@@ -20,6 +19,7 @@ from onevalue.programs.runs import (
     runs_of,
     streams_by_group,
 )
+from onevalue.programs.registry import Programs
 from onevalue.programs.streams import REMEMBERED_S, OwnStream
 from onevalue.store.store import Change, Store
 from onevalue.store.transition import EVERYWHERE

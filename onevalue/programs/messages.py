@@ -59,9 +59,10 @@ def parse_changes(fields: object, now: float) -> Changes:
             "tag": tag,
             "behind": dict(behind),
             "last": bool(is_last),
+            **rest,
         } if len(streams) <= BATCH_LENGTH_MAX and len(behind) <= BEHIND_LISTED_MAX:
             parsed = [_parse_stream(stream, _string(member), now) for stream in streams]
-            if isinstance(all_details := fields.get("details"), list):
+            if isinstance(all_details := rest.get("details"), list):
                 for stream, details in zip(parsed, all_details, strict=False):
                     _add_details(stream, details, now)
             return Changes(

@@ -1,15 +1,16 @@
-"""Ask programs to confirm their value again, and count for how long each has not responded."""
+"""Ask programs to confirm their value again, and mark the streams of those that do not."""
 
 from collections import deque
-from collections.abc import Collection
-from math import ceil, inf
+from math import inf
 from typing import Final, NamedTuple
 
+from onevalue.programs.registry import Programs
 from onevalue.programs.streams import OwnStream
 
 TICK_S: Final = 1.0
 PROBES_PER_TICK: Final = 1000
 
+SILENCE_TICKS: Final = 3
 FREEZE_TICKS: Final = 10
 """A program is frozen if it ignores a probe for this many ticks. Unlike seconds, ticks stop while the node stalls."""
 
@@ -22,41 +23,37 @@ class _Probe(NamedTuple):
 class Prober:
     """Probes the streams in rounds, so that the interval grows with their number."""
 
-    def __init__(self) -> None:
+    def __init__(self, programs: Programs) -> None:
+        self._programs = programs
         self._tick = 0
         self._round: deque[OwnStream] = deque()
         self._unanswered: dict[OwnStream, _Probe] = {}  # the first of each stream
 
-    @property
-    def is_in_round(self) -> bool:
-        return bool(self._round)
-
-    def tick(self, streams: Collection[OwnStream], now: float) -> None:
+    def tick(self, now: float) -> None:
         self._tick += 1
-        self._unanswered = {
-            stream: probe
-            for stream, probe in self._unanswered.items()
-            if stream.ending is None and stream.responded_s < probe.sent_s
-        }
+        for stream, probe in list(self._unanswered.items()):
+            if stream.ending is not None or stream.responded_s >= probe.sent_s:
+                del self._unanswered[stream]
+            elif self._tick - probe.tick in {SILENCE_TICKS, FREEZE_TICKS}:
+                stream.silent_s = probe.sent_s
+                stream.is_frozen = self._tick - probe.tick == FREEZE_TICKS
+                self._programs.amend(stream)
         if not self._round:
-            self._round.extend(stream for stream in streams if stream.stage_host and stream.version is not None)
+            self._round.extend(filter(_is_probed, self._programs.open))
         for _ in range(min(len(self._round), PROBES_PER_TICK)):
             stream = self._round.popleft()
             if stream.probe is not None:
                 self._unanswered.setdefault(stream, _Probe(now, self._tick))
                 stream.probe()
 
-    def silent_since_s(self, stream: OwnStream) -> float:
-        """Return the time of the stream's first unanswered probe; infinity if there is none."""
-        probe = self._unanswered.get(stream)
-        if probe is None or stream.responded_s >= probe.sent_s:
-            return inf
-        return probe.sent_s
-
-    def frozen(self) -> set[OwnStream]:
-        """Return the streams that were frozen at the last tick."""
-        return {stream for stream, probe in self._unanswered.items() if self._tick - probe.tick >= FREEZE_TICKS}
+    def responded_s(self, now: float) -> float:
+        """Return the time until which all programs have responded, except those that are marked as silent."""
+        earliest_s = now
+        for stream in self._programs.open:
+            if _is_probed(stream) and stream.silent_s == inf:
+                earliest_s = min(earliest_s, max(stream.began_s, stream.responded_s))
+        return earliest_s
 
 
-def probe_interval_s(stream_count: int) -> float:
-    return TICK_S * max(1, ceil(stream_count / PROBES_PER_TICK))
+def _is_probed(stream: OwnStream) -> bool:
+    return stream.version is not None and stream.probe is not None and stream.traits.gives_proof

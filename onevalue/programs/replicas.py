@@ -4,10 +4,12 @@ A replica is named after its host. If a program does not say what that is, its a
 share an address, behind NAT or a proxy. A replica is then that address at one member, such as `10.0.0.9@m1`.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable
+from math import ceil
 
-from onevalue.programs.streams import Application, Stream
+from onevalue.programs.streams import APPLICATION_ID_LENGTH, Application, Stream, replica_id
+from onevalue.store.stage import WITH_PROGRAMS, Stage
 
 
 def by_application(streams: Iterable[Stream]) -> dict[Application, list[Stream]]:
@@ -41,3 +43,23 @@ def connected_replicas(streams: Collection[Stream]) -> dict[str, list[Stream]]:
         if stream.ending is None:
             replicas[replica_of(stream, shared)].append(stream)
     return dict(replicas)
+
+
+def share_of_replicas(share: float, count: int) -> int:
+    return ceil(round(share * count, 6))  # 0.07 * 100 is a little more than 7
+
+
+def exceeds_share(stage: Stage, streams: Iterable[Stream], share: float) -> bool:
+    """Return whether a stage's canaries may have more than this share of an application. One replica never does."""
+    ids = stage.replica_ids
+    if frozenset(stage.canaries or ()) - ids - {WITH_PROGRAMS + name for name in stage.on}:
+        return True
+    named = Counter(canary[:APPLICATION_ID_LENGTH] for canary in ids)
+    allowed = {}
+    for application, own in by_application(streams).items():
+        prefix = replica_id(application, "")[:APPLICATION_ID_LENGTH]
+        replicas = connected_replicas(own).values()
+        allowed[prefix] = max(1, share_of_replicas(share, len(replicas)))
+        reached = sum(not ids.isdisjoint(first.place.replica_ids) for first, *_ in replicas)
+        named[prefix] = max(named[prefix], reached)  # the id of a shared address reaches all replicas behind it
+    return any(count > allowed.get(prefix, 1) for prefix, count in named.items())

@@ -1,136 +1,108 @@
-"""Turn a node's streams into runs of programs, and find crash loops among them.
-
-Programs also exit in a deployment, when workers are recycled and when a job is done. So one exit proves nothing, and
-every rule here compares a group of namesakes with its own past.
-"""
+"""Turn the streams of one application, at any members, into the runs of its programs."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
-from itertools import chain
+from collections.abc import Callable, Collection, Iterable, Sequence
 from math import inf
 from operator import attrgetter
-from statistics import median_low
 from typing import Final, NamedTuple
 
-from onevalue.programs.registry import ENDED_MAX, Programs
-from onevalue.programs.streams import REMEMBERED_S, Ending, OwnStream
+from onevalue.programs.replicas import replica_of
+from onevalue.programs.streams import UNCONFIRMED, Ending, Stream
 
-RESTARTS_PER_PROGRAM: Final = 2
-"""A crash loop has more restarts than this for each program that has gone. Three deployments in a row have not."""
-
-RATE_FACTOR: Final = 4  # how many times as often as before the programs must exit
-OUTLIVED_FACTOR: Final = 10  # programs that are this many times as old as their predecessors became have recovered
-SPAN_MIN_S: Final = 0.1  # rates over shorter times are noise
-
-
-class Group(NamedTuple):
-    """Programs that are taken to run the same code. The selector is None for those that get the whole document."""
-
-    name: str
-    selector: str | None
+PROBE_DELAY_MAX_S: Final = 0.5
+"""A change can freeze a program before it has responded to a probe that was sent this much earlier."""
 
 
 class Run(NamedTuple):
-    """One program, from the beginning of its first stream here. `stream` is its last."""
+    """One program, from its start to its end.
 
+    Attributes:
+        changed_s: when it got the change; its beginning if it started with it, and infinity if it never got it.
+        ended_s: for a frozen program, when it stopped responding. A host that has lost power looks the same.
+        has_failed: it has exited or frozen. False if its member ended the stream. Also False with a `failed_trial`, so
+            that a second attempt does not take the crashes of the first for usual.
+        responded_s: until when it is known to have responded.
+        is_silent: it ignores probes, but not yet for long enough to be frozen.
+        is_behind_shared_address: its replica is an address at one member, so it may restart in another replica.
+    """
+
+    replica: str
     began_s: float
-    stream: OwnStream
-
-    @property
-    def ended_s(self) -> float:
-        return self.stream.ended_s
+    changed_s: float = inf
+    ended_s: float = inf
+    has_failed: bool = False
+    is_frozen: bool = False
+    responded_s: float = inf
+    is_silent: bool = False
+    is_behind_shared_address: bool = False
+    failed_trial: str = ""
 
     @property
     def life_s(self) -> float:
         return self.ended_s - self.began_s
 
-    def was_running(self, time_s: float) -> bool:
-        return self.began_s <= time_s <= self.ended_s
+    def runs_at(self, time_s: float) -> bool:
+        return self.began_s <= time_s < self.ended_s
+
+    def has_failed_within(self, delay_s: float) -> bool:
+        """Return whether it failed at most this long after it got the change."""
+        return self.has_failed and self.changed_s <= self.ended_s <= self.changed_s + delay_s
 
 
-def streams_by_group(programs: Programs) -> dict[Group, list[OwnStream]]:
-    by_key = defaultdict(list)
-    for stream in chain(programs.ended, programs.open):
-        by_key[stream.name, stream.traits.selector].append(stream)
-    return {Group(*key): streams for key, streams in by_key.items()}
+def runs_of(
+    streams: Iterable[Stream],
+    shared: Collection[str],
+    changed_s: Callable[[Stream], float],
+    responded_s: Callable[[Stream], float] = lambda _: inf,
+) -> list[Run]:
+    """Return one run for each process. A provider has no process id, so each of its streams is a run.
 
-
-def runs_of(streams: Iterable[OwnStream]) -> list[Run]:
-    """Return the programs that run or have exited, but none whose stream was ended by the node or the network."""
-    by_process: dict[str, Run] = {}
-    for stream in sorted(streams, key=attrgetter("began_s")):
-        key = stream.process or stream.id
-        earlier = by_process.get(key)
-        by_process[key] = Run(stream.began_s if earlier is None else earlier.began_s, stream)
-    return [run for run in by_process.values() if run.stream.ending in {None, Ending.CLOSED}]
-
-
-def loop_window_s(programs: Programs, now: float) -> float:
-    """Return how far back to look for a crash loop. The other two thirds of the remembered exits are its baseline."""
-    remembered_s = REMEMBERED_S
-    if len(programs.ended) >= ENDED_MAX:
-        remembered_s = min(remembered_s, now - programs.ended[0].ended_s)
-    return remembered_s / 3
-
-
-def may_be_looping(streams: Sequence[OwnStream], since_s: float) -> bool:
-    """Rule out a crash loop cheaply. In one, replacements have exited more often than programs have survived."""
-    survivors = sum(stream.ending is None and stream.began_s <= since_s for stream in streams)
-    exits = sum(stream.ending is Ending.CLOSED and stream.began_s > since_s for stream in streams)
-    return exits > RESTARTS_PER_PROGRAM * max(1, survivors)
-
-
-def crash_loop(runs: Sequence[Run], since_s: float, now: float) -> list[Run]:
-    """Return a group's exits if a crash loop has begun since `since_s`, and otherwise none.
-
-    Half of the programs must have gone, and their replacements must exit too, repeatedly and much faster than before.
+    Args:
+        shared: the application's `shared_addresses`.
+        changed_s: returns when a stream got the change.
+        responded_s: returns until when the program of an open stream has responded, unless it is silent.
     """
-    present = [run for run in runs if run.was_running(since_s)]
-    gone = [run for run in present if run.ended_s <= now]
-    if not gone or 2 * len(gone) < len(present):
-        return []
-    replacements = [run for run in runs if since_s < run.began_s and run.ended_s <= now]
-    usual = _exits_per_s(runs, present, since_s) * (now - since_s)
-    if len(replacements) <= RESTARTS_PER_PROGRAM * len(gone) + RATE_FACTOR * usual:
-        return []
-    if _longest_succession(replacements) <= RESTARTS_PER_PROGRAM:  # a batch that ran side by side is no loop
-        return []
-    return [*gone, *replacements]
+    by_process = defaultdict(list)
+    for stream in sorted(streams, key=attrgetter("began_s")):
+        by_process[stream.process or stream.id].append(stream)
+    runs = []
+    for own in by_process.values():
+        last = _last_stream(own)
+        replica = replica_of(last, shared)
+        run = Run(
+            replica,
+            began_s=own[0].began_s,
+            changed_s=min(map(changed_s, own)),
+            ended_s=last.ended_s,
+            has_failed=has_failed(last) and not last.failed_trial,
+            responded_s=min(last.silent_s, last.ended_s if last.ending else responded_s(last)),
+            is_silent=last.silent_s < inf and last.ending is None and not last.is_frozen,
+            is_behind_shared_address=replica != last.host,
+            failed_trial=last.failed_trial if has_failed(last) else "",
+        )
+        runs.append(_ended_by_silence(run, last))
+    return runs
 
 
-def _longest_succession(exits: Sequence[Run]) -> int:
-    """Return the greatest number of these programs that ran one after another."""
-    length = 0
-    free_s = -inf
-    for run in sorted(exits, key=attrgetter("ended_s")):
-        if run.began_s >= free_s:
-            length += 1
-            free_s = run.ended_s
-    return length
+def has_failed(stream: Stream) -> bool:
+    return stream.is_frozen or stream.ending in {Ending.CLOSED, Ending.SILENT, Ending.DROPPED}
 
 
-def _exits_per_s(runs: Sequence[Run], present: Sequence[Run], time_s: float) -> float:
-    """Estimate how often a group's programs exited before this time. In doubt, the estimate is high."""
-    exits = [run for run in runs if run.ended_s < time_s]
-    if not exits:
-        return 0.0
-    # A loop that began ten seconds ago hardly shows in an average over minutes. So take the highest rate since any
-    # start. A recent deployment does not raise it, because the programs that it ended had started long before.
-    ages_s = sorted(max(SPAN_MIN_S, time_s - run.began_s) for run in exits)
-    highest = max(count / age_s for count, age_s in enumerate(ages_s, 1))
-    # A loop that is over must not hide the next, as when a bad value is tried again. The programs' age bounds the rate.
-    age_s = max(SPAN_MIN_S, median_low(time_s - run.began_s for run in present))
-    recent = sum(time_s - run.ended_s <= age_s for run in exits)
-    return min(highest, (len(present) + recent) / age_s)
+def _last_stream(streams: Sequence[Stream]) -> Stream:
+    last = streams[0]
+    for stream in streams[1:]:
+        # A client may try two members at once, and closes the slower stream unread.
+        is_spare = stream.tag == UNCONFIRMED and stream.began_s < last.ended_s
+        if not is_spare:
+            last = stream
+    return last
 
 
-def usual_life_s(runs: Sequence[Run], time_s: float) -> float:
-    """Return how long a group's programs ran before this time; infinity if they are not known to exit regularly."""
-    lives_s = [run.life_s for run in runs if run.ended_s < time_s]
-    if not lives_s:
-        return inf
-    life_s = median_low(lives_s)
-    ages_s = [time_s - run.began_s for run in runs if run.was_running(time_s)]
-    if ages_s and median_low(ages_s) > OUTLIVED_FACTOR * life_s:
-        return inf
-    return life_s
+def _ended_by_silence(run: Run, stream: Stream) -> Run:
+    if stream.silent_s + PROBE_DELAY_MAX_S < run.changed_s < inf:  # it was already frozen, and never read the change
+        return run._replace(changed_s=inf, ended_s=stream.silent_s, is_silent=False)
+    if not stream.is_frozen:
+        return run
+    if run.changed_s == inf:
+        return run._replace(ended_s=stream.silent_s, is_frozen=True)
+    return run._replace(ended_s=max(stream.silent_s, run.changed_s), is_frozen=True)

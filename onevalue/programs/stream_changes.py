@@ -1,5 +1,6 @@
 """The changes to a node's streams, in the form in which it sends them to other members and to its disk."""
 
+import json
 from collections import OrderedDict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -9,6 +10,7 @@ from onevalue.programs.registry import Programs
 from onevalue.programs.streams import Ending, Stream
 
 BATCH_LENGTH_MAX: Final = 400
+BATCH_SIZE_MAX: Final = 128 * 1024  # bytes of JSON for what the programs of a batch say about themselves
 
 BEHIND_LISTED_MAX: Final = 1000
 """With more programs behind, as just after a write, the versions of all are left out. They then count as lacking it."""
@@ -99,7 +101,13 @@ class ChangeLog:
             if entry[0] <= since:
                 break
             newer.append(entry)
-        batch = newer[::-1][:BATCH_LENGTH_MAX]
+        batch: list[tuple[int, Stream]] = []
+        size = 0
+        for revision, stream in reversed(newer):
+            size += len(json.dumps([stream.name, stream.process, stream.traits]))
+            if len(batch) == BATCH_LENGTH_MAX or size > BATCH_SIZE_MAX:
+                break
+            batch.append((revision, stream))
         is_complete = len(batch) == len(newer)
         tag, behind = self.versions() if is_complete else ("", {})
         return Changes(

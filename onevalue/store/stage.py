@@ -78,6 +78,16 @@ class Stage:
         return place.member in self.on
 
     @property
+    def replica_ids(self) -> frozenset[str]:
+        """The canaries that name single replicas."""
+        return frozenset(canary for canary in self.canaries or () if not canary.startswith((EVERYONE, WITH_PROGRAMS)))
+
+    @property
+    def size(self) -> int:
+        """A number that grows with each step of a rollout."""
+        return len(self.on) + len(self.canaries or ())
+
+    @property
     def next_tag(self) -> str:
         """The hash of the new value (`document.values.tag_of`). Programs use it to report which value they applied."""
         return tag_of(canonical(dict(self.next)))

@@ -18,7 +18,7 @@ from unittest.mock import patch
 from twisted.internet.defer import succeed
 
 from onevalue.common.types import Incarnation, LamportTime
-from onevalue.features.rollouts import plan, service
+from onevalue.features.rollouts import plan, selections, service
 from onevalue.features.rollouts.service import AutoRollback
 from onevalue.features.rollouts.stages import end_rollout
 from onevalue.gossip.serf import members as serf_members
@@ -59,7 +59,7 @@ _over = Dialler.over
 _response_to = Replicator.response_to
 _schedule = AutoRollback._schedule
 _problem = plan._problem
-_stages_of = plan.stages_of
+_stages_of = selections.stages_of
 _set_current = Store._set_current
 
 
@@ -111,12 +111,9 @@ def _ignore_missing_reports(response: HostStatus | None, reports: bool, rollout_
     return "" if response is None or response.works is None else _problem(response, reports, rollout_id)
 
 
-def _only_new_hosts(*arguments: Any) -> list[tuple[str, ...]]:
+def _only_new_hosts(*arguments: Any) -> list[selections.Selection]:
     stages = _stages_of(*arguments)
-    return [
-        tuple(name for name in stage if name not in before)
-        for before, stage in zip([(), *stages], stages, strict=False)
-    ]
+    return [stage.without(before.on) for before, stage in zip([selections.Selection(), *stages], stages, strict=False)]
 
 
 def _end_any_rollout(writer: Writer, _next_tag: str | None, options: WriteOptions) -> Any:

@@ -18,7 +18,6 @@ from onevalue.features.rollouts.plan import (
     QUERY_PAUSE_S,
     ROLLBACK_PREFIX,
     Begin,
-    EmptyStageError,
     Finish,
     MemberResponses,
     Observe,
@@ -26,8 +25,8 @@ from onevalue.features.rollouts.plan import (
     RollBack,
     Step,
     plan,
-    stages_of,
 )
+from onevalue.features.rollouts.selections import EmptyStageError, stages_of
 from onevalue.features.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end_rollout, promote
 from onevalue.health.node_status import HostStatus, decode_host_status
 from onevalue.programs.reports import Report
@@ -152,7 +151,7 @@ class Operator:
         self._old = before.value
         self._tag = before.tag
         try:
-            self.outcome = await self._follow(await self._prepare(wanted), every_s)
+            self.outcome = await self._follow(await self._prepare(wanted, every_s), every_s)
         except EmptyStageError as error:
             self.outcome = f"{REFUSED}{error}"
         except (ConflictError, NoRolloutError):
@@ -160,14 +159,14 @@ class Operator:
         except OneValueError as error:
             self.outcome = await self._roll_back(str(error))
 
-    async def _prepare(self, wanted: Sequence[str]) -> Generator[Step, Any, None]:
+    async def _prepare(self, wanted: Sequence[str], every_s: float) -> Generator[Step, Any, None]:
         responses = (await self._query_hosts()).answers
         self._hosts = list(responses)
         self._reporting = [name for name, response in responses.items() if response.report is not None]
         stages = stages_of(wanted, {name: {} for name in responses}, canonical(self._new))
-        if not any(name in self._reporting for name in stages[0]):
+        if not any(name in self._reporting for name in stages[0].on):
             raise EmptyStageError("nobody would notice if the new value fails")
-        return plan(stages, self._hosts, self._reporting, self._key)
+        return plan(stages, self._hosts, self._reporting, self._key, every_s)
 
     async def _follow(self, steps: Generator[Step, Any, None], every_s: float) -> str:
         outcome: Any = None
@@ -175,8 +174,8 @@ class Operator:
             step = steps.send(outcome)
             outcome = None
             match step:
-                case Begin(on):
-                    outcome = await self._begin(on)
+                case Begin(stage):
+                    outcome = await self._begin(stage.on)
                 case Observe():
                     await self._pause(every_s)
                     self._check_value()

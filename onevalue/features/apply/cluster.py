@@ -86,7 +86,7 @@ def require_contact(nodes: Nodes, *, queries: bool = False) -> int:
     if queries and expected > 1:
         reached = set()
         for _ in range(QUERIES_MAX):
-            reached |= query_hosts(nodes).statuses.keys()
+            reached |= query_hosts(nodes).keys()
             if 2 * len(reached) > expected:
                 break
     if expected > 1 and 2 * len(reached) <= expected:

@@ -36,7 +36,8 @@ from onevalue.features.apply.arguments import FILE_HELP, add_at_option, read_fil
 from onevalue.features.apply.cluster import Live, last_writes, read_live, require_contact, schema_refusal, untouched
 from onevalue.features.apply.plan import Action, Policy, Step, merge_patch_of, plan, replaces_group, result_of
 from onevalue.features.apply.report import Report
-from onevalue.features.rollouts.runner import BACK, RunningRollout, add_stage_options
+from onevalue.features.rollouts.preparation import add_stage_options, prepare, require_no_rollout
+from onevalue.features.rollouts.runner import BACK
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within, value_at
 
@@ -81,8 +82,8 @@ conflict."""
 
 
 def apply(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    if (options.check or options.every) and not options.stages:
-        raise UsageError("--check and --every require --stages")
+    if (options.check or options.every or options.check_every or options.ignore) and not options.stages:
+        raise UsageError("--every, --check, --check-every and --ignore require --stages")
     warnings = Warnings(err)
     options.check = [split_command("--check", command, warnings) for command in options.check or ()]
     nodes = nodes_of(options, writes=not options.dry_run)
@@ -262,14 +263,13 @@ class _Apply:
 
     def _roll_out(self, report: Report, live: Live) -> int:
         before = live.reading.without_rollout()  # an older node may have left remnants of one
-        if live.reading.state.stage is not None:
-            raise CommandError(f"another rollout is in progress. Wait for it, or run: {BACK}")
+        require_no_rollout(live.reading.state)
         new = result_of(before.value, report.steps)
         if not isinstance(new, dict) or not isinstance(before.value, dict):
             raise CommandError("only an object can be rolled out in stages. Apply the file without --stages")
         _require_visible(report.steps, "in a rollout")
         try:
-            running = RunningRollout.prepare(self.nodes, before, new, self.options, self.err, self.warnings)
+            running = prepare(self.nodes, before, new, self.options, self.err, self.warnings)
         except RefusedError as error:
             if not self.options.dry_run or error.status not in {401, 403}:
                 raise

@@ -1,6 +1,10 @@
 """The rollout routes, with their access levels and OpenAPI description."""
 
+from onevalue.features.rollouts.fetching import PATH
+from onevalue.features.rollouts.news import FETCHED_MEMBERS_MAX
 from onevalue.features.rollouts.routes import ETAG, ID, RolloutRoutes
+from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
+from onevalue.web.extension import HttpParts
 from onevalue.web.openapi.builders import (
     FLAG,
     GENERATION,
@@ -11,6 +15,7 @@ from onevalue.web.openapi.builders import (
     Description,
     fields,
     listed,
+    mapped,
     record,
     ref,
 )
@@ -18,7 +23,7 @@ from onevalue.web.openapi.components import CREDIT, response
 from onevalue.web.router import Level, Route
 
 
-def routes(handlers: RolloutRoutes) -> list[Route]:
+def routes(handlers: RolloutRoutes, http: HttpParts) -> list[Route]:
     written = response("the state that was written", ref("WrittenState"))
     write_parameters = ("If-Match", "If-None-Match", "ack", "timeout", *CREDIT)
     replies = listed(record({"from": TEXT, "payload": TEXT}))
@@ -79,6 +84,16 @@ def routes(handlers: RolloutRoutes) -> list[Route]:
             body_required=False,
         ),
         Route(
+            f"POST {PATH}",
+            Level.OPEN,
+            http.receive_call,
+            "fetchStreams",
+            "Internal: return the changes to this node's streams, for the judge of a rollout",
+            response("a batch of changes", OBJECT),
+            (503,),
+            parameters=(NONCE_HEADER, SIGNATURE_HEADER),
+        ),
+        Route(
             "DELETE /v1/rollout",
             Level.SCOPED_WRITE,
             handlers.roll_back,
@@ -104,20 +119,29 @@ def routes(handlers: RolloutRoutes) -> list[Route]:
 def description() -> Description:
     rollout_id = {"type": "string", "pattern": ID, "description": "identifies the rollout; use a new one for each"}
     hosts = listed(NAME, minItems=1, description="host names")
+    canaries = listed(TEXT, description="the replicas that `onevalue rollout` has chosen; needs `id`")
     started = record({"time": {"type": "number"}, "generation": GENERATION, "origin": TEXT, "author": TEXT})
     return Description(
         schemas={
             "Stage": fields(
                 {"on": hosts, "next": OBJECT},
-                {"id": rollout_id, "old": {**OBJECT, "description": "the value that `next` is based on; needs `id`"}},
+                {
+                    "id": rollout_id,
+                    "old": {**OBJECT, "description": "the value that `next` is based on; needs `id`"},
+                    "canaries": canaries,
+                },
             ),
-            "RolloutHosts": fields({"id": rollout_id, "on": hosts}, {}),
+            "RolloutHosts": fields({"id": rollout_id, "on": hosts}, {"canaries": canaries}),
             "RolloutId": fields({"id": rollout_id}, {}),
             "RolloutQuery": fields(
                 {},
                 {
                     "id": rollout_id,
                     "every_s": {**SECONDS, "description": "also count the programs that have run the value this long"},
+                    "within_s": {**SECONDS, "description": "only ask for the revisions of recently changed streams"},
+                    "since": mapped(
+                        GENERATION, maxProperties=FETCHED_MEMBERS_MAX, description="only fetch these members' streams"
+                    ),
                 },
             ),
             "Report": fields(

@@ -7,7 +7,6 @@ from contextlib import suppress
 from typing import TextIO
 
 from onevalue.cli.assignments import assignments_in, new_values, patch_of
-from onevalue.cli.changes import credit
 from onevalue.cli.flag_warnings import warn_about_flags, warn_about_missed_flags
 from onevalue.cli.fleet import OTHER_HOSTS, shortfall
 from onevalue.cli.nodes import add_node_options, nodes_of
@@ -27,7 +26,8 @@ from onevalue.common.types import Generation
 from onevalue.document.paths import Path, patched
 from onevalue.document.values import Value, is_same
 from onevalue.features.rollouts.plan import QUERY_PAUSE_S
-from onevalue.features.rollouts.runner import BACK, STAGES_DEFAULT, RunningRollout, add_stage_options
+from onevalue.features.rollouts.preparation import STAGES_DEFAULT, add_stage_options, prepare, require_no_rollout
+from onevalue.features.rollouts.runner import BACK
 from onevalue.features.rollouts.writes import rollback_request
 from onevalue.store.crdt.rebasing import is_promoted
 from onevalue.store.state import State
@@ -38,20 +38,20 @@ BACK_ATTEMPTS_MAX = 5  # maximum attempts at a rollback that keeps conflicting w
 def add_rollout_options(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s VALUE | .PATH=VALUE... [options]"
     parser.description = """\
-Give a new value to some hosts first. After each stage, check that they work with it, then continue with more hosts or
-roll the change back.
+Give a new value to a few replicas of each application first. If they stay alive, continue with more. If not, roll back.
 
+  onevalue rollout .shop.parser=v2   a tenth, then half, then all, a minute apart
   onevalue rollout .release=v1.3 --stages canary=yes,10%,100% --every 2m --check ./healthy.sh
   onevalue rollout --back            roll back an abandoned rollout
 
-Here the first stage is the hosts whose nodes run with `--tag canary=yes`, the second is a tenth of all hosts, and the
-third is all of them. The nodes watch the programs that use a OneValue client or a flagd provider, and those run by
-`onevalue watch --exec` report their results. --check is your own health check, for failures that nodes cannot see: it
-gets the stage's host names in ONEVALUE_HOSTS, and must exit with status 0.
+A percentage selects that share of each application's replicas, and of the hosts. `canary=yes` selects the hosts whose
+nodes run with `--tag canary=yes`, with their programs. The command judges the programs that use a OneValue client or a
+flagd provider, and those run by `onevalue watch --exec` report their results. --check is your own health check, for
+errors without a crash. It gets the stage in ONEVALUE_HOSTS and ONEVALUE_CANARIES, and must exit with status 0.
 
-The change is rolled back if programs crash in a loop or freeze, if a host fails or does not report in time, or if you
-press Ctrl-C. Writes to other keys reach all hosts at once and leave the rollout running. A write to one of its own keys
-ends it."""
+The change is rolled back if programs crash or freeze, if a host fails or does not report in time, or if you press
+Ctrl-C. Writes to other keys reach all hosts at once and leave the rollout running. A write to one of its own keys ends
+it."""
     parser.add_argument(
         "value", nargs="*", default=(), metavar="VALUE", help="an object as JSON, @FILE or -; or keys as .PATH=VALUE"
     )
@@ -76,8 +76,7 @@ def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         out.write(f"Rolled back on {count}. {OTHER_HOSTS}\n" if count else "All hosts have the old value again\n")
         return Exit.DONE
     before = nodes.whole()
-    if before.state.stage is not None:
-        raise CommandError(f"a rollout is in progress: {credit(before.state)}. Wait for it to end, or run: {BACK}")
+    require_no_rollout(before.state)
     before = before.without_rollout()  # an older node may have left remnants of one
     keys = new_values(assignments, before.value, err)
     if keys:
@@ -88,8 +87,8 @@ def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     new = _suitable(new, before.value)
     if not options.yes:
         confirm_write(keys, before.value, new, out, err)
-    running = RunningRollout.prepare(nodes, before, new, options, err)
-    _warn(keys, before.value, running.new, err)
+    running = prepare(nodes, before, new, options, err)
+    _warn(keys, before.value, new, err)
     status = running.run()
     if options.json and running.promoted is not None:
         write_json(running.promoted.document, out)

@@ -3,8 +3,9 @@
 from functools import partial
 
 from onevalue.features.rollouts.api import description, routes
-from onevalue.features.rollouts.evidence import QUERY_NAME
-from onevalue.features.rollouts.judge import Judge
+from onevalue.features.rollouts.fetching import PATH, StreamFetcher
+from onevalue.features.rollouts.news import QUERY_NAME
+from onevalue.features.rollouts.node_judge import NodeJudge
 from onevalue.features.rollouts.routes import RolloutRoutes
 from onevalue.features.rollouts.service import AutoRollback
 from onevalue.features.rollouts.watching import ProgramWatch
@@ -13,6 +14,7 @@ from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
 from onevalue.node.world import World
 from onevalue.programs.crash_loops import CrashLoops
+from onevalue.replication.feature_calls import MemberCalls
 from onevalue.store.store import Store
 from onevalue.web.router import Level
 
@@ -23,15 +25,18 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
     """Return the rollout routes, and the services that roll back a rollout that fails on this host."""
     reactor = world.reactor
     store = parts.store
-    judge = Judge(reactor.seconds, store, parts.programs)
+    judge = NodeJudge(reactor.seconds, store, parts.programs)
     loops = CrashLoops(reactor.seconds, store, parts.programs)
     rollback = AutoRollback(reactor=reactor, store=store, writer=parts.writer, applied=parts.applied, judge=judge)
     watch = ProgramWatch(reactor=reactor, store=store, judge=judge, loops=loops, on_harm=rollback.check_soon)
     parts.membership.serve_query(QUERY_NAME, watch.serve_query)
     parts.health.checks.append(loops.problems)
+    calls = MemberCalls(parts.replicator, partial(world.call_member, path=PATH))
+    fetcher = StreamFetcher(reactor, parts.name, judge.log, calls)
     return Feature(
         services=[rollback, watch],
-        routes=lambda context, http: routes(RolloutRoutes(context, http.writes, world.wall_clock)),
+        routes=lambda context, http: routes(RolloutRoutes(context, http.writes, world.wall_clock, fetcher), http),
+        calls={PATH: fetcher.serve},
         reserved={rb"/v1/rollout/[^/]+": Level.SCOPED_WRITE},
         status=partial(status, parts.store),
         gauges=lambda: {"onevalue_rollout_hosts": (HOSTS, len(hosts_of(parts.store) or ()))},

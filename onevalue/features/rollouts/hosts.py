@@ -3,28 +3,33 @@
 `/v1/fleet` reports only failures, but a rollout needs positive confirmation to proceed.
 """
 
-from collections.abc import Callable, Collection, Iterable
-from typing import NamedTuple, TypeVar
+import time
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from typing import TypeVar
 
 from onevalue.client.nodes import Nodes
-from onevalue.client.responses import Document, document_of
+from onevalue.client.responses import Document, Response, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.members import EVENT_NAME
-from onevalue.features.rollouts.evidence import Evidence, Question, decode_evidence
+from onevalue.features.rollouts.news import (
+    FETCHED_MEMBERS_MAX,
+    FleetStreams,
+    News,
+    NewsQuery,
+    decode_news,
+    parsed_payload,
+)
+from onevalue.features.rollouts.older_release import Evidence, Question, decode_evidence
 from onevalue.features.rollouts.plan import FAILS, QUERY_TIME_S
 from onevalue.health.node_status import HostStatus, decode_host_status
+from onevalue.programs.messages import parse_changes
 
 QUERIES_MAX = 3
 """Maximum queries before the first stage, to allow for packet loss. A host that never responds gets the value last."""
 
+_ROUTE = "/v1/rollout/hosts"
 _T = TypeVar("_T")
-
-
-class Replies(NamedTuple):
-    """The responses of the members, by name."""
-
-    statuses: dict[str, HostStatus]
-    evidence: dict[str, Evidence]
 
 
 def members_of(nodes: Nodes) -> list[Document]:
@@ -36,43 +41,59 @@ def members_of(nodes: Nodes) -> list[Document]:
         raise RemoteProtocolError("invalid response: expected a list of members") from None
 
 
-def query_hosts(nodes: Nodes, question: Question | None = None) -> Replies:
-    """Query all members. This needs a write token. A node before release 0.5 ignores the question."""
-    body = {} if question is None else {"id": question.rollout_id or None, "every_s": question.every_s}
-    response = nodes.ask("/v1/rollout/hosts", body, QUERY_TIME_S)
+def query_hosts(nodes: Nodes) -> dict[str, HostStatus]:
+    """Query all members. This needs a write token."""
+    response = nodes.ask(_ROUTE, {}, QUERY_TIME_S)
     if response.status == 404:  # a release before 0.3.0, on which `apply` still works
         response = nodes.ask("/v1/query", {"name": EVENT_NAME, "timeout_s": QUERY_TIME_S}, QUERY_TIME_S)
-    document = document_of(response)
-    return Replies(
-        _decoded(document.get("answers") or (), decode_host_status),
-        _decoded(document.get("programs") or (), decode_evidence),
-    )
+    return _decoded(response, "answers", decode_host_status)
 
 
-def _decoded(replies: Iterable[Document], decode: Callable[[str], _T | None]) -> dict[str, _T]:
+def query_before_rollout(nodes: Nodes, names: Collection[str]) -> dict[str, HostStatus]:
+    statuses: dict[str, HostStatus] = {}
+    for _ in range(QUERIES_MAX):
+        statuses |= query_hosts(nodes)
+        if statuses.keys() >= set(names):
+            break
+    return statuses
+
+
+def query_evidence(nodes: Nodes, question: Question) -> dict[str, Evidence]:
+    response = nodes.ask(_ROUTE, {"id": question.rollout_id or None, "every_s": question.every_s}, QUERY_TIME_S)
+    return _decoded(response, "programs", decode_evidence)
+
+
+def query_news(nodes: Nodes, query: NewsQuery) -> dict[str, News]:
+    response = nodes.ask(_ROUTE, {"id": query.rollout_id, "within_s": query.within_s}, QUERY_TIME_S)
+    return _decoded(response, "programs", decode_news)
+
+
+def fetch_streams(nodes: Nodes, streams: FleetStreams) -> None:
+    """Fetch the changes that members have announced. A member that fails to send them waits for the next call."""
+    failed: set[str] = set()
+    while wanted := [(name, since) for name, since in streams.outdated().items() if name not in failed]:
+        revisions = dict(wanted[:FETCHED_MEMBERS_MAX])
+        response = nodes.ask(_ROUTE, {"since": revisions}, QUERY_TIME_S)
+        now = time.monotonic()
+        batches = _decoded(response, "programs", parsed_payload)
+        for name in revisions:
+            if name not in batches or not streams.receive_changes(parse_changes(batches[name], now)):
+                failed.add(name)
+
+
+def _decoded(response: Response, field: str, decode: Callable[[str], _T | None]) -> dict[str, _T]:
+    replies = document_of(response).get(field) or ()
     found = {str(reply.get("from")): decode(reply.get("payload") or "") for reply in replies}
     return {name: decoded for name, decoded in found.items() if decoded is not None}
 
 
-def query_before_rollout(nodes: Nodes, names: Collection[str], *, needs_evidence: bool) -> Replies:
-    replies = Replies({}, {})
-    for _ in range(QUERIES_MAX):
-        more = query_hosts(nodes, Question("", 0))
-        replies.statuses.update(more.statuses)
-        replies.evidence.update(more.evidence)
-        lacks_evidence = needs_evidence and replies.evidence and not replies.evidence.keys() >= set(names)
-        if replies.statuses.keys() >= set(names) and not lacks_evidence:
-            break
-    return replies
-
-
 def failure_of(nodes: Nodes, rollout_id: str) -> str:
     """Return why a node has rolled this rollout back; "" if none says that it has."""
-    try:
-        replies = query_hosts(nodes, Question(rollout_id, 0))
-    except (ClientError, RemoteProtocolError):
-        return ""
-    for name, status in sorted(replies.statuses.items()):
-        if status.rollout == rollout_id and status.works is False:
-            return f"{name} {FAILS}"
-    return next((evidence.harm for evidence in replies.evidence.values() if evidence.harm), "")
+    with suppress(ClientError, RemoteProtocolError):
+        for name, status in sorted(query_hosts(nodes).items()):
+            if status.rollout == rollout_id and status.works is False:
+                return f"{name} {FAILS}"
+        for evidence in query_evidence(nodes, Question(rollout_id, 0)).values():
+            if evidence.harm:
+                return evidence.harm
+    return ""

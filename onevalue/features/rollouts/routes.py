@@ -1,16 +1,18 @@
 """The HTTP routes of staged rollouts, and the route on which programs report whether they work with the value."""
 
 import re
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from functools import partial
 
 from twisted.internet.defer import FirstError, gatherResults, maybeDeferred
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import LocalProtocolError
-from onevalue.common.members import EVENT_NAME, HTTP_TAG, QueryRequest, QueryResult
+from onevalue.common.members import EVENT_NAME, HTTP_TAG, QueryRequest
 from onevalue.document.values import Value
-from onevalue.features.rollouts.evidence import QUERY_NAME, Question, encode_question
+from onevalue.features.rollouts.fetching import StreamFetcher
+from onevalue.features.rollouts.news import FETCHED_MEMBERS_MAX, QUERY_NAME, NewsQuery, encode_news_query
+from onevalue.features.rollouts.older_release import Question, encode_question
 from onevalue.features.rollouts.plan import QUERY_TIME_S
 from onevalue.features.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end_rollout, promote
 from onevalue.programs.reports import REASON_SIZE_MAX, Report
@@ -33,7 +35,10 @@ ID = r"^[A-Za-z0-9_-]{1,32}$"  # the format of a rollout id, which must fit in a
 class RolloutRoutes:
     """The routes of /v1/rollout, and POST /v1/applied. Writes respond as PUT /v1/value does."""
 
-    def __init__(self, context: Context, writes: Writes, wall_clock: Callable[[], float]) -> None:
+    def __init__(
+        self, context: Context, writes: Writes, wall_clock: Callable[[], float], fetcher: StreamFetcher
+    ) -> None:
+        self._fetcher = fetcher
         self._context = context
         self._writes = writes
         self._wall_clock = wall_clock
@@ -47,14 +52,14 @@ class RolloutRoutes:
         return await self._respond(request, write, force=forced(request), is_dry_run=True)
 
     def _stage_write(self, request: IRequest, writer: Operations) -> Write:
-        body = Body(request, ("on", "next", "id", "old"))
+        body = Body(request, ("on", "next", "id", "old", "canaries"))
         context = self._context
         if not body.strings("on") or not body.has("next"):
             raise ProblemError(400, "a stage needs host names in `on`, and the new value (an object) in `next`")
-        rollout_id = _valid_id(body.text("id")) if body.has("id") or body.has("old") else ""
+        rollout_id = _valid_id(body.text("id")) if any(map(body.has, ("id", "old", "canaries"))) else ""
         old: Value = body.optional("old", (dict,), None)
         start = Stamp(self._wall_clock(), 0, context.store.writer)
-        stage = Stage(self._hosts(body), body.optional("next", (dict,), {}), rollout_id, start)
+        stage = Stage(self._hosts(body), body.optional("next", (dict,), {}), rollout_id, start, _canaries_in(body))
         context.writer.drafts.of(dict(stage.next))  # reject an oversized value first
         if not self._can_read(stage.on):
             raise ProblemError(409, "none of these hosts would read the new value: no node runs on them")
@@ -62,12 +67,12 @@ class RolloutRoutes:
 
     async def add_hosts(self, request: IRequest) -> bytes:
         """Add the hosts listed in the request's `on` field to the rollout with the given `id`."""
-        body = Body(request, ("id", "on"))
+        body = Body(request, ("id", "on", "canaries"))
         rollout_id = _valid_id(body.text("id"))
         hosts = self._hosts(body)
         if not (hosts and all(hosts)):
             raise ProblemError(400, "on must list the names of the hosts to add")
-        write = partial(add_hosts, self._context.writer, rollout_id, hosts)
+        write = partial(add_hosts, self._context.writer, rollout_id, hosts, canaries=_canaries_in(body))
         return await self._respond(request, write)
 
     async def promote(self, request: IRequest) -> bytes:
@@ -83,9 +88,11 @@ class RolloutRoutes:
 
     async def query_hosts(self, request: IRequest) -> bytes:
         """Query all members for their status and, on request, their programs. Scoped tokens may do this."""
-        queries = {"answers": QueryRequest(EVENT_NAME, timeout_s=QUERY_TIME_S)}
-        if (question := _question_in(request)) is not None:
-            queries["programs"] = QueryRequest(QUERY_NAME, encode_question(question), timeout_s=QUERY_TIME_S)
+        body = _query_body(request)
+        if body is not None and body.has("since"):
+            batches = await self._fetcher.fetch(_revisions_in(body))
+            return respond_json(request, {"answers": [], "programs": _replies(batches)})
+        queries = _queries_for(body)
         pending = [maybeDeferred(self._context.membership.query, query) for query in queries.values()]
         try:
             results = await gatherResults(pending, consumeErrors=True)
@@ -93,7 +100,8 @@ class RolloutRoutes:
             if error.subFailure.check(LocalProtocolError):  # too many queries in flight
                 raise ProblemError(503, error.subFailure.getErrorMessage(), {"Retry-After": "1"}) from None
             error.subFailure.raiseException()
-        return respond_json(request, dict(zip(queries, map(_responses_in, results), strict=True)))
+        replies = {name: _replies(result.answers) for name, result in zip(queries, results, strict=True)}
+        return respond_json(request, {"answers": [], **replies})
 
     async def _respond(
         self, request: IRequest, write: Write, *, force: bool = False, is_dry_run: bool = False
@@ -150,23 +158,51 @@ class RolloutRoutes:
         return respond_json(request, report.to_json())
 
 
-def _question_in(request: IRequest) -> Question | None:
-    """Return what the optional body asks about the programs. Any body without `every_s` is ignored."""
-    if b'"every_s"' not in request.content.read():
+def _canaries_in(body: Body) -> frozenset[str] | None:
+    return frozenset(body.strings("canaries")) if body.has("canaries") else None
+
+
+def _query_body(request: IRequest) -> Body | None:
+    """Return the body if it asks about the programs. Any other body is ignored."""
+    if not re.search(rb'"(every_s|within_s|since)"', request.content.read()):
         return None
     request.content.seek(0)
-    body = Body(request, ("id", "every_s"))
+    return Body(request, ("id", "every_s", "within_s", "since"))
+
+
+def _queries_for(body: Body | None) -> dict[str, QueryRequest]:
+    """Return the Serf query for each field of the response."""
+    queries = {"answers": QueryRequest(EVENT_NAME, timeout_s=QUERY_TIME_S)}
+    if body is None:
+        return queries
     rollout_id = _valid_id(body.text("id")) if body.has("id") else ""
-    every_s = body.optional("every_s", (int, float), None)
-    if every_s is None:
-        return None
-    if every_s < 0:
-        raise ProblemError(400, "every_s must not be negative")
-    return Question(rollout_id, every_s)
+    if body.has("within_s"):
+        payload = encode_news_query(NewsQuery(rollout_id, _seconds_in(body, "within_s")))
+        return {"programs": QueryRequest(QUERY_NAME, payload, timeout_s=QUERY_TIME_S)}
+    if body.has("every_s"):
+        payload = encode_question(Question(rollout_id, _seconds_in(body, "every_s")))
+        queries["programs"] = QueryRequest(QUERY_NAME, payload, timeout_s=QUERY_TIME_S)
+    return queries
 
 
-def _responses_in(result: QueryResult) -> list[dict[str, str]]:
-    return [{"from": name, "payload": payload.decode(errors="replace")} for name, payload in result.answers]
+def _seconds_in(body: Body, name: str) -> float:
+    seconds = body.optional(name, (int, float), 0.0)
+    if seconds < 0:
+        raise ProblemError(400, f"{name} must not be negative")
+    return seconds
+
+
+def _revisions_in(body: Body) -> dict[str, int]:
+    revisions: dict[str, int] = body.optional("since", (dict,), {})
+    if len(revisions) > FETCHED_MEMBERS_MAX or not all(
+        type(since) is int and since >= 0 for since in revisions.values()
+    ):
+        raise ProblemError(400, f"since must map the names of at most {FETCHED_MEMBERS_MAX} members to revisions")
+    return revisions
+
+
+def _replies(payloads: Iterable[tuple[str, bytes]]) -> list[dict[str, str]]:
+    return [{"from": name, "payload": payload.decode(errors="replace")} for name, payload in payloads]
 
 
 def _valid_id(rollout_id: str) -> str:

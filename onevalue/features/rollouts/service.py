@@ -10,7 +10,7 @@ from twisted.python.failure import Failure
 
 from onevalue.common.errors import WriteRefusedError
 from onevalue.common.scheduler import cancel
-from onevalue.features.rollouts.judge import Judge
+from onevalue.features.rollouts.node_judge import NodeJudge
 from onevalue.features.rollouts.plan import ROLLBACK_PREFIX
 from onevalue.features.rollouts.stages import NoRolloutError, end_rollout
 from onevalue.programs.applied import Applied
@@ -32,7 +32,7 @@ class _Failure(NamedTuple):
 
 
 class AutoRollback(Service):
-    """Rolls back the rollout in progress when a program here reports a failure, or `Judge` finds that it does harm.
+    """Rolls back the rollout in progress when a program here reports a failure, or `NodeJudge` finds harm.
 
     The check runs after every report and every change of the value. If a concurrently written stage revives the
     rollout, the rollback is therefore repeated.
@@ -40,7 +40,9 @@ class AutoRollback(Service):
 
     _log = Logger()
 
-    def __init__(self, *, reactor: IReactorTime, store: Store, writer: Writer, applied: Applied, judge: Judge) -> None:
+    def __init__(
+        self, *, reactor: IReactorTime, store: Store, writer: Writer, applied: Applied, judge: NodeJudge
+    ) -> None:
         self._reactor = reactor
         self._store = store
         self._writer = writer
@@ -66,8 +68,8 @@ class AutoRollback(Service):
         if (report := self._applied.failure) is not None:
             reason = ANONYMOUS_REASON if report.is_anonymous else report.reason
             return _Failure(stage.key, f"{self._store.host}: {reason}", report.reason)
-        if (harm := self._judge.harm) is not None and harm.key == stage.key:
-            return _Failure(stage.key, harm.text, harm.text)
+        if (rejection := self._judge.rejection) is not None and rejection.key == stage.key:
+            return _Failure(stage.key, rejection.text, rejection.text)
         return None
 
     def _schedule(self, pause_s: float = 0.0) -> None:

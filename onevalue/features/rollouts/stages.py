@@ -13,7 +13,7 @@ from onevalue.store.crdt.local_writes import SETS_STAGE, apply_write
 from onevalue.store.crdt.overrides import check_flags
 from onevalue.store.crdt.rebasing import ends_rollout, rebased
 from onevalue.store.operations import Operations
-from onevalue.store.stage import Stage, UnfitRolloutError, staged
+from onevalue.store.stage import CANARIES_MAX, Stage, UnfitRolloutError, staged
 from onevalue.store.state import State
 from onevalue.store.write_options import DEFAULTS, WriteOptions
 from onevalue.store.writer import Writer
@@ -38,6 +38,7 @@ async def begin_stage(
         TooLargeError: the new value is too large, alone or together with the current value.
     """
     writer.drafts.of(dict(stage.next))
+    _require_few_canaries(stage)
     options = options.permitted
 
     def make(base: State) -> State:
@@ -57,11 +58,21 @@ async def begin_stage(
     return await writer.derive(make, options, SETS_STAGE)
 
 
-async def add_hosts(writer: Writer, rollout_id: str, hosts: tuple[str, ...], options: WriteOptions = DEFAULTS) -> State:
+async def add_hosts(
+    writer: Writer,
+    rollout_id: str,
+    hosts: tuple[str, ...],
+    options: WriteOptions = DEFAULTS,
+    *,
+    canaries: frozenset[str] | None = None,
+) -> State:
     """Begin the next stage of a rollout. The schema is not checked again, since neither value changes."""
 
     def make(base: State) -> State:
         stage = _running(base, rollout_id)
+        if canaries is not None:
+            stage = replace(stage, canaries=canaries.union(stage.canaries or ()))
+            _require_few_canaries(stage)
         return State(Generation(0), staged(base.value, replace(stage, on=tuple(sorted({*stage.on, *hosts})))))
 
     return await writer.derive(make, replace(options, force=True), SETS_STAGE)
@@ -84,6 +95,11 @@ async def end_rollout(writer: Writer, key: str | None = None, options: WriteOpti
         return base.without_stage
 
     return await writer.derive(make, replace(options, force=True), SETS_STAGE)
+
+
+def _require_few_canaries(stage: Stage) -> None:
+    if len(stage.replica_ids) > CANARIES_MAX:
+        raise UnfitRolloutError(f"a rollout may name at most {CANARIES_MAX} replicas")
 
 
 def _check_promotion(base: State, stage: Stage) -> None:

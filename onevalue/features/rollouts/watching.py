@@ -6,18 +6,19 @@ from twisted.application.service import Service
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from onevalue.common.scheduler import cancel
-from onevalue.features.rollouts.evidence import decode_question, encode_evidence
-from onevalue.features.rollouts.judge import Judge
+from onevalue.features.rollouts.news import decode_news_query, encode_news
+from onevalue.features.rollouts.node_judge import NodeJudge
+from onevalue.features.rollouts.older_release import decode_question, encode_evidence
 from onevalue.programs.crash_loops import CrashLoops
 from onevalue.programs.probes import TICK_S
 from onevalue.store.store import Store
 
 
 class ProgramWatch(Service):
-    """Drives `Judge` and `CrashLoops`, and has no timer while neither has work."""
+    """Drives `NodeJudge` and `CrashLoops`, and has no timer while neither has work."""
 
     def __init__(
-        self, *, reactor: IReactorTime, store: Store, judge: Judge, loops: CrashLoops, on_harm: Callable[[], None]
+        self, *, reactor: IReactorTime, store: Store, judge: NodeJudge, loops: CrashLoops, on_harm: Callable[[], None]
     ) -> None:
         self._reactor = reactor
         self._judge = judge
@@ -36,12 +37,13 @@ class ProgramWatch(Service):
         self._next_tick = None
 
     def serve_query(self, payload: bytes) -> bytes:
-        question = decode_question(payload)
-        if question is None:
-            return b""
-        evidence = self._judge.evidence(question)
+        response = b""
+        if question := decode_question(payload):
+            response = encode_evidence(self._judge.evidence(question))
+        elif (query := decode_news_query(payload)) and (news := self._judge.news(query)):
+            response = encode_news(news)
         self._wake()
-        return encode_evidence(evidence)
+        return response
 
     @property
     def _has_work(self) -> bool:

@@ -26,7 +26,11 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
         journal=parts.journal,
         access=world.access,
         pace=Pace(
-            parts.store, reactor.seconds, lambda: fleet.hosts().count, lambda: [member.name for member in fleet.up()]
+            parts.store,
+            reactor.seconds,
+            lambda: fleet.hosts().count,
+            lambda: [member.name for member in fleet.up()],
+            parts.programs.table,
         ),
         is_enabled=world.envelope.requires_encryption,
         changed=partial(replicator.digests.__setitem__, FEATURE),

@@ -9,7 +9,7 @@ from onevalue.client.failover import Lost
 from onevalue.client.responses import HostIdentity, reading_of
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
-from onevalue.features.rollouts.evidence import Evidence, encode_evidence
+from onevalue.features.rollouts.older_release import Evidence, encode_evidence
 from onevalue.features.rollouts.runner import RunningRollout
 from onevalue.store.stage import ROLLOUT, Stage, staged
 from onevalue.store.state import EPOCH_SIZE, State
@@ -56,7 +56,7 @@ class RolloutTests(CommandTestCase):
     def members_respond(self, *replies: Mapping[str, str]) -> None:
         responses = [[{"from": name, "payload": payload} for name, payload in each.items()] for each in replies]
         self.script["POST /v1/rollout/hosts"] = [
-            json_response(200, {"acks": [], "answers": each}) for each in responses
+            json_response(200, {"acks": [], "answers": each}) for each in [*responses, []]
         ]
 
     def test_get_prints_the_value_for_the_host_of_the_node(self) -> None:
@@ -130,7 +130,7 @@ class RolloutTests(CommandTestCase):
             ]
             self.script["POST /v1/rollout/hosts"] = [
                 json_response(200, {"answers": statuses, "programs": programs})
-            ] * 3
+            ] * 4
             assert self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[0] == expected
 
     def test_nothing_is_written_if_there_is_no_such_check(self) -> None:
@@ -143,7 +143,9 @@ class RolloutTests(CommandTestCase):
     def plan_only(self, *words: str) -> tuple[list[tuple[str, ...]], str]:
         stages: list[tuple[str, ...]] = []
         self.members_respond(dict.fromkeys(("web-1", "web-2", "web-3"), '{"tag": "5-0", "applied": null}'))
-        self.patch(RunningRollout, "run", lambda rolling: stages.extend(rolling.stages) or Exit.DONE)
+        self.patch(
+            RunningRollout, "run", lambda rolling: stages.extend(stage.on for stage in rolling.stages) or Exit.DONE
+        )
         return stages, self.run_("rollout", '.release="v1.3"', *words)[2]
 
     def test_a_check_with_a_shell_operator_is_refused_and_the_advice_works(self) -> None:
@@ -234,7 +236,7 @@ class RolloutTests(CommandTestCase):
     def rolled_out(self, *words: str, stdin: bytes = b"") -> tuple[Value, str]:
         started = []
         self.members_respond({"n1": '{"tag": "5-0", "applied": null}'})
-        self.patch(RunningRollout, "run", lambda running: started.append(running.new) or Exit.DONE)
+        self.patch(RunningRollout, "run", lambda running: started.append(running.writes.new) or Exit.DONE)
         err = self.run_("rollout", *words, "--stages", "n1,100%", "--check", "true", stdin=stdin)[2]
         return started[0], err
 

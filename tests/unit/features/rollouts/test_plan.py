@@ -8,22 +8,19 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.values import canonical, tag_of
-from onevalue.features.rollouts.evidence import Evidence, GroupCount
 from onevalue.features.rollouts.plan import (
     RESPONSE_AGE_MAX_S,
     RESPONSE_TIME_MAX_S,
     Begin,
-    EmptyStageError,
     Finish,
     MemberResponses,
-    Note,
     Observe,
     QueryMembers,
     RollBack,
     Step,
     plan,
-    stages_of,
 )
+from onevalue.features.rollouts.selections import EmptyStageError, Selection, stages_of, with_small_start
 from onevalue.health.node_status import HostStatus
 from onevalue.programs.reports import Report
 
@@ -33,27 +30,42 @@ NEXT_TAG = tag_of(canonical(dict(NEXT)))
 HASH = "0" * 16
 
 
+def hosts_of(*arguments):
+    return [stage.on for stage in stages_of(*arguments)]
+
+
 class StagesTests(SynchronousTestCase):
+    def test_a_stage_that_adds_only_replicas_is_kept(self) -> None:
+        for size, shares in ((1, [1]), (2, [0.5, 1]), (9, [0.1, 0.5, 1])):
+            assert [stage.share for stage in stages_of(["10%", "50%", "100%"], {"m1": {}}, b"", [size])] == shares
+
+    def test_only_tags_and_names_take_remote_programs_along(self) -> None:
+        assert stages_of(["canary=yes", "50%"], HOSTS, b"")[-1].named == {"web-3", "web-7"}
+
+    def test_a_paced_token_begins_with_a_quarter_of_the_replicas(self) -> None:
+        stages = stages_of(["100%"], {"m1": {}}, b"", [9])
+        assert [stage.share for stage in with_small_start(stages, [9])] == [0.25, 1]
+
     def test_each_stage_keeps_the_hosts_of_the_one_before(self) -> None:
-        first, second, third = stages_of(["canary=yes", "25%", "100%"], HOSTS, b"{}")
+        first, second, third = hosts_of(["canary=yes", "25%", "100%"], HOSTS, b"{}")
         assert first == ("web-3", "web-7")
         assert (len(second), set(first) < set(second)) == (3, True)
         assert third == tuple(sorted(HOSTS))
 
     def test_percentages_are_rounded_up(self) -> None:
-        assert [len(stage) for stage in stages_of(["1%", "10%", "50%"], HOSTS, b"{}")] == [1, 2, 6]
+        assert [len(stage) for stage in hosts_of(["1%", "10%", "50%"], HOSTS, b"{}")] == [1, 2, 6]
 
     def test_a_stage_that_adds_no_host_is_left_out(self) -> None:
-        assert stages_of(["web-1", "1%", "web-1", "nobody", "a=b"], HOSTS, b"{}") == [("web-1",)]
+        assert hosts_of(["web-1", "1%", "web-1", "nobody", "a=b"], HOSTS, b"{}") == [("web-1",)]
 
     def test_percentages_select_different_hosts_for_each_value(self) -> None:
         """The same hosts would get each bad value first."""
-        assert len({stages_of(["1%"], HOSTS, b"%d" % value)[0] for value in range(20)}) > 3
+        assert len({hosts_of(["1%"], HOSTS, b"%d" % value)[0] for value in range(20)}) > 3
 
     def test_the_first_stage_must_have_a_host(self) -> None:
         for text in ("nobody", "canary=no", "0%", "101%"):
             with pytest.raises(EmptyStageError, match="no available host matches"):
-                stages_of([text, "100%"], HOSTS, b"{}")
+                hosts_of([text, "100%"], HOSTS, b"{}")
 
 
 def status(rollout="r1", works=None):
@@ -65,8 +77,10 @@ class PlanTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.now = 100.0
-        self.steps: Generator[Step, Any, None] = plan([["a"], ["a", "b", "c"]], ["a", "b", "c"], ["a"], "r1")
-        assert next(self.steps) == Begin(("a",))
+        self.steps: Generator[Step, Any, None] = plan(
+            [Selection(("a",)), Selection(("a", "b", "c"))], ["a", "b", "c"], ["a"], "r1", 60
+        )
+        assert next(self.steps) == Begin(Selection(("a",)))
 
     def observe(self, problem: str | None = None) -> None:
         assert self.steps.send(None) == Observe()
@@ -76,7 +90,7 @@ class PlanTests(SynchronousTestCase):
         return self.steps.send(MemberResponses(self.now, responses, left))
 
     def test_a_rollout_that_works_ends_on_all_hosts(self) -> None:
-        for expected in (Begin(("a", "b", "c")), Finish()):
+        for expected in (Begin(Selection(("a", "b", "c"))), Finish()):
             self.observe()
             assert self.respond({"a": status(works=True), "b": status(), "c": status()}) == expected
 
@@ -111,7 +125,7 @@ class PlanTests(SynchronousTestCase):
         self.observe()
         assert self.respond({"a": held, "c": held}) == QueryMembers(("b",))
         self.now += RESPONSE_AGE_MAX_S
-        assert self.respond({"b": held}) == Begin(("a", "b", "c"))
+        assert self.respond({"b": held}) == Begin(Selection(("a", "b", "c")))
 
     def test_an_old_response_does_not_count(self) -> None:
         """The host may have been partitioned since, and have a kill switch."""
@@ -121,79 +135,20 @@ class PlanTests(SynchronousTestCase):
         self.now += RESPONSE_AGE_MAX_S + 0.1
         assert self.respond({"a": held, "b": held}) == QueryMembers(("c",))
 
-    def test_hosts_that_have_left_are_not_waited_for(self) -> None:
+    def test_hosts_that_have_left_are_skipped(self) -> None:
         held = status(works=True)
         self.observe()
-        assert self.respond({"a": held}, ("b", "c")) == Begin(("a", "b", "c"))
+        assert self.respond({"a": held, "c": held}, ("b",)) == Begin(Selection(("a", "c")))
 
-
-def counted(running, proven, *, is_required=True, stage_size=1):
-    return Evidence(stage_size, groups=[GroupCount("id", "api", is_required, running, proven)])
-
-
-NO_PROGRAMS = Evidence(1)
-
-
-class ProofTests(SynchronousTestCase):
-    """`plan`, for two hosts in two stages of 60 s."""
-
-    def begin(self, reporting=(), unchecked_every_s=60):
-        self.now = 100.0
-        self.steps = plan([["a"], ["a", "b"]], ["a", "b"], reporting, "r1", unchecked_every_s)
-        next(self.steps)
+    def test_a_stage_without_proof_ends_after_ten_times_every(self) -> None:
+        responses = dict.fromkeys("abc", status(works=True))
         self.observe()
+        for waited_s in (0, 539):
+            assert self.steps.send(MemberResponses(waited_s, responses, (), "api is down")) == QueryMembers()
+        step = self.steps.send(MemberResponses(540, responses, (), "api is down"))
+        assert step == RollBack("nothing proved the new value: api is down")
 
-    def observe(self):
-        assert [next(self.steps), next(self.steps)] == [Observe(), QueryMembers()]
-
-    def respond(self, hosts="ab", **evidence):
-        statuses = dict.fromkeys(hosts, status(works=True))
-        return self.steps.send(MemberResponses(self.now, statuses, (), evidence))
-
-    def test_half_of_a_group_prove_the_value(self):
-        self.begin()
-        assert self.respond(a=counted(5, 2), b=NO_PROGRAMS).missing_proof
-        assert self.respond(a=counted(4, 2), b=NO_PROGRAMS) == Begin(("a", "b"))
-
-    def test_a_group_is_summed_over_the_members(self):
-        self.begin()
-        assert self.respond(a=counted(0, 0), b=counted(1, 1, is_required=False)) == Begin(("a", "b"))
-
-    def test_an_emptied_stage_is_rolled_back_after_three_times_every(self):
-        self.begin()
-        for waited_s in (0, 119):
-            self.now += waited_s
-            assert self.respond(a=counted(0, 0), b=NO_PROGRAMS) == QueryMembers((), "api has left the stage")
-        self.now += 1
-        step = self.respond(a=counted(0, 0), b=NO_PROGRAMS)
-        assert step == RollBack("nothing proved the new value: api has left the stage")
-
-    def test_a_lost_or_outdated_response_is_no_proof(self):
-        for of_b in ({}, {"b": Evidence(0)}):
-            self.begin()
-            assert self.respond(a=counted(1, 1), **of_b) == QueryMembers((), "b has not reported on its programs")
-
-    def test_only_a_later_stage_passes_without_programs(self):
-        self.begin()
-        assert self.respond(a=NO_PROGRAMS, b=NO_PROGRAMS).missing_proof
-        assert self.respond(a=counted(1, 1), b=NO_PROGRAMS) == Begin(("a", "b"))
+    def test_a_check_that_fails_while_the_stage_is_prolonged_ends_it(self) -> None:
         self.observe()
-        assert self.respond(a=Evidence(2), b=Evidence(2)) == Finish()
-
-    def test_checks_and_reports_decide_an_inconclusive_stage_at_once(self):
-        for arguments in ({"unchecked_every_s": None}, {"reporting": ["a"]}):
-            self.begin(**arguments)
-            assert isinstance(self.respond(a=counted(0, 0), b=NO_PROGRAMS), Note)
-            assert next(self.steps) == Begin(("a", "b"))
-
-    def test_harm_outweighs_a_check(self):
-        self.begin(unchecked_every_s=None)
-        assert self.respond(a=counted(1, 1), b=Evidence(1, "api has restarted")) == RollBack("api has restarted")
-
-    def test_a_host_that_misses_some_queries_does_not_end_the_wait(self):
-        self.begin()
-        for _ in range(5):
-            self.respond(a=counted(1, 0), b=NO_PROGRAMS)
-            self.now += RESPONSE_AGE_MAX_S + 1
-            assert self.respond("b", b=NO_PROGRAMS) == QueryMembers()
-        assert self.respond(a=counted(1, 1), b=NO_PROGRAMS) == Begin(("a", "b"))
+        responses = MemberResponses(0, dict.fromkeys("abc", status(works=True)), (), "api is down", "it failed")
+        assert self.steps.send(responses) == RollBack("it failed")

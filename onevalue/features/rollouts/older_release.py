@@ -1,21 +1,29 @@
-"""What members report about the programs of a stage, and whether their reports together prove the new value.
+"""The reports on programs that the command and the members of release 0.5 exchange.
 
-A member sees only its own streams, and a deployment moves programs between members. So each reports counts per group,
-in response to the Serf query QUERY_NAME, and the command adds them up.
+Each member reports counts per application, in response to a Serf query, and the command adds them up. Nodes must always
+respond to that command. Our own command needs the counts only while some member runs that release.
 """
 
-import json
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from math import inf
+from statistics import median_low
 from typing import Final, NamedTuple
 
 from onevalue.common.escaping import escape_controls
-from onevalue.document.values import Value, canonical
+from onevalue.document.values import Value, canonical, tag_of
+from onevalue.features.rollouts.news import parsed_payload
+from onevalue.features.rollouts.wording import application_text
 from onevalue.health.node_status import RESPONSE_SIZE_MAX
+from onevalue.programs.judge.proof import tried_s
+from onevalue.programs.judge.verdict import Verdict
+from onevalue.programs.streams import Application, OwnStream
 
-QUERY_NAME: Final = "onevalue-programs"
+GROUP_ID_LENGTH: Final = 6
+
+SHORT_LIVED_FACTOR: Final = 3
+"""No proof is required of programs that usually run for less than this many times --every."""
 
 
 class Question(NamedTuple):
@@ -26,7 +34,7 @@ class Question(NamedTuple):
 
 
 class GroupCount(NamedTuple):
-    """The programs of one group, at one member, that read the stage of the hosts that were added last.
+    """The programs of one application, at one member, that got the new value in the current stage.
 
     Attributes:
         id: a short hash of the name and the selector.
@@ -64,6 +72,26 @@ class Evidence:
     hosts: Sequence[str] = ()
 
 
+def hosts_followed(streams: Iterable[OwnStream]) -> list[str]:
+    hosts = Counter(stream.stage_host for stream in streams if stream.version is not None)
+    return [host for host, _ in hosts.most_common() if host]
+
+
+def group_counts(verdicts: Mapping[Application, Verdict], every_s: float) -> list[GroupCount]:
+    counts = []
+    for application, verdict in verdicts.items():
+        history = verdict.history
+        running = [run for run in history.canary_runs if run.ended_s == inf and run.changed_s >= history.terms.began_s]
+        proven = sum(tried_s(run, history.now) >= every_s for run in running)
+        usual_life_s = median_low([run.life_s for run in history.past_failures] or [inf])
+        is_lasting = verdict.exemption is None and usual_life_s >= SHORT_LIVED_FACTOR * every_s
+        is_required = is_lasting and any(run.changed_s == history.terms.began_s for run in history.canary_runs)
+        if is_required or _is_proof(proven, len(running)):
+            group_id = tag_of(canonical([*application]))[:GROUP_ID_LENGTH]
+            counts.append(GroupCount(group_id, application_text(application), is_required, len(running), proven))
+    return counts
+
+
 def missing_proof(responses: Collection[Evidence], *, may_be_empty: bool) -> str:
     """Return why the members' responses do not prove the new value; "" if they do.
 
@@ -99,7 +127,7 @@ def encode_question(question: Question) -> bytes:
 
 
 def decode_question(payload: bytes) -> Question | None:
-    match _parsed(payload):
+    match parsed_payload(payload):
         case {"id": str(rollout_id), "every_s": float(every_s) | int(every_s)} if 0 <= every_s < inf:
             return Question(rollout_id, every_s)
     return None
@@ -129,7 +157,7 @@ def _fitting(items: Iterable[Value], room_size: int) -> list[Value]:
 
 def decode_evidence(payload: bytes | str) -> Evidence | None:
     """Return None if the response is malformed."""
-    match _parsed(payload):
+    match parsed_payload(payload):
         case {
             "stage": int(size),
             "harm": str(harm),
@@ -149,10 +177,3 @@ def _group_count(row: object) -> GroupCount | None:
         case [str(group_id), str(name), bool(is_required), int(running), int(proven), *_]:
             return GroupCount(group_id, escape_controls(name), is_required, running, proven)
     return None
-
-
-def _parsed(payload: bytes | str) -> object:
-    try:
-        return json.loads(payload)
-    except (ValueError, RecursionError):
-        return None

@@ -1,4 +1,4 @@
-"""A node watches its programs after a stage or a plain write."""
+"""A node watches its programs while no command does, and reports to a command of release 0.5."""
 
 import itertools
 from dataclasses import dataclass
@@ -7,7 +7,8 @@ from twisted.internet.defer import fail, succeed
 
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import QueryResult
-from onevalue.features.rollouts.evidence import QUERY_NAME, Question, decode_evidence, encode_question, missing_proof
+from onevalue.features.rollouts.news import QUERY_NAME
+from onevalue.features.rollouts.older_release import Question, decode_evidence, encode_question, missing_proof
 from onevalue.features.rollouts.plan import ROLLBACK_PREFIX
 from onevalue.programs.probes import FREEZE_TICKS, PROBES_PER_TICK
 from onevalue.programs.registry import Programs
@@ -83,11 +84,11 @@ class CrashLoopTests(ProgramsTestCase):
         return self.rollback()
 
     def test_a_crash_loop_is_rolled_back(self):
-        assert self.loops() == "api on n1 has restarted 4 times with the new value"
-        assert self.evidence().harm == "api on n1 has restarted 4 times with the new value"
+        assert self.loops() == "api on 10.0.0.1 has restarted 3 times with the new value"
+        assert self.evidence().harm == "api on 10.0.0.1 has restarted 3 times with the new value"
 
-    def test_three_restarts_are_no_loop(self):
-        assert self.loops(3) is None
+    def test_two_restarts_are_no_loop(self):
+        assert self.loops(2) is None
 
     def test_streams_that_the_node_ended_are_no_exits(self):
         assert self.loops(9, Ending.ENDED) is None
@@ -102,13 +103,13 @@ class CrashLoopTests(ProgramsTestCase):
         assert self.loops(9, selector="search") is None
 
     def test_a_member_outside_the_stage_judges_programs_that_read_it(self):
-        assert self.loops(stage="n2", stage_host="n2").startswith("api on n2 ")
+        assert self.loops(stage="n2", stage_host="n2").startswith("api on 10.0.0.1 ")
 
     def test_programs_that_read_another_stage_do_not_count(self):
         assert self.loops(9, stage_host="n2") is None
 
     def test_only_a_plain_name_enters_the_history(self):
-        assert self.loops(name="call 555-0100 now").startswith("a program on n1 ")
+        assert self.loops(name="call 555-0100 now").startswith("a program on 10.0.0.1 ")
 
     def test_replacements_that_die_before_their_first_receipt_count(self):
         program = self.start()
@@ -116,10 +117,10 @@ class CrashLoopTests(ProgramsTestCase):
         self.crash(program, 4, is_frozen=True)
         assert self.rollback()
 
-    def test_a_crashing_minority_is_no_harm(self):
+    def test_a_crashing_minority_is_harm(self):
         self.start()
         self.start()
-        assert self.loops(9) is None
+        assert self.loops()
 
     def test_a_program_that_was_already_crashing_does_not_count(self):
         program = self.start()
@@ -136,10 +137,10 @@ class CrashLoopTests(ProgramsTestCase):
         self.crash(program, 6)
         assert self.rollback()
 
-    def test_three_deployments_of_many_programs_are_no_loop(self):
+    def test_two_deployments_of_many_programs_are_no_loop(self):
         programs = [self.start() for _ in range(100)]
         self.stage()
-        for _ in range(3):
+        for _ in range(2):
             self.wait(10)
             for program in programs:
                 program.end()
@@ -155,15 +156,12 @@ class CrashLoopTests(ProgramsTestCase):
 
 
 class FreezeTests(ProgramsTestCase):
-    def test_a_freeze_of_half_of_a_group_is_rolled_back(self):
+    def test_a_freeze_of_one_worker_is_rolled_back(self):
         programs = [self.start() for _ in range(4)]
         self.stage()
         programs[0].is_frozen = True
-        self.wait(2 * FREEZE_TICKS)
-        assert self.rollback() is None
-        programs[1].is_frozen = True
         self.wait(FREEZE_TICKS)
-        assert self.rollback() == "api on n1 has stopped responding with the new value"
+        assert self.rollback() == "api on 10.0.0.1 has stopped responding with the new value"
 
     def test_a_stall_of_the_node_is_no_freeze(self):
         program = self.start()
@@ -248,89 +246,6 @@ class ProofTests(ProgramsTestCase):
         assert not self.is_proven()
 
 
-class PlainWriteTests(ProgramsTestCase):
-    def write(self, **keys):
-        return self.send("PATCH", "/v1/value", keys).json["tag"]
-
-    def problems(self):
-        self.wait(1)
-        return [problem.text for problem in self.node.context.health.here().problems if "restarted" in problem.text]
-
-    def test_the_write_before_a_crash_loop_is_named_and_stays(self):
-        program = self.start()
-        self.write(search=0)
-        self.wait(30)
-        tag = self.write(release="bad")
-        for number in range(1, 6):
-            program = self.crash(program, 1)
-            self.write(search=number)
-        assert self.problems() == [f"program api on n1 has restarted 5 times since write {tag}"]
-        assert self.value["release"] == "bad"
-
-    def write_during_a_crashing_rollout(self):
-        """Return the tag of another team's write, and the program that runs after the rollback."""
-        program = self.start()
-        self.wait(30)
-        self.stage()
-        tag = self.write(search=1)
-        program = self.crash(program, 4)
-        assert self.rollback()
-        return tag, program
-
-    def test_a_write_during_a_rollout_is_not_blamed_if_the_rollback_ends_the_loop(self):
-        self.write_during_a_crashing_rollout()
-        assert self.problems() == []
-
-    def test_it_is_named_if_the_loop_goes_on_after_the_rollback(self):
-        tag, program = self.write_during_a_crashing_rollout()
-        self.crash(program, 5)
-        assert self.problems() == [f"program api on n1 has restarted 9 times since write {tag}"]
-
-    def test_it_is_named_if_the_program_stays_down_after_the_rollback(self):
-        tag, program = self.write_during_a_crashing_rollout()
-        program.end()
-        assert self.problems() == [f"program api on n1 has restarted 5 times since write {tag}"]
-
-    def test_a_program_that_had_only_just_started_is_reported(self):
-        program = self.start()
-        tag = self.write(release="bad")
-        self.crash(program, 5)
-        assert tag in self.problems()[0]
-
-    def test_writes_outside_a_selector_are_not_blamed(self):
-        program = self.start(selector="release")
-        self.wait(30)
-        tag = self.write(release="bad")
-        self.write(search=1)
-        self.crash(program, 5, selector="release")
-        assert tag in self.problems()[0]
-
-    def test_the_problem_lasts_until_a_replacement_stays_up(self):
-        program = self.start()
-        self.wait(30)
-        self.write(release="bad")
-        self.crash(program, 5).end()
-        self.wait(300)
-        assert self.problems()
-        self.start()
-        self.wait(10)
-        assert not self.problems()
-
-    def test_a_loop_that_began_before_the_write_is_not_blamed_on_it(self):
-        program = self.crash(self.start(), 10)
-        self.write(search=1)
-        self.crash(program, 30)
-        assert not self.problems()
-
-    def test_a_loop_in_a_stage_is_not_blamed_on_an_earlier_write(self):
-        program = self.start()
-        self.wait(30)
-        self.write(search=1)
-        self.stage()
-        self.crash(program, 6)
-        assert not self.problems()
-
-
 class RouteTests(RolloutTestCase):
     def query(self, body):
         self.node.membership.query = lambda query: succeed(QueryResult((), [("n1", query.name.encode())]))
@@ -343,7 +258,13 @@ class RouteTests(RolloutTestCase):
         assert self.query({"id": "r1", "every_s": 60}).json == {"answers": status, "programs": programs}
 
     def test_an_invalid_question_is_refused(self):
-        for body in ({"every_s": -1}, {"every_s": "1m"}, {"id": "not an id", "every_s": 1}):
+        for body in (
+            {"every_s": -1},
+            {"every_s": "1m"},
+            {"within_s": -1},
+            {"since": {"n1": "x"}},
+            {"id": "not an id", "every_s": 1},
+        ):
             assert self.query(body).status == 400
 
     def test_a_busy_node_asks_for_a_retry(self):

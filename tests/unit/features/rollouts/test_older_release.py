@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.features.rollouts.evidence import (
+from onevalue.features.rollouts.older_release import (
     Evidence,
     GroupCount,
     decode_evidence,

@@ -1,0 +1,81 @@
+"""The sentences in which a rollout reports on its programs."""
+
+import re
+import shlex
+from collections.abc import Mapping, Sequence
+from math import inf
+from typing import Final
+
+from onevalue.programs.judge.exemptions import Exemption
+from onevalue.programs.judge.harm import Harm, Symptom
+from onevalue.programs.judge.history import replicas_of
+from onevalue.programs.judge.verdict import Verdict
+from onevalue.programs.streams import Application
+
+APPLICATIONS_NAMED_MAX: Final = 20
+REPLICAS_NAMED_MAX: Final = 3
+
+_ONE_WORD: Final = re.compile(r"[\w.:@/=+-]+")
+
+
+def _word(name: str, otherwise: str) -> str:
+    """A client without a token may have chosen the name, and the history shows it. So it must be one word."""
+    return name if _ONE_WORD.fullmatch(name) else otherwise
+
+
+def application_text(application: Application) -> str:
+    return _word(application.name, "a program")
+
+
+def ignore_option(name: str) -> str:
+    separator = "=" if name.startswith("-") else " "
+    return f"--ignore{separator}{shlex.quote(name)}"
+
+
+def canary_word(application: Application, replica: str) -> str:
+    """Return a replica as ONEVALUE_CANARIES lists it. Checks may pass that to a shell."""
+    return re.sub(r"^-|[^\w.:@/=+-]", "_", f"{application.name}@{replica}")
+
+
+def harm_text(application: Application, harm: Harm) -> str:
+    program = f"{application_text(application)} on {_word(harm.replica, 'a host')}"
+    if harm.symptom is Symptom.LOOP:
+        return f"{program} has restarted {harm.number} times with the new value"
+    if harm.number > 1:
+        program += f" and {harm.number - 1} more"
+    if harm.symptom is Symptom.FREEZE:
+        return f"{program} has stopped responding with the new value"
+    return f"{program} has stopped with the new value, and has not returned"
+
+
+def stage_text(number: int, verdicts: Mapping[Application, Verdict]) -> str:
+    """Return which replicas are a stage's canaries, and what the first stage leaves out; "" without any."""
+    judged = []
+    left_out = []
+    for application, verdict in verdicts.items():
+        history = verdict.history
+        canaries = sorted(replicas_of(run for run in history.canary_runs if run.ended_s == inf))
+        if verdict.exemption is None and canaries:
+            size = len(replicas_of(run for run in history.runs if run.ended_s == inf))
+            judged.append(f"{application.name} on {_replicas(canaries)} ({len(canaries)} of {size})")
+        if verdict.exemption is not None:
+            left_out.append(f"{application.name}, {verdict.exemption}")
+        elif verdict.crashing:
+            left_out.append(f"{application.name} on {_replicas(sorted(verdict.crashing))}, {Exemption.CRASHING}")
+    sentences = []
+    if judged:
+        sentences.append(f"Stage {number}: {_listed(judged, ', ', APPLICATIONS_NAMED_MAX)}")
+    if left_out and number == 1:
+        sentences.append(f"Not judged: {_listed(left_out, '; ', APPLICATIONS_NAMED_MAX)}")
+    return ". ".join(sentences)
+
+
+def _replicas(names: Sequence[str]) -> str:
+    return _listed(names, " ", REPLICAS_NAMED_MAX)
+
+
+def _listed(items: Sequence[str], separator: str, length_max: int) -> str:
+    text = separator.join(items[:length_max])
+    if len(items) > length_max:
+        text += f" and {len(items) - length_max} more"
+    return text

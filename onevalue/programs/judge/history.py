@@ -1,0 +1,129 @@
+"""The runs of one application at one moment of a stage, and the facts that the rules derive from them."""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from math import inf
+from typing import Final, NamedTuple
+
+from onevalue.programs.runs import Run
+from onevalue.programs.streams import REMEMBERED_S
+
+AT_ONCE_S: Final = 3.0
+SOON_S: Final = 10.0
+PATIENCE_MAX_S: Final = 60.0
+RECYCLED_MIN: Final = 3  # fewer exits are no pattern
+UNUSUAL_FACTOR: Final = 2  # how many times as often as before the canaries may fail without holding the stage
+
+NOTICEABLE_SHARE: Final = 0.2
+"""This share of the canaries does not fail at the same moment by chance."""
+
+
+class Terms(NamedTuple):
+    """The stage that is judged. A plain write is a first stage with a share of 1.
+
+    Attributes:
+        first_s: when the first stage began.
+        share: of each application's replicas, from 0 to 1.
+        has_checks: whether the user's checks also watch the stage.
+    """
+
+    first_s: float
+    began_s: float
+    number: int = 1
+    share: float = 1.0
+    every_s: float = PATIENCE_MAX_S
+    has_checks: bool = False
+
+    @property
+    def patience_s(self) -> float:
+        """How long a replica may take to return."""
+        return min(PATIENCE_MAX_S, self.every_s)
+
+
+class History:
+    """A replica is *whole* while it has as many programs as at the start.
+
+    Attributes:
+        present: the programs that ran at the start.
+        past_failures: those of the REMEMBERED_S before the start.
+        usual_rate: their number per program and second.
+        whole: the replicas that are whole now, or were a moment ago.
+    """
+
+    def __init__(self, runs: Sequence[Run], terms: Terms, now: float) -> None:
+        self.runs = runs
+        self.terms = terms
+        self.now = now
+        self.canary_runs = [run for run in runs if run.changed_s < inf]
+        self.present = [run for run in runs if run.runs_at(terms.first_s) or run.changed_s == terms.first_s]
+        self.past_failures = [run for run in runs if run.has_failed and 0 < terms.first_s - run.ended_s < REMEMBERED_S]
+        elastic = self._elastic_replicas()
+        self.usual_rate = len(self.past_failures) / self._past_s() / max(1, len(self.present))
+        self._sizes = Counter(run.replica for run in self.present if run.replica not in elastic)
+        self._is_behind_shared_address = any(run.is_behind_shared_address for run in self.present)
+        self.whole = self.whole_at(now)
+
+    def _past_s(self) -> float:
+        """Return the time over which the past failures are spread."""
+        recycled = sum(run.life_s >= AT_ONCE_S for run in self.past_failures)
+        if recycled < max(RECYCLED_MIN, len(self.present)):
+            return REMEMBERED_S
+        # An application that began a minute ago, and recycles its workers, has no quiet quarter of an hour behind it.
+        return min(REMEMBERED_S, self.terms.first_s - min(run.began_s for run in self.runs))
+
+    def _elastic_replicas(self) -> set[str]:
+        """Return the replicas whose workers are known to end one by one. One program keeps such a replica whole."""
+        oldest_s: dict[str, float] = {}
+        for run in self.present:
+            oldest_s[run.replica] = min(run.began_s, oldest_s.get(run.replica, inf))
+        return replicas_of(run for run in self.past_failures if oldest_s.get(run.replica, inf) < run.ended_s)
+
+    def whole_at(self, time_s: float, restart_s: float = AT_ONCE_S) -> set[str]:
+        """Return the whole replicas. A program still counts for `restart_s` after its end."""
+        counts = Counter(run.replica for run in self.runs if run.began_s <= time_s < run.ended_s + restart_s)
+        if self.has_only_moved(time_s):
+            return set(counts)
+        return {replica for replica, count in counts.items() if count >= self._sizes[replica]}
+
+    def has_only_moved(self, time_s: float) -> bool:
+        """Return whether all programs behind a shared address are there, though perhaps at other members."""
+        return self._is_behind_shared_address and sum(run.runs_at(time_s) for run in self.runs) >= len(self.present)
+
+    def shortage(self, whole: set[str]) -> int:
+        """Return by how many these replicas fall short of those before the stage. New ones make up for others."""
+        began_s = self.terms.began_s
+        size = len(self.whole_at(began_s))
+        earlier = len(self.whole_at(began_s - self.terms.patience_s))
+        if earlier:
+            size = min(size, earlier)  # a deployment adds replicas for a while
+        return max(0, max(1, size) - len(whole))
+
+    def lasting_shortage(self) -> int:
+        """Return how many replicas the application has lacked for the whole patience."""
+        since_s = self.now - self.terms.patience_s
+        if since_s < self.terms.began_s:
+            return 0
+        times_s = (since_s, (since_s + self.now) / 2, self.now)
+        return self.shortage(max(map(self.whole_at, times_s), key=len))
+
+    def awaited(self, whole: set[str]) -> list[str]:
+        """Return the canaries that are gone without a replacement, and whose loss cannot be judged yet."""
+        since_s = self.now - self.terms.patience_s - AT_ONCE_S
+        gone = replicas_of(run for run in self.canary_runs if run.ended_s > since_s)
+        if not self.has_only_moved(self.now):
+            # Its member ended the stream, so nobody would have seen it crash.
+            gone |= replicas_of(run for run in self.canary_runs if run.ended_s < inf and not run.has_failed)
+        if gone <= whole:
+            return []
+        return sorted(gone - whole)[: self.shortage(whole)]
+
+    def usual_failures(self, since_s: float) -> float:
+        """Return how many of the canaries' programs would have failed since this time without the change."""
+        running_s = 0.0
+        for run in self.canary_runs:
+            running_s += max(0.0, min(self.now, run.ended_s) - max(since_s, run.changed_s))
+        return self.usual_rate * running_s
+
+
+def replicas_of(runs: Iterable[Run]) -> set[str]:
+    return {run.replica for run in runs}

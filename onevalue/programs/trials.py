@@ -1,0 +1,81 @@
+"""A change on trial: which applications receive it, and when each program got it."""
+
+from bisect import bisect_left
+from dataclasses import replace
+from functools import lru_cache
+from math import inf
+from typing import Final, NamedTuple
+
+from onevalue.common.caching import cached_property
+from onevalue.document.diffs import changed_paths
+from onevalue.document.flag_export import FLAG_SET_PREFIX, Export, export, name_of
+from onevalue.document.paths import text_at
+from onevalue.document.values import Value, canonical, tag_of
+from onevalue.programs.streams import Stream
+from onevalue.store.stage import Stage
+
+SELECTORS_CACHED_MAX: Final = 4096
+STEPS_MAX: Final = 4096  # programs of further steps are dated at the last one that is kept
+_GROUPS_DIGEST_LENGTH: Final = 8
+
+
+class _Step(NamedTuple):
+    time_s: float
+    stage: Stage
+
+
+class Trial:
+    """A change from `old` to `new`, as one observer has seen it spread."""
+
+    def __init__(self, old: Value, new: Value) -> None:
+        self._old = old
+        self._new = new
+        self._paths = sorted(changed_paths(old, new))
+        self._steps: list[_Step] = []
+        self.reaches = lru_cache(SELECTORS_CACHED_MAX)(self._reaches)
+
+    @cached_property
+    def digest(self) -> str:
+        """Identifies the change, whatever other keys are. It begins with a hash of the top-level keys that it is in."""
+        groups = sorted({path[0] for path in self._paths if path})
+        changes = [canonical([*path]) + (text_at(path, self._new) or b"") for path in self._paths]
+        return tag_of(canonical([*groups]))[:_GROUPS_DIGEST_LENGTH] + tag_of(b"\n".join(changes))
+
+    def may_fix(self, digest: str) -> bool:
+        """Return whether this change is in the same top-level keys as an earlier one, and so is that team's."""
+        return digest.startswith(self.digest[:_GROUPS_DIGEST_LENGTH])
+
+    def _reaches(self, selector: str | None) -> bool:
+        """Return whether programs with this selector receive the change."""
+        if selector is None:
+            return True
+        root = selector.removeprefix(FLAG_SET_PREFIX).removeprefix(".") + "."
+        if any(f"{name_of(path)}.".startswith(root) for path in self._paths):
+            return True
+        old, new = self._exports  # a flag also changes with its segments
+        return old.flagd_json(selector) != new.flagd_json(selector)
+
+    @cached_property
+    def _exports(self) -> tuple[Export, Export]:
+        old = export(self._old)
+        return old, export(self._new, old)
+
+    def record(self, stage: Stage, now: float) -> None:
+        """Record who has the change from now on."""
+        stage = replace(stage, next={})
+        if self._steps and stage == self._steps[-1].stage:
+            return
+        if len(self._steps) >= STEPS_MAX:
+            now = self._steps.pop().time_s
+        self._steps.append(_Step(now, stage))
+
+    def changed_s(self, stream: Stream) -> float:
+        """Return when a stream got the change; infinity if it never did."""
+        place = stream.place
+        if not self._steps or not self._steps[-1].stage.includes(place):
+            return inf
+        first = bisect_left(self._steps, True, key=lambda step: step.stage.includes(place))  # the value to find
+        added_s = self._steps[first].time_s
+        if stream.ended_s < added_s:
+            return inf
+        return max(added_s, stream.began_s)
