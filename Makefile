@@ -13,7 +13,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # Sets iterate in the same order in every run. `make test-extended` tries other orders.
 test test-all unit: export PYTHONHASHSEED = 0
 
-.PHONY: run demo drills soak test test-all test-extended conformance unit lint format promises bench figures picture pictures simulate fuzz package deb packages lock release release-check docs clean
+.PHONY: run demo drills soak test test-all test-extended conformance rollouts unit lint format promises bench figures picture pictures simulate fuzz package deb packages lock release release-check docs clean
 
 # Keep the data in this clone, so that an experiment cannot become the initial value of a real fleet.
 run: export XDG_STATE_HOME = $(CURDIR)/demo
@@ -47,6 +47,9 @@ test-extended: $(VENV)/installed-lint $(VENV)/installed-test ## what CI omits: n
 
 conformance: $(VENV)/installed-test ## the table of docs/providers.md; needs root, nftables, haproxy, npm, go and mvn
 	$(BIN)/python -m tests.conformance $(ARGS)
+
+rollouts: $(VENV)/installed-test $(VENV)/installed-workers ## good and bad values, rolled out to real programs; needs what conformance needs, and jq
+	$(BIN)/python -m tests.rollouts $(ARGS)
 
 unit: TESTS = tests.unit tests.integration
 unit: $(VENV)/installed-test ## run the unit and integration tests with trial
@@ -105,9 +108,9 @@ lock: $(VENV)/installed-release ## update the versions and hashes that the Debia
 release: $(VENV)/installed-release ## build the files of a release in build/release; needs Debian 12
 	$(BIN)/python tools/build_release.py
 
-release-check: $(VENV)/installed-release ## the gate before a release: all that CI omits; needs root, and about half an hour
+release-check: $(VENV)/installed-release ## the gate before a release: all that CI omits; needs root, and about 45 minutes
 	$(BIN)/python tools/build_release.py --twice
-	CI=true $(MAKE) package packages conformance test-extended
+	CI=true $(MAKE) package packages conformance rollouts test-extended
 
 docs: $(VENV)/installed-docs ## the manual as a site with search, in build/site; fails on a broken link
 	rm -rf build/manual

@@ -1,0 +1,153 @@
+"""What else happens before or during a rollout. A step has a method `run(world)`."""
+
+import time
+
+from tests.conformance.steps import step
+from tests.conformance.world import ONEVALUE, SETUP_TIME_MAX_S, require
+from tests.rollouts.applications import FLAG, Application, tree
+
+EARLIER_RUNS = 4
+
+
+@step
+class Idle:
+    """Let time pass that is part of the history."""
+
+    seconds: float
+
+    def run(self, _world):
+        time.sleep(self.seconds)
+
+
+@step
+class AwaitCanary:
+    def run(self, world):
+        require(lambda: world.canaries() or world.command.ended, "a replica reads the new value")
+        assert world.canaries(), "no replica has read the new value"
+
+
+@step
+class Launch:
+    application: Application
+
+    def run(self, world):
+        world.launch(self.application)
+
+
+@step
+class Stop:
+    """Stop an application's replicas gracefully."""
+
+    name: str = "checkout-api"
+
+    def run(self, world):
+        for replica in world.replicas:
+            if replica.application.name == self.name:
+                replica.stop()
+
+
+@step
+class Start:
+    """Start the replicas that are down."""
+
+    def run(self, world):
+        stopped = [replica for replica in world.own_replicas() if not replica.is_supervised]
+        for replica in stopped:
+            replica.start()
+        require(lambda: all(replica.has_started() for replica in stopped), "the replicas have started")
+
+
+@step
+class Deploy:
+    """Replace each replica in turn: start the new one, then stop the old one."""
+
+    def run(self, world):
+        for replica in world.own_replicas():
+            world.add_replicas(replica.application, [replica.number])
+            replica.stop()
+
+
+@step
+class Scale:
+    """Remove a replica, then add two. It spares the canary, whose removal would look exactly like a crash."""
+
+    def run(self, world):
+        AwaitCanary().run(world)
+        application = world.scenario.application
+        next(replica for replica in world.own_replicas() if replica not in world.canaries()).stop()
+        world.add_replicas(application, [application.replicas, application.replicas + 1])
+
+
+@step
+class LaunchShortLived:
+    """Launch a job or a crashing program, and wait until it has a history."""
+
+    application: Application
+
+    def run(self, world):
+        world.launch(self.application)
+        replica = world.replicas[-1]
+        require(lambda: replica.readings >= EARLIER_RUNS, f"{replica} has run {EARLIER_RUNS} times")
+
+
+@step
+class RestartMember:
+    """Restart a member, with the tree under test. Its remote programs fail over."""
+
+    name: str
+
+    def run(self, world):
+        member = world.members[self.name]
+        world.stop_member(member)
+        member.is_upgraded = True
+        world.start_members([member])
+
+
+@step
+class Retire:
+    """Shut down a member's host permanently: first its programs, then the node."""
+
+    name: str
+
+    def run(self, world):
+        member = world.members[self.name]
+        for replica in world.replicas:
+            if replica.host is member.host:
+                replica.stop()
+        world.stop_member(member)
+
+
+@step
+class EarlierAttempt:
+    """Run the scenario's rollout, which must end rightly this time too."""
+
+    def run(self, world):
+        world.roll_out()
+
+
+@step
+class KillCommand:
+    def run(self, world):
+        world.command.process.kill()
+
+
+@step
+class StartWriter:
+    """Let another team write twice a second, at each member in turn."""
+
+    def run(self, world):
+        world.writer.start()
+        require(lambda: world.writer.acknowledged, "the other team has written")
+
+
+@step
+class UseRolloutToken:
+    """Create a token with the command of release 0.5, and give it to the operator."""
+
+    def run(self, world):
+        environ = tree(is_old=True) | {"ONEVALUE_URL": world.members["n1"].host.address, "ONEVALUE_TOKEN": world.token}
+        command = [*ONEVALUE, "token", "create", "ci-shop", "--rollout", f".{FLAG}"]
+        process = world.operator.spawn("command", command, environ, piped=True)
+        output, _ = process.communicate(timeout=SETUP_TIME_MAX_S)
+        assert process.returncode == 0, world.operator.log("command")
+        world.token = output.strip()

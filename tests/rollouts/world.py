@@ -1,0 +1,226 @@
+"""The processes of one scenario: three members, the applications' replicas, and the operator's command."""
+
+import base64
+import json
+import re
+import threading
+import time
+from itertools import count
+
+from tests.conformance import world as conformance
+from tests.conformance.network import ROUTER, create_router
+from tests.conformance.world import MEMBERS, ONEVALUE, SETUP_TIME_MAX_S, require
+from tests.conformance.writers import Writer
+from tests.drills.http_client import request
+from tests.rollouts.applications import CRON, FLAG, GOOD, Replica, tree
+from tests.rollouts.layouts import POD_ADDRESSES, PROXY_CONFIGURATIONS, Layout, NamedHost, set_nat
+
+OPERATOR = "10.0.0.10"
+ADMIN_TOKEN = "the-token-of-the-rollout-suite"
+DOCUMENT = {"shop": {"parser": False, "checkout": True}, "ads": {"slot": True}}
+STAGE_LINE = re.compile(r"Stage \d+:|\d+ of \d+ hosts read the new value")  # the second is that of release 0.5
+
+
+class Member(conformance.Member):
+    """A member with a key and tokens. Unless it is upgraded, it runs release 0.5."""
+
+    def spawn(self):
+        options = [
+            f"--advertise={self.host.address}",
+            f"--join={','.join(MEMBERS.values())}",
+            "--join-timeout=300",
+            f"--data-dir={self.volume}",
+            "--key-file=key",
+            "--token-file=tokens",
+            "--http=0.0.0.0:8080",
+            "--flagd=0.0.0.0:8015",
+            "--flagd-anonymous",
+        ]
+        if self.is_upgraded:
+            options.append("--flagd-proxied=0.0.0.0:8016")
+        environ = tree(is_old=not self.is_upgraded)
+        self.process = self.host.spawn(self.name, [*ONEVALUE, "run", *options], environ)
+
+    def call(self, method, path, value=None, timeout_s=60):
+        body = None if value is None else json.dumps(value).encode()
+        headers = {"Content-Type": "application/json", "Authorization": f"Bearer {ADMIN_TOKEN}"}
+        inside = self.host.namespace.inside
+        return request(self.host.address, path, method, body, place=inside, timeout_s=timeout_s, headers=headers)
+
+
+class Command:
+    """A run of `onevalue` on the operator's host.
+
+    Attributes:
+        stages: the monotonic time at which it announced each stage.
+        ended: when it ended, or None.
+    """
+
+    def __init__(self, world, arguments, *, is_old):
+        self.output = ""
+        self.stages = []
+        self.began = time.monotonic()
+        self.ended = None
+        self._world = world
+        urls = ",".join(member.host.address for member in world.running_members())
+        environ = tree(is_old=is_old) | {"ONEVALUE_URL": urls, "ONEVALUE_TOKEN": world.token}
+        words = ["sh", "-c", 'exec "$@" 2>&1', "sh", *ONEVALUE, *arguments]
+        world.record(f"$ onevalue {' '.join(arguments)}")
+        self.process = world.operator.spawn("command", words, environ, piped=True)
+        threading.Thread(target=self._read_output, daemon=True).start()
+
+    def _read_output(self):
+        with self.process.stdout as lines:
+            for line in lines:
+                self._world.record(f"> {line.rstrip()}")
+                self.output += line
+                if STAGE_LINE.match(line):
+                    self.stages.append(time.monotonic())
+        self.process.wait()
+        self.ended = time.monotonic()
+
+
+class World:
+    """The state of one scenario.
+
+    Attributes:
+        replicas: all that were ever started, of all applications.
+        command: the latest rollout.
+        token: the one that the operator uses.
+        writer: another team. It writes only if a step starts it.
+        timeline: what the steps, the command and the programs did, as lines.
+    """
+
+    def __init__(self, scenario, directory, cleanup):
+        self.scenario = scenario
+        self.directory = directory
+        self._cleanup = cleanup
+        self.replicas = []
+        self.command = None
+        self.token = ADMIN_TOKEN
+        self.timeline = []
+        self.address_for_programs = "127.0.0.1" if scenario.layout is Layout.HOSTS else ROUTER
+        self._began = time.monotonic()
+        self._pod_numbers = count()
+        self._router = create_router(directory, cleanup)
+        self.operator = self._attached_host("laptop", OPERATOR)
+        self.members = {}
+        for name, address in MEMBERS.items():
+            host = self._attached_host(name, address)
+            self.members[name] = Member(name, host, directory / name, is_upgraded=name not in scenario.old_members)
+        self.writer = Writer("ads", self.members.values())
+
+    def start(self):
+        self._write_secret("key", base64.b64encode(bytes(range(32))).decode())
+        self._write_secret("tokens", f"write {ADMIN_TOKEN} ann")
+        self.start_members(self.members.values())
+        response = self.members["n1"].call("PUT", "/v1/value?ack=all", DOCUMENT)
+        assert response.status == 200, response.text
+        if configuration := PROXY_CONFIGURATIONS.get(self.scenario.layout):
+            self._router.spawn("haproxy", ["haproxy", "-db", "-f", str(configuration)])
+        self.send_to([self.members[name] for name in self.scenario.first_members])
+        for application in (self.scenario.application, *self.scenario.others):
+            self.launch(application)
+
+    def stop(self):
+        self.writer.stop()
+        for replica in self.replicas:
+            replica.stop(grace_s=0)
+        (self.directory / "timeline.log").write_text("\n".join(self.timeline) + "\n", "utf-8")
+
+    def record(self, text):
+        self.timeline.append(f"{time.monotonic() - self._began:6.1f} {text}")
+
+    def running_members(self):
+        return [member for member in self.members.values() if member.process.poll() is None]
+
+    def start_members(self, members):
+        for member in members:
+            member.spawn()
+        for member in members:
+            require(member.is_ready, f"{member.name} is ready")
+        running = self.running_members()
+        names = {member.name for member in running}
+        require(lambda: all(member.sees_alive() == names for member in running), "the members see each other")
+        self.send_to(running)
+
+    def stop_member(self, member):
+        self.send_to([other for other in self.running_members() if other is not member])
+        member.process.terminate()
+        member.process.wait(SETUP_TIME_MAX_S)
+
+    def send_to(self, members):
+        """Choose the members that get new connections through NAT. HAProxy has its own health checks."""
+        if self.scenario.layout is Layout.NAT:
+            set_nat(self._router, members)
+
+    def host_for(self, application, number):
+        """Return a member's host if every host has a node, and otherwise a new pod."""
+        if self.scenario.layout is Layout.HOSTS:
+            return list(self.members.values())[number % len(self.members)].host
+        pod_number = next(self._pod_numbers)
+        return self._attached_host(f"{application.name}-{pod_number + 1}", POD_ADDRESSES[pod_number])
+
+    def launch(self, application):
+        application.install(self.directory / application.name)
+        self.add_replicas(application, range(application.replicas))
+
+    def add_replicas(self, application, numbers):
+        """Start replicas, and wait until they have read the flag."""
+        added = []
+        for number in numbers:
+            is_vulnerable = application is self.scenario.application and number >= application.immune
+            replica = Replica(self, application, number, self.scenario.value if is_vulnerable else GOOD)
+            replica.start()
+            added.append(replica)
+        self.replicas += added
+        for replica in added:
+            require(lambda replica=replica: replica.has_started() or replica.new_readings, f"{replica} has started")
+
+    def own_replicas(self):
+        """Return the replicas of the application that the scenario is about, also those that have ended."""
+        return [replica for replica in self.replicas if replica.application is self.scenario.application]
+
+    def services(self):
+        """Return the replicas of all applications that should be running."""
+        supervised = [replica for replica in self.replicas if replica.is_supervised]
+        return [replica for replica in supervised if replica.application.supervisor is not CRON]
+
+    def canaries(self):
+        """Return the application's replicas that have read the new value since the latest rollout began."""
+        return [replica for replica in self.own_replicas() if max(replica.new_readings, default=0) > self.command.began]
+
+    def wait_until_connected(self):
+        expected = sum(replica.application.workers for replica in self.services())
+
+        def are_connected():
+            fleet = self.running_members()[0].call("GET", "/v1/fleet?within=0.5").json()
+            return fleet["programs"]["connected"] >= expected
+
+        require(are_connected, f"{expected} programs are connected")
+
+    def roll_out(self):
+        """Run the scenario's rollout. Return a summary of its ending, or raise AssertionError if that is wrong."""
+        scenario = self.scenario
+        self.wait_until_connected()
+        arguments = ["rollout", f".{FLAG}=true", "--every", f"{scenario.every_s}s", *scenario.options]
+        self.command = Command(self, arguments, is_old=scenario.is_command_old)
+        require(lambda: self.command.stages or self.command.ended, "the first stage begins")
+        assert self.command.stages, "the rollout did not start"
+        self.run_steps(scenario.meanwhile)
+        return scenario.ending.check(self)
+
+    def run_steps(self, steps):
+        for step in steps:
+            self.record(type(step).__name__)
+            step.run(self)
+
+    def _write_secret(self, name, line):
+        path = self.directory / name
+        path.touch(mode=0o600)
+        path.write_text(f"{line}\n", "utf-8")
+
+    def _attached_host(self, name, address):
+        host = NamedHost(name, address, self.directory, self._cleanup)
+        host.attach(self._router)
+        return host
