@@ -41,7 +41,7 @@ SUBCOMMANDS: dict[str, tuple[str, str, str]] = {
     "diff": ("onevalue.features.apply.diff", "DIFF", "compare the cluster with a file or another cluster"),
     "apply": ("onevalue.features.apply.command", "APPLY", "write a file's changes, and keep changes made by hand"),
     "check": ("onevalue.cli.check", "CHECK", "validate the value in a file"),
-    "dismiss": ("onevalue.cli.dismiss", "DISMISS", "accept the outcome of conflicting writes"),
+    "dismiss": ("onevalue.cli.dismiss", "DISMISS", "clear a conflict, or an alarm about a program"),
     "watch": ("onevalue.cli.watch", "WATCH", "print each change, or run a program for each"),
     "once": ("onevalue.cli.once", "ONCE", "run a command on exactly one host"),
     RUN: ("onevalue.run", "run", "start a node on this host"),

@@ -20,7 +20,7 @@ from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.diffs import clipped
 from onevalue.document.paths import command_for, path_text
-from onevalue.store.stage import plain
+from onevalue.store.stage import and_replicas, plain
 
 CHECK_TIME_S = 5.0  # how long `--check` waits for all hosts to be in sync, so that a slow host does not page anyone
 STALE_SWITCHES_SHOWN_MAX = 3
@@ -41,7 +41,7 @@ Show the cluster's health, the value and its author, which hosts are in sync, an
 With --check, the exit status is 0 if healthy, 1 if this host has a problem or its node does not respond, and 6 if
 only other hosts have problems, or a conflict is unresolved (see `onevalue dismiss --help`)."""
     parser.add_argument(
-        "--all", action="store_true", help="show every detail: programs that lack the value, disk, traffic, gossip, ..."
+        "--all", action="store_true", help="show every detail: applications, programs, disk, traffic, gossip, ..."
     )
     parser.add_argument("--check", action="store_true", help="print one line, and report health in the exit status")
     add_node_options(parser)
@@ -76,10 +76,13 @@ def _details(document: Document) -> str:
 
 
 def _program_details(fleet: FleetReport) -> dict[str, object]:
-    """Return the rows for the count of programs, and for those that lack the value."""
+    """Return the rows for the count of programs, those that lack the value, and the applications."""
     if not fleet.programs:
         return {}
-    return {"programs": [*fleet.programs.split("; "), *fleet.lacking_programs]}
+    rows: dict[str, object] = {"programs": [*fleet.programs.split("; "), *fleet.lacking_programs]}
+    if fleet.applications:
+        rows["applications"] = fleet.applications
+    return rows
 
 
 def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, str]:
@@ -149,12 +152,13 @@ def _changed(state: Document) -> str:
 
 def _rollout(document: Document, fleet: FleetReport) -> dict[str, str]:
     on = (document.get("rollout") or {}).get("on")
-    if not on:
+    if on is None:
         return {}
     # Without an id, the stage is the last write, whose message is already on the line above.
     since = _changed(document["rollout"].get("started") or {**document["state"], "message": None})
     command = "To roll it back: onevalue rollout --back"
-    return {"rollout": f"on {len(on)} of {fleet.expected} hosts since {since}. {command}"}
+    replicas = and_replicas(document["rollout"].get("replicas", 0))
+    return {"rollout": f"on {len(on)} of {fleet.expected} hosts{replicas} since {since}. {command}"}
 
 
 def conflict_lines(conflicts: Sequence[Document], now: float) -> list[str]:

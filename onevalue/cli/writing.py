@@ -132,8 +132,7 @@ def warn_of_rollout(write: Write, before: Reading, err: TextIO) -> bool:
     why = f": {before.state.message}" if before.state.message else ""
     if stage.id:  # the last write may be an unrelated one
         why = f", started by {stage.start.author}" if stage.start.author else ""
-    hosts = "host" if len(stage.on) == 1 else "hosts"
-    err.write(f"A rollout is in progress on {len(stage.on)} {hosts}{printable(why)}\n")
+    err.write(f"A rollout is in progress on {stage.extent}{printable(why)}\n")
     err.write("This write ends it: all hosts return to the old value, plus your change.\n")
     return True
 

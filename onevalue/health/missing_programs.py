@@ -6,13 +6,16 @@ from typing import Final, NamedTuple
 from onevalue.common.problems import Problem
 from onevalue.health.checks import coarse_duration
 from onevalue.health.node_status import SharedLosses
-from onevalue.programs.streams import REMEMBERED_S, Ending, Stream
+from onevalue.programs.dismissals import dismiss_command
+from onevalue.programs.joint_endings import peer_of
+from onevalue.programs.streams import Ending, Stream
 from onevalue.programs.tally import Tally
 
 ALARM_AFTER_S: Final = 30.0
 """How long a missing program may lack a write. That gives it time to notice a silent member, and to find another."""
 
 _EVENTS: Final = {
+    Ending.CLOSED: "several hosts behind {peer} disconnected together",
     Ending.FAILED: "{member} went down",
     Ending.ENDED: "{member} disconnected it",
     Ending.DROPPED: "{member} disconnected it for not reading",
@@ -20,7 +23,7 @@ _EVENTS: Final = {
 }
 _REMEDY: Final = (
     "give it the address of a member that is up, and restart it; `onevalue status --all` lists such programs."
-    f" If it is gone, this clears {REMEMBERED_S / 60:g} min after it was last seen"
+    " If it is gone: "
 )
 
 
@@ -38,14 +41,14 @@ class Missing(NamedTuple):
 
     @property
     def is_alarming(self) -> bool:
-        """After a graceful stop, or if its own host went silent, the program may just have been drained."""
+        """After any other ending than these two, the program may just have been drained."""
         has_failed = self.stream.ending in {Ending.FAILED, Ending.DROPPED}
         return has_failed and self.is_certain and self.lacking_s is not None and self.lacking_s >= ALARM_AFTER_S
 
     def reason(self, now: float) -> str:
         """Such as "has not been seen since m1 went down, 40 s ago"."""
         stream = self.stream
-        event = _EVENTS[stream.ending or Ending.FAILED].format(member=stream.member)
+        event = _EVENTS[stream.ending or Ending.FAILED].format(member=stream.member, peer=peer_of(stream))
         ago = coarse_duration(now - stream.ended_s) or "a few seconds"
         doubt = "" if self.is_certain else " (it may have returned)"
         return f"has not been seen since {event}, {ago} ago{doubt}"
@@ -66,7 +69,8 @@ def problems_of(missing: Sequence[Missing], now: float, *, here: bool) -> list[P
         return []
     worst = max(alarming, key=_urgency)
     others = f"; {len(alarming) - 1} more missing" if len(alarming) > 1 else ""
-    return [Problem(f"program {worst.stream.program} lacks the value, and {worst.reason(now)}{others}", _REMEDY, here)]
+    text = f"program {worst.stream.program} lacks the value, and {worst.reason(now)}{others}"
+    return [Problem(text, _REMEDY + dismiss_command(worst.stream.name), here)]
 
 
 def losses_of(missing: Sequence[Missing], now: float, uptime_s: float) -> SharedLosses | None:
@@ -82,7 +86,11 @@ def reported_problems(member: str, losses: SharedLosses) -> list[Problem]:
     if not losses.alarming:
         return []
     detail = losses.unseen or "it is missing"
-    return [Problem(f"{member} reports a program that lacks the value: {detail}", _REMEDY, here=False)]
+    return [
+        Problem(
+            f"{member} reports a program that lacks the value: {detail}", _REMEDY + dismiss_command("NAME"), here=False
+        )
+    ]
 
 
 def _urgency(program: Missing) -> tuple[bool, bool, float]:

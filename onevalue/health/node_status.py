@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from onevalue.common.escaping import escape_controls
 from onevalue.document.values import Value, canonical
+from onevalue.health.applications import ApplicationRow, Lacking, Unshared
 from onevalue.programs.reports import Report, report_from_json
 from onevalue.programs.tally import Tally
 from onevalue.store.state import State, shortened
@@ -73,6 +74,7 @@ class HostStatus:
     programs: Tally = field(default_factory=Tally)
     table: SharedTable | None = None
     losses: SharedLosses | None = None
+    unshared: Unshared = field(default_factory=Unshared)
 
 
 def encode_host_status(  # noqa: PLR0913  # the fields of the response
@@ -89,6 +91,7 @@ def encode_host_status(  # noqa: PLR0913  # the fields of the response
     programs: Tally | None = None,
     table: SharedTable | None = None,
     losses: SharedLosses | None = None,
+    unshared: Unshared | None = None,
 ) -> bytes:
     """Return this node's status as JSON of at most RESPONSE_SIZE_MAX bytes.
 
@@ -115,7 +118,7 @@ def encode_host_status(  # noqa: PLR0913  # the fields of the response
     for name, text in (("trouble", problem), ("worry", warning)):
         if text:
             response[name] = shortened(text, PROBLEM_SIZE_MAX)
-    for more in _optional_fields(state, programs or Tally(), losses):
+    for more in (*_optional_fields(state, programs or Tally(), losses), *_lists(unshared or Unshared())):
         if len(canonical({**response, **more})) <= RESPONSE_SIZE_MAX:
             response |= more
     return canonical(response)
@@ -131,6 +134,14 @@ def _optional_fields(state: State, programs: Tally, losses: SharedLosses | None)
     yield {"origin": state.origin, "time": state.time}
     if len(state.text) <= RESPONSE_SIZE_MAX:
         yield {"value": state.whole}
+
+
+def _lists(unshared: Unshared) -> Iterator[dict[str, Value]]:
+    """Yield ever longer lists, each of which replaces the last if there is room."""
+    for length in range(1, max(map(len, unshared)) + 1):
+        for name, rows in unshared._asdict().items():
+            if length <= len(rows):
+                yield {name: [[*row] for row in rows[:length]]}
 
 
 def decode_host_status(payload: bytes | str) -> HostStatus | None:
@@ -160,6 +171,7 @@ def decode_host_status(payload: bytes | str) -> HostStatus | None:
         _tally(obj),
         _table(obj.get("table")),
         _losses(obj),
+        Unshared(tuple(_applications(obj.get("applications"))), tuple(_lacking(obj.get("lacking")))),
     )
 
 
@@ -202,6 +214,20 @@ def _losses(response: Mapping[str, object]) -> SharedLosses | None:
         return None
     uptime_s, missing, missing_have, alarming = counts[:4]
     return SharedLosses(uptime_s, missing, min(missing_have, missing), alarming, _clause(response.get("lost")))
+
+
+def _applications(rows: object) -> Iterator[ApplicationRow]:
+    for row in rows if isinstance(rows, list) else ():
+        match row:
+            case [str(name), str() | None as selector, replicas, programs, have, *_] if all(map(_is_count, row[2:5])):
+                yield ApplicationRow(_clause(name), selector and _clause(selector), replicas, programs, have)
+
+
+def _lacking(rows: object) -> Iterator[Lacking]:
+    for row in rows if isinstance(rows, list) else ():
+        match row:
+            case [name, address, member, why, host, pid, *_] if _is_count(pid):
+                yield Lacking(_clause(name), _clause(address), _clause(member), _clause(why), _clause(host), pid)
 
 
 def _is_count(obj: object) -> bool:

@@ -8,19 +8,31 @@ A member that starts after another has failed gets no copy of that one's streams
 the count of missing remote programs from a member that has been up for longer, the *witness*.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
-from itertools import islice
+from functools import partial
+from itertools import chain, islice, starmap
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from onevalue.common.members import Status, runs_at_least
 from onevalue.common.problems import NAMED_MAX, Problem
+from onevalue.health.applications import (
+    FROZEN,
+    NOT_CONFIRMED,
+    ApplicationRow,
+    Lacking,
+    Unshared,
+    application_rows,
+    lacking_row,
+    summed,
+)
 from onevalue.health.fleet import Fleet, LastResponse
 from onevalue.health.hosts import Hosts, is_ours
 from onevalue.health.missing_programs import Missing, losses_of, problems_of, reported_problems, tally_of
 from onevalue.health.node_status import SharedLosses, SharedTable
-from onevalue.programs.registry import Programs
+from onevalue.programs.dismissals import Alarm
+from onevalue.programs.registry import FROZEN_AFTER_S, Programs
 from onevalue.programs.stream_changes import ChangeLog, Changes
 from onevalue.programs.stream_copies import Copies, Copy
 from onevalue.programs.streams import REMEMBERED_S, Ending, Stream
@@ -36,19 +48,10 @@ SHARING_MEMBERS_MAX: Final = 16
 SHARING_RELEASE: Final = (0, 5)
 DISCONNECTED_SHOWN_S: Final = 300.0
 LISTED_MAX: Final = 100
+REPORTED_MAX: Final = 16  # more rows never fit in a status response
 JUST_RESPONDED_S: Final = 2.0  # while others write, even a host that responds is seldom known to be in sync
 
 SAMPLED: Final = "only a sample of the hosts is counted"
-_UNCONFIRMED: Final = "is connected, but has not confirmed the value"
-
-
-class Lacking(NamedTuple):
-    """A program that lacks the value. `address` is the member's name for a program on the member's host."""
-
-    name: str
-    address: str
-    member: str
-    why: str
 
 
 class _Witness(NamedTuple):
@@ -182,10 +185,22 @@ class ProgramCount:
         )
         missing = []
         for stream, is_ambiguous in self._programs.table.unreplaced(now):
-            if stream.ending is not Ending.CLOSED:
+            if self._is_missing(stream):
                 is_certain = not is_ambiguous and (sees_all_returns or not self._can_move(stream))
                 missing.append(Missing(stream, self._lacking_s(stream, now), is_certain))
         return missing
+
+    def _is_missing(self, unreplaced: Stream) -> bool:
+        if unreplaced.ending is Ending.CLOSED:
+            return self._programs.table.joint_endings.includes(unreplaced)
+        return unreplaced.ending is not Ending.DISMISSED
+
+    def _disconnected(self) -> Iterator[Stream]:
+        now = self._seconds()
+        for stream, _ in self._programs.table.unreplaced(now):
+            is_recent = now - stream.ended_s < DISCONNECTED_SHOWN_S
+            if is_recent and stream.ending is Ending.CLOSED and not self._is_missing(stream):
+                yield stream
 
     def _lacking_s(self, stream: Stream, now: float) -> float | None:
         # Equal values would prove nothing: the program may have received another value in between.
@@ -199,10 +214,7 @@ class ProgramCount:
     def own(self) -> Tally:
         """Count the programs that this node reports when it is polled."""
         now = self._seconds()
-        closed = (stream for stream, _ in self._programs.table.unreplaced(now) if stream.ending is Ending.CLOSED)
-        disconnected = sum(
-            stream.member == self._store.host and now - stream.ended_s < DISCONNECTED_SHOWN_S for stream in closed
-        )
+        disconnected = sum(stream.member == self._store.host for stream in self._disconnected())
         unshared = [program for program in self.missing() if not self._is_shared(program.stream)]
         return replace(self._programs.tally(), disconnected=disconnected) + tally_of(unshared, now)
 
@@ -265,21 +277,68 @@ class ProgramCount:
         copy = self._copies.by_member.get(name)
         return table is None or (copy is not None and copy.run == table.run and copy.revision >= table.loss_revision)
 
+    # Lists ------------------------------------------------------------------------------------------------------------
+
+    def applications(self) -> list[ApplicationRow]:
+        """Return up to LISTED_MAX applications, from this node's table and the responses of the other members."""
+        has_value = self._own_and_missing()
+        tallies = self._by_member()
+        for name, copy in self._copies.by_member.items():
+            has_value |= dict.fromkeys(copy.open.values(), True)
+            has_value |= dict.fromkeys(self._behind_at(name, tallies.get(name, Tally())), False)
+        rows = application_rows(has_value, has_value.__getitem__)
+        for response in self._fleet.program_responses().values():
+            is_in_sync = response.status.tag == self._store.current.tag
+            for row in response.status.unshared.applications:
+                rows.append(row if is_in_sync else row._replace(have=0))
+        return summed(rows)[:LISTED_MAX]
+
+    def unshared(self) -> Unshared:
+        """List the programs that other members know only from this node's responses."""
+        if self._is_sharing and (self._is_on_loopback or not self._programs.table.has_local_streams()):
+            return Unshared()  # without reading thousands of shared streams in each poll
+        has_value = self._own_and_missing()
+        streams = (stream for stream in has_value if not self._is_shared(stream))
+        rows = application_rows(streams, has_value.__getitem__)
+        lacking = chain(self._lacking_missing(), self._lacking_own(), self._lacking_disconnected())
+        named = (lacking_row(stream, why) for stream, why in lacking if not self._is_shared(stream))
+        return Unshared(rows[:REPORTED_MAX], list(islice(named, NAMED_MAX)))
+
+    def _own_and_missing(self) -> dict[Stream, bool]:
+        """Return whether each of those programs has the value."""
+        has_value = {program.stream: program.lacking_s is None for program in self.missing()}
+        for stream in self._programs.open:
+            if stream.version is not None:
+                has_value[stream] = stream.version is self._programs.version
+        return has_value
+
     def lacking(self) -> list[Lacking]:
         """Return up to LISTED_MAX programs that lack the value, the missing ones first."""
         return list(islice(self._all_lacking(), LISTED_MAX))
 
     def _all_lacking(self) -> Iterator[Lacking]:
-        now = self._seconds()
+        yield from starmap(lacking_row, self._lacking_missing())
+        yield from self._lacking_at_witness()
+        yield from starmap(lacking_row, self._lacking_own())
+        responses = self._fleet.program_responses()
+        for name, tally in self._by_member().items():
+            reported = responses[name].status.unshared.lacking if name in responses else ()
+            yield from self._lacking_at(name, tally, reported)
+        yield from starmap(lacking_row, self._lacking_disconnected())
+
+    def _lacking_missing(self) -> Iterator[tuple[Stream, str]]:
         for program in self.missing():
             if program.lacking_s is not None:
-                yield _lacking(program.stream, program.reason(now))
-        yield from self._lacking_at_witness()
-        for _, own in self._programs.behind():
-            yield _lacking(own, _UNCONFIRMED)
-        for name, tally in self._by_member().items():
-            if tally.total_have < tally.total:
-                yield from self._lacking_at(name, tally)
+                yield program.stream, program.reason(self._seconds())
+
+    def _lacking_own(self) -> Iterator[tuple[Stream, str]]:
+        for _, stream in self._programs.behind():
+            yield stream, FROZEN if self._programs.is_frozen(stream) else NOT_CONFIRMED
+
+    def _lacking_disconnected(self) -> Iterator[tuple[Stream, str]]:
+        for stream in self._disconnected():
+            if stream.tag != self._store.current.tag:
+                yield stream, "disconnected without the last write"
 
     def _lacking_at_witness(self) -> Iterator[Lacking]:
         known = tally_of(self._shared_missing(), self._seconds())
@@ -291,15 +350,39 @@ class ProgramCount:
             why = f"{count} missing; to list them, run on {witness.name}: onevalue status --all"
             yield Lacking("", witness.name, witness.name, why)
 
-    def _lacking_at(self, member: str, tally: Tally) -> Iterator[Lacking]:
-        """Yield another member's programs. Its response names only one of those that it does not share."""
+    def _behind_at(self, member: str, tally: Tally) -> list[Stream]:
         copy = self._copies.by_member.get(member)
-        behind = [] if copy is None or tally.have == tally.connected else self._behind_in(copy)
+        if copy is None or tally.have == tally.connected:
+            return []
+        return self._behind_in(copy)
+
+    def _is_frozen(self, copied: Stream) -> bool:
+        tag = self._copies.by_member[copied.member].behind.get(copied.id, "")
+        since_s = self._programs.superseded_s(tag)
+        return copied.is_frozen or (since_s is not None and self._seconds() - since_s >= FROZEN_AFTER_S)
+
+    def _lacking_at(self, member: str, tally: Tally, reported: Sequence[Lacking]) -> Iterator[Lacking]:
+        """Yield another member's programs. Its response names only a few of those that it does not share."""
+        behind = self._behind_at(member, tally)
         for stream in behind:
-            yield _lacking(stream, _UNCONFIRMED)
-        if len(behind) < tally.total - tally.total_have:
-            count = tally.total - tally.total_have - len(behind)
+            yield lacking_row(stream, FROZEN if tally.overdue and self._is_frozen(stream) else NOT_CONFIRMED)
+        yield from reported
+        count = tally.total - tally.total_have - len(behind) - len(reported)
+        if count > 0:
             yield Lacking("", member, member, f"{count} there; to list them, run on {member}: onevalue status --all")
+
+    # Alarms -----------------------------------------------------------------------------------------------------------
+
+    def alarms(self) -> Iterator[Alarm]:
+        """Yield the missing programs, even before their alarm. A closed stream raises none, and stays an exit."""
+        for program in self.missing():
+            if program.stream.ending is not Ending.CLOSED:
+                yield Alarm(program.stream.application, partial(self._dismiss, program.stream))
+
+    def _dismiss(self, stream: Stream) -> None:
+        self._programs.table.set_ending(stream, Ending.DISMISSED, stream.ended_s, stream.tag)
+        if stream.member == self._store.host:
+            self._programs.amend(stream)
 
     def problems(self) -> list[Problem]:
         """Return the problems of missing programs. One that is `here` is also reported to the other hosts."""
@@ -316,10 +399,6 @@ class ProgramCount:
         if not problems and (witness := self._witness(len(self._shared_missing()))):
             problems = reported_problems(witness.name, witness.losses)
         return [*problems, *problems_of(only_here, now, here=True)]
-
-
-def _lacking(stream: Stream, why: str) -> Lacking:
-    return Lacking(stream.name, stream.host, stream.member, why)
 
 
 def _clause(names: set[str], one: str, many: str) -> list[str]:

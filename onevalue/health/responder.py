@@ -55,6 +55,7 @@ class StatusResponder:
             programs=self.program_count.own(),
             table=self.program_count.shared_table,
             losses=self.program_count.shared_losses(),
+            unshared=self.program_count.unshared(),
         )
 
     def serve_problem_query(self, payload: bytes) -> bytes:

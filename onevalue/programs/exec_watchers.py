@@ -6,9 +6,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from onevalue.common.problems import NAMED_MAX, Problem
+from onevalue.programs.dismissals import Alarm, dismiss_command
 from onevalue.programs.progress import INTERVAL_S
 from onevalue.programs.reports import Report
-from onevalue.programs.streams import REMEMBERED_S, Label, Version
+from onevalue.programs.streams import REMEMBERED_S, Application, Label, Version
 
 SILENT_AFTER_S: Final = 3 * INTERVAL_S
 LATE_AFTER_S: Final = 1.5 * INTERVAL_S
@@ -20,10 +21,7 @@ NO_RUN: Final = Report("-", ok=False)
 _STUCK: Final = {
     "hung": ("hangs", "kill that run; if it is only slow, give `onevalue watch` a longer --stuck-after"),
     "failing": ("keeps failing", "see the log of `onevalue watch` there"),
-    "silent": (
-        "is frozen or was killed",
-        f"restart `onevalue watch` there, or this clears {REMEMBERED_S / 60:g} min after its last heartbeat",
-    ),
+    "silent": ("is frozen or was killed", "restart `onevalue watch` there"),
 }
 
 
@@ -36,6 +34,7 @@ class Watcher:
         report: the result of its last run; None if it sends none, as with `--own-writes` or before release 0.6.
         is_roaming: whether its next heartbeats may go to other members, as those of release 0.4 do behind a balancer.
         is_replaced: whether a namesake has started since.
+        is_dismissed: whether an operator has accepted that it is stuck. That lasts until it recovers.
     """
 
     label: Label
@@ -45,6 +44,10 @@ class Watcher:
     report: Report | None = None
     is_roaming: bool = False
     is_replaced: bool = False
+    is_dismissed: bool = False
+
+    def dismiss(self) -> None:
+        self.is_dismissed = True
 
 
 class ExecWatchers:
@@ -69,6 +72,8 @@ class ExecWatchers:
             return
         if watcher_id not in self._watchers:
             self._note_start(watcher)
+        elif watcher.state in _STUCK:
+            watcher.is_dismissed = self._watchers[watcher_id].is_dismissed
         self._watchers[watcher_id] = watcher
         if len(self._watchers) > WATCHERS_MAX:
             self._evict()
@@ -96,19 +101,27 @@ class ExecWatchers:
         reports = []
         for watcher in self._watchers.values():
             is_gone = watcher.is_replaced or since_s - watcher.heartbeat_s > LATE_AFTER_S
-            if watcher.report is not None and not is_gone:
+            if watcher.report is not None and not is_gone and not watcher.is_dismissed:
                 reports.append(watcher.report)
         return reports
+
+    def alarms(self, current: Version, now: float) -> Iterator[Alarm]:
+        for watcher in self._watchers.values():
+            if self._condition(watcher, current, now) in _STUCK:
+                yield Alarm(Application(watcher.label[0], None), watcher.dismiss)
 
     def problems(self, current: Version, now: float, *, failure_is_reported: bool) -> Iterator[Problem]:
         """Yield a problem for each of the first few stuck watchers, and one for all others."""
         stuck: dict[tuple[Label, str], None] = {}
         for watcher in self._watchers.values():
             condition = self._condition(watcher, current, now)
+            if watcher.is_dismissed:
+                continue
             if condition in _STUCK and not (condition == "failing" and failure_is_reported):
                 stuck[watcher.label, condition] = None
         for (name, address), condition in list(stuck)[:NAMED_MAX]:
             symptom, remedy = _STUCK[condition]
+            remedy += f". If it is gone or harmless: {dismiss_command(name)}"
             yield Problem(f"`watch --exec {name}` on {address or self._host} {symptom}", remedy, here=True)
         if len(stuck) > NAMED_MAX:
             yield Problem(f"{len(stuck) - NAMED_MAX} more `watch --exec` programs are stuck", here=True)

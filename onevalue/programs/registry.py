@@ -6,6 +6,7 @@ by closing its stream. After any other ending it is missing, until it returns to
 
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterator
+from functools import partial
 from math import inf
 from typing import Final, TypeVar
 
@@ -13,6 +14,7 @@ from onevalue.common.escaping import escape_controls
 from onevalue.common.problems import Problem
 from onevalue.common.signals import Signal
 from onevalue.document.values import tag_of
+from onevalue.programs.dismissals import Alarm, dismiss_command
 from onevalue.programs.exec_watchers import ExecWatchers, Watcher
 from onevalue.programs.reports import Report
 from onevalue.programs.stream_table import StreamTable
@@ -43,6 +45,8 @@ ENDED_MAX: Final = 20_000  # the length of `Programs.ended`
 
 STALLED_MAX: Final = 256
 """Programs that do not read, and keep their connections. Each holds up to one document in this node's memory."""
+
+FROZEN_AFTER_S: Final = 10.0  # without any response to a write
 
 TAGS_MAX: Final = 1024
 KEPT_SIZE_MAX: Final = 160  # of the keys that a problem names for a program
@@ -81,6 +85,7 @@ class Programs:
         self._addresses: Counter[str] = Counter()
         self._uncounted: set[object] = set()
         self._stalled: set[object] = set()
+        self._dismissed: set[OwnStream] = set()  # until they have the value
         self._streams_begun = 0
         self._refused_s = -inf
         self._rebuilt_s = -inf
@@ -163,6 +168,8 @@ class Programs:
         if version is not None:
             stream.responded_s = self._seconds()
             self._stalled.discard(key)
+            if self._dismissed and version is self.version and not stream.kept:
+                self._dismissed.discard(stream)
             if stream.silent_s < inf:
                 stream.silent_s = inf
                 stream.is_frozen = False
@@ -198,6 +205,7 @@ class Programs:
         stream = self._open.pop(key, None)
         if stream is None:
             return
+        self._dismissed.discard(stream)
         self._addresses[stream.address] -= 1
         if not self._addresses[stream.address]:
             del self._addresses[stream.address]
@@ -285,6 +293,27 @@ class Programs:
             if stream.version is not current and stream.version is not None:
                 yield stream.version, stream
 
+    def overdue(self) -> list[tuple[Version, OwnStream]]:
+        """Return those of `behind` that raise an alarm."""
+        due_s = self._seconds() - OVERDUE_AFTER_S
+        late = ((version, stream) for version, stream in self.behind() if version.superseded_s <= due_s)
+        return [(version, stream) for version, stream in late if stream not in self._dismissed]
+
+    def is_frozen(self, stream: OwnStream) -> bool:
+        """Return whether a connected program ignores a rollout's probes, or a write."""
+        if stream.version is None or not self._store.current.count:  # programs ignore a node without a value
+            return False
+        silent_since_s = max(stream.version.superseded_s, stream.responded_s)
+        return stream.is_frozen or self._seconds() - silent_since_s >= FROZEN_AFTER_S
+
+    def alarms(self) -> Iterator[Alarm]:
+        """Yield what an operator can dismiss of `problems`."""
+        now = self._seconds()
+        overdue = [stream for _, stream in self.overdue()]
+        for stream in (*overdue, *self._ahead(now)):
+            yield Alarm(stream.application, partial(self._dismissed.add, stream))
+        yield from self.watchers.alarms(self.version, now)
+
     def tally(self) -> Tally:
         """Count the connected programs."""
         now = self._seconds()
@@ -323,18 +352,31 @@ class Programs:
     def problems(self, *, failure_is_reported: bool) -> Iterator[Problem]:
         """Yield the problems of connected and refused programs."""
         now = self._seconds()
-        if (tally := self.tally()).overdue:
-            others = f", and {tally.overdue - 1} more" if tally.overdue > 1 else ""
-            remedy = "resume or restart that program" if self._store.current.count else _RESTORE_FIRST
-            yield Problem(f"program {tally.lag}{others}", remedy, here=True)
+        yield from self._programs_behind(now)
         if now - self._refused_s < REFUSAL_SHOWN_S:
             yield Problem(f"{self._store.host} refuses programs: it is at its connection limit", _MAKE_ROOM, here=True)
         yield from self._programs_ahead(now)
         yield from self.watchers.problems(self.version, now, failure_is_reported=failure_is_reported)
 
+    def _programs_behind(self, now: float) -> Iterator[Problem]:
+        overdue = self.overdue()
+        if not overdue:
+            return
+        version, slowest = min(overdue, key=lambda late: late[0].superseded_s)
+        text = f"program {slowest.program} is {now - version.superseded_s:.0f} s behind"
+        if self.is_frozen(slowest):
+            text += " (frozen)"
+        if len(overdue) > 1:
+            text += f", and {len(overdue) - 1} more"
+        remedy = f"resume or restart that program. If it is harmless: {dismiss_command(slowest.name)}"
+        yield Problem(text, remedy if self._store.current.count else _RESTORE_FIRST, here=True)
+
+    def _ahead(self, now: float) -> list[OwnStream]:
+        ahead = (stream for stream in self._open.values() if now - stream.kept_since_s >= OVERDUE_AFTER_S)
+        return [stream for stream in ahead if stream not in self._dismissed]
+
     def _programs_ahead(self, now: float) -> Iterator[Problem]:
-        ahead = [stream for stream in self._open.values() if now - stream.kept_since_s >= OVERDUE_AFTER_S]
-        if ahead:
+        if ahead := self._ahead(now):
             others = f", and {len(ahead) - 1} more programs are ahead" if len(ahead) > 1 else ""
             text = f"program {ahead[0].program} keeps newer values of {ahead[0].kept} than this node has{others}"
             yield Problem(text, _WRITE_AGAIN, here=True)

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import Final
 
+from onevalue.programs.joint_endings import JointEndings
 from onevalue.programs.streams import REMEMBERED_S, UNCONFIRMED, Ending, Label, Stream
 from onevalue.programs.succession import Unreplaced, unreplaced
 
@@ -31,6 +32,7 @@ class StreamTable:
 
     def __init__(self) -> None:
         self.overflowed_s = -inf
+        self.joint_endings = JointEndings()
         self._by_id: dict[str, Stream] = {}
         self._by_label: dict[Label, dict[str, Stream]] = {}
         self._processes: dict[tuple[str, str], _Process] = {}  # by name and process id
@@ -51,6 +53,9 @@ class StreamTable:
 
     def has_open_stream(self, address: str) -> bool:
         return address in self._open_by_address
+
+    def has_local_streams(self) -> bool:
+        return any(not address for _, address in self._by_label)
 
     def add(self, stream: Stream) -> None:
         """Add a stream with a new id."""
@@ -124,6 +129,7 @@ class StreamTable:
             process.last = stream
 
     def _index(self, stream: Stream) -> None:
+        self.joint_endings.add(stream)
         self._outdated.add(stream.label)
         if stream.ending is None:
             self._open_by_address[stream.address] += 1
@@ -133,6 +139,7 @@ class StreamTable:
             self._lost[stream.id] = stream
 
     def _unindex(self, stream: Stream) -> None:
+        self.joint_endings.remove(stream)
         self._outdated.add(stream.label)
         self._closed.pop(stream.id, None)
         self._lost.pop(stream.id, None)

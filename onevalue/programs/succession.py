@@ -6,8 +6,10 @@ is recycled. Only otherwise does it replace a missing one. In the other order, r
 """
 
 from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Collection
 from dataclasses import dataclass, field
+from itertools import chain
 from math import inf
 from operator import attrgetter
 from typing import Final, NamedTuple
@@ -37,7 +39,28 @@ class Unreplaced(NamedTuple):
 
 
 def unreplaced(begun: Collection[Stream], ended: Collection[Stream]) -> list[Unreplaced]:
-    """Return the streams of `ended` that none of `begun` replaces."""
+    """Return the streams of `ended` that none of `begun` replaces. Streams that name the same host match first."""
+    ended_by_host = _by_hostname(ended)
+    begun_by_host = _by_hostname(begun)
+    ambiguous = set()
+    for hostname in ended_by_host.keys() & begun_by_host.keys() - {""}:
+        replay = _replayed(begun_by_host[hostname], ended_by_host[hostname])
+        ambiguous |= {stream for stream, is_ambiguous in replay.result() if is_ambiguous}
+        ended_by_host[hostname] = [*replay.closed, *replay.missing]
+        begun_by_host[hostname] = [stream for stream in begun_by_host[hostname] if stream not in replay.successors]
+    # A pod may return under a new name.
+    replay = _replayed([*chain(*begun_by_host.values())], [*chain(*ended_by_host.values())])
+    return [Unreplaced(stream, is_ambiguous or stream in ambiguous) for stream, is_ambiguous in replay.result()]
+
+
+def _by_hostname(streams: Collection[Stream]) -> dict[str, list[Stream]]:
+    groups = defaultdict(list)
+    for stream in streams:
+        groups[stream.traits.hostname].append(stream)
+    return groups
+
+
+def _replayed(begun: Collection[Stream], ended: Collection[Stream]) -> "_Replay":
     earliest_s = min((stream.ended_s for stream in ended), default=inf) - CLOCK_ERROR_MAX_S
     events = [(stream.ended_s, _ENDS, stream) for stream in ended]
     for stream in begun:
@@ -52,7 +75,7 @@ def unreplaced(begun: Collection[Stream], ended: Collection[Stream]) -> list[Unr
             replay.end(stream)
         else:
             replay.begin(stream)
-    return replay.result()
+    return replay
 
 
 @dataclass
@@ -61,12 +84,14 @@ class _Replay:
 
     Attributes:
         additional: the new streams that have replaced none.
+        successors: the new streams that have replaced one, even in a slow restart.
         recycled_s: when a new stream last replaced a closed one.
     """
 
     closed: list[Stream] = field(default_factory=list)
     missing: list[Stream] = field(default_factory=list)
     additional: list[Stream] = field(default_factory=list)
+    successors: set[Stream] = field(default_factory=set)
     recycled_s: float = -inf
 
     def end(self, stream: Stream) -> None:
@@ -76,6 +101,8 @@ class _Replay:
             self.missing.append(stream)
 
     def begin(self, stream: Stream) -> None:
+        if self.closed or self.missing:
+            self.successors.add(stream)
         first_recent = bisect_left(self.closed, stream.began_s - REPLACEMENT_TIME_MAX_S, key=attrgetter("ended_s"))
         if first_recent < len(self.closed):
             del self.closed[first_recent]
@@ -94,7 +121,7 @@ class _Replay:
             if lost.ended_s - stream.began_s > CLOCK_ERROR_MAX_S:
                 break
             if stream.member != lost.member and stream.began_s > lost.began_s:
-                del self.additional[index]
+                self.successors.add(self.additional.pop(index))
                 return True
         return False
 

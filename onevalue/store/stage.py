@@ -97,8 +97,21 @@ class Stage:
         """The identifier shared by all stages of one rollout: its id, or else the hash of its new value."""
         return self.id or self.next_tag
 
+    @property
+    def replica_count(self) -> int:
+        """How many single replicas the stage names; 0 once it includes everyone."""
+        if self.canaries is None or EVERYONE in self.canaries:
+            return 0
+        return sum(not canary.startswith(WITH_PROGRAMS) for canary in self.canaries)
+
+    @property
+    def extent(self) -> str:
+        """Such as "2 hosts and 3 replicas"."""
+        hosts = "host" if len(self.on) == 1 else "hosts"
+        return f"{len(self.on)} {hosts}{and_replicas(self.replica_count)}"
+
     def identity(self) -> dict[str, Value]:
-        """Serialize the rollout's id and start for `/v1/status` and the web page. Empty if the rollout has no id."""
+        """Serialize the rollout's id, start and replicas for `/v1/status` and the web page. Empty if it has no id."""
         start = self.start
         started: Value = {
             "time": start.time,
@@ -106,7 +119,17 @@ class Stage:
             "origin": start.host,
             "author": start.author,
         }
-        return {"id": self.id, "started": started} if self.id else {}
+        fields: dict[str, Value] = {"id": self.id, "started": started}
+        if self.replica_count:
+            fields["replicas"] = self.replica_count
+        return fields if self.id else {}
+
+
+def and_replicas(count: int) -> str:
+    """Return the words that follow a stage's hosts."""
+    if not count:
+        return ""
+    return " and 1 replica" if count == 1 else f" and {count} replicas"
 
 
 def stage_of(value: Value) -> Stage | None:

@@ -49,8 +49,7 @@ class Transition:
         before = None if self.old is None else self.old.stage
         stage = self.new.stage
         if stage is not None:
-            hosts = "host" if len(stage.on) == 1 else "hosts"
-            return "" if is_same_stage(before, stage) else f"on {len(stage.on)} {hosts}"
+            return "" if is_same_stage(before, stage) else f"on {stage.extent}"
         if self.old is None or before is None:
             return ""
         return EVERYWHERE if is_promoted(before, self.old.value, self.new.value) else "taken back"

@@ -165,9 +165,9 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
         Route(
             "POST /v1/dismiss",
             Level.SCOPED_WRITE,
-            ConflictRoutes(context.store, context.writer, context.access).dismiss,
+            ConflictRoutes(context).dismiss,
             "dismissConflicts",
-            "Dismiss the conflicts of a key, or all of them, on every host",
+            "Dismiss the conflicts of a key, all conflicts, or the alarms about a program, on every host",
             response("what was dismissed", ref("Dismissed")),
             (409, 503, 504),
             parameters=CREDIT,

@@ -20,7 +20,7 @@ DRIVER_DELAY_MAX_S = 3
 """A provider parses a document after acknowledging it, and a driver polls. On a busy machine that takes seconds."""
 
 _ABOUT_PROGRAMS = re.compile(r"\bprograms?\b|watch --exec")
-_MERELY_SLOW = re.compile(r"program \S+ on \S+ is \d+ s behind(, and \d+ more)?")
+_MERELY_SLOW = re.compile(r"program \S+ on \S+ is \d+ s behind( \(frozen\))?(, and \d+ more)?")
 
 
 @dataclass(frozen=True, slots=True)

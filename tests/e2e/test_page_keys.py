@@ -104,6 +104,7 @@ async def test_the_programs_of_a_failed_member_are_listed(sandbox, browser):
             "#programs-lacking", f"<b>api</b> on {nodes[2].name} (member {nodes[2].name}) has not been", 30
         )
         await page.shows("#programs", "0 of 1 have the value")
+        await page.shows("#applications", "<b>api</b> (all keys): 1 replica, 0 of 1 programs have the value")
         assert browser.console_errors() == []
     finally:
         await program.kill()

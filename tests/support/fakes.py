@@ -149,6 +149,10 @@ class FakeMembership(Observable):
         self.queries.append(request)
         return self.query_result
 
+    def query_itself(self, request: QueryRequest) -> Deferred[QueryResult]:
+        """Stand in for `query` in a cluster where only this member responds."""
+        return succeed(QueryResult((), [(self.local_name, self.answers[request.name](request.payload))], [0.0]))
+
     def serve_query(self, name: str, response: Callable[[bytes], bytes]) -> None:
         self.answers[name] = response
 

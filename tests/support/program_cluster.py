@@ -6,7 +6,7 @@ from twisted.internet.defer import Deferred
 
 from onevalue.common.members import VERSION_TAG
 from onevalue.health.minority import MinorityGate
-from onevalue.programs.streams import Ending
+from onevalue.programs.streams import NO_TRAITS, Ending, Traits
 from onevalue.simulation.cluster import Cluster, Settings
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.web.views.programs import serialize_programs
@@ -19,6 +19,7 @@ class Program:
     name: str
     address: str
     process: str = ""
+    traits: Traits = NO_TRAITS
     node: object = None
     key: object = None
     value: object = None
@@ -57,8 +58,8 @@ class ProgramCluster(Cluster):
         self.parts(index).writer.write(value)
         self.run_for(0.5)
 
-    def connect(self, index, name="api", address="10.2.0.7", process=""):
-        program = Program(name, address, process)
+    def connect(self, index, name="api", address="10.2.0.7", process="", **traits):
+        program = Program(name, address, process, Traits(**traits))
         self.programs.append(program)
         self.move(program, index)
         return program
@@ -67,7 +68,9 @@ class ProgramCluster(Cluster):
         """Open a new stream, without closing the last one."""
         program.node = self.hosts[index].node
         program.key = object()
-        program.node.parts.programs.connect(program.key, program.name, program.address, process=program.process)
+        program.node.parts.programs.connect(
+            program.key, program.name, program.address, process=program.process, traits=program.traits
+        )
         self._confirm(program)
 
     def exit(self, program, ending=Ending.CLOSED):

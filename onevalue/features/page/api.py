@@ -115,6 +115,7 @@ def _events() -> Part:
         {
             "text": {**TEXT, "description": "the new value as JSON, unless it is large"},
             "id": {**TEXT, "description": "missing if any write ends the rollout"},
+            "replicas": {**COUNT, "description": "single replicas that have the new value, if any"},
             "started": record({"time": {"type": "number"}, "generation": COUNT, "origin": TEXT, "author": TEXT}),
         },
         description="only during a rollout",

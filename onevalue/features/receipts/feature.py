@@ -5,12 +5,14 @@ from functools import partial
 from twisted.application.service import Service
 
 from onevalue.features.receipts import forwarding, sharing
+from onevalue.features.receipts.alarms import serve_dismissal
 from onevalue.features.receipts.routes import HeartbeatRoutes
 from onevalue.features.receipts.saving import FILE_NAME, Saving
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
 from onevalue.node.world import World
+from onevalue.programs import dismissals
 from onevalue.replication.feature_calls import MemberCalls
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.web.extension import HttpParts
@@ -30,6 +32,8 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     if config.data_dir is not None:
         path = config.data_dir / FILE_NAME
         services.append(Saving(world.reactor, world.wall_clock, path, parts.name, parts.programs, parts.program_count))
+    alarms = [parts.programs.alarms, parts.program_count.alarms]
+    parts.membership.serve_query(dismissals.QUERY_NAME, partial(serve_dismissal, alarms))
     return Feature(
         services=services,
         routes=lambda _, http: _routes(handlers, http),

@@ -155,7 +155,7 @@ def description() -> Description:
         status={
             "rollout": record(
                 {"on": listed(NAME)},
-                {"id": rollout_id, "started": started},
+                {"id": rollout_id, "started": started, "replicas": {"type": "integer", "minimum": 1}},
                 description="the rollout in progress, and the hosts that have its new value",
             ),
         },

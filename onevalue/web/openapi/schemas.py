@@ -200,7 +200,7 @@ def _value(value_size_max: int) -> Part:
             description="the keys whose TTL the write changes",
         ),
         "DryRun": record({"value": ref("Value"), "warnings": listed(TEXT), "scope": OBJECT}),
-        "Dismissed": record(_conflicts()),
+        "Dismissed": record(_conflicts(), dict.fromkeys(("cleared", "refused", "unconfirmed"), listed(TEXT))),
         "History": record(
             {
                 "history": listed(
@@ -327,6 +327,10 @@ def _cluster(feature_fields: Part) -> Part:
 
 
 def _bodies() -> Part:
+    dismissal = {
+        "names": listed(TEXT, description="the path of a key; all keys if empty"),
+        "program": {**NAME, "description": "clear the alarms about the programs with this name instead"},
+    }
     last_run = {"etag": {"type": "string", "pattern": "^([0-9a-f]{16})?$"}, "failure": TEXT}
     progress = fields({"id": NAME, "program": NAME, "state": words(STATES)}, last_run)
     payload: Part = {"payload": TEXT, "payload_base64": BASE64}
@@ -348,7 +352,7 @@ def _bodies() -> Part:
         "Query": {**fields({"name": NAME}, question), "not": both_payloads},
         "Patch": {**OBJECT, "description": "RFC 7396: the keys to change; null removes one"},
         "Event": {**fields({"name": event_name}, {**payload, "coalesce": FLAG}), "not": both_payloads},
-        "Dismissal": fields({}, {"names": listed(TEXT, description="the path of a key; all keys if empty")}),
+        "Dismissal": {**fields({}, dismissal), "not": record({"names": listed(TEXT), "program": TEXT})},
         "UndoRequest": fields({}, {"tag": {**TEXT, "description": "the write to undo; the last change by default"}}),
         "ForceLeave": fields({"name": NAME}, {"prune": FLAG}),
         "Key": fields({"key": KEY}, {**relays, "force": FLAG}),
@@ -441,7 +445,8 @@ def hosts() -> Part:
 
 def _program_count() -> Part:
     counts = ("connected", "have", "overdue", "disconnected", "missing", "missing_have")
-    lacking = record(dict.fromkeys(("name", "address", "member", "why"), TEXT))
-    return record(
-        {**dict.fromkeys(counts, COUNT), "incomplete": listed(TEXT), "lacking": listed(lacking), "text": TEXT}
-    )
+    lacking = record({**dict.fromkeys(("name", "address", "member", "why", "host"), TEXT), "pid": COUNT})
+    sizes = dict.fromkeys(("replicas", "programs", "have"), COUNT)
+    application = record({"name": TEXT, "selector": {"type": ["string", "null"]}, **sizes})
+    lists = {"incomplete": listed(TEXT), "applications": listed(application), "lacking": listed(lacking)}
+    return record({**dict.fromkeys(counts, COUNT), **lists, "text": TEXT})

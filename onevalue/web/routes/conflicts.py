@@ -7,24 +7,30 @@ from twisted.web.iweb import IRequest
 from onevalue.common.errors import ConflictError
 from onevalue.document.paths import Path, path_text
 from onevalue.store.state import MESSAGE_SIZE_MAX, State, context_of, shortened
-from onevalue.store.store import Store
-from onevalue.store.writer import Writer
-from onevalue.web.access import Access
+from onevalue.web.context import Context
 from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, respond_json
+from onevalue.web.routes.program_alarms import dismiss_program
 from onevalue.web.views.merges import serialize_conflicts
 from onevalue.web.write_request import with_client
 
 
 class ConflictRoutes:
-    def __init__(self, store: Store, writer: Writer, access: Access) -> None:
-        self._store = store
-        self._writer = writer
-        self._access = access
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._store = context.store
+        self._writer = context.writer
+        self._access = context.access
 
     async def dismiss(self, request: IRequest) -> bytes:
         """Dismiss the conflicts at or below a path, and respond with them. If there are none, write nothing."""
-        path = Body(request, ("names",)).strings("names")
+        body = Body(request, ("names", "program"))
+        if body.has("program"):
+            if body.has("names"):
+                raise ProblemError(400, "give either names or program, not both")
+            members = await dismiss_program(self._context, request, body.text("program"))
+            return respond_json(request, {"lost": [], "possibly_lost": [], **members})
+        path = body.strings("names")
         options = with_client(request, self._access)
         before = self._store.current
         if any(_affected(before, path).values()):

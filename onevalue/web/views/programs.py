@@ -21,6 +21,7 @@ def serialize_programs(count: ProgramCount, hosts: Hosts) -> dict[str, object]:
         "missing": tally.missing,
         "missing_have": tally.missing_have,
         "incomplete": gaps,
+        "applications": [row._asdict() for row in count.applications()],
         "lacking": [program._asdict() for program in count.lacking()],
         "text": _text(tally, gaps),
     }

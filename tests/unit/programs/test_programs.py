@@ -57,7 +57,7 @@ class ReceiptTests(WatchTestCase):
         self.change(2)
         assert (self.tally().have, self.tally().is_settled, self.problems()) == (0, False, [])
         self.clock.advance(44)
-        assert self.problems() == ["program api on 10.2.0.7 is 48 s behind"]
+        assert self.problems() == ["program api on 10.2.0.7 is 48 s behind (frozen)"]
         self.confirm(*program)
         assert (self.tally(), self.problems()) == (Tally(1, 1), [])
 
@@ -70,7 +70,7 @@ class ReceiptTests(WatchTestCase):
         assert "run `onevalue restore FILE`" in problem.remedy
         self.change(1)
         [problem] = self.node.health.here().problems
-        assert problem.remedy == "resume or restart that program"
+        assert problem.remedy.startswith("resume or restart that program")
 
     def stall(self, stream):
         stream.channel.pauseProducing()
@@ -82,7 +82,7 @@ class ReceiptTests(WatchTestCase):
         self.confirm(stream, follower)
         self.stall(stream)
         self.confirm(*self.connect())
-        assert self.problems() == ["program api on 10.2.0.7 is 48 s behind"]
+        assert self.problems() == ["program api on 10.2.0.7 is 48 s behind (frozen)"]
         stream.channel.readConnectionLost()
         stream.lose()
         assert self.tally() == Tally(1, 1, disconnected=1)

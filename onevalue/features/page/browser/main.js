@@ -16,7 +16,7 @@ import { SILENCE_MAX_MS, Stream } from "./stream.js";
 import { TemporaryView } from "./temporary.js";
 import { Toolbar } from "./toolbar.js";
 import { ValueView } from "./value.js";
-import { counted, describeHosts, duration, escaped } from "./words.js";
+import { counted, describeStage, duration, escaped } from "./words.js";
 import { Writing } from "./writing.js";
 
 const TRANSIENT_MS = 1500; // shorter states are neither shown as waiting nor announced
@@ -226,7 +226,7 @@ function announce() {
   if (connection === "connecting") return; // usually transient
   firstTag ??= state?.tag;
   const rollout =
-    state?.rollout && `Rollout in progress: ${describeHosts(state.rollout.on, page.hosts?.expected ?? 0)}`;
+    state?.rollout && `Rollout in progress: ${describeStage(state.rollout, page.hosts?.expected ?? 0)}`;
   const updates = { how: byId("headline").textContent, value: state === null ? "" : (rollout ?? announcementOf(page)) };
   for (const [kind, text] of Object.entries(updates)) {
     if (text === announced[kind] || text === "") continue;

@@ -1,6 +1,7 @@
-// The count of programs, and the list of those that lack the value.
+// The count of programs, the applications, and the programs that lack the value.
 
 import { byId, element, refresh, setText } from "./dom.js";
+import { counted } from "./words.js";
 
 /** The programs in the count and those of them that have the value, including the ones that are missing. */
 export function totalsOf(programs) {
@@ -15,6 +16,10 @@ export function renderPrograms(programs, members) {
   setText("programs", isShown ? `Programs: ${summary}` : "");
   byId("programs").classList.toggle("fault", isShown && hasLateProgram(programs));
 
+  const applications = isShown ? applicationItems(programs, isPending) : [];
+  refresh(byId("applications"), applications);
+  byId("applications").hidden = applications.length === 0;
+
   const lacking = isShown && !isPending ? programs.lacking : [];
   refresh(byId("programs-lacking"), lacking.map(itemFor));
   byId("programs-lacking").hidden = lacking.length === 0;
@@ -28,7 +33,22 @@ function awaitsReceipts(programs, members) {
   return programs.have < programs.connected && !hasLateProgram(programs) && areHostsInSync;
 }
 
-function itemFor({ name, address, member, why }) {
+function applicationItems(programs, isPending) {
+  const items = [];
+  let unlisted = totalsOf(programs).total;
+  for (const { name, selector, replicas, programs: count, have } of programs.applications ?? []) {
+    const selection = selector ? `selects ${selector}` : "all keys";
+    const receipts = isPending ? counted(count, "program") : `${have} of ${count} programs have the value`;
+    const details = ` (${selection}): ${counted(replicas, "replica")}, ${receipts}`;
+    items.push(element("li", {}, element("strong", { text: name }), details));
+    unlisted -= count;
+  }
+  if (unlisted > 0) items.push(element("li", { text: `${counted(unlisted, "program")} not listed here` }));
+  return items;
+}
+
+function itemFor({ name, address, host = address, pid, member, why }) {
   if (name === "") return element("li", { text: `programs of ${member}: ${why}` });
-  return element("li", {}, element("strong", { text: name }), ` on ${address} (member ${member}) ${why}`);
+  const process = pid ? ` (pid ${pid})` : "";
+  return element("li", {}, element("strong", { text: name }), ` on ${host} (member ${member}) ${why}${process}`);
 }

@@ -4,7 +4,7 @@ import { byId, enable, setText } from "./dom.js";
 import { changes } from "./history.js";
 import { inView, route } from "./route.js";
 import { showAttribution } from "./value.js";
-import { describeHosts } from "./words.js";
+import { describeStage } from "./words.js";
 
 /** Whether a rollout may change the key that the URL names, if any. The node lists only its first differences. */
 function concernsView({ differences, differences_count: count }) {
@@ -24,7 +24,7 @@ export class RolloutView {
     const rollout = state?.rollout;
     byId("rollout").hidden = rollout === undefined || hosts === null || !concernsView(rollout);
     if (byId("rollout").hidden) return;
-    setText("rollout-where", describeHosts(rollout.on, hosts.expected));
+    setText("rollout-where", describeStage(rollout, hosts.expected));
     if (rollout.started) showAttribution("rollout-by", "Started", rollout.started, page.now());
     else showAttribution("rollout-by", "This stage was started", state, page.now());
     enable(byId("roll-back"), writable && page.access.write);

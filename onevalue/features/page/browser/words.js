@@ -71,6 +71,13 @@ export function describeHosts(names, count) {
   return `${who} ${have}, ${names.length} of ${counted(count, "host")}.`;
 }
 
+/** The same for a rollout's stage, which may also name replicas. */
+export function describeStage({ on, replicas = 0 }, count) {
+  const hosts = describeHosts(on, count);
+  if (replicas === 0) return hosts;
+  return `${hosts} The stage also names ${counted(replicas, "replica")}.`;
+}
+
 const CODED = /[\0-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/g;
 
 /** Escape control characters and bidirectional overrides in untrusted text. */

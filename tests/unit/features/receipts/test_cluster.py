@@ -55,7 +55,14 @@ class FailureTests(ClusterTestCase):
             )
             assert status["problems"] == [f"program grpc-node-js on 10.2.0.7 lacks the value, and {unseen}"]
             assert status["lacking"] == [
-                {"name": "grpc-node-js", "address": "10.2.0.7", "member": "n00000", "why": unseen}
+                {
+                    "name": "grpc-node-js",
+                    "address": "10.2.0.7",
+                    "member": "n00000",
+                    "why": unseen,
+                    "host": "10.2.0.7",
+                    "pid": 0,
+                }
             ]
             assert (status["connected"], status["have"], status["missing"]) == (1, 1, 1)
         self.cluster.move(self.lost, 2)

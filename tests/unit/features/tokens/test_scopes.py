@@ -13,6 +13,8 @@ from onevalue.common.types import Generation
 from onevalue.document.paths import patched
 from onevalue.document.values import canonical, tag_of
 from onevalue.features.tokens.scopes import ABANDONED_AFTER_S
+from onevalue.programs.streams import Traits
+from onevalue.programs.tally import OVERDUE_AFTER_S
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.schema import Schema
 from onevalue.store.state import State
@@ -177,6 +179,26 @@ class TableTests(ScopeTestCase):
     def test_every_valid_token_reads(self):
         readers = [name for name in self.tokens if self.status(name, ("GET /v1/value", None)) == 200]
         assert readers == ["all", "shop", "support", "ci", "dashboard", "admin", "reader"]
+
+    def test_a_token_dismisses_only_programs_that_select_within_its_scope(self):
+        self.prepare([])
+        self.node.membership.query = self.node.membership.query_itself
+        self.tokens["pay"] = self.node.create("pay", write=[".pay"])
+        programs = self.node.context.programs
+        for name, selector in (("own", "pay.cards"), ("other", "payroll"), ("any", None)):
+            programs.connect(name, name, "", traits=Traits(selector))
+            programs.confirm(name)
+        self.node.clock.advance(OVERDUE_AFTER_S)
+        for token, name, status in (
+            ("reader", "own", 403),
+            ("dashboard", "own", 403),
+            ("pay", "other", 403),
+            ("pay", "any", 403),
+            ("pay", "own", 200),
+            ("all", "any", 200),
+        ):
+            assert self.status(token, ("POST /v1/dismiss", {"program": name})) == status, (token, name)
+        assert [stream.name for _, stream in programs.overdue()] == ["other"]
 
     def test_a_failure_report_needs_scope_over_the_rollout(self):
         self.prepare([start(RELEASE)])

@@ -1,0 +1,82 @@
+"""Clear the current alarms about a program. The member that gets the request passes it to all others in a query."""
+
+import json
+import shlex
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, NamedTuple
+
+from onevalue.document.flag_export import FLAG_SET_PREFIX
+from onevalue.document.values import canonical
+from onevalue.programs.streams import Application
+
+QUERY_NAME: Final = "onevalue-dismiss"
+
+
+class Alarm(NamedTuple):
+    application: Application
+    clear: Callable[[], object]
+
+
+class Cleared(NamedTuple):
+    """Whether a member has cleared any alarm, and whether it has kept any that is outside the token's scope."""
+
+    has_cleared: bool = False
+    has_refused: bool = False
+
+
+class Dismissal(NamedTuple):
+    """An operator's request.
+
+    Attributes:
+        scopes: the flag names, such as "shop", below which the token may write; None if it may write everything.
+    """
+
+    name: str
+    scopes: Sequence[str] | None = None
+    author: str = ""
+
+    def apply(self, alarms: Iterable[Alarm]) -> Cleared:
+        named = [alarm for alarm in alarms if alarm.application.name == self.name]
+        permitted = [alarm for alarm in named if self._permits(alarm.application.selector)]
+        for alarm in permitted:
+            alarm.clear()
+        return Cleared(has_cleared=bool(permitted), has_refused=len(permitted) < len(named))
+
+    def _permits(self, selector: str | None) -> bool:
+        if self.scopes is None:
+            return True
+        if not selector or selector.startswith(FLAG_SET_PREFIX):
+            return False  # it may be any team's program
+        selected = selector.removeprefix(".")
+        return any(selected == scope or selected.startswith(f"{scope}.") for scope in self.scopes)
+
+
+def dismiss_command(name: str) -> str:
+    separator = "=" if name.startswith("-") else " "
+    return f"onevalue dismiss --program{separator}{shlex.quote(name)}"
+
+
+def encode_fields(fields: Dismissal | Cleared) -> bytes:
+    return canonical(fields._asdict())
+
+
+def decode_dismissal(payload: bytes) -> Dismissal | None:
+    match _loaded(payload):
+        case {"name": str(name), "scopes": list() | None as scopes, "author": str(author)}:
+            if all(isinstance(scope, str) for scope in scopes or ()):
+                return Dismissal(name, scopes, author)
+    return None
+
+
+def decode_cleared(payload: bytes) -> Cleared | None:
+    match _loaded(payload):
+        case {"has_cleared": bool(has_cleared), "has_refused": bool(has_refused)}:
+            return Cleared(has_cleared, has_refused)
+    return None
+
+
+def _loaded(payload: bytes) -> object:
+    try:
+        return json.loads(payload)
+    except (ValueError, RecursionError):
+        return None

@@ -1,0 +1,62 @@
+"""POST /v1/dismiss with a `program`: clear the alarms about it on every member."""
+
+from typing import Final
+
+from twisted.logger import Logger
+from twisted.web.iweb import IRequest
+
+from onevalue.common.errors import LocalProtocolError
+from onevalue.common.members import QueryRequest
+from onevalue.document.flag_export import name_of
+from onevalue.programs.dismissals import QUERY_NAME, Cleared, Dismissal, decode_cleared, encode_fields
+from onevalue.programs.registry import program_name
+from onevalue.store.authorization import Authorizer
+from onevalue.web.context import Context
+from onevalue.web.responses import ProblemError
+from onevalue.web.write_request import with_client
+
+QUERY_TIME_S: Final = 3.0
+
+_log = Logger(namespace="onevalue.web")
+
+
+async def dismiss_program(context: Context, request: IRequest, name: str) -> dict[str, list[str]]:
+    """Return the members by their outcome. Raise ProblemError (403) if the token may clear none of the alarms."""
+    options = with_client(request, context.access)
+    dismissal = Dismissal(program_name(name), _scopes(options.authorizer), options.author)
+    expected = {member.name for member in context.fleet.up()}
+    outcomes = await _send(context, dismissal, len(expected))
+    cleared = sorted(member for member, outcome in outcomes.items() if outcome.has_cleared)
+    refused = sorted(member for member, outcome in outcomes.items() if outcome.has_refused)
+    if refused and not cleared:
+        raise ProblemError(
+            403, f"{dismissal.name} has no selector within this token's scope; use a token that may write every key"
+        )
+    if cleared and options.message:
+        _log.info("the reason for dismissing {name!r}: {message!r}", name=dismissal.name, message=options.message)
+    return {"cleared": cleared, "refused": refused, "unconfirmed": sorted(expected - outcomes.keys())}
+
+
+async def _send(context: Context, dismissal: Dismissal, expected: int) -> dict[str, Cleared]:
+    query = QueryRequest(QUERY_NAME, encode_fields(dismissal), timeout_s=QUERY_TIME_S, expected=expected)
+    try:
+        result = await context.membership.query(query)
+    except LocalProtocolError as error:
+        raise ProblemError(503, f"cannot send the dismissal to the members: {error}") from None
+    outcomes = {}
+    for member, payload in result.answers:
+        if (outcome := decode_cleared(payload)) is not None:
+            outcomes[member] = outcome
+    return outcomes
+
+
+def _scopes(authorizer: Authorizer | None) -> list[str] | None:
+    if authorizer is None:
+        return None
+    match authorizer.describe():
+        case {"write": [*written], "rollout": [*staged]}:
+            paths = [*written, *staged]
+            if () in paths:
+                return None
+            return [name_of(path) for path in paths]
+    return []
