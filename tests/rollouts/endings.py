@@ -26,9 +26,11 @@ class Promoted:
         command = world.command
         _await_command(command)
         assert command.process.returncode == 0, f"a good value ended with status {command.process.returncode}"
-        assert "All hosts have the new value" in command.output, "the command did not confirm the promotion"
+        has_all_hosts = len(world.running_members()) == len(world.members)
+        confirmation = "All hosts have the new value" if has_all_hosts else "Promoted on"
+        assert confirmation in command.output, "the command did not confirm the promotion"
         if self.first_stage is not None:
-            midway = (command.stages[0] + command.stages[1]) / 2
+            midway = command.stages[0] + world.scenario.every_s / 2
             early = [str(replica) for replica in world.canaries() if replica.new_readings[0] < midway]
             assert len(early) == self.first_stage, f"the first stage reached {early}"
         require(lambda: all(replica.reads_new for replica in world.services()), "all programs read the new value")
