@@ -16,3 +16,9 @@ class Problem(NamedTuple):
     remedy: str = ""
     here: bool = False
     waits: bool = False
+
+
+class SharedProblem(Problem):
+    """A problem that each member finds in the streams that they share, so that none reports it to the others."""
+
+    __slots__ = ()

@@ -1,197 +1,206 @@
-"""Report a crash loop that began after a plain write. Only a person may revert that: it can be a kill switch."""
+"""Report a crash loop that began after a plain write. Only a person may revert that: it can be a kill switch.
 
-from collections import Counter, deque
+The judge of rollouts decides what a loop is, with the write as one stage that reaches everyone. Its other rules do not
+apply: programs are stopped all day, and some write always came before.
+"""
+
 from collections.abc import Callable, Iterator, Sequence
-from math import inf
+from functools import partial
+from math import inf, remainder
 from operator import attrgetter
 from statistics import median_low
 from typing import Final, NamedTuple
 
-from onevalue.common.problems import NAMED_MAX, Problem
-from onevalue.document.diffs import Difference
-from onevalue.document.flag_export import FLAG_SET_PREFIX, name_of
-from onevalue.programs.loop_rates import (
-    RESTARTS_PER_PROGRAM,
-    Group,
-    Run,
-    crash_loop,
-    loop_window_s,
-    runs_of,
-    streams_by_group,
-)
-from onevalue.programs.registry import Programs
-from onevalue.programs.streams import REMEMBERED_S, OwnStream
+from onevalue.common.problems import NAMED_MAX, Problem, SharedProblem
+from onevalue.programs.dismissals import Alarm, dismiss_command
+from onevalue.programs.judge.harm import LOOP_LENGTH, Harm, Symptom
+from onevalue.programs.judge.history import Terms
+from onevalue.programs.judge.verdict import verdict_on
+from onevalue.programs.recent_writes import SeenWrite, WriteLog
+from onevalue.programs.replicas import by_application
+from onevalue.programs.runs import Run, has_failed, runs_of
+from onevalue.programs.stream_table import StreamTable
+from onevalue.programs.streams import REMEMBERED_S, Application, Stream
 from onevalue.store.store import Change, Store
-from onevalue.store.transition import EVERYWHERE
 
-WRITES_MAX: Final = 4096
-ROLLBACKS_MAX: Final = 64
-ROOTS_MAX: Final = 8  # a write to more top-level keys is taken to concern every program
+EXITS_MIN: Final = LOOP_LENGTH + 1  # three deployments in a row must not page anyone
 STREAMS_PER_S: Final = 4000  # a search reads all streams, so with many of them it is repeated less often
 
 STABLE_S: Final = 10.0
 STABLE_FACTOR: Final = 3
 """A program is not part of a loop if it runs for STABLE_S, and this many times as long as those that crash."""
 
-_SHARED_ROOTS: Final = frozenset({"", "segments", "$evaluators", "metadata"})  # they can change any flag
-
-
-class _Write(NamedTuple):
-    """A change of the value.
-
-    Attributes:
-        tag: "" for a stage or a rollback, which `Judge` watches.
-        roots: the first parts of the changed flags' names; None if it may have changed any flag.
-    """
-
-    time_s: float
-    tag: str
-    roots: frozenset[str] | None
-
-    def may_reach(self, selector: str | None) -> bool:
-        if self.roots is None or not selector or selector.startswith(FLAG_SET_PREFIX):
-            return True
-        root = selector.removeprefix(".").partition(".")[0]
-        return root in self.roots or root in {"", "flags"}
+CRON_STEP_S: Final = 60.0
+CRON_JITTER_S: Final = 5.0
 
 
 class _Loop(NamedTuple):
-    write: _Write
-    restarts: int
+    """`delay_s` is the time from the write to the first exit, and `members` have served the programs that exited."""
+
+    write: SeenWrite
+    replica: str
+    delay_s: float
     stable_s: float
-
-
-class _Rollback(NamedTuple):
-    """The time from a rollout's first stage until it was rolled back."""
-
-    began_s: float
-    ended_s: float
-
-    def has_cured(self, loop: _Loop, runs: Sequence[Run], now: float) -> bool:
-        # A stage crashes a program, but another team's write reaches it just before it exits, and gets the blame.
-        if not self.began_s <= loop.write.time_s <= self.ended_s:
-            return False
-        # A supervisor that has given up causes no more exits either, so a replacement must be running.
-        is_running = any(loop.write.time_s < run.began_s and now < run.ended_s for run in runs)
-        later_exits = sum(self.ended_s < run.began_s and run.ended_s <= now for run in runs)
-        return is_running and later_exits <= RESTARTS_PER_PROGRAM
+    restarts: int = 0
+    members: frozenset[str] = frozenset()
 
 
 class CrashLoops:
     """The caller calls `tick` regularly while `needs_ticks` is true. `problems` only reads the last result."""
 
-    def __init__(self, seconds: Callable[[], float], store: Store, programs: Programs) -> None:
+    def __init__(
+        self, seconds: Callable[[], float], wall_clock: Callable[[], float], store: Store, table: StreamTable
+    ) -> None:
         self._seconds = seconds
+        self._wall_clock = wall_clock
         self._host = store.host
-        self._programs = programs
-        self._writes: deque[_Write] = deque(maxlen=WRITES_MAX)
-        self._loops: dict[Group, _Loop] = {}
-        self._rollout_began_s = -inf
-        self._rollbacks: deque[_Rollback] = deque(maxlen=ROLLBACKS_MAX)
-        self._last_ended: OwnStream | None = None
+        self._table = table
+        self._log = WriteLog()
+        self._loops: dict[Application, _Loop] = {}
+        self._dismissed_s: dict[Application, float] = {}
+        self._closings_seen = 0
         self._next_search_s = -inf
         store.observe(self._changed)
 
     @property
     def needs_ticks(self) -> bool:
-        return bool(self._writes or self._loops)
+        return bool(self._log.writes or self._loops)
 
-    def problems(self) -> Iterator[Problem]:
-        for group, loop in list(self._loops.items())[:NAMED_MAX]:
+    def problems(self) -> list[Problem]:
+        """Describe the first few loops. One at a single other member is left to that member, which reports it."""
+        problems = []
+        for (name, _), loop in self._loops.items():
             tag = loop.write.tag
-            text = f"program {group.name} on {self._host} has restarted {loop.restarts} times since write {tag}"
-            yield Problem(text, f"check its log. If that write is the cause: onevalue undo {tag}", here=True)
+            evidence = f"{loop.write.summary}, {loop.delay_s:.1f} s before the first exit"
+            text = (
+                f"program {name} on {loop.replica} has restarted {loop.restarts} times since write {tag} ({evidence})"
+            )
+            remedy = f"check its log. If that write is the cause: onevalue undo {tag} (if not: {dismiss_command(name)})"
+            if loop.members == {self._host}:
+                problems.append(Problem(text, remedy, here=True))
+            elif len(loop.members) > 1:
+                problems.append(SharedProblem(text, remedy, here=self._host in loop.members))
+        return problems[:NAMED_MAX]
+
+    def alarms(self) -> Iterator[Alarm]:
+        for application in self._loops:
+            yield Alarm(application, partial(self._dismiss, application))
+
+    def _dismiss(self, application: Application) -> None:
+        del self._loops[application]
+        self._dismissed_s[application] = self._seconds()
 
     def _changed(self, change: Change) -> None:
-        self._note_rollout(change)
-        if not self._programs.open:
-            return
-        transition = change.transition
-        if transition.step and transition.step != EVERYWHERE:
-            self._writes.append(_Write(self._seconds(), "", None))
-        elif transition.differences:
-            self._writes.append(_Write(self._seconds(), change.new.tag, _roots(transition.differences)))
-
-    def _note_rollout(self, change: Change) -> None:
-        was_staged = change.old.stage is not None
-        is_staged = change.new.stage is not None
-        if is_staged and not was_staged:
-            self._rollout_began_s = self._seconds()
-        elif was_staged and not is_staged and change.transition.step != EVERYWHERE:
-            self._rollbacks.append(_Rollback(self._rollout_began_s, self._seconds()))
+        if not self._table.is_empty:
+            self._log.record(change, self._seconds(), self._wall_clock())
 
     def tick(self) -> None:
         now = self._seconds()
         if now < self._next_search_s:
             return
-        window_s = loop_window_s(self._programs, now)
-        while self._writes and now - self._writes[0].time_s > window_s:
-            self._writes.popleft()
-        suspects = self._loops.keys() | self._groups_with_new_exits()
+        since_s = now - self._table.closed_span_s(now) / 3  # the older exits show what is usual
+        self._log.forget_before(since_s)
+        self._dismissed_s = {each: at_s for each, at_s in self._dismissed_s.items() if at_s >= since_s}
+        suspects = self._loops.keys() | self._applications_with_new_exits()
         if not suspects:
             return
-        self._next_search_s = now + (len(self._programs.open) + len(self._programs.ended)) / STREAMS_PER_S
-        streams = streams_by_group(self._programs)
-        for group in sorted(suspects, key=attrgetter("name")):
-            runs = runs_of(streams.get(group, ()))
-            loop = self._loops.pop(group, None) or self._new_loop(group, runs, now)
-            if loop is None or _has_recovered(loop, runs, now):
-                continue
-            if any(rollback.has_cured(loop, runs, now) for rollback in self._rollbacks):
-                continue
-            restarts = sum(loop.write.time_s <= run.ended_s <= now for run in runs)
-            self._loops[group] = loop._replace(restarts=max(restarts, loop.restarts))
+        streams = by_application(self._table)
+        self._next_search_s = now + sum(map(len, streams.values())) / STREAMS_PER_S
+        for application in sorted(suspects, key=attrgetter("name")):
+            self._search(application, streams.get(application, ()), now)
 
-    def _groups_with_new_exits(self) -> set[Group]:
-        """Return the groups in which a program that started after a remembered write has ended since the last call."""
-        groups = set()
-        for stream in reversed(self._programs.ended):
-            if stream is self._last_ended or not self._writes or stream.ended_s < self._writes[0].time_s:
-                break
-            if stream.began_s > self._writes[0].time_s:
-                groups.add(Group(stream.name, stream.traits.selector))
-        self._last_ended = self._programs.ended[-1] if self._programs.ended else None
-        return groups
+    def _applications_with_new_exits(self) -> set[Application]:
+        """Return those in which a program that started after a remembered write has exited since the last call."""
+        closed = self._table.closed_after(self._closings_seen)
+        self._closings_seen = self._table.closings
+        if not self._log.writes:
+            return set()
+        return {stream.application for stream in closed if stream.began_s > self._log.writes[0].time_s}
 
-    def _new_loop(self, group: Group, runs: Sequence[Run], now: float) -> _Loop | None:
-        exits = sorted((run for run in runs if run.ended_s <= now), key=attrgetter("ended_s"))
-        if len(exits) <= RESTARTS_PER_PROGRAM + 1:
-            return None
-        crash_life_s = median_low(run.life_s for run in exits[-RESTARTS_PER_PROGRAM - 1 :])
-        victims = [run for run in exits if run.life_s > STABLE_FACTOR * crash_life_s + 1]
-        # A victim that had only just started looks like its replacements, but it is the first of them to exit.
-        young = exits[exits.index(victims[-1]) + 1 :] if victims else exits
-        for suspects in (victims, young[:1]):
-            write = self._culprit(group, suspects)
-            if write is not None and crash_loop(runs, write.time_s, now):
-                return _Loop(write, 0, max(STABLE_S, STABLE_FACTOR * crash_life_s)) if write.tag else None
+    def _search(self, application: Application, streams: Sequence[Stream], now: float) -> None:
+        runs = runs_of(streams, shared=(), changed_s=lambda _: inf)
+        loop = self._loops.pop(application, None)
+        if loop is None:
+            is_fleet_wide = any(stream.member != self._host for stream in streams)
+            loop = _new_loop(runs, partial(self._log.culprit, application.selector, is_fleet_wide=is_fleet_wide), now)
+        if loop is None or loop.write.time_s < self._dismissed_s.get(application, -inf):
+            return
+        if _has_recovered(loop, runs, now) or self._is_cured_by_rollback(loop, runs, now):
+            return
+        written_s = loop.write.time_s
+        restarts = max(loop.restarts, len(_exits(runs, written_s)))
+        members = {stream.member for stream in streams if has_failed(stream) and stream.ended_s >= written_s}
+        self._loops[application] = loop._replace(restarts=restarts, members=loop.members | members)
+
+    def _is_cured_by_rollback(self, loop: _Loop, runs: Sequence[Run], now: float) -> bool:
+        # A stage crashes a program, but another team's write reaches it just before it exits, and gets the blame.
+        for began_s, ended_s in self._log.rollbacks:
+            if began_s <= loop.write.time_s <= ended_s:
+                # A supervisor that has given up causes no more exits either, so a replacement must be running.
+                is_running = any(loop.write.time_s < run.began_s and run.runs_at(now) for run in runs)
+                relapses = sum(ended_s < run.began_s for run in _exits(runs))
+                return is_running and relapses < LOOP_LENGTH
+        return False
+
+
+def _has_exited(run: Run) -> bool:
+    return run.has_failed or bool(run.failed_trial)  # a rollback may have blamed the wrong change
+
+
+def _exits(runs: Sequence[Run], since_s: float = -inf) -> list[Run]:
+    return sorted((run for run in runs if _has_exited(run) and run.ended_s >= since_s), key=attrgetter("ended_s"))
+
+
+def _new_loop(runs: Sequence[Run], culprit: Callable[[Sequence[Run]], SeenWrite | None], now: float) -> _Loop | None:
+    exits = _exits(runs)
+    if len(exits) < EXITS_MIN:
         return None
+    crash_life_s = median_low(run.life_s for run in exits[-LOOP_LENGTH:])
+    victims = [run for run in exits if run.life_s > STABLE_FACTOR * crash_life_s + 1]
+    # A victim that had only just started looks like its replacements, but it is the first of them to exit.
+    young = exits[exits.index(victims[-1]) + 1 :] if victims else exits
+    if crash_life_s >= STABLE_S:
+        young = []  # more likely a new application that recycles its workers
+    for suspects in (victims, young[:1]):
+        write = culprit(suspects)
+        if write is None or (harm := _loop_since(runs, write.time_s, now)) is None:
+            continue
+        if not write.tag:
+            return None
+        delay_s = _exits(runs, write.time_s)[0].ended_s - write.time_s
+        return _Loop(write, harm.replica, delay_s, max(STABLE_S, STABLE_FACTOR * crash_life_s))
+    return None
 
-    def _culprit(self, group: Group, victims: Sequence[Run]) -> _Write | None:
-        """Return the write that most of a loop's first victims received last. Other teams keep writing after it."""
-        writes = [write for write in self._writes if write.may_reach(group.selector)]
-        votes: Counter[_Write] = Counter()
-        for run in reversed(victims):
-            while writes and writes[-1].time_s > run.ended_s:
-                writes.pop()
-            if not writes or run.ended_s < victims[-1].began_s:  # the latter belongs to an earlier loop
-                break
-            if run.was_running(writes[-1].time_s):
-                votes[writes[-1]] += 1
-        return max(votes, key=lambda write: (votes[write], -write.time_s), default=None)
+
+def _loop_since(runs: Sequence[Run], written_s: float, now: float) -> Harm | None:
+    judged = [_given_write(run, written_s) for run in runs]
+    harm = verdict_on(judged, Terms(written_s, written_s), now).harm
+    if harm is None or harm.symptom is not Symptom.LOOP or harm.number < EXITS_MIN:
+        return None
+    if _is_scheduled(_exits(runs, written_s), harm.number):
+        return None
+    return harm
+
+
+def _given_write(run: Run, written_s: float) -> Run:
+    if run.ended_s < written_s:
+        return run
+    return run._replace(changed_s=max(written_s, run.began_s), has_failed=_has_exited(run))
+
+
+def _is_scheduled(exits: Sequence[Run], lives: int) -> bool:
+    """Recognize a cron job that is too new for `is_job`: each life began at the same second of another minute."""
+    first_s = min(run.began_s for run in exits)
+    offsets_s = [run.began_s - first_s for run in exits]
+    minutes = {round(offset_s / CRON_STEP_S) for offset_s in offsets_s}
+    is_in_step = all(abs(remainder(offset_s, CRON_STEP_S)) <= CRON_JITTER_S for offset_s in offsets_s)
+    return is_in_step and len(minutes) >= lives
 
 
 def _has_recovered(loop: _Loop, runs: Sequence[Run], now: float) -> bool:
     """Return whether most replacements stay up. While a supervisor backs off there are none, which is no recovery."""
-    if not any(now - REMEMBERED_S / 2 < run.ended_s <= now for run in runs):
+    if not _exits(runs, now - REMEMBERED_S / 2):
         return True
     recent = [run for run in runs if run.began_s > loop.write.time_s and run.ended_s > now - loop.stable_s]
     stable = sum(min(now, run.ended_s) - run.began_s >= loop.stable_s for run in recent)
     return 2 * stable > len(recent)
-
-
-def _roots(differences: Sequence[Difference]) -> frozenset[str] | None:
-    roots = frozenset(name_of(difference.path).partition(".")[0] for difference in differences)
-    if len(roots) > ROOTS_MAX or "flags" in roots or not roots.isdisjoint(_SHARED_ROOTS):
-        return None
-    return roots

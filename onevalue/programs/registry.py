@@ -4,7 +4,7 @@ A program confirms by acknowledging an HTTP/2 PING, or by a heartbeat. Only the 
 by closing its stream. After any other ending it is missing, until it returns to some member (succession.py).
 """
 
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from math import inf
@@ -41,7 +41,6 @@ PROGRAMS_MAX: Final = 60_000
 """Twice a node's connections. One address may have half. Further streams are served, but not counted."""
 
 RUN_LENGTH: Final = 8
-ENDED_MAX: Final = 20_000  # the length of `Programs.ended`
 
 STALLED_MAX: Final = 256
 """Programs that do not read, and keep their connections. Each holds up to one document in this node's memory."""
@@ -65,7 +64,6 @@ class Programs:
         run: an id for this run of the node.
         version: the value that programs on this host should have.
         table: the streams that count, of this node and of others.
-        ended: this run's recently ended streams, oldest first. It includes those of programs that never confirmed.
         changed: sent when a stream of this node enters the table, is amended, or ends.
     """
 
@@ -73,7 +71,6 @@ class Programs:
         self.run = tag_of(store.writer.encode())[:RUN_LENGTH]
         self.version = Version()
         self.table = StreamTable()
-        self.ended: deque[OwnStream] = deque(maxlen=ENDED_MAX)
         self.changed: Signal[[Stream]] = Signal(store.on_error)
         self._seconds = seconds
         self._store = store
@@ -223,9 +220,6 @@ class Programs:
             return
         self.table.prune(now)
         self.changed.send(stream)
-        self.ended.append(stream)
-        while self.ended and now - self.ended[0].ended_s >= REMEMBERED_S:
-            self.ended.popleft()
 
     def amend(self, stream: Stream) -> None:
         """Announce a change to `silent_s`, `is_frozen` or `failed_trial` of one of this node's streams."""

@@ -3,6 +3,7 @@
 from collections import Counter, OrderedDict
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
+from itertools import islice
 from math import inf
 from typing import Final
 
@@ -28,10 +29,12 @@ class StreamTable:
 
     Attributes:
         overflowed_s: when a bound last evicted a stream before its time.
+        closings: how many streams have been closed so far.
     """
 
     def __init__(self) -> None:
         self.overflowed_s = -inf
+        self.closings = 0
         self.joint_endings = JointEndings()
         self._by_id: dict[str, Stream] = {}
         self._by_label: dict[Label, dict[str, Stream]] = {}
@@ -53,6 +56,19 @@ class StreamTable:
 
     def has_open_stream(self, address: str) -> bool:
         return address in self._open_by_address
+
+    @property
+    def is_empty(self) -> bool:
+        return not self._by_id
+
+    def closed_after(self, closings: int) -> Iterator[Stream]:
+        return islice(reversed(self._closed.values()), self.closings - closings)
+
+    def closed_span_s(self, now: float) -> float:
+        """Return how far back the table has all closed streams."""
+        if len(self._closed) < CLOSED_MAX:
+            return REMEMBERED_S
+        return min(REMEMBERED_S, now - next(iter(self._closed.values())).ended_s)
 
     def has_local_streams(self) -> bool:
         return any(not address for _, address in self._by_label)
@@ -135,6 +151,7 @@ class StreamTable:
             self._open_by_address[stream.address] += 1
         elif stream.ending is Ending.CLOSED:
             self._closed[stream.id] = stream
+            self.closings += 1
         else:
             self._lost[stream.id] = stream
 

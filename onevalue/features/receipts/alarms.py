@@ -1,12 +1,42 @@
-"""Serve the query that dismisses the alarms about a program."""
+"""Drive the search for crash loops, and serve the query that dismisses the alarms about a program."""
 
 from collections.abc import Callable, Iterable, Sequence
 
+from twisted.application.service import Service
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
+from onevalue.common.scheduler import cancel
+from onevalue.features.receipts.progress import TICK_S
+from onevalue.programs.crash_loops import CrashLoops
 from onevalue.programs.dismissals import Alarm, decode_dismissal, encode_fields
+from onevalue.store.store import Store
 
 _log = Logger(namespace="onevalue.features.receipts")
+
+
+class LoopTimer(Service):
+    """Has no timer while `CrashLoops` has no work."""
+
+    def __init__(self, reactor: IReactorTime, store: Store, loops: CrashLoops) -> None:
+        self._reactor = reactor
+        self._loops = loops
+        self._next_tick: IDelayedCall | None = None
+        store.observe(lambda _: self._wake())
+
+    def stopService(self) -> None:
+        super().stopService()
+        cancel(self._next_tick)
+        self._next_tick = None
+
+    def _wake(self) -> None:
+        if self.running and self._next_tick is None and self._loops.needs_ticks:
+            self._next_tick = self._reactor.callLater(TICK_S, self._tick)
+
+    def _tick(self) -> None:
+        self._next_tick = None
+        self._wake()  # first, so that an error cannot end the ticks
+        self._loops.tick()
 
 
 def serve_dismissal(sources: Sequence[Callable[[], Iterable[Alarm]]], payload: bytes) -> bytes:

@@ -1,11 +1,11 @@
-"""The heartbeat route, and the services that share and save the table of streams."""
+"""The heartbeat route, the alarms about programs, and the services that share and save the table of streams."""
 
 from functools import partial
 
 from twisted.application.service import Service
 
 from onevalue.features.receipts import forwarding, sharing
-from onevalue.features.receipts.alarms import serve_dismissal
+from onevalue.features.receipts.alarms import LoopTimer, serve_dismissal
 from onevalue.features.receipts.routes import HeartbeatRoutes
 from onevalue.features.receipts.saving import FILE_NAME, Saving
 from onevalue.node.assembly import Parts
@@ -13,6 +13,7 @@ from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
 from onevalue.node.world import World
 from onevalue.programs import dismissals
+from onevalue.programs.crash_loops import CrashLoops
 from onevalue.replication.feature_calls import MemberCalls
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.web.extension import HttpParts
@@ -28,11 +29,13 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     forwarder = forwarding.Forwarder(world.reactor, calls_to(forwarding.PATH))
     handlers = HeartbeatRoutes(parts.name, parts.programs, forwarder, parts.access)
     sharer = sharing.Sharing(world.reactor, parts.program_count, calls_to(sharing.PATH))
-    services: list[Service] = [forwarder, sharer]
+    loops = CrashLoops(world.reactor.seconds, world.wall_clock, parts.store, parts.programs.table)
+    parts.health.checks.append(loops.problems)
+    services: list[Service] = [forwarder, sharer, LoopTimer(world.reactor, parts.store, loops)]
     if config.data_dir is not None:
         path = config.data_dir / FILE_NAME
         services.append(Saving(world.reactor, world.wall_clock, path, parts.name, parts.programs, parts.program_count))
-    alarms = [parts.programs.alarms, parts.program_count.alarms]
+    alarms = [parts.programs.alarms, parts.program_count.alarms, loops.alarms]
     parts.membership.serve_query(dismissals.QUERY_NAME, partial(serve_dismissal, alarms))
     return Feature(
         services=services,

@@ -13,7 +13,6 @@ from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
 from onevalue.node.world import World
-from onevalue.programs.crash_loops import CrashLoops
 from onevalue.replication.feature_calls import MemberCalls
 from onevalue.store.store import Store
 from onevalue.web.router import Level
@@ -26,11 +25,9 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
     reactor = world.reactor
     store = parts.store
     judge = NodeJudge(reactor.seconds, store, parts.programs)
-    loops = CrashLoops(reactor.seconds, store, parts.programs)
     rollback = AutoRollback(reactor=reactor, store=store, writer=parts.writer, applied=parts.applied, judge=judge)
-    watch = ProgramWatch(reactor=reactor, store=store, judge=judge, loops=loops, on_harm=rollback.check_soon)
+    watch = ProgramWatch(reactor=reactor, store=store, judge=judge, on_harm=rollback.check_soon)
     parts.membership.serve_query(QUERY_NAME, watch.serve_query)
-    parts.health.checks.append(loops.problems)
     calls = MemberCalls(parts.replicator, partial(world.call_member, path=PATH))
     fetcher = StreamFetcher(reactor, parts.name, judge.log, calls)
     return Feature(

@@ -9,20 +9,16 @@ from onevalue.common.scheduler import cancel
 from onevalue.features.rollouts.news import decode_news_query, encode_news
 from onevalue.features.rollouts.node_judge import NodeJudge
 from onevalue.features.rollouts.older_release import decode_question, encode_evidence
-from onevalue.programs.crash_loops import CrashLoops
 from onevalue.programs.probes import TICK_S
 from onevalue.store.store import Store
 
 
 class ProgramWatch(Service):
-    """Drives `NodeJudge` and `CrashLoops`, and has no timer while neither has work."""
+    """Drives `NodeJudge`, and has no timer while that has no work."""
 
-    def __init__(
-        self, *, reactor: IReactorTime, store: Store, judge: NodeJudge, loops: CrashLoops, on_harm: Callable[[], None]
-    ) -> None:
+    def __init__(self, *, reactor: IReactorTime, store: Store, judge: NodeJudge, on_harm: Callable[[], None]) -> None:
         self._reactor = reactor
         self._judge = judge
-        self._loops = loops
         self._on_harm = on_harm
         self._next_tick: IDelayedCall | None = None
         store.observe(lambda _: self._wake())
@@ -45,20 +41,14 @@ class ProgramWatch(Service):
         self._wake()
         return response
 
-    @property
-    def _has_work(self) -> bool:
-        return self._judge.needs_ticks or self._loops.needs_ticks
-
     def _wake(self) -> None:
-        if self.running and self._next_tick is None and self._has_work:
+        if self.running and self._next_tick is None and self._judge.needs_ticks:
             self._next_tick = self._reactor.callLater(0, self._tick)
 
     def _tick(self) -> None:
         self._next_tick = None
-        if not self._has_work:
+        if not self._judge.needs_ticks:
             return
         self._next_tick = self._reactor.callLater(TICK_S, self._tick)  # first, so that an error cannot end the ticks
-        if self._judge.needs_ticks:
-            self._judge.tick()
-            self._on_harm()
-        self._loops.tick()
+        self._judge.tick()
+        self._on_harm()

@@ -1,6 +1,7 @@
 """POST /v1/dismiss with a `program`: clear the alarms about it on every member."""
 
-from typing import Final
+from collections.abc import Mapping, Sequence
+from typing import Final, cast
 
 from twisted.logger import Logger
 from twisted.web.iweb import IRequest
@@ -8,6 +9,7 @@ from twisted.web.iweb import IRequest
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import QueryRequest
 from onevalue.document.flag_export import name_of
+from onevalue.document.paths import Path
 from onevalue.programs.dismissals import QUERY_NAME, Cleared, Dismissal, decode_cleared, encode_fields
 from onevalue.programs.registry import program_name
 from onevalue.store.authorization import Authorizer
@@ -53,10 +55,8 @@ async def _send(context: Context, dismissal: Dismissal, expected: int) -> dict[s
 def _scopes(authorizer: Authorizer | None) -> list[str] | None:
     if authorizer is None:
         return None
-    match authorizer.describe():
-        case {"write": [*written], "rollout": [*staged]}:
-            paths = [*written, *staged]
-            if () in paths:
-                return None
-            return [name_of(path) for path in paths]
-    return []
+    granted = cast("Mapping[str, Sequence[Path]]", authorizer.describe())
+    paths = [*granted.get("write", ()), *granted.get("rollout", ())]
+    if () in paths:
+        return None
+    return [name_of(path) for path in paths]

@@ -1,0 +1,111 @@
+"""Remember the recent writes, and guess which of them made programs exit."""
+
+from collections import Counter, deque
+from collections.abc import Sequence
+from math import inf
+from typing import Final, NamedTuple
+
+from onevalue.common.escaping import ellipsized, escape_controls
+from onevalue.document.diffs import Difference
+from onevalue.document.flag_export import FLAG_SET_PREFIX, name_of
+from onevalue.document.paths import path_text
+from onevalue.programs.runs import Run
+from onevalue.store.store import Change
+from onevalue.store.transition import EVERYWHERE
+
+WRITES_MAX: Final = 4096
+ROLLBACKS_MAX: Final = 64
+ROOTS_MAX: Final = 8  # a write to more top-level keys is taken to concern every program
+KEY_SHOWN_MAX: Final = 60
+TRANSIT_TIME_MAX_S: Final = 1.0  # a write that seems to have taken longer may come from a slow clock
+
+_SHARED_ROOTS: Final = frozenset({"", "flags", "segments", "$evaluators", "metadata"})  # they can change any flag
+
+
+class SeenWrite(NamedTuple):
+    """A change of the value.
+
+    Attributes:
+        time_s: when it reached this node. Other members may have had it `transit_s` earlier.
+        tag: "" for a stage or a rollback, which the rollout judges itself.
+        roots: the first parts of the changed flags' names; None if it may have changed any flag.
+        summary: such as ".shop.parser by ann".
+    """
+
+    time_s: float
+    transit_s: float
+    tag: str = ""
+    roots: frozenset[str] | None = None
+    summary: str = ""
+
+    def may_reach(self, selector: str | None) -> bool:
+        # `Trial.reaches` is exact, but would keep two documents for each write.
+        if self.roots is None or not selector or selector.startswith(FLAG_SET_PREFIX):
+            return True
+        root = selector.removeprefix(".").partition(".")[0]
+        return root in self.roots or root in {"", "flags"}
+
+
+class WriteLog:
+    """Both lists have the oldest first.
+
+    Attributes:
+        rollbacks: for each rollout that was rolled back, the times of its first stage and of its end.
+    """
+
+    def __init__(self) -> None:
+        self.writes: deque[SeenWrite] = deque(maxlen=WRITES_MAX)
+        self.rollbacks: deque[tuple[float, float]] = deque(maxlen=ROLLBACKS_MAX)
+        self._rollout_began_s = inf
+
+    def record(self, change: Change, now: float, wall_time: float) -> None:
+        transition = change.transition
+        transit_s = min(max(0.0, wall_time - change.new.time), TRANSIT_TIME_MAX_S)
+        if transition.step and transition.step != EVERYWHERE:
+            self.writes.append(SeenWrite(now, transit_s))
+            if change.old.stage is None:
+                self._rollout_began_s = now
+            elif change.new.stage is None:
+                self.rollbacks.append((self._rollout_began_s, now))
+        elif differences := transition.differences:
+            summary = _summary(differences, change.new.author or f"someone on {change.new.origin}")
+            self.writes.append(SeenWrite(now, transit_s, change.new.tag, _roots(differences), summary))
+
+    def forget_before(self, time_s: float) -> None:
+        while self.writes and self.writes[0].time_s < time_s:
+            self.writes.popleft()
+
+    def culprit(self, selector: str | None, victims: Sequence[Run], *, is_fleet_wide: bool) -> SeenWrite | None:
+        """Return the write that most victims received last. Other teams keep writing after it.
+
+        Args:
+            victims: the first programs of a loop, in the order of their exits.
+            is_fleet_wide: whether some ran at other members, and so may have exited before the write came here.
+        """
+        writes = [write for write in self.writes if write.may_reach(selector)]
+        if is_fleet_wide:
+            writes = [write._replace(time_s=write.time_s - write.transit_s) for write in writes]
+        votes: Counter[SeenWrite] = Counter()
+        for run in reversed(victims):
+            while writes and writes[-1].time_s > run.ended_s:
+                writes.pop()
+            if not writes or run.ended_s < victims[-1].began_s:  # the latter belongs to an earlier loop
+                break
+            if run.began_s <= writes[-1].time_s:
+                votes[writes[-1]] += 1
+        return max(votes, key=lambda write: (votes[write], -write.time_s), default=None)
+
+
+def _roots(differences: Sequence[Difference]) -> frozenset[str] | None:
+    roots = frozenset(name_of(difference.path).partition(".")[0] for difference in differences)
+    if len(roots) > ROOTS_MAX or not roots.isdisjoint(_SHARED_ROOTS):
+        return None
+    return roots
+
+
+def _summary(differences: Sequence[Difference], author: str) -> str:
+    path = differences[0].path
+    keys = ellipsized(path_text(path), KEY_SHOWN_MAX) if path else "the whole value"
+    if len(differences) > 1:
+        keys += f" and {len(differences) - 1} more"
+    return escape_controls(f"{keys} by {author}")
