@@ -27,7 +27,7 @@ WAIT_TIME_MAX_S = 60.0
 PREVIOUS_UNIT = "992de76:dist/onevalue.service"
 """The unit that manual installations use."""
 
-RELEASES = ("acaf664", "e43d51b3", "28f46c71")
+RELEASES = ("acaf664", "e43d51b3", "28f46c71", "ba329d04")
 """The releases that have a package."""
 
 MAIN_PID = ("systemctl", "show", "--property=MainPID", "onevalue")

@@ -17,7 +17,7 @@ from zipfile import ZipFile
 from check_debian import documented_blocks
 from loopback import reserve_address
 
-PREVIOUS_RELEASE = "28f46c71"
+PREVIOUS_RELEASE = "ba329d04"
 CLONE = Path(__file__).parents[1]
 START_TIME_MAX_S = 60.0
 

@@ -25,11 +25,11 @@ _COMMON_WORD = re.compile(
     r"|run|serve|server|service|src|start|tasks|web|worker|wsgi"
 )
 _COMMON_DIRECTORY = re.compile(
-    r"|\..*|apps?|backend|bin|blue|build|code|current|deploy(ment)?s?|dist|env|green|home|latest|lib|local|opt"
+    r"|\..*|apps?|backend|bin|build|code|current|deploy(ment)?s?|dist|env|home|latest|lib|local|opt"
     r"|releases?|revisions|root|scripts|src|srv|tmp|usr|var|venv|versions|workspace|www"
 )
 _RELEASE_PARENTS = {"releases", "revisions", "versions"}
-_RELEASE_SUFFIX = re.compile(r"(^|[-_.@])([vr]?\d+|\d{8}T\w+|[0-9a-f]{7,})([-_.+].*)?$")  # a version, date or commit
+_RELEASE_SUFFIX = re.compile(r"(^|[-_.@])([vr]?\d+|\d{8}T\w+|[0-9a-f]{7,})([-_.+].*)?$|(^|-)(blue|green)$")
 _POD_SUFFIX = re.compile(r"((-[b-df-hj-np-tv-z\d]{6,10})?-[b-df-hj-np-tv-z\d]{5}|-\d+)$")  # these have no vowels
 _CALLABLE = re.compile(r"(?!unix:)([A-Za-z_][\w.]*):[A-Za-z_][\w.]*(\(.*\))?")  # such as shop.wsgi:application
 _MODULE = re.compile(r"[A-Za-z_][\w.]*")
@@ -80,10 +80,12 @@ def default_name(launch: Launch) -> str:
         return "python"
     program = Path(script).name
     entry = script
+    directory = launch.directory
     if program in _LAUNCHERS:
         entry = _loaded_by(program, arguments, launch.environment) or program
+        directory /= _option_value(arguments, "--chdir", "--app-dir")
     name = Path(entry).name
-    if _is_common(name) and (project := _project((launch.directory / entry).parent) or _workload(launch)):
+    if _is_common(name) and (project := _project((directory / entry).parent) or _workload(launch)):
         name = f"{project}/{name}"
     # A project's workers and jobs are other applications than its web server.
     if program == "celery" and entry != program:
@@ -97,13 +99,19 @@ def _loaded_by(launcher: str, arguments: Sequence[str], environment: Mapping[str
     """Return the module or file that a launcher loads; "" if only its configuration file says that."""
     if launcher in _SERVERS:
         return _served_module(arguments)
+    script = _option_value(arguments, "run", "dev")
+    if script.endswith(".py"):
+        return script
+    application = _option_value(arguments, "-A", "--app") or environment.get(f"{launcher.upper()}_APP", "")
+    return application.partition(":")[0]
+
+
+def _option_value(arguments: Sequence[str], *names: str) -> str:
     for argument, following in pairwise([*arguments, ""]):
         option, _, value = argument.partition("=")
-        if option in {"-A", "--app"}:
-            return (value or following).partition(":")[0]
-        if argument in {"run", "dev"} and following.endswith(".py"):
-            return following
-    return environment.get(f"{launcher.upper()}_APP", "").partition(":")[0]
+        if option in names:
+            return value or following
+    return ""
 
 
 def _served_module(arguments: Sequence[str]) -> str:

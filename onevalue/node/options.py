@@ -30,11 +30,17 @@ from onevalue.node.value_paths import check_copies, refuse_overwriting
 
 LONGEST_HTTP_TAG = "https:65535"
 
-ABBREVIATIONS = {"--cl": "--cluster-size", "--f": "--forget-voters", "--s": "--setting", "--ta": "--tag"}
+ABBREVIATIONS = {
+    "--cl": "--cluster-size",
+    "--f": "--forget-voters",
+    "--flagd-": "--flagd-anonymous",
+    "--s": "--setting",
+    "--ta": "--tag",
+}
 """Abbreviations that worked in a release, and that a later option would make ambiguous."""
 
 # Variables that only clients read. A node that inherits them does not report them as unknown.
-OF_THE_COMMAND = ("ONEVALUE_URL", "ONEVALUE_TOKEN", "ONEVALUE_CACHE_DIR", "ONEVALUE_PROGRAM")
+OF_THE_COMMAND = ("ONEVALUE_URL", "ONEVALUE_TOKEN", "ONEVALUE_CACHE_DIR", "ONEVALUE_PROGRAM", "ONEVALUE_SELECT")
 _LINK = re.compile(r"\[([^][]*)\]\([^)]*\)")
 
 

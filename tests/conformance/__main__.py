@@ -46,7 +46,7 @@ def run(scenario, programs, quick):
         world = World(directory, cleanup, programs)
         try:
             with STARTING:
-                world.start(scenario.balancer, is_upgraded=scenario.row != "upgrade")
+                world.start(scenario.balancer, scenario.older_release)
             if scenario.is_audited:
                 run_audited(scenario, world)
             else:

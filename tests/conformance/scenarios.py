@@ -10,6 +10,7 @@ from tests.conformance.document import BANNER, CHECKOUT, SEARCH, audience, trial
 from tests.conformance.network import Haproxy, Nat
 from tests.conformance.programs import OUR_CLIENTS, PROGRAMS, PROVIDERS
 from tests.support.audience_cases import TEAM, generate
+from tests.support.releases import PREVIOUS, WITHOUT_CURSORS
 
 ALL_MEMBERS = ("n1", "n2", "n3")
 FAILOVER_S = 30
@@ -42,6 +43,7 @@ class Scenario:
         final_count: the last step of an audited scenario.
         is_slow: whether `--quick` leaves it out.
         is_alone: whether it runs after all others, because it keeps the providers busy, or its times depend on that.
+        older_release: the release on which the members and our clients start; None for today's code.
     """
 
     row: str
@@ -52,6 +54,7 @@ class Scenario:
     final_count: count.AllCounted = count.AllCounted()  # noqa: RUF009  # it is frozen
     is_slow: bool = False
     is_alone: bool = False
+    older_release: str | None = None
 
     @property
     def is_audited(self):
@@ -265,6 +268,7 @@ SINGLE_FAILURES = (
             *switch_off(BANNER, "n2"),
             do.Idle(3.5 * EXEC_HEARTBEAT_S),
         ),
+        older_release=WITHOUT_CURSORS,
     ),
     Scenario("failure", "a member loses power", failover(do.LosePower("n1"), idle_s=IDLE_S, deadlines_s=SILENT_PEER_S)),
 )
@@ -487,7 +491,7 @@ def install(change, successor, *while_down):
     return (
         upgrading.AwaitWrites(),
         upgrading.AwaitHealth(change.member),
-        do.SendTo((successor,)),  # release 0.4 needs session affinity
+        do.SendTo((successor,)),
         do.Stop((change.member,)),
         change,
         *while_down,
@@ -520,7 +524,6 @@ UPGRADE_AND_ROLLBACK = (
     upgrading.ValuePassesCheck(),
     *under_writes(
         *install(upgrading.RollBack("n1"), "n2", *switch_off(BANNER, "n2", FAILOVER_S)),
-        count.Says("n2", "there may be more, because n1 runs an older release"),
         *install(upgrading.RollBack("n2"), "n1"),
         *install(upgrading.RollBack("n3"), "n1"),
     ),
@@ -552,7 +555,12 @@ UPGRADES = (
         ),
     ),
     Scenario(
-        "upgrade", "an upgrade from 0.4 and a rollback, under writes", UPGRADE_AND_ROLLBACK, is_slow=True, is_alone=True
+        "upgrade",
+        "an upgrade from 0.5 and a rollback, under writes",
+        UPGRADE_AND_ROLLBACK,
+        is_slow=True,
+        is_alone=True,
+        older_release=PREVIOUS,
     ),
 )
 

@@ -106,7 +106,7 @@ class NoWriteIsLost:
 def _succeeds(member, line, *, is_upgraded):
     """Run a shell line on a member's host. Its output goes to commands.log."""
     script = f'onevalue() {{ {shlex.join(ONEVALUE)} "$@"; }}; {line}'
-    environ = tree(is_upgraded=is_upgraded) | {"ONEVALUE_URL": member.host.address}
+    environ = tree(member.older_release, is_upgraded=is_upgraded) | {"ONEVALUE_URL": member.host.address}
     shell = member.host.spawn("commands", ["bash", "-o", "pipefail", "-c", script], environ)
     return shell.wait(SETUP_TIME_MAX_S) == 0
 

@@ -14,7 +14,7 @@ from tests.conformance.programs import GUIDE, OUR_CLIENTS, Program, command_of
 from tests.conformance.writers import Writer
 from tests.drills.http_client import request
 from tests.support.manifests import STATEFUL_SET, object_in
-from tests.support.releases import PREVIOUS, code_of
+from tests.support.releases import code_of
 
 MEMBERS = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"}
 COUNT = "count"
@@ -52,16 +52,17 @@ def settings_of(program):
     return settings
 
 
-def tree(*, is_upgraded):
-    return TREE_UNDER_TEST if is_upgraded else {"PYTHONPATH": code_of(PREVIOUS)}
+def tree(older_release, *, is_upgraded):
+    return TREE_UNDER_TEST if is_upgraded else {"PYTHONPATH": code_of(older_release)}
 
 
 class Member:
-    def __init__(self, name, host, volume, *, is_upgraded):
+    def __init__(self, name, host, volume, older_release):
         self.name = name
         self.host = host
         self.volume = volume
-        self.is_upgraded = is_upgraded
+        self.older_release = older_release
+        self.is_upgraded = older_release is None
         self.is_reachable = True  # by the other members
         self.process = None
 
@@ -74,11 +75,13 @@ class Member:
             "ONEVALUE_CLUSTER_SIZE": str(len(MEMBERS)),
             "ONEVALUE_DATA_DIR": str(self.volume),
             "ONEVALUE_FLAGD": "0.0.0.0:8015",
-            "ONEVALUE_FLAGD_PROXIED": "0.0.0.0:8016",
             "ONEVALUE_FLAGD_ANONYMOUS": "yes",
             "ONEVALUE_OFREP": "yes",
         }
-        self.process = self.host.spawn(self.name, [*ONEVALUE, "run"], tree(is_upgraded=self.is_upgraded) | options)
+        if self.is_upgraded:
+            options["ONEVALUE_FLAGD_PROXIED"] = "0.0.0.0:8016"
+        options |= tree(self.older_release, is_upgraded=self.is_upgraded)
+        self.process = self.host.spawn(self.name, [*ONEVALUE, "run"], options)
 
     def call(self, method, path, value=None, timeout_s=60):
         body = None if value is None else json.dumps(value).encode()
@@ -127,12 +130,12 @@ class World:
         self._router = None
         self._pods = {}
 
-    def start(self, balancer_class, *, is_upgraded=True):
+    def start(self, balancer_class, older_release=None):
         """Start the members and one program of each kind, in a pod of that name."""
         self._router = create_router(self.directory, self._cleanup)
         for name, address in MEMBERS.items():
             host = self._attached_host(address)
-            self.members[name] = Member(name, host, self.directory / name, is_upgraded=is_upgraded)
+            self.members[name] = Member(name, host, self.directory / name, older_release)
         self.start_members(MEMBERS)
         response = self.members["n1"].call("PUT", "/v1/value", document())
         assert response.status == 200, response.text
@@ -141,7 +144,7 @@ class World:
         self.balancer = balancer_class(self._router, list(self.members.values()))
         require(self.balancer.is_on_first_member, "the balancer uses only n1")
         for name in self.program_names:
-            self.launch(name, name, is_upgraded=is_upgraded)
+            self.launch(name, name, older_release)
         self.wait_until_programs_read()
         self.balancer.admit_all()
         require(self.balancer.has_admitted_all, "the balancer uses all members")
@@ -157,11 +160,11 @@ class World:
             self._pods[name] = self._attached_host(POD_ADDRESSES[len(self._pods)])
         return self._pods[name]
 
-    def launch(self, name, pod, *, is_upgraded=True):
+    def launch(self, name, pod, older_release=None):
         host = self.pod(pod)
         environ = settings_of(name)
         if name in OUR_CLIENTS:
-            environ |= tree(is_upgraded=is_upgraded)
+            environ |= tree(older_release, is_upgraded=older_release is None)
         process = host.spawn(name, [*command_of(name), *FOLLOWED], environ, piped=True)
         program = Program(name, host, process, FOLLOWED)
         self.programs.append(program)

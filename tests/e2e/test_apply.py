@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 
 from onevalue.document.paths import patched
 from tests.support.command_process import printed, run
-from tests.support.releases import PREVIOUS, TWO_LEVEL, WITHOUT_RECEIPTS, code_of
+from tests.support.releases import PREVIOUS, TWO_LEVEL, WITHOUT_CURSORS, WITHOUT_RECEIPTS, code_of
 from tests.support.waiting import ensure_deferred, eventually
 
 
@@ -37,7 +37,15 @@ async def keeps_a_kill_switch(sandbox, node, other):
     assert (status, [each["path"] for each in json.loads(output)["changes"]]) == (7, [".payments.on"])
 
 
-@pytest.mark.parametrize("release", [PREVIOUS, WITHOUT_RECEIPTS, pytest.param(TWO_LEVEL, marks=pytest.mark.extended)])
+@pytest.mark.parametrize(
+    "release",
+    [
+        PREVIOUS,
+        pytest.param(WITHOUT_CURSORS, marks=pytest.mark.extended),
+        WITHOUT_RECEIPTS,
+        pytest.param(TWO_LEVEL, marks=pytest.mark.extended),
+    ],
+)
 @ensure_deferred
 async def test_nodes_of_an_earlier_release(sandbox, release):
     nodes = await sandbox.cluster(2, environ={"PYTHONPATH": code_of(release)})

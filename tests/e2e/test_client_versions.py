@@ -1,4 +1,4 @@
-"""Clients and nodes of the previous release and of today work together, also across a failover."""
+"""Clients and nodes of earlier releases and of today work together, also across a failover."""
 
 import json
 import os
@@ -9,7 +9,7 @@ import pytest
 from tests.support.command_process import ROOT, printed
 from tests.support.harness import START_WITHIN_S, free_address
 from tests.support.processes import Process
-from tests.support.releases import PREVIOUS, code_of
+from tests.support.releases import PREVIOUS, WITHOUT_CURSORS, code_of
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 BLOCKING = """
@@ -38,7 +38,7 @@ PROGRAMS = {
 def source_of(release):
     if release == "today":
         return str(ROOT)
-    return code_of(PREVIOUS)
+    return code_of(release)
 
 
 def start_program(name, release, nodes, directory):
@@ -82,14 +82,17 @@ async def have_sent_receipts(programs, node, sandbox):
     await eventually(check, 10, f"{node.name} has a receipt from each program")
 
 
-@pytest.mark.parametrize(("first", "second"), [("previous", "today"), ("today", "previous")])
-@pytest.mark.parametrize("clients", ["previous", "today"])
+@pytest.mark.parametrize("older", [PREVIOUS, pytest.param(WITHOUT_CURSORS, marks=pytest.mark.extended)])
+@pytest.mark.parametrize("first", ["older", "today"])
+@pytest.mark.parametrize("clients", ["older", "today"])
 @ensure_deferred
-async def test_clients_follow_nodes_of_both_releases_through_a_failover(sandbox, clients, first, second):
+async def test_clients_follow_nodes_of_both_releases_through_a_failover(sandbox, clients, first, older):
+    releases = (older, "today") if first == "older" else ("today", older)
+    clients = older if clients == "older" else "today"
     hosts = [free_address(), free_address()]
     nodes = [
         sandbox.node(release, host=host, join=hosts, environ={"PYTHONPATH": source_of(release)})
-        for release, host in zip((first, second), hosts, strict=True)
+        for release, host in zip(releases, hosts, strict=True)
     ]
     failing, surviving = await at_once(*(node.start() for node in nodes))
     await failing.sees({surviving.name: "alive"})

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.releases import NO_HISTORY, PREVIOUS, TWO_LEVEL, WITHOUT_RECEIPTS
+from tests.support.releases import NO_HISTORY, PREVIOUS, TWO_LEVEL, WITHOUT_CURSORS, WITHOUT_RECEIPTS
 from tests.support.skips import skip_if_missing
 from tools.build_debian import CLONE, add_scripts, output, put
 
@@ -18,10 +18,11 @@ SETTINGS = "etc/default/onevalue"
 RELEASED = {
     "0.2.0": f"{TWO_LEVEL}:dist/debian",
     "0.3.0": f"{WITHOUT_RECEIPTS}:deploy/debian",
-    "0.4.0": f"{PREVIOUS}:deploy/debian",
+    "0.4.0": f"{WITHOUT_CURSORS}:deploy/debian",
+    "0.5.0": f"{PREVIOUS}:deploy/debian",
 }
 WITH_CONFFILE = ("0.2.0", "0.3.0")
-CURRENT = "0.5.0"
+CURRENT = "0.6.0"
 EDITED = "ONEVALUE_JOIN=10.0.0.1\n"
 
 
@@ -71,7 +72,7 @@ def install(root: Path, version: str) -> None:
 def test_edited_settings_survive_upgrades_and_rollbacks_without_a_prompt(root: Path, first: str) -> None:
     install(root, first)
     (root / SETTINGS).write_text(EDITED)
-    for version in (CURRENT, "0.4.0", CURRENT, "0.3.0", CURRENT, "0.2.0", CURRENT):
+    for version in (CURRENT, "0.5.0", CURRENT, "0.4.0", CURRENT, "0.3.0", CURRENT, "0.2.0", CURRENT):
         install(root, version)
         assert {path.name: path.read_text() for path in (root / SETTINGS).parent.iterdir()} == {"onevalue": EDITED}
 

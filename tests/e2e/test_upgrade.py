@@ -15,7 +15,7 @@ from onevalue.document.paths import Path, patched
 from onevalue.store.crdt.registers import value_at
 from tests.support.command_process import run
 from tests.support.harness import Node, Sandbox
-from tests.support.releases import PREVIOUS, TWO_LEVEL, WITHOUT_RECEIPTS, code_of
+from tests.support.releases import PREVIOUS, TWO_LEVEL, WITHOUT_CURSORS, WITHOUT_RECEIPTS, code_of
 from tests.support.waiting import POLL_S, at_once, ensure_deferred, eventually, pause, started
 
 DOCUMENT = {
@@ -29,7 +29,7 @@ DOCUMENT = {
     for team in ("pay", "search", "mail")
 }
 
-DIGEST_FIELDS = {WITHOUT_RECEIPTS: "context_digest", PREVIOUS: "rules_digest"}
+DIGEST_FIELDS = {WITHOUT_RECEIPTS: "context_digest", WITHOUT_CURSORS: "rules_digest", PREVIOUS: "rules_digest"}
 
 
 class Writers:
@@ -102,7 +102,9 @@ async def overrides(node: Node) -> list[str]:
 
 
 @pytest.mark.without("key-file")  # the test exchanges states as a node does
-@pytest.mark.parametrize("release", [WITHOUT_RECEIPTS, PREVIOUS])
+@pytest.mark.parametrize(
+    "release", [WITHOUT_RECEIPTS, pytest.param(WITHOUT_CURSORS, marks=pytest.mark.extended), PREVIOUS]
+)
 @ensure_deferred
 async def test_a_rolling_upgrade_and_a_rollback_lose_nothing(sandbox: Sandbox, release: str) -> None:
     """An override and a rollout are pending throughout. The host `late` is down until the others are upgraded."""

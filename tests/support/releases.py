@@ -22,10 +22,13 @@ TWO_LEVEL = "acaf664"
 WITHOUT_RECEIPTS = "e43d51b3"
 """Release 0.3. Simulations mix it with today's code, because it merges differently."""
 
-PREVIOUS = "28f46c71"
+WITHOUT_CURSORS = "28f46c71"
+"""Release 0.4. Its members do not share their programs' streams either."""
+
+PREVIOUS = "ba329d04"
 """The release that a cluster is upgraded from and rolled back to."""
 
-RELEASES = (WITHOUT_ROLLOUTS, "992de76", TWO_LEVEL, WITHOUT_RECEIPTS, PREVIOUS)
+RELEASES = (WITHOUT_ROLLOUTS, "992de76", TWO_LEVEL, WITHOUT_RECEIPTS, WITHOUT_CURSORS, PREVIOUS)
 
 NO_HISTORY = "this is no clone with the whole history, or there is no git"
 

@@ -1,4 +1,4 @@
-"""What the table of programs adds to the CPU time of a write, against the last commit without it.
+"""The CPU time of a write to many programs, against the previous release.
 
 A shared machine's speed varies by more than the difference. So both clusters run at the same time, on the same core,
 and get each write together.
@@ -19,11 +19,11 @@ from tools.bench.flag_delivery import FLAGD_PORT
 from tools.bench.processes import TIMEOUT_S, Server, cluster
 from tools.bench.sync_clients import read_for, sync_request, sync_streams
 from tools.bench.tables import table
+from tools.check_upgrade import PREVIOUS_RELEASE
 
-WITHOUT_TABLE = "05d50d55"
 ROOT = Path(__file__).parents[2]
 STREAMS = 10_000
-HEADER = ("10,000 streams on 1 of 3 members", "With the table of programs", "Without", "Ratio")
+HEADER = ("10,000 streams on 1 of 3 members", "This release", "The previous release", "Ratio")
 
 IDLE_SHARE_MAX = 0.05
 """A member that uses less of a core than this has finished sending a write."""
@@ -32,14 +32,14 @@ SHARING_TIME_S = 2.0  # members share and save the receipts within a second
 
 
 def overhead(directory: Path, *, quick: bool) -> str:
-    """CPU time of a write to 10,000 sync streams, with and without the table of programs."""
-    older_code = _extract(WITHOUT_TABLE, directory / "code")
+    """CPU time of a write to 10,000 sync streams, in this release and the previous one."""
+    older_code = _extract(PREVIOUS_RELEASE, directory / "code")
     with ExitStack() as stack:
         clusters = [stack.enter_context(_serving(directory, code)) for code in (ROOT, older_code)]
         rounds_ms = [_write_cpu_ms(clusters, value) for value in range(2 if quick else 12)]
-    with_ms, without_ms = (statistics.median(column) for column in zip(*rounds_ms, strict=True))
+    this_ms, previous_ms = (statistics.median(column) for column in zip(*rounds_ms, strict=True))
     ratio = statistics.median(newer_ms / older_ms for newer_ms, older_ms in rounds_ms)
-    return table(HEADER, [("CPU per write, ms", with_ms, without_ms, ratio)])
+    return table(HEADER, [("CPU per write, ms", this_ms, previous_ms, ratio)])
 
 
 def _extract(commit: str, directory: Path) -> Path:

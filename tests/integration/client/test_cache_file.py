@@ -51,42 +51,42 @@ class CacheTests(BlockingClientTestCase):
             assert stat.S_IMODE(self.file(node.url).path.stat().st_mode) == 0o600
 
     def test_a_new_process_reads_the_file_during_an_outage(self):
-        self.file().save(held(4, {"checkout": False}), "n1")
+        self.file().save(held(4, {"checkout": False}))
         assert not self.watch(NOBODY).enabled("checkout", default=True)
 
     def test_the_cursor_is_presented_only_while_the_file_is_current(self):
         file = self.file()
-        file.save(held(4, 1), "n1")
+        file.save(held(4, 1))
         assert file.load().held.cursor == {"@a": 4}
         make_older(file.path, CURRENT_FOR_S + 60)
         assert (file.load().held.cursor, file.load().held.is_outdated) == ({}, True)
-        file.save(held(4, 1), "n1")
+        file.save(held(4, 1))
         assert not file.load().held.is_outdated
 
     def test_a_lagging_worker_does_not_replace_a_newer_file(self):
-        self.file().save(held(5, "new", 2.0), "n1")
-        self.file().save(held(4, "old", 1.0), "n1")
+        self.file().save(held(5, "new", 2.0))
+        self.file().save(held(4, "old", 1.0))
         assert self.file().load().held.reading.value == "new"
-        self.file().save(held(1, "rebuilt", 3.0), "n1")
+        self.file().save(held(1, "rebuilt", 3.0))
         assert self.file().load().held.reading.value == "rebuilt"
 
     def test_a_damaged_file_is_ignored(self):
         file = self.file()
-        file.save(held(4, "killed"), "n1")
+        file.save(held(4, "killed"))
         whole = file.path.read_bytes()
         for damaged in (b"", whole[:-9], b"[]", whole.replace(b"killed", b"kilted")):
             file.path.write_bytes(damaged)
             assert file.load() is None
 
     def test_a_file_is_used_only_for_its_urls(self):
-        self.file("http://a:1").save(held(4, 1), "n1")
+        self.file("http://a:1").save(held(4, 1))
         assert self.file("http://b:1").load() is None
         assert self.file("http://a:1/").load() is not None
 
     def test_a_frozen_member_delays_the_first_read_only_briefly(self):
         self.patch(updater, "CACHED_WAIT_MAX_S", 0.05)
         frozen = self.member(FROZEN)
-        self.file(frozen.url).save(held(4, "cached"), "n1")
+        self.file(frozen.url).save(held(4, "cached"))
         watched = self.watch(frozen.url)
         assert (watched.value, watched.staleness_s) == ("cached", float("inf"))
         [warning] = self.take_log()
@@ -95,7 +95,7 @@ class CacheTests(BlockingClientTestCase):
 
     def test_the_file_is_used_until_a_node_has_a_written_value(self):
         empty = self.member(stream_of(0, {}))
-        self.file(empty.url).save(held(4, "cached"), "n1")
+        self.file(empty.url).save(held(4, "cached"))
         watched = self.watch(empty.url)
         assert watched.value == "cached"
         assert "only its initial value" in self.logged.get(timeout=PATIENCE_S)
@@ -104,7 +104,7 @@ class CacheTests(BlockingClientTestCase):
 
     def test_observers_get_a_cached_state_that_a_node_confirms(self):
         member = self.member(stream_of(4, "same"))
-        self.file(member.url).save(held(4, "same"), "n1")
+        self.file(member.url).save(held(4, "same"))
         seen = []
         self.watch(member.url).observe(lambda reading: seen.append(reading.value))
         wait_until(lambda: seen == ["same"])
@@ -123,25 +123,25 @@ class CacheTests(BlockingClientTestCase):
         assert self.file(member.url).load().held.reading.value == "last"
 
     def test_a_file_that_no_process_keeps_current_is_replaced(self):
-        self.file().save(held(5, "abandoned", 2.0), "n1")
+        self.file().save(held(5, "abandoned", 2.0))
         make_older(self.file().path, CURRENT_FOR_S)
-        self.file().save(held(4, "current", 1.0), "n1")
+        self.file().save(held(4, "current", 1.0))
         assert self.file().load().held.reading.value == "current"
 
     def test_an_unusable_directory_is_logged_once_for_reading_and_once_for_writing(self):
         self.directory.write_text("not a directory")
         file = self.file()
         assert file.load() is None
-        file.save(held(4, 1), "n1")
-        file.save(held(5, 2), "n1")
+        file.save(held(4, 1))
+        file.save(held(5, 2))
         assert [message.partition(" the cache file ")[0] for message in self.take_log()] == ["ignoring", "cannot write"]
 
     def test_a_file_that_cannot_be_trusted_is_ignored_with_the_reason(self):
         file = self.file()
         other = self.file("http://a:1")
-        other.save(held(4, 1), "n1")
+        other.save(held(4, 1))
         with mock.patch("onevalue.client.cache_file.FORMAT", 2):
-            file.save(held(4, 1), "n1")
+            file.save(held(4, 1))
         self.check_ignored(file, "another release")
         other.path.replace(file.path)
         self.check_ignored(file, "other URLs (http://a:1)")
@@ -164,5 +164,5 @@ class CacheTests(BlockingClientTestCase):
         abandoned.touch()
         in_use.touch()
         make_older(abandoned, ABANDONED_AFTER_S + 60)
-        file.save(held(4, 1), "n1")
+        file.save(held(4, 1))
         assert set(self.directory.iterdir()) == {file.path, in_use}

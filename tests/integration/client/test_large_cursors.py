@@ -115,7 +115,7 @@ class FallbackTests(BlockingClientTestCase):
         old_node = self.member(raw_response(405, {}), stream_of(5, "sent"))
         directory = self.enterContext(tempfile.TemporaryDirectory())
         cursor = {"@" + "a" * CURSOR_HEADER_SIZE_MAX: 4}
-        CacheFile(directory, [old_node.url]).save(Held(reading_of(state_json(4, "cached")), cursor), "n1")
+        CacheFile(directory, [old_node.url]).save(Held(reading_of(state_json(4, "cached")), cursor))
         watched = self.watch(old_node.url, cache_dir=directory)
         self.patch(updater, "CACHED_WAIT_MAX_S", 60.0)
         assert watched.value == "sent"

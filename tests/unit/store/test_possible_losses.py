@@ -21,7 +21,7 @@ from onevalue.store.crdt.local_writes import Intent, after_expiry, apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.state import State, context_of, with_context
 from tests.support import writes
-from tests.support.releases import PREVIOUS, module_of
+from tests.support.releases import WITHOUT_CURSORS, module_of
 
 
 def write(base, host, keys, time=1.0):
@@ -60,8 +60,8 @@ class SwitchTests(SynchronousTestCase):
         assert [conflict.text for conflict in conflicts if conflict.path == ("checkout",)] == [b"false"]
 
     def test_a_member_of_the_previous_release_converges(self):
-        older_merge = module_of(PREVIOUS, "store.crdt.merging").merge
-        older_parse = module_of(PREVIOUS, "store.state").state_from_json
+        older_merge = module_of(WITHOUT_CURSORS, "store.crdt.merging").merge
+        older_parse = module_of(WITHOUT_CURSORS, "store.state").state_from_json
 
         def for_older(state):
             return older_parse(json.loads(state.json_for(RULES)))
