@@ -7,7 +7,6 @@ from onevalue.common.problems import Problem
 from onevalue.health.checks import coarse_duration
 from onevalue.health.node_status import SharedLosses
 from onevalue.programs.dismissals import dismiss_command
-from onevalue.programs.joint_endings import peer_of
 from onevalue.programs.streams import Ending, Stream
 from onevalue.programs.tally import Tally
 
@@ -48,7 +47,7 @@ class Missing(NamedTuple):
     def reason(self, now: float) -> str:
         """Such as "has not been seen since m1 went down, 40 s ago"."""
         stream = self.stream
-        event = _EVENTS[stream.ending or Ending.FAILED].format(member=stream.member, peer=peer_of(stream))
+        event = _EVENTS[stream.ending or Ending.FAILED].format(member=stream.member, peer=stream.address or stream.member)
         ago = coarse_duration(now - stream.ended_s) or "a few seconds"
         doubt = "" if self.is_certain else " (it may have returned)"
         return f"has not been seen since {event}, {ago} ago{doubt}"

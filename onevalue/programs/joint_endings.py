@@ -76,21 +76,16 @@ class _Survivors:
         return earlier > 0 and self._last_ended_s[earlier - 1] > stream.ended_s + 2 * SLOT_S
 
 
-def peer_of(stream: Stream) -> str:
-    """Return the host at the other end of a stream's connection."""
-    return stream.address or stream.member
-
-
 def _group(stream: Stream) -> tuple[str, str]:
     """Return what a stream has in common with those that can be its `_Survivors`."""
-    return stream.name, peer_of(stream)
+    return stream.name, stream.address
 
 
 def _key(stream: Stream) -> tuple[str, int]:
-    return peer_of(stream), int(stream.ended_s // SLOT_S)
+    return stream.address, int(stream.ended_s // SLOT_S)
 
 
 def _host(stream: Stream) -> str:
     if stream.is_known_by_address:
         return stream.host_at_member
-    return stream.host
+    return stream.traits.hostname  # "" for local programs, also at several members on one machine

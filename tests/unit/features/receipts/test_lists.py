@@ -7,7 +7,8 @@ from onevalue.health.applications import FROZEN
 from onevalue.health.missing_programs import ALARM_AFTER_S
 from onevalue.programs.dismissals import QUERY_NAME, Dismissal, encode_fields
 from onevalue.programs.registry import FROZEN_AFTER_S
-from onevalue.programs.streams import Ending
+from onevalue.programs.stream_table import StreamTable
+from onevalue.programs.streams import Ending, Stream, Traits
 from tests.support.program_cluster import ProgramCluster
 
 
@@ -51,6 +52,13 @@ class ProxyTests(ClusterTestCase):
     def test_an_address_at_two_members_counts_as_two_hosts(self):
         self.close(self.cluster.connect(0), self.cluster.connect(1))
         assert self.missing() == 2
+
+    def test_a_proxy_on_loopback_has_one_address_at_all_members_of_its_machine(self):
+        table = StreamTable()
+        ended = {"name": "api", "address": "", "began_s": 0, "ended_s": 9, "ending": Ending.CLOSED}
+        for name in ("1", "2"):
+            table.add(Stream(id=name, member=f"m{name}", traits=Traits(hostname=f"web-{name}"), **ended))
+        assert table.joint_endings.includes(table.get("1"))
 
     def test_hosts_with_their_own_addresses_have_exited(self):
         self.close(*(self.cluster.connect(0, address=f"10.2.0.{host}") for host in (1, 2)))
