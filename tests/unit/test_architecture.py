@@ -56,7 +56,7 @@ PURE = (
     *(f"replication.{name}" for name in ("sync_messages", "signing", "digest_comparison", "patches", "cluster_name")),
     "replication.dissemination",
     "replication.unrelated",
-    *(f"health.{name}" for name in ("node_status", "hosts", "checks", "missing_programs")),
+    *(f"health.{name}" for name in ("node_status", "hosts", "checks", "missing_programs", "applications")),
     "programs",
     *(f"gossip.{name}" for name in ("settings", "wire", "swim", "serf")),
     *(f"client.{name}" for name in ("responses", "failover", "event_stream", "task_attempt", "receipts")),
