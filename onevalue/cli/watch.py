@@ -5,9 +5,11 @@ The generator `states` yields the states that the nodes send. With `--exec`, a b
 """
 
 import argparse
+import os
 import queue
 import secrets
 import signal
+import socket
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -34,6 +36,7 @@ from onevalue.cli.subcommand import Exit, Subcommand, UsageError, cell, json_tex
 from onevalue.cli.terminal import indented
 from onevalue.client.event_stream import AFTER_FILES, EVENTS, StateFollower
 from onevalue.client.nodes import Nodes
+from onevalue.client.replica import Replica
 from onevalue.client.responses import Reading
 from onevalue.client.subscription import Disconnected, Received, Subscription
 from onevalue.common.errors import UnreachableError
@@ -217,7 +220,8 @@ def states(
     """
     refusals = ignored = 0
     lost = was_connected = False
-    follower = StateFollower(program=name, process=secrets.token_hex(8), place=nodes.place)
+    replica = Replica(nodes.place, socket.gethostname(), os.getpid, can_be_canary=False)
+    follower = StateFollower(program=name, process=secrets.token_hex(8), place=nodes.place, replica=replica)
     for event in Subscription(nodes, follower, rng, path, sleep):
         match event:
             case Received():

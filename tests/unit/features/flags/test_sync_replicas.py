@@ -140,7 +140,16 @@ class ProxyProtocolTests(ReplicaTestCase):
         client = self.connect(b"")
         client.call()
         assert client.socket.disconnecting
-        assert not self.service.programs.open
+        assert self.service.events["malformed"] == 1
+
+    def test_a_header_with_a_malformed_field_is_refused(self):
+        for header in (b"PROXY TCP4 10.2.0.7 10.0.0.9 x y\r\n", b"PROXY TCP4 \xff 10.0.0.9 1 2\r\n"):
+            assert self.connect(header).socket.disconnected
+        assert self.service.events["malformed"] == 2
+
+    def test_a_binary_header_names_the_host(self):
+        self.connect(b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c" + bytes([10, 2, 0, 7, 10, 0, 0, 9, 0, 1, 0, 2])).call()
+        assert self.newest().host == "10.2.0.7"
 
     def test_an_unfinished_header_times_out(self):
         client = self.connect(b"PROXY TCP4 10.2")
