@@ -47,7 +47,8 @@ class Missing(NamedTuple):
     def reason(self, now: float) -> str:
         """Such as "has not been seen since m1 went down, 40 s ago"."""
         stream = self.stream
-        event = _EVENTS[stream.ending or Ending.FAILED].format(member=stream.member, peer=stream.address or stream.member)
+        peer = stream.address or stream.member
+        event = _EVENTS[stream.ending or Ending.FAILED].format(member=stream.member, peer=peer)
         ago = coarse_duration(now - stream.ended_s) or "a few seconds"
         doubt = "" if self.is_certain else " (it may have returned)"
         return f"has not been seen since {event}, {ago} ago{doubt}"
