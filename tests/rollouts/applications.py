@@ -116,6 +116,7 @@ class Application:
         environ["CRASH_STATUS"] = str(1 if self.supervisor is AT_ONCE else GUNICORN_BOOT_ERROR)
         if self.is_named:
             environ |= {"ONEVALUE_PROGRAM": self.name, "ONEVALUE_SELECT": "shop", "FLAGD_PROVIDER_ID": self.name}
+            environ["FLAGD_SOURCE_PROVIDER_ID"] = self.name  # for Java
         if self.life_s:
             environ["LIFE_S"] = str(self.life_s)
         return environ

@@ -77,6 +77,9 @@ class Combination(NamedTuple):
     def ending(self):
         if self.value is GOOD:
             return Promoted(first_stage=None if self.event.meanwhile else 1)
+        if self.supervisor is REPLACES and self.event in (DEPLOYMENT, SCALING):
+            # Any new pod may be the canary's replacement, so each failure of the loop can hit another replica.
+            return RolledBack(within_s=UNPROVEN_S + EVERY_S, harmed_max=4, readings_max=5)
         if self.value is LATE_CRASH or self.event.meanwhile:
             # The first loss may have another cause, so the rollout may try a second canary, or end as unproven.
             return RolledBack(within_s=UNPROVEN_S + EVERY_S, harmed_max=2)

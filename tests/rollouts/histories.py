@@ -227,7 +227,7 @@ OTHER_HISTORIES = (
         Application("script"),
         GOOD,
         Promoted(),
-        others=(replace(RELOAD, replicas=1),),
+        others=(RELOAD,),
         is_extended=True,
     ),
     Scenario(

@@ -12,7 +12,7 @@ from tests.conformance.network import ROUTER, create_router
 from tests.conformance.world import MEMBERS, ONEVALUE, SETUP_TIME_MAX_S, require
 from tests.conformance.writers import Writer
 from tests.drills.http_client import request
-from tests.rollouts.applications import CRON, FLAG, GOOD, Replica, tree
+from tests.rollouts.applications import CRON, FLAG, GOOD, RELEASE_0_5, Replica, tree
 from tests.rollouts.layouts import POD_ADDRESSES, PROXY_CONFIGURATIONS, Layout, NamedHost, set_nat
 
 OPERATOR = "10.0.0.10"
@@ -107,7 +107,8 @@ class World:
         self.members = {}
         for name, address in MEMBERS.items():
             host = self._attached_host(name, address)
-            self.members[name] = Member(name, host, directory / name, is_upgraded=name not in scenario.old_members)
+            older_release = RELEASE_0_5 if name in scenario.old_members else None
+            self.members[name] = Member(name, host, directory / name, older_release)
         self.writer = Writer("ads", self.members.values())
 
     def start(self):

@@ -25,7 +25,7 @@ def app(_environ, start_response):
 
 def fail():
     if EFFECT == "freeze":
-        os.kill(os.getpid(), signal.SIGSTOP)
+        signal.raise_signal(signal.SIGSTOP)  # after os.kill, this thread could run on and exit
     if EFFECT == "poison":
         SAVED_SETTINGS.touch()
     os._exit(int(os.environ["CRASH_STATUS"]))
