@@ -268,7 +268,6 @@ SINGLE_FAILURES = (
             *switch_off(BANNER, "n2"),
             do.Idle(3.5 * EXEC_HEARTBEAT_S),
         ),
-        older_release=WITHOUT_CURSORS,
     ),
     Scenario("failure", "a member loses power", failover(do.LosePower("n1"), idle_s=IDLE_S, deadlines_s=SILENT_PEER_S)),
 )
@@ -553,6 +552,7 @@ UPGRADES = (
             *switch_off(BANNER),
             do.Idle(3.5 * EXEC_HEARTBEAT_S),
         ),
+        older_release=WITHOUT_CURSORS,
     ),
     Scenario(
         "upgrade",

@@ -10,7 +10,7 @@ import pytest
 from tests.support.command_process import run
 from tests.support.harness import SEEN_WITHIN_S
 from tests.support.processes import Process
-from tests.support.releases import PREVIOUS, code_of
+from tests.support.releases import WITHOUT_CURSORS, code_of
 from tests.support.supervised import Supervised
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -67,8 +67,8 @@ async def test_a_plain_write_that_crashes_a_program_is_named_and_stays(sandbox):
 
 @pytest.mark.extended
 @ensure_deferred
-async def test_with_the_previous_release_a_check_is_required_and_decides(sandbox):
-    previous = {"PYTHONPATH": code_of(PREVIOUS)}
+async def test_with_release_0_4_a_check_is_required_and_decides(sandbox):
+    previous = {"PYTHONPATH": code_of(WITHOUT_CURSORS)}
     async with fleet_of(sandbox, 1) as fleet:
         [new] = fleet.nodes
         old = await sandbox.node("old", join=[new], environ=previous).start()

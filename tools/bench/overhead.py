@@ -19,8 +19,8 @@ from tools.bench.flag_delivery import FLAGD_PORT
 from tools.bench.processes import TIMEOUT_S, Server, cluster
 from tools.bench.sync_clients import read_for, sync_request, sync_streams
 from tools.bench.tables import table
-from tools.check_upgrade import PREVIOUS_RELEASE
 
+PREVIOUS_RELEASE = "ba329d04"
 ROOT = Path(__file__).parents[2]
 STREAMS = 10_000
 HEADER = ("10,000 streams on 1 of 3 members", "This release", "The previous release", "Ratio")
