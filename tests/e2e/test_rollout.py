@@ -209,3 +209,14 @@ async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten
         await network.heal(host, hosts[2])
     assert await rollout.ended(60) == 0, rollout.errors
     await eventually(partial(read, both, *nodes), 10, "all hosts have the kill switch and the release")
+
+
+@ensure_deferred
+async def test_a_repeated_check_ends_a_long_stage_early(sandbox: Sandbox) -> None:
+    fails_the_second_time = """sh -c 'echo "$ONEVALUE_CANARIES" >> checked; test $(wc -l < checked) -lt 2'"""
+    async with fleet(sandbox, await sandbox.cluster(1)) as found:
+        options = ("--every", "1h", "--check", fails_the_second_time, "--check-every", "1s")
+        command = found.begin(found.nodes[0], "rollout", ".release=v2", *options)
+        await eventually(partial(_has_printed, command, "sh failed with status 1"), 40, "the check ends the stage")
+        await found.reads("v1")
+        assert (sandbox.directory / "checked").read_text().split() == ["sh@n1"] * 2

@@ -2,6 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.features.rollouts.news import NewsQuery
 from onevalue.features.rollouts.node_judge import UNWATCHED_AFTER_S
 from onevalue.features.rollouts.wording import stage_text
 from onevalue.programs.streams import Application, Traits
@@ -192,3 +193,22 @@ class VerdictTests(FleetTestCase):
             assert "restarted 3 times" in self.command.watch(1)
             self.command.roll_back()
             self.roll_out()
+
+
+class NewsTests(FleetTestCase):
+    def test_only_members_with_recent_changes_respond_to_a_query_for_news(self):
+        programs = self.replicas(3)
+        command = self.roll_out()
+        self.cluster.run_for(5)
+        programs[1].exit()
+        queried_s = self.cluster.clock.now
+        command.poll(NewsQuery("r1", within_s=3))
+        assert command.judge.streams.unreported(command.hosts, queried_s) == command.hosts[::2]
+
+    def test_a_write_that_is_concurrent_with_a_stage_keeps_its_canaries(self):
+        programs = self.replicas(9)
+        command = self.roll_out()
+        self.cluster.parts(1).writer.write({**OLD, "ads": {"on": False}})
+        command.begin(0.5)
+        self.cluster.run_for(5)
+        assert [program.value for program in programs].count({**NEW, "ads": {"on": False}}) == 5
