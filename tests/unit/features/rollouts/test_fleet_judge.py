@@ -159,6 +159,15 @@ class VerdictTests(FleetTestCase):
         assert not self.command.watch(22)
         assert not self.command.missing_proof()
 
+    def test_an_application_that_starts_during_the_rollout_can_be_harmed(self):
+        command = self.roll_out(has_checks=True)
+        programs = self.replicas(3)
+        command.watch(20)
+        command.begin(1, 3)
+        for program in programs:
+            program.exit()
+        assert "has not returned" in command.watch(30)
+
     def test_a_lone_program_that_ends_later_is_a_job_only_with_a_check(self):
         for has_checks in (True, False):
             self.setUp()

@@ -303,6 +303,20 @@ class StageTests(ScopeTestCase):
         assert self.statuses_after(60, PROMOTE, UNDO) == [200, 403]
         assert self.node.store.current.value["shop"]["release"] == "v2"
 
+    def test_the_first_minute_has_at_most_a_quarter_of_the_replicas(self):
+        programs = self.node.context.programs
+        ids = []
+        for index in range(8):
+            traits = Traits(hostname=f"web-{index}", is_remote=True, can_be_canary=True)
+            ids += programs.connect(index, "api", "10.0.0.9", traits=traits).replica_ids
+            programs.confirm(index)
+        route, body = start(RELEASE)
+        for canaries, status in ((["*"], 403), (["@n2"], 403), (ids[:3], 403), (ids[:1], 200)):
+            assert self.status("ci", (route, body | {"canaries": canaries})) == status
+        few, many = (("PATCH /v1/rollout", {"id": "r1", "on": ["n1"], "canaries": more}) for more in (ids[:2], ids))
+        assert self.statuses_after(30, few, many) == [200, 403]
+        assert self.statuses_after(30, many) == [200]
+
     def test_a_restarted_rollout_waits_again(self):
         self.statuses_after(0, start(RELEASE))
         assert self.statuses_after(60, ROLL_BACK, start(RELEASE), PROMOTE) == [200, 200, 403]
