@@ -175,9 +175,9 @@ def _new_loop(runs: Sequence[Run], culprit: Callable[[Sequence[Run]], SeenWrite 
 def _loop_since(runs: Sequence[Run], written_s: float, now: float) -> Harm | None:
     judged = [_given_write(run, written_s) for run in runs]
     harm = verdict_on(judged, Terms(written_s, written_s), now).harm
-    if harm is None or harm.symptom is not Symptom.LOOP or harm.number < EXITS_MIN:
+    if harm is None or harm.symptom is not Symptom.LOOP or harm.loop_length < EXITS_MIN:
         return None
-    if _is_scheduled(_exits(runs, written_s), harm.number):
+    if _is_scheduled(_exits(runs, written_s), harm.loop_length):
         return None
     return harm
 

@@ -208,8 +208,9 @@ class FleetJudge:
         total = 0
         for verdict in self._judged().values():
             replicas = replicas_of(verdict.history.present)
-            total += len(replicas)
-            spared += len(replicas - replicas_of(verdict.history.canary_runs))
+            canaries = replicas_of(verdict.history.canary_runs)
+            total += len(replicas | canaries)
+            spared += len(replicas - canaries)
         return f". {spared} of {total} replicas never had it" if spared else ""
 
     def missing_proof(self, hosts: Collection[str], now: float, *, needs_witness: bool) -> Objection | None:

@@ -39,10 +39,10 @@ def canary_word(application: Application, replica: str) -> str:
 
 def harm_text(application: Application, harm: Harm) -> str:
     program = f"{application_text(application)} on {_word(harm.replica, 'a host')}"
+    if harm.replica_count > 1:
+        program += f" and {harm.replica_count - 1} more"
     if harm.symptom is Symptom.LOOP:
-        return f"{program} has restarted {harm.number} times with the new value"
-    if harm.number > 1:
-        program += f" and {harm.number - 1} more"
+        return f"{program} has restarted {harm.loop_length} times with the new value"
     if harm.symptom is Symptom.FREEZE:
         return f"{program} has stopped responding with the new value"
     return f"{program} has stopped with the new value, and has not returned"

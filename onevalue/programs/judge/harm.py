@@ -24,11 +24,12 @@ class Symptom(Enum):
 
 
 class Harm(NamedTuple):
-    """`replica` is one of the harmed. `number` counts the failures of a loop, and otherwise the harmed replicas."""
+    """`replica` is one of `replica_count` harmed ones. `loop_length` counts the successive failures of a loop."""
 
     symptom: Symptom
     replica: str
-    number: int
+    replica_count: int
+    loop_length: int = 0
 
 
 def crash_loop(history: History) -> Harm | None:
@@ -42,7 +43,7 @@ def crash_loop(history: History) -> Harm | None:
     if length < LOOP_LENGTH:
         return None
     [(replica, _)] = Counter(run.replica for run in failed).most_common(1)
-    return Harm(Symptom.LOOP, replica, length)
+    return Harm(Symptom.LOOP, replica, len(replicas_of(failed)), length)
 
 
 def freeze(history: History) -> Harm | None:
@@ -109,11 +110,11 @@ def _is_noticeable(count: int, added: Sequence[Run]) -> bool:
 
 
 def _longest_succession(runs: Iterable[Run]) -> int:
-    """Return the greatest number of these programs that ran one after another."""
+    """Return the greatest number of these programs that had the change one after another."""
     length = 0
     free_s = -inf
     for run in sorted(runs, key=attrgetter("ended_s")):
-        if run.began_s >= free_s:
+        if run.began_s >= free_s or run.changed_s > free_s:
             length += 1
             free_s = run.ended_s
     return length

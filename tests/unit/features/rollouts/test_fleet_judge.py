@@ -168,6 +168,17 @@ class VerdictTests(FleetTestCase):
             program.exit()
         assert "has not returned" in command.watch(30)
 
+    def test_replicas_that_are_chosen_and_die_in_turn_are_a_crash_loop(self):
+        canary = self.canary_of(3)
+        added = [self.start(f"new-{index}") for index in range(4)]
+        for _ in range(2):
+            canary.exit()
+            assert not self.command.watch(2)
+            [canary] = canaries(added)
+            added.remove(canary)
+        canary.exit()
+        assert "and 2 more has restarted 3 times" in self.command.watch(1)
+
     def test_a_lone_program_that_ends_later_is_a_job_only_with_a_check(self):
         for has_checks in (True, False):
             self.setUp()

@@ -118,7 +118,7 @@ ADMIN_ONLY = (
 
 class ScopeTestCase(SynchronousTestCase):
     def setUp(self):
-        self.node = node = SecuredNode(hosts=8, clock=TurnReactor())
+        self.node = node = SecuredNode(hosts=8, clock=TurnReactor(), data_dir=None)
         self.tokens = {name: node.create(name, **fields) for name, fields in GRANTS.items()}
         self.tokens |= {"admin": ADMIN, "reader": READER, "nobody": ""}
         node.call(ADMIN, "DELETE /v1/tokens/revoked")
