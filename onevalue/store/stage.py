@@ -102,7 +102,7 @@ class Stage:
         """How many single replicas the stage names; 0 once it includes everyone."""
         if self.canaries is None or EVERYONE in self.canaries:
             return 0
-        return sum(not canary.startswith(WITH_PROGRAMS) for canary in self.canaries)
+        return len(self.replica_ids)
 
     @property
     def extent(self) -> str:

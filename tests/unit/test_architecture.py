@@ -213,7 +213,10 @@ COMMANDS = (
     *(f"features.audit.{name}" for name in ("command", "cursor_file", "records")),
     "features.tokens.command",
     *(f"features.flags.{name}" for name in ("command", "command_change", "command_list")),
-    *(f"features.rollouts.{name}" for name in ("command", "hosts", "runner", "writes", "writes_by_id")),
+    *(
+        f"features.rollouts.{name}"
+        for name in ("command", "hosts", "runner", "writes", "preparation", "oversight", "checks")
+    ),
 )
 """What runs without a node."""
 

@@ -80,9 +80,8 @@ def require_no_rollout(state: State) -> None:
     keys = ", ".join(path_text(difference.path) for difference in state.pending[:NAMED_MAX])
     if len(state.pending) > NAMED_MAX:
         keys += f" and {len(state.pending) - NAMED_MAX} more keys"
-    hosts = "1 host" if len(stage.on) == 1 else f"{len(stage.on)} hosts"
     raise CommandError(
-        printable(f"a rollout is in progress: {author or 'someone'} has given {keys} to {hosts} so far")
+        printable(f"a rollout is in progress: {author or 'someone'} has given {keys} to {stage.extent} so far")
         + ". Only one runs at a time, so wait for it to end; `onevalue status` shows it"
     )
 

@@ -56,7 +56,7 @@ class RolloutRoutes:
         context = self._context
         if not body.strings("on") or not body.has("next"):
             raise ProblemError(400, "a stage needs host names in `on`, and the new value (an object) in `next`")
-        rollout_id = _valid_id(body.text("id")) if any(map(body.has, ("id", "old", "canaries"))) else ""
+        rollout_id = _valid_id(body.text("id")) if body.has("id") or body.has("old") else ""
         old: Value = body.optional("old", (dict,), None)
         start = Stamp(self._wall_clock(), 0, context.store.writer)
         stage = Stage(self._hosts(body), body.optional("next", (dict,), {}), rollout_id, start, _canaries_in(body))
@@ -193,12 +193,11 @@ def _seconds_in(body: Body, name: str) -> float:
 
 
 def _revisions_in(body: Body) -> dict[str, int]:
-    revisions: dict[str, int] = body.optional("since", (dict,), {})
-    if len(revisions) > FETCHED_MEMBERS_MAX or not all(
-        type(since) is int and since >= 0 for since in revisions.values()
-    ):
+    revisions: dict[str, float] = body.optional("since", (dict,), {})
+    are_whole = all(type(since) in {int, float} and since == abs(int(since)) for since in revisions.values())
+    if len(revisions) > FETCHED_MEMBERS_MAX or not are_whole:
         raise ProblemError(400, f"since must map the names of at most {FETCHED_MEMBERS_MAX} members to revisions")
-    return revisions
+    return {name: int(since) for name, since in revisions.items()}
 
 
 def _replies(payloads: Iterable[tuple[str, bytes]]) -> list[dict[str, str]]:

@@ -38,7 +38,7 @@ async def begin_stage(
         TooLargeError: the new value is too large, alone or together with the current value.
     """
     writer.drafts.of(dict(stage.next))
-    _require_few_canaries(stage)
+    _check_canaries(stage)
     options = options.permitted
 
     def make(base: State) -> State:
@@ -72,7 +72,7 @@ async def add_hosts(
         stage = _running(base, rollout_id)
         if canaries is not None:
             stage = replace(stage, canaries=canaries.union(stage.canaries or ()))
-            _require_few_canaries(stage)
+            _check_canaries(stage)
         return State(Generation(0), staged(base.value, replace(stage, on=tuple(sorted({*stage.on, *hosts})))))
 
     return await writer.derive(make, replace(options, force=True), SETS_STAGE)
@@ -97,7 +97,9 @@ async def end_rollout(writer: Writer, key: str | None = None, options: WriteOpti
     return await writer.derive(make, replace(options, force=True), SETS_STAGE)
 
 
-def _require_few_canaries(stage: Stage) -> None:
+def _check_canaries(stage: Stage) -> None:
+    if stage.canaries is not None and not stage.id:
+        raise UnfitRolloutError("a rollout without an id cannot have canaries; give it one")
     if len(stage.replica_ids) > CANARIES_MAX:
         raise UnfitRolloutError(f"a rollout may name at most {CANARIES_MAX} replicas")
 
