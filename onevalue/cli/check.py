@@ -9,10 +9,10 @@ from onevalue.cli.subcommand import CommandError, Exit, Subcommand, path_in, pri
 from onevalue.cli.value_arguments import FILE_MARK, typed_value
 from onevalue.cli.write_warnings import Warnings
 from onevalue.common.errors import ConfigError, SchemaError
-from onevalue.document.flag_export import export
-from onevalue.document.flag_upgrade import changed_since_0_4
 from onevalue.document.formats.conversion import TOML_EXTENSIONS, YAML_EXTENSIONS
 from onevalue.document.values import VALUE_SIZE_DEFAULT, Value
+from onevalue.flags.export import export
+from onevalue.flags.upgrade import changed_since_0_4
 from onevalue.store.schema import Schema
 from onevalue.store.schema_files import SCHEMA_SIZE_MAX
 

@@ -39,7 +39,7 @@ def warn_about_flags(
 def _mistakes(value: Value, before: Value) -> Sequence[str]:
     if not isinstance(value, dict):
         return ()
-    from onevalue.document.flag_documents import flag_warnings  # noqa: PLC0415  # slow, and not needed for scalars
+    from onevalue.flags.checks import flag_warnings  # noqa: PLC0415  # slow, and not needed for scalars
 
     return flag_warnings(value, before=before)
 
@@ -49,7 +49,7 @@ def replaced_flags(before: Value, after: Value) -> Iterator[str]:
     plain = {path: new for path, old, new in found if path and isinstance(old, dict) and new is not ABSENT}
     if not plain:
         return
-    from onevalue.document.flag_export import Kind, export  # noqa: PLC0415  # as above
+    from onevalue.flags.export import Kind, export  # noqa: PLC0415  # as above
 
     flags = export(before)
     for path, new in plain.items():
@@ -73,8 +73,8 @@ def warn_about_missed_flags(
     flags = before.get("flags")
     if not isinstance(flags, dict):
         return set()
-    from onevalue.document.flag_export import Kind, export  # noqa: PLC0415  # as above
-    from onevalue.document.flag_switch import switch  # noqa: PLC0415  # as above
+    from onevalue.flags.controls import switch  # noqa: PLC0415  # as above
+    from onevalue.flags.export import Kind, export  # noqa: PLC0415  # as above
 
     missed = set()
     for path, new in keys.items():

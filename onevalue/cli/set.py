@@ -182,7 +182,7 @@ def _warn_in_advance(
     write: Write, keys: dict[Path, Value], before: Reading, nodes: Nodes, err: TextIO, *, yes: bool
 ) -> None:
     """Print the warnings that would otherwise follow the write. As in `apply`, `yes` accepts removals and new types."""
-    from onevalue.document.flag_documents import flag_warnings  # noqa: PLC0415  # slow, and most writes need none of it
+    from onevalue.flags.checks import flag_warnings  # noqa: PLC0415  # slow, and most writes need none of it
 
     old = before.value
     if not yes:

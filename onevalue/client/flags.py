@@ -7,10 +7,10 @@ from collections.abc import Set as AbstractSet
 from enum import Enum
 from typing import Any
 
-from onevalue.document.flag_audience import FlagAudience
-from onevalue.document.flag_export import GROUP, Export, ExportedFlag, export
-from onevalue.document.near_misses import near_misses
 from onevalue.document.values import Value
+from onevalue.flags.audiences.flag_audience import FlagAudience
+from onevalue.flags.export import GROUP, Export, ExportedFlag, export
+from onevalue.flags.near_misses import near_misses
 
 NAMES_MAX = 10_000  # maximum number of flag names that are cached, and for which a warning is logged
 _LOG = logging.getLogger("onevalue")

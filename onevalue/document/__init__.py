@@ -1,1 +1,1 @@
-"""The JSON document: parsing, paths, diffs, schemas and feature flags. No I/O; used by both nodes and clients."""
+"""The JSON document: parsing, paths, diffs and schemas. No I/O; used by both nodes and clients."""

@@ -5,8 +5,8 @@ import shlex
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple
 
-from onevalue.document.flag_export import FLAG_SET_PREFIX
 from onevalue.document.values import canonical
+from onevalue.flags.export import FLAG_SET_PREFIX
 from onevalue.programs.streams import Application
 
 QUERY_NAME: Final = "onevalue-dismiss"

@@ -8,9 +8,9 @@ from typing import Final, NamedTuple
 
 from onevalue.common.caching import cached_property
 from onevalue.document.diffs import changed_paths
-from onevalue.document.flag_export import FLAG_SET_PREFIX, Export, export, name_of
 from onevalue.document.paths import text_at
 from onevalue.document.values import Value, canonical, tag_of
+from onevalue.flags.export import FLAG_SET_PREFIX, Export, export, name_of
 from onevalue.programs.streams import Stream
 from onevalue.store.stage import Stage
 

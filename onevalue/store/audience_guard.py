@@ -7,14 +7,14 @@ problem is not protected, so that it can be corrected step by step.
 from collections.abc import Iterator
 from typing import Any
 
-from onevalue.document.audience_spellings import DISABLED_FOR, ENABLED_FOR
-from onevalue.document.audiences import Audience
-from onevalue.document.flag_audience import FlagAudience, segment_path, segments_named_by
-from onevalue.document.flag_export import AUDIENCE, GROUP, kind_of
-from onevalue.document.flag_rules import shown
-from onevalue.document.near_misses import has_only_flag_fields, is_almost_flag, not_a_flag
 from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value, is_same
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.flag_audience import FlagAudience, segment_path, segments_named_by
+from onevalue.flags.audiences.spellings import DISABLED_FOR, ENABLED_FOR
+from onevalue.flags.export import AUDIENCE, GROUP, kind_of
+from onevalue.flags.flagd.rules import shown
+from onevalue.flags.near_misses import has_only_flag_fields, is_almost_flag, not_a_flag
 from onevalue.store.flag_guards import changed_keys, served_values
 from onevalue.store.state import State
 

@@ -8,11 +8,11 @@ from typing import Any
 
 from onevalue.common.escaping import first_few
 from onevalue.document.diffs import differing_names
-from onevalue.document.flag_definitions import faults_of, missing_variant
-from onevalue.document.flag_export import AUDIENCE, FLAGD, GROUP, entries_of_flags, kind_of, rules_of
-from onevalue.document.flag_rules import Rules, shown
 from onevalue.document.paths import ABSENT, Path, find, path_text
 from onevalue.document.values import Value, is_same
+from onevalue.flags.export import AUDIENCE, FLAGD, GROUP, entries_of_flags, kind_of, rules_of
+from onevalue.flags.flagd.definitions import faults_of, missing_variant
+from onevalue.flags.flagd.rules import Rules, shown
 from onevalue.store.crdt.overrides import Layers
 from onevalue.store.state import State
 

@@ -3,20 +3,20 @@
 from typing import Any
 
 from onevalue.common.errors import TooLargeError
-from onevalue.document.flag_definitions import faults_of
-from onevalue.document.flag_export import FLAGD, kind_of, rules_of
-from onevalue.document.flag_limits import constant_when_off, exceeded_limit, unwrapped_rules
-from onevalue.document.flag_room import largest_to_store
-from onevalue.document.flag_rules import Rules, shown
 from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import VALUE_SIZE_MAX, canonical, is_same
+from onevalue.flags.export import FLAGD, kind_of, rules_of
+from onevalue.flags.flagd.definitions import faults_of
+from onevalue.flags.flagd.limits import constant_when_off, exceeded_limit, unwrapped_rules
+from onevalue.flags.flagd.rules import Rules, shown
+from onevalue.flags.room import largest_to_store
 from onevalue.store.crdt.overrides import Layers
 from onevalue.store.flag_guards import changed_keys, served_values
 from onevalue.store.state import State, context_of
 
 
 def flag_over_limit(base: State, state: State) -> str | None:
-    """Return a refusal if a write adds a flag beyond the limits (flag_limits.py), changes its rules or turns it on.
+    """Return a refusal if a write adds a flag beyond the limits (limits.py), changes its rules or turns it on.
 
     That includes a flag that is turned off, since a member of release 0.4 would pass its rules on to programs.
     """

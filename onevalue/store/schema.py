@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 from onevalue.common.escaping import ellipsized
 from onevalue.document.paths import Path, path_text
-from onevalue.document.switches import switched_off
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, tag_of
+from onevalue.flags.switches import switched_off
 from onevalue.store.schema_files import BASE_URI, ReferencedFiles, parse_schema
 from onevalue.store.stage import plain, stage_of
 

@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from onevalue.document.flag_export import export
 from onevalue.document.paths import patched
+from onevalue.flags.export import export
 from tests.support.harness import SEEN_WITHIN_S
 from tests.support.npm import node_modules
 from tests.support.processes import Process

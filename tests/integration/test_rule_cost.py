@@ -16,10 +16,10 @@ from openfeature.contrib.tools.flagd.core.targeting import targeting
 from openfeature.evaluation_context import EvaluationContext
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.document.flag_export import export
-from onevalue.document.flag_rules import OPERATORS
-from onevalue.document.rule_cost import LOOPS, STEPS_MAX
 from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical
+from onevalue.flags.export import export
+from onevalue.flags.flagd.rule_cost import LOOPS, STEPS_MAX
+from onevalue.flags.flagd.rules import OPERATORS
 from tests.support.flags import ACCUMULATOR, DOUBLING, slow_rule
 from tests.support.npm import node_modules
 from tests.support.skips import takes_long

@@ -8,7 +8,7 @@ import random
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from onevalue.document.audiences import Audience
+from onevalue.flags.audiences.audience import Audience
 
 TEAM = "shop"
 LITERALS = {"7": 7, "0": 0, "1": 1, "2.5": 2.5, "12345678901": 12345678901, "true": True, "false": False}

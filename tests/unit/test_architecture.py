@@ -32,6 +32,7 @@ LAYERS = (
     ("health",),
     ("replication", "programs"),
     ("store", "gossip"),
+    ("flags",),
     ("document",),
     ("common",),
 )
@@ -48,6 +49,7 @@ PURE = (
     *(f"common.{name}" for name in ("metrics", "members", "key_text", "text_files", "escaping")),
     "common.option_text",
     "document",
+    "flags",
     "store.crdt",
     *(f"store.{name}" for name in ("state", "drafts", "store", "stage", "validation")),
     *(f"store.{name}" for name in ("countdown", "transition", "schema", "schema_files", "splicing", "write_options")),
@@ -96,7 +98,7 @@ STANDARD = (
 LIBRARIES = {
     "gossip.wire": ("cryptography", "msgpack"),
     "gossip.serf": ("re2",),
-    "document.audiences": ("mmh3",),  # optional
+    "flags.audiences.audience": ("mmh3",),  # optional
     "features.flags.sync_protocol": ("h2",),
     "document.formats": ("decimal", "ruamel", "tomllib"),
     "store.schema_files": ("urllib",),  # only to parse URIs

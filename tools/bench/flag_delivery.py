@@ -14,7 +14,7 @@ from contextlib import ExitStack, contextmanager
 from importlib.metadata import packages_distributions
 from pathlib import Path
 
-from onevalue.document.flag_export import export
+from onevalue.flags.export import export
 from tools.bench.documents import SMALL
 from tools.bench.latency import NODES, WRITE_INTERVAL_S, fan_out_ms, streams, watchers
 from tools.bench.processes import TIMEOUT_S, cluster

@@ -13,7 +13,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from onevalue.document.flag_export import export
+from onevalue.flags.export import export
 from tools.bench.documents import SMALL
 from tools.bench.flag_delivery import FLAGD_PORT, PYTHON, arrivals_s, program
 from tools.bench.processes import Server, cluster, running, until

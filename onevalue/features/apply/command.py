@@ -29,7 +29,6 @@ from onevalue.common.errors import (
     RemoteProtocolError,
     UnconfirmedError,
 )
-from onevalue.document.flag_documents import flag_warnings
 from onevalue.document.paths import ABSENT, Path, patched, path_text
 from onevalue.document.values import Value, is_same
 from onevalue.features.apply.arguments import FILE_HELP, add_at_option, read_file, require_subtree
@@ -38,6 +37,7 @@ from onevalue.features.apply.plan import Action, Policy, Step, merge_patch_of, p
 from onevalue.features.apply.report import Report
 from onevalue.features.rollouts.preparation import add_stage_options, prepare, require_no_rollout
 from onevalue.features.rollouts.runner import BACK
+from onevalue.flags.checks import flag_warnings
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within, value_at
 

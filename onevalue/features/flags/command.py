@@ -14,13 +14,13 @@ from onevalue.cli.terminal import write_json
 from onevalue.cli.ttl import override_lines
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.document import flag_switch
-from onevalue.document.flag_export import ExportedFlag, Kind, export, kind_of
-from onevalue.document.near_misses import entry_mistake, near_misses
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value, is_same
 from onevalue.features.flags.command_change import change, overrides_of
 from onevalue.features.flags.command_list import print_flags
+from onevalue.flags import controls
+from onevalue.flags.export import ExportedFlag, Kind, export, kind_of
+from onevalue.flags.near_misses import entry_mistake, near_misses
 
 _POSITIONS = {"on": True, "true": True, "off": False, "false": False}
 
@@ -40,7 +40,7 @@ List feature flags, or show, evaluate or change one. Only `on` turns a flag on a
   onevalue flag .shop.nav --user 7 --with plan=pro    true or false for this user, and why"""
     add_path(parser, "a flag, such as .shop.nav, or a group to list")
     parser.add_argument("to", nargs="?", type=_typed(_setting), metavar="on|off|PERCENT", help="the new setting")
-    entries: dict[str, Any] = {"action": "append", "default": [], "type": _typed(flag_switch.entry)}
+    entries: dict[str, Any] = {"action": "append", "default": [], "type": _typed(controls.entry)}
     parser.add_argument("--add", metavar="LIST=NAME", help="add one name to the audience; repeatable", **entries)
     parser.add_argument("--exclude", metavar="LIST=NAME", help="keep one name out of it; repeatable", **entries)
     parser.add_argument("--remove", metavar="LIST=NAME", help="undo an --add or an --exclude; repeatable", **entries)
@@ -70,7 +70,7 @@ def _typed(parse: Callable[[str], object]) -> Callable[[str], object]:
 def _setting(text: str) -> Value:
     if text.lower() in _POSITIONS:
         return _POSITIONS[text.lower()]
-    return flag_switch.percentage(text)
+    return controls.percentage(text)
 
 
 def flag(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
@@ -114,18 +114,18 @@ def _read(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO, *
     if _is_group(item, path) and not evaluates:
         print_flags(flags, path, nodes, out, err, as_json=options.json)
         return
-    found = flag_switch.flag_at(flags, path)
-    notes = flag_switch.problems_of(flags, found)
+    found = controls.flag_at(flags, path)
+    notes = controls.problems_of(flags, found)
     if evaluates:
-        value, reason = _evaluate(found, options.user, flag_switch.attributes(options.context))
+        value, reason = _evaluate(found, options.user, controls.attributes(options.context))
         fields = {"value": value, "reason": reason}
         lines = [f"{json_text(value)}: {reason}"]
         notes += _portability_notes(found, options.user)
     else:
-        lines = [flag_switch.describe(found)]
-        fields = {"on": flag_switch.is_on(found), "description": lines[0], "value": found.source}
+        lines = [controls.describe(found)]
+        fields = {"on": controls.is_on(found), "description": lines[0], "value": found.source}
         if out.isatty():
-            labels = zip(("description", "owner"), flag_switch.labels_of(found), strict=True)
+            labels = zip(("description", "owner"), controls.labels_of(found), strict=True)
             lines += [f"{label}: {text}" for label, text in labels if text]
             notes += override_lines(overrides_of(nodes, path), time.time())
     if not is_same(find(whole.value, path), find(whole.state.newest, path)):
@@ -145,7 +145,7 @@ def _is_group(item: Value, path: Path) -> bool:
 
 def _evaluate(found: ExportedFlag, user: str | None, attributes: dict[str, Any]) -> tuple[Value, str]:
     if found.kind is Kind.AUDIENCE:
-        return flag_switch.explain(found, user, attributes)
+        return controls.explain(found, user, attributes)
     if found.kind is Kind.PLAIN and found.source is not None:
         return found.source, "it is the same for everyone"
     from openfeature.evaluation_context import EvaluationContext  # noqa: PLC0415  # slow to import
@@ -157,7 +157,7 @@ def _evaluate(found: ExportedFlag, user: str | None, attributes: dict[str, Any])
 
 def _portability_notes(found: ExportedFlag, user: str | None) -> Iterator[str]:
     """Say when flagd's providers may give this user another result."""
-    if found.kind is Kind.FLAGD and flag_switch.is_on(found) and '"fractional":' in found.text:
+    if found.kind is Kind.FLAGD and controls.is_on(found) and '"fractional":' in found.text:
         yield "with `fractional`, languages other than Python may select other users. An audience avoids that"
     is_bucketed = found.enabled and found.audience is not None and found.audience.has_percentage
     if is_bucketed and user and not user.isascii():

@@ -20,15 +20,15 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of
 from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError
 from onevalue.common.members import Status, is_at_least, reported_version
-from onevalue.document import flag_switch
-from onevalue.document.audience_spellings import DISABLED_FOR, ENABLED_FOR
-from onevalue.document.audiences import is_audience_flag
-from onevalue.document.flag_export import ExportedFlag, Kind, export
-from onevalue.document.flag_switch import Entry
-from onevalue.document.flag_upgrade import NEW_FORMS_RELEASE, about_older_members, newly_misread
-from onevalue.document.near_misses import near_misses
 from onevalue.document.paths import ABSENT, Path, find, patch_at, patched, similar_path
 from onevalue.document.values import Value
+from onevalue.flags import controls
+from onevalue.flags.audiences.audience import is_audience_flag
+from onevalue.flags.audiences.spellings import DISABLED_FOR, ENABLED_FOR
+from onevalue.flags.controls import Entry
+from onevalue.flags.export import ExportedFlag, Kind, export
+from onevalue.flags.near_misses import near_misses
+from onevalue.flags.upgrade import NEW_FORMS_RELEASE, about_older_members, newly_misread
 
 AUDIENCES_RELEASE = (0, 4)
 
@@ -104,7 +104,7 @@ def _plan(options: argparse.Namespace, before: Reading) -> _Plan:
         similar = similar_path(before.value, path)
         hint = f"A similar key is {key_name(similar)}" if similar else "A percentage, such as 0%, creates it"
         raise CommandError(f"there is no flag {key_name(path)}, so nothing was written. {hint}")
-    look_up = flag_switch.flag_to_turn_off if options.to is False else flag_switch.flag_at
+    look_up = controls.flag_to_turn_off if options.to is False else controls.flag_at
     found = look_up(export(before.value), path)
     if found.kind is Kind.AUDIENCE:
         return _audience_plan(options, old)
@@ -124,7 +124,7 @@ def _creation(options: argparse.Namespace, old: Value) -> dict[str, Value]:
     if selects_users and (old is None or old is False):
         return {"enabled": old is None, ENABLED_FOR: {}}
     if isinstance(old, bool) and (selects_users or options.exclude or options.description or options.owner):
-        return flag_switch.as_object(on=old)
+        return controls.as_object(on=old)
     return {}
 
 
@@ -139,17 +139,17 @@ def _audience_plan(options: argparse.Namespace, flag: Value) -> _Plan:
             exclusions[entry] = False
         if fields != [DISABLED_FOR]:  # also if it is not listed, which makes a temporary removal permanent
             entries[entry] = False
-    patch = flag_switch.audience_patch(flag, _percent(options), entries, exclusions)
-    patch |= flag_switch.labels_patch(Kind.AUDIENCE, options.description, options.owner)
+    patch = controls.audience_patch(flag, _percent(options), entries, exclusions)
+    patch |= controls.labels_patch(Kind.AUDIENCE, options.description, options.owner)
     if isinstance(options.to, bool):
         patch["enabled"] = options.to
-    return _Plan(patch, conversion=flag_switch.conversion_patch(flag, entries, exclusions))
+    return _Plan(patch, conversion=controls.conversion_patch(flag, entries, exclusions))
 
 
 def _fields_with(flag: Value, entry: Entry) -> list[str]:
     """Return which of `enabled_for` and `disabled_for` list an entry."""
     kind, name = entry
-    return [part for part in (ENABLED_FOR, DISABLED_FOR) if name in flag_switch.listed_names(flag, part).get(kind, ())]
+    return [part for part in (ENABLED_FOR, DISABLED_FOR) if name in controls.listed_names(flag, part).get(kind, ())]
 
 
 def _not_listed(entry: Entry) -> str:
@@ -158,7 +158,7 @@ def _not_listed(entry: Entry) -> str:
 
 
 def _patch_without_audience(options: argparse.Namespace, flag: ExportedFlag, pending: Value) -> Value:
-    labels = flag_switch.labels_patch(flag.kind, options.description, options.owner)
+    labels = controls.labels_patch(flag.kind, options.description, options.owner)
     what = "a flag in flagd's format" if flag.kind is Kind.FLAGD else type_name(flag.source)
     if _percent(options) is not None or options.add or options.remove or options.exclude:
         raise CommandError(f"{key_name(flag.path)} is {what}, and has no audience. `onevalue edit` changes it")
@@ -166,7 +166,7 @@ def _patch_without_audience(options: argparse.Namespace, flag: ExportedFlag, pen
         raise CommandError(f"{key_name(flag.path)} is {what}, and has no description or owner")
     if options.to is None:
         return labels
-    patch = flag_switch.switch(flag, on=options.to, pending=pending)
+    patch = controls.switch(flag, on=options.to, pending=pending)
     return patch | labels if isinstance(patch, dict) else patch
 
 
@@ -209,7 +209,7 @@ def _confirm_creation(
     options: argparse.Namespace, before: Reading, write: Write, nodes: Nodes, out: TextIO, err: TextIO
 ) -> None:
     path = options.path
-    flag_switch.flag_at(export(write.makes), path)  # raises if programs would not get the flag
+    controls.flag_at(export(write.makes), path)  # raises if programs would not get the flag
     if overrides_of(nodes, path):
         raise CommandError(f"{key_name(path)} has an override, which this would make permanent. End it first")
     if options.yes or options.force:
@@ -267,14 +267,14 @@ def _report(options: argparse.Namespace, old: Value, new: Value, out: TextIO, er
     if found is None:
         return
     is_shown = out.isatty() and not options.json
-    state = flag_switch.describe(found)
+    state = controls.describe(found)
     if is_shown:
         out.write(f"{key_name(path)} is {printable(state)}\n")
     notes = [*key_warnings({path: True}, old, new_keys=not is_shown)]
     reported = near_misses(found.source, path)  # `send_and_report` has warned about the new ones
-    notes += [problem for problem in flag_switch.problems_of(flags, found) if problem not in reported]
+    notes += [problem for problem in controls.problems_of(flags, found) if problem not in reported]
     selects_users = options.to is not False and (options.to is not None or options.add or options.remove)
-    if selects_users and not flag_switch.is_on(found):
+    if selects_users and not controls.is_on(found):
         notes.append(f"the flag stays off until: onevalue flag {shlex.quote(key_name(path))} on")
     elif state.startswith("disabled") and not is_shown:
         notes.append(f"{key_name(path)} is {state}")

@@ -9,9 +9,9 @@ from onevalue.cli.terminal import ago, write_json
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
-from onevalue.document.flag_export import Export
-from onevalue.document.flag_list import FlagState, FlagSummary, list_flags
 from onevalue.document.paths import Path, path_text
+from onevalue.flags.export import Export
+from onevalue.flags.listing import FlagState, FlagSummary, list_flags
 
 PROBLEMS_SHOWN_MAX = 10
 TEXT_SHOWN_MAX = 48  # characters of an audience or a description on a terminal

@@ -15,12 +15,12 @@ from openfeature.contrib.tools.flagd.core.targeting import targeting
 from openfeature.evaluation_context import EvaluationContext
 from openfeature.exception import ErrorCode, GeneralError, OpenFeatureError, ParseError
 
-from onevalue.document.flag_definitions import labels
-from onevalue.document.flag_export import FLAGD, ExportedFlag
-from onevalue.document.flag_limits import evaluation_steps
-from onevalue.document.flag_rules import shown
-from onevalue.document.flag_switch import is_boolean, is_on
 from onevalue.document.values import Value
+from onevalue.flags.controls import is_boolean, is_on
+from onevalue.flags.export import FLAGD, ExportedFlag
+from onevalue.flags.flagd.definitions import labels
+from onevalue.flags.flagd.limits import evaluation_steps
+from onevalue.flags.flagd.rules import shown
 
 RULES_TIME_MAX_S = 0.05
 """Maximum CPU time for evaluating one flag's targeting rule. Its static bound assumes a context of ordinary size."""

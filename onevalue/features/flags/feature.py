@@ -8,9 +8,9 @@ from twisted.application.service import MultiService
 from twisted.logger import Logger
 
 from onevalue.common.scheduler import cancel
-from onevalue.document.flag_export import Export, export
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.health import FlagHealth
+from onevalue.flags.export import Export, export
 from onevalue.node.assembly import Parts, join_targets
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature

@@ -8,12 +8,12 @@ from twisted.logger import Logger
 from onevalue.common.logs import LimitedLog
 from onevalue.common.members import runs_at_least
 from onevalue.common.problems import NAMED_MAX, Problem
-from onevalue.document.flag_documents import flag_warnings
-from onevalue.document.flag_export import GROUP, Export, export, is_entry
-from onevalue.document.flag_rules import shown
-from onevalue.document.flag_upgrade import NEW_FORMS_RELEASE, about_older_members, misread_by_0_4, newly_misread
 from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value
+from onevalue.flags.checks import flag_warnings
+from onevalue.flags.export import GROUP, Export, export, is_entry
+from onevalue.flags.flagd.rules import shown
+from onevalue.flags.upgrade import NEW_FORMS_RELEASE, about_older_members, misread_by_0_4, newly_misread
 from onevalue.node.assembly import Parts
 from onevalue.store.crdt.registers import is_broken_flag
 from onevalue.store.flag_guards import hidden_by_flags

@@ -16,10 +16,10 @@ from openfeature.exception import FlagNotFoundError, InvalidContextError, OpenFe
 from twisted.internet.defer import Deferred
 
 from onevalue.common.tokens import Right
-from onevalue.document.audience_spellings import text_of
-from onevalue.document.flag_export import Export
 from onevalue.features.flags.evaluation import Flag, Response, error_response, evaluate_all
 from onevalue.features.flags.health import FlagHealth
+from onevalue.flags.audiences.spellings import text_of
+from onevalue.flags.export import Export
 from onevalue.store.store import Store
 from onevalue.web.context import Context
 from onevalue.web.event_stream import event

@@ -5,8 +5,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from onevalue.document.flag_export import Export, export
 from onevalue.features.flags.grpc_messages import encode_response
+from onevalue.flags.export import Export, export
 from onevalue.store.stage import Place
 from onevalue.store.state import State
 from onevalue.store.store import Store

@@ -18,12 +18,12 @@ from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.common.scheduler import FanOut, cancel
 from onevalue.common.services import ClientConnection, ClientsService, readable_address, share_of
 from onevalue.common.silent_hosts import shorten_keepalive, silence_s
-from onevalue.document.flag_rules import shown
 from onevalue.features.flags.freshness import Freshness
 from onevalue.features.flags.health import FlagHealth
 from onevalue.features.flags.sync_callers import Origin
 from onevalue.features.flags.sync_documents import RecentWrites, StagedDocuments
 from onevalue.features.flags.sync_protocol import METHODS, READ_TIME_MAX_S, Status, SyncConnection
+from onevalue.flags.flagd.rules import shown
 from onevalue.health.minority import MinorityGate
 from onevalue.node.config import NodeConfig
 from onevalue.node.http_endpoint import endpoint_of

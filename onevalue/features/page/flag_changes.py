@@ -5,14 +5,14 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.document import flag_switch
-from onevalue.document.audience_spellings import ENABLED_FOR
-from onevalue.document.flag_export import Export, Kind, export
-from onevalue.document.flag_switch import Entry
 from onevalue.document.paths import ABSENT, Path, patch_at, patched, path_text
 from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
 from onevalue.features.page.key_changes import setting
 from onevalue.features.page.segments import as_flag, audience_of, flags_by_segment, is_segment
+from onevalue.flags import controls
+from onevalue.flags.audiences.spellings import ENABLED_FOR
+from onevalue.flags.controls import Entry
+from onevalue.flags.export import Export, Kind, export
 from onevalue.store.crdt.registers import is_within, leaves, value_at
 from onevalue.store.state import State, context_of
 
@@ -78,7 +78,7 @@ def _require_no_override(state: State, converted: list[Path]) -> None:
 
 
 def _audience_flag(flags: Export, path: Path) -> Value:
-    flag = flag_switch.flag_at(flags, path)
+    flag = controls.flag_at(flags, path)
     if flag.audience is None and not isinstance(flag.source, bool):
         raise RemoteProtocolError(f"{path_text(path)} has no audience any more")
     source: Value = flag.source
@@ -86,7 +86,7 @@ def _audience_flag(flags: Export, path: Path) -> Value:
 
 
 def _audience_change(flag: Value, action: str, text: str) -> Plan:
-    percent = flag_switch.percentage(text) if action == "percent" else None
+    percent = controls.percentage(text) if action == "percent" else None
     entries: dict[Entry, bool] = {}
     exclusions: dict[Entry, bool] = {}
     if action in {"include", "exclude"}:
@@ -96,16 +96,16 @@ def _audience_change(flag: Value, action: str, text: str) -> Plan:
     if flag is False and action in {"percent", "include"}:  # turning it on must not reach more than was asked for
         base: Value = {"enabled": False, ENABLED_FOR: {}}
     elif isinstance(flag, bool):
-        base = flag_switch.as_object(on=flag)
+        base = controls.as_object(on=flag)
     else:
-        base = flag_switch.conversion_patch(flag, entries, exclusions)
-    return Plan(flag_switch.audience_patch(patched(flag, base), percent, entries, exclusions), base)
+        base = controls.conversion_patch(flag, entries, exclusions)
+    return Plan(controls.audience_patch(patched(flag, base), percent, entries, exclusions), base)
 
 
 def _entry_change(text: str, *, is_added: bool) -> dict[Entry, bool]:
-    entry = flag_switch.entry(text)
+    entry = controls.entry(text)
     if is_added:
-        flag_switch.require_literal(entry)
+        controls.require_literal(entry)
     return {entry: is_added}
 
 
@@ -118,13 +118,13 @@ def _segment_change(segment: Value, action: str, text: str) -> Plan:
 
 
 def _labelling(flags: Export, path: Path, form: Mapping[str, Any]) -> Plan:
-    flag = flag_switch.flag_at(flags, path)
+    flag = controls.flag_at(flags, path)
     base = None
     if isinstance(flag.source, bool):
-        base = flag_switch.as_object(on=flag.source)
+        base = controls.as_object(on=flag.source)
     elif flag.kind is Kind.PLAIN:
         raise RemoteProtocolError(f"{path_text(path)} is not a flag any more")
-    return Plan(flag_switch.labels_patch(flag.kind, form.get("description"), form.get("owner")), base)
+    return Plan(controls.labels_patch(flag.kind, form.get("description"), form.get("owner")), base)
 
 
 def _creation(state: State, path: Path, form: Mapping[str, Any], *, is_flag: bool) -> Plan:
@@ -137,14 +137,14 @@ def _creation(state: State, path: Path, form: Mapping[str, Any], *, is_flag: boo
         entries |= _entry_change(text, is_added=True)
     percent: Value = None if entries else 0
     if "percent" in form:
-        percent = flag_switch.percentage(form["percent"])
-    new = flag_switch.audience_patch({}, percent, entries)
+        percent = controls.percentage(form["percent"])
+    new = controls.audience_patch({}, percent, entries)
     document = state.value if isinstance(state.value, dict) else {}
     if not is_flag:
         return Plan({}, setting(document, path, new[ENABLED_FOR]))
-    labels = flag_switch.labels_patch(Kind.AUDIENCE, form.get("description") or None, form.get("owner") or None)
+    labels = controls.labels_patch(Kind.AUDIENCE, form.get("description") or None, form.get("owner") or None)
     base = setting(document, path, {"enabled": True, **new, **labels})
-    flag_switch.flag_at(export(patched(state.value, base)), path)  # raises if programs would not get the flag
+    controls.flag_at(export(patched(state.value, base)), path)  # raises if programs would not get the flag
     return Plan({}, base)
 
 
@@ -176,5 +176,5 @@ def _facts(document: Value, path: Path) -> dict[str, str]:
     flag = flags.at(path)
     if flag is None or flag.kind is Kind.GROUP:
         return {}
-    description, owner = flag_switch.labels_of(flag)
-    return {"Who gets it": flag_switch.describe(flag), "Description": description, "Owner": owner}
+    description, owner = controls.labels_of(flag)
+    return {"Who gets it": controls.describe(flag), "Description": description, "Owner": owner}

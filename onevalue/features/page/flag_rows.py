@@ -4,11 +4,12 @@ from collections.abc import Iterator
 from typing import Any
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.document.audience_spellings import DISABLED_FOR, ENABLED_FOR
-from onevalue.document.flag_audience import FlagAudience
-from onevalue.document.flag_export import Export, ExportedFlag
-from onevalue.document.flag_list import FlagState, state_of
-from onevalue.document.flag_switch import (
+from onevalue.document.paths import Path, path_text
+from onevalue.document.values import Value, canonical
+from onevalue.features.page.segments import as_flag, audience_of
+from onevalue.flags.audiences.flag_audience import FlagAudience
+from onevalue.flags.audiences.spellings import DISABLED_FOR, ENABLED_FOR
+from onevalue.flags.controls import (
     describe,
     flag_to_turn_off,
     is_boolean,
@@ -18,10 +19,9 @@ from onevalue.document.flag_switch import (
     problems_of,
     rules_of,
 )
-from onevalue.document.near_misses import of_audience
-from onevalue.document.paths import Path, path_text
-from onevalue.document.values import Value, canonical
-from onevalue.features.page.segments import as_flag, audience_of
+from onevalue.flags.export import Export, ExportedFlag
+from onevalue.flags.listing import FlagState, state_of
+from onevalue.flags.near_misses import of_audience
 
 WHO_LENGTH_MAX = 28  # characters that fit in the list's column
 Row = dict[str, object]

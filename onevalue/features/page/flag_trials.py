@@ -2,20 +2,20 @@
 
 from typing import Any
 
-from onevalue.document import flag_switch
-from onevalue.document.flag_export import ExportedFlag, export
 from onevalue.document.paths import Path
 from onevalue.document.values import Value, canonical
+from onevalue.flags import controls
+from onevalue.flags.export import ExportedFlag, export
 
 
 def evaluation(document: Value, path: Path, user: str, text: str) -> dict[str, object]:
     """Return a flag's value for a user, and the reason. `text` has one attribute per line, such as `plan=pro`."""
-    attributes = flag_switch.attributes(flag_switch.entry(line) for line in text.splitlines() if line.strip())
-    flag = flag_switch.flag_at(export(document), path)
+    attributes = controls.attributes(controls.entry(line) for line in text.splitlines() if line.strip())
+    flag = controls.flag_at(export(document), path)
     if flag.audience is None:
         value, reason = _by_rules(flag, user, attributes)
     else:
-        value, reason = flag_switch.explain(flag, user, attributes)
+        value, reason = controls.explain(flag, user, attributes)
         if not flag.enabled:
             outcome = "they get it" if flag.audience.matches(user, attributes) else "they do not get it either"
             reason = f"the flag is off. When it is on, {outcome} ({flag.audience.reason(user, attributes)})"

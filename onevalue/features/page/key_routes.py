@@ -9,9 +9,6 @@ from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, SchemaError
 from onevalue.document.diffs import Difference, differences, within_lists
-from onevalue.document.flag_documents import flag_warnings
-from onevalue.document.flag_export import Kind, export
-from onevalue.document.flag_switch import describe
 from onevalue.document.paths import ABSENT, Path, PathError, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
 from onevalue.features.page.annotations import Annotations
@@ -21,6 +18,9 @@ from onevalue.features.page.key_changes import rebased, rewriting_override, sett
 from onevalue.features.page.last_writes import LastWrites
 from onevalue.features.page.narration import narrate
 from onevalue.features.page.rows import serialize_groups
+from onevalue.flags.checks import flag_warnings
+from onevalue.flags.controls import describe
+from onevalue.flags.export import Kind, export
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.registers import leaves, value_at
 from onevalue.store.schema import Schema

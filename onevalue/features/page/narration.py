@@ -12,12 +12,12 @@ from typing import Any, NamedTuple
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.escaping import ellipsized, first_few
 from onevalue.common.limits import FOR_MAX_S
-from onevalue.document.audience_spellings import BUILT_IN_LISTS, DISABLED_FOR, ENABLED_FOR, names_of, percent_of
-from onevalue.document.flag_export import Kind, kind_of
-from onevalue.document.flag_switch import as_object, listed_names, rules_of
 from onevalue.document.paths import ABSENT, Path, PathError, find, patch_at, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, parse_value
 from onevalue.features.page.segments import has_segment_form, prefixes
+from onevalue.flags.audiences.spellings import BUILT_IN_LISTS, DISABLED_FOR, ENABLED_FOR, names_of, percent_of
+from onevalue.flags.controls import as_object, listed_names, rules_of
+from onevalue.flags.export import Kind, kind_of
 
 CHANGES_MAX = 2000  # in one request
 NAMES_SHOWN_MAX = 8

@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator
 
-from onevalue.document.audience_spellings import ENABLED_FOR
-from onevalue.document.audiences import Audience
-from onevalue.document.flag_audience import segment_path
-from onevalue.document.flag_export import Export, Kind, kind_of, name_of
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.flag_audience import segment_path
+from onevalue.flags.audiences.spellings import ENABLED_FOR
+from onevalue.flags.export import Export, Kind, kind_of, name_of
 
 
 def flags_by_segment(document: Value, flags: Export) -> dict[Path, list[Path]]:

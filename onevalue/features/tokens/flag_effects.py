@@ -5,11 +5,11 @@ The results depend only on the document and the grants, never on the options of 
 
 from collections.abc import Iterable, Iterator
 
-from onevalue.document.exported_flag import ascii_json
-from onevalue.document.flag_export import PATH_LENGTH_MAX, Export, export, is_entry, name_of
-from onevalue.document.flag_room import largest_to_export
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
+from onevalue.flags.export import PATH_LENGTH_MAX, Export, export, is_entry, name_of
+from onevalue.flags.exported_flag import ascii_json
+from onevalue.flags.room import largest_to_export
 from onevalue.store.flag_guards import keys_in
 
 

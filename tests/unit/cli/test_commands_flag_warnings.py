@@ -141,6 +141,6 @@ class FlagWarningTests(CommandTestCase):
         program = (
             "import sys, onevalue.cli.set; from io import StringIO\n"
             "from onevalue.cli.flag_warnings import warn_about_flags; warn_about_flags(43, 'written', StringIO())\n"
-            "sys.exit('onevalue.document.flag_documents' in sys.modules)"
+            "sys.exit('onevalue.flags.checks' in sys.modules)"
         )
         subprocess.run([sys.executable, "-c", program], check=True)

@@ -9,7 +9,7 @@ from dataclasses import replace
 from onevalue import FixedFlags
 from onevalue.common.members import HTTP_TAG, VERSION_TAG
 from onevalue.common.types import Generation
-from onevalue.document.flag_export import export
+from onevalue.flags.export import export
 from onevalue.store.state import EPOCH_SIZE, State
 from tests.support.command_in_memory import CommandTestCase, json_response
 from tests.support.fakes import make_member

@@ -13,10 +13,10 @@ from openfeature.evaluation_context import EvaluationContext
 from openfeature.exception import OpenFeatureError
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.document.flag_documents import flag_warnings
-from onevalue.document.flag_rules import OPERATORS
 from onevalue.document.values import Value
 from onevalue.features.flags.evaluation import REQUEST_TIME_MAX_S, RULES_TIME_MAX_S, evaluate_all
+from onevalue.flags.checks import flag_warnings
+from onevalue.flags.flagd.rules import OPERATORS
 from tests.support.flags import flags_of, slow_rule
 from tests.support.skips import takes_long
 

@@ -10,12 +10,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue import FixedFlags
 from onevalue.common.types import Generation
-from onevalue.document.flag_export import export
-from onevalue.document.flag_switch import switch
-from onevalue.document.parser_limits import KEY_SIZE_MAX, NESTING_MAX
 from onevalue.document.paths import patched
 from onevalue.document.values import VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, is_deeper
 from onevalue.features.flags.feature import FlagsFile
+from onevalue.flags.controls import switch
+from onevalue.flags.export import export
+from onevalue.flags.flagd.parser_limits import KEY_SIZE_MAX, NESTING_MAX
 from onevalue.store.crdt.causal import RULES
 from onevalue.store.state import State, state_from_json
 from onevalue.store.store import Source

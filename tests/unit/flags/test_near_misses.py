@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.document.flag_documents import flag_warnings
+from onevalue.flags.checks import flag_warnings
 from tests.support.audience_cases import generate
 from tests.support.golden import check_wording
 

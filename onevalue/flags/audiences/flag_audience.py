@@ -7,11 +7,11 @@ could mean anyone, so it excludes everyone. Exclusions are always exported as fu
 from collections.abc import Mapping
 
 from onevalue.common.caching import cached_property
-from onevalue.document.audience_spellings import DISABLED_FOR, ENABLED_FOR, segment_names, text_of
-from onevalue.document.audiences import Audience, Convert, unchanged
-from onevalue.document.flag_rules import PERCENT
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
+from onevalue.flags.audiences.audience import Audience, Convert, unchanged
+from onevalue.flags.audiences.spellings import DISABLED_FOR, ENABLED_FOR, segment_names, text_of
+from onevalue.flags.flagd.rules import PERCENT
 
 
 class FlagAudience:

@@ -9,9 +9,9 @@ import mmh3
 from json_logic import jsonLogic
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.document.audiences import Audience, murmur3
-from onevalue.document.flag_export import AUDIENCE, EXPORT_SIZE_MAX, FLAGD, GROUP, PLAIN, export
 from onevalue.document.values import VALUE_SIZE_MAX, canonical
+from onevalue.flags.audiences.audience import Audience, murmur3
+from onevalue.flags.export import AUDIENCE, EXPORT_SIZE_MAX, FLAGD, GROUP, PLAIN, export
 from tests.support.skips import takes_long
 
 ON = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
@@ -110,7 +110,7 @@ class SizeTests(SynchronousTestCase):
             document = dict.fromkeys(names, value)
             size, counts = len(export(document).flagd_json()), set()
             for limit in range(size - 200, size + 200):
-                with mock.patch("onevalue.document.flag_export.EXPORT_SIZE_MAX", limit):
+                with mock.patch("onevalue.flags.export.EXPORT_SIZE_MAX", limit):
                     found = export(document)
                     assert found.oversized == found.flags.keys() - served(found).keys()
                     counts.add(len(found.oversized))

@@ -6,10 +6,10 @@ These are guesses about what the author meant. They never change what programs g
 import re
 from collections.abc import Iterator, Mapping
 
-from onevalue.document.audience_spellings import BUILT_IN_LISTS, DISABLED_FOR, ENABLED_FOR, names_of, percent_of
-from onevalue.document.flag_rules import PERCENT, shown
 from onevalue.document.paths import Path
 from onevalue.document.values import Value, canonical
+from onevalue.flags.audiences.spellings import BUILT_IN_LISTS, DISABLED_FOR, ENABLED_FOR, names_of, percent_of
+from onevalue.flags.flagd.rules import PERCENT, shown
 
 # The names in these tables are folded: in lower case, and without separators.
 _FIELDS = {

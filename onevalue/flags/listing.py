@@ -3,10 +3,10 @@
 from enum import Enum
 from typing import NamedTuple
 
-from onevalue.document.flag_export import AUDIENCE, FLAGD, GROUP, Export, ExportedFlag
-from onevalue.document.flag_switch import describe, is_on, labels_of, problems_of, rules_of
-from onevalue.document.near_misses import is_almost_flag
 from onevalue.document.paths import Path
+from onevalue.flags.controls import describe, is_on, labels_of, problems_of, rules_of
+from onevalue.flags.export import AUDIENCE, FLAGD, GROUP, Export, ExportedFlag
+from onevalue.flags.near_misses import is_almost_flag
 
 
 class FlagState(Enum):

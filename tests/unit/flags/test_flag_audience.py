@@ -10,10 +10,10 @@ from openfeature.evaluation_context import EvaluationContext
 from twisted.trial.unittest import SynchronousTestCase
 
 import onevalue
-from onevalue.document.flag_export import export
-from onevalue.document.flag_switch import audience_patch, conversion_patch
 from onevalue.document.paths import patched
 from onevalue.features.flags.ofrep import user_of
+from onevalue.flags.controls import audience_patch, conversion_patch
+from onevalue.flags.export import export
 from tests.support.audience_cases import TEAM, generate
 from tests.support.flags import flags_of
 
@@ -131,7 +131,7 @@ class ExclusionTests(SynchronousTestCase):
         document = {"nav": nav, "segments": {"blocked": {"beta": True}}}
         outcomes = set()
         for size_max in range(300, 3000, 20):
-            with mock.patch.multiple("onevalue.document.flag_export", EXPORT_SIZE_MAX=size_max, EXTRA_SIZE_MAX=0):
+            with mock.patch.multiple("onevalue.flags.export", EXPORT_SIZE_MAX=size_max, EXTRA_SIZE_MAX=0):
                 exported = export(document)
                 definition = json.loads(exported.flagd_json())["flags"]["nav"]
                 outcomes.add(("nav" in exported.oversized, "nav" in exported.shortened))

@@ -4,9 +4,9 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.document.flag_documents import WARNINGS_MAX, flag_warnings
-from onevalue.document.flag_rules import SHOWN_LENGTH_MAX
 from onevalue.document.values import Value
+from onevalue.flags.checks import WARNINGS_MAX, flag_warnings
+from onevalue.flags.flagd.rules import SHOWN_LENGTH_MAX
 from tests.support.golden import check_wording
 
 ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}

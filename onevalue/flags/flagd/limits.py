@@ -8,11 +8,11 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from onevalue.document.flag_definitions import default_variant
-from onevalue.document.flag_rules import Rules
-from onevalue.document.parser_limits import FIELD_NESTING_MAX, TOO_DEEP, why_unreadable
-from onevalue.document.rule_cost import LOOPS, RESULT_SIZE_MAX, STEPS_MAX
 from onevalue.document.values import Value
+from onevalue.flags.flagd.definitions import default_variant
+from onevalue.flags.flagd.parser_limits import FIELD_NESTING_MAX, TOO_DEEP, why_unreadable
+from onevalue.flags.flagd.rule_cost import LOOPS, RESULT_SIZE_MAX, STEPS_MAX
+from onevalue.flags.flagd.rules import Rules
 
 RULE_NESTING_MAX = FIELD_NESTING_MAX - 2  # leaves room for the `{"if": [true, "off", RULES]}` that turns a flag off
 

@@ -9,8 +9,8 @@ Only the object form merges name by name, and lets one name expire.
 import re
 from typing import NamedTuple
 
-from onevalue.document.flag_rules import PERCENT, shown
 from onevalue.document.values import Value
+from onevalue.flags.flagd.rules import PERCENT, shown
 
 ENABLED_FOR = "enabled_for"
 DISABLED_FOR = "disabled_for"

@@ -11,8 +11,8 @@ from difflib import get_close_matches
 from typing import TypeGuard
 
 from onevalue.common.escaping import ellipsized
-from onevalue.document.rule_cost import CONTEXT, NO_CONTEXT, Estimator
 from onevalue.document.values import Value, canonical
+from onevalue.flags.flagd.rule_cost import CONTEXT, NO_CONTEXT, Estimator
 
 SHOWN_LENGTH_MAX = 40
 

@@ -10,16 +10,16 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from onevalue.common.caching import cached_property
-from onevalue.document.audiences import Audience
-from onevalue.document.exported_flag import AUDIENCE, FLAGD, GROUP, PLAIN, ExportedFlag, Kind, ascii_json, kind_of
-from onevalue.document.flag_audience import FlagAudience, segment_path, segments_named_by
-from onevalue.document.flag_definitions import faults_of, labels
-from onevalue.document.flag_limits import constant_when_off, exceeded_limit
-from onevalue.document.flag_rules import Rules
-from onevalue.document.flag_shares import Need, divide
-from onevalue.document.parser_limits import LONG_KEY, is_long_key
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value, is_same
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.flag_audience import FlagAudience, segment_path, segments_named_by
+from onevalue.flags.exported_flag import AUDIENCE, FLAGD, GROUP, PLAIN, ExportedFlag, Kind, ascii_json, kind_of
+from onevalue.flags.flagd.definitions import faults_of, labels
+from onevalue.flags.flagd.limits import constant_when_off, exceeded_limit
+from onevalue.flags.flagd.parser_limits import LONG_KEY, is_long_key
+from onevalue.flags.flagd.rules import Rules
+from onevalue.flags.shares import Need, divide
 
 # These are defined in exported_flag.py.
 __all__ = ["AUDIENCE", "FLAGD", "GROUP", "PLAIN", "ExportedFlag", "Kind", "kind_of"]

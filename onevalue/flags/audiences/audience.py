@@ -1,7 +1,7 @@
 """Audiences: the users for whom a flag is on, as in `{"percent": 10, "users": {"acme": true}, "plan": {"pro": true}}`.
 
 Any one entry suffices, and an invalid entry matches nobody. An attribute that is a list matches if any element does.
-audience_spellings.py reads the entries, and flag_audience.py combines a flag's two audiences.
+spellings.py reads the entries, and flag_audience.py combines a flag's two audiences.
 `Audience.matches` and the JsonLogic of `Audience.tests` select the same users.
 
 flagd's providers disagree about `fractional`: some hash the bucketing string, and others its CBOR encoding. The string
@@ -18,10 +18,10 @@ from typing import TypeGuard
 
 from onevalue.common.caching import cached_property
 from onevalue.common.escaping import first_few
-from onevalue.document.audience_rules import any_element_listed, as_text, numbers_among, text_listed
-from onevalue.document.audience_spellings import BUILT_IN_LISTS, ENABLED_FOR, names_of, percent_of, text_of
-from onevalue.document.flag_rules import PERCENT, shown
 from onevalue.document.values import Value
+from onevalue.flags.audiences.json_logic import any_element_listed, as_text, numbers_among, text_listed
+from onevalue.flags.audiences.spellings import BUILT_IN_LISTS, ENABLED_FOR, names_of, percent_of, text_of
+from onevalue.flags.flagd.rules import PERCENT, shown
 
 BUCKETS = 100_000
 USER_LENGTH = 64  # number of characters at the end of a user's name that select the bucket

@@ -1,19 +1,19 @@
-"""One flag of an export (flag_export.py): its kind, its definition in flagd's format, and the room that it needs."""
+"""One flag of an export (export.py): its kind, its definition in flagd's format, and the room that it needs."""
 
 import json
 from enum import Enum
 from typing import Any
 
 from onevalue.common.caching import cached_property
-from onevalue.document.audiences import Audience, is_audience_flag
-from onevalue.document.flag_audience import FlagAudience
-from onevalue.document.flag_definitions import definition_of, faults_of, is_whole_flag, missing_variant
-from onevalue.document.flag_limits import constant_when_off, loading_steps
-from onevalue.document.flag_rules import Rules
-from onevalue.document.parser_limits import FIELD_NESTING_MAX, why_unreadable
 from onevalue.document.paths import Path
-from onevalue.document.rule_cost import LOOP_STEPS
 from onevalue.document.values import Value
+from onevalue.flags.audiences.audience import Audience, is_audience_flag
+from onevalue.flags.audiences.flag_audience import FlagAudience
+from onevalue.flags.flagd.definitions import definition_of, faults_of, is_whole_flag, missing_variant
+from onevalue.flags.flagd.limits import constant_when_off, loading_steps
+from onevalue.flags.flagd.parser_limits import FIELD_NESTING_MAX, why_unreadable
+from onevalue.flags.flagd.rule_cost import LOOP_STEPS
+from onevalue.flags.flagd.rules import Rules
 
 _RULE_WRAPPER_SIZE_MAX = 150  # bytes that a definition adds to the tests of an audience
 ascii_json = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode  # providers read files in any encoding
@@ -48,7 +48,7 @@ class ExportedFlag:
     Attributes:
         name: the name that programs use. An entry of `flags` is served both with and without that prefix.
         value: what programs get for a PLAIN or GROUP flag. A group omits flags with an audience, and their segments.
-        exceeded_limit: which limit of flag_limits.py it exceeds. That is also its `fault`, unless it is turned off.
+        exceeded_limit: which limit of limits.py it exceeds. That is also its `fault`, unless it is turned off.
     """
 
     enabled = False

@@ -4,9 +4,9 @@ from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import TypeGuard
 
-from onevalue.document.flag_rules import Rules, shown
-from onevalue.document.parser_limits import is_long_key
 from onevalue.document.values import Value
+from onevalue.flags.flagd.parser_limits import is_long_key
+from onevalue.flags.flagd.rules import Rules, shown
 
 _STATES = ("ENABLED", "DISABLED")
 _KINDS = {bool: "a boolean", int: "a number", float: "a number", str: "a string", dict: "an object", list: "an object"}

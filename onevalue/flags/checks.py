@@ -7,14 +7,14 @@ from collections.abc import Iterator, Mapping
 from difflib import get_close_matches
 from itertools import chain, islice
 
-from onevalue.document.audiences import Audience, is_audience_flag
-from onevalue.document.flag_audience import segment_path
-from onevalue.document.flag_definitions import faults_of, is_flag, is_whole_flag
-from onevalue.document.flag_export import AUDIENCE, FLAGD, GROUP, Export, ExportedFlag, export, is_entry
-from onevalue.document.flag_rules import SHOWN_LENGTH_MAX, shown
-from onevalue.document.near_misses import near_misses, of_audience
 from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value
+from onevalue.flags.audiences.audience import Audience, is_audience_flag
+from onevalue.flags.audiences.flag_audience import segment_path
+from onevalue.flags.export import AUDIENCE, FLAGD, GROUP, Export, ExportedFlag, export, is_entry
+from onevalue.flags.flagd.definitions import faults_of, is_flag, is_whole_flag
+from onevalue.flags.flagd.rules import SHOWN_LENGTH_MAX, shown
+from onevalue.flags.near_misses import near_misses, of_audience
 
 WARNINGS_MAX = 10
 

@@ -13,13 +13,13 @@ from contextlib import suppress
 from typing import Any
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.document.audience_spellings import DISABLED_FOR, ENABLED_FOR, names_of, percent_of
-from onevalue.document.flag_export import Export, ExportedFlag, Kind
-from onevalue.document.flag_limits import unwrapped_rules
-from onevalue.document.flag_rules import PERCENT
-from onevalue.document.near_misses import COMPARISON, entry_mistake, near_misses
 from onevalue.document.paths import Path, find, patched, path_text
 from onevalue.document.values import Value, canonical, parse_json
+from onevalue.flags.audiences.spellings import DISABLED_FOR, ENABLED_FOR, names_of, percent_of
+from onevalue.flags.export import Export, ExportedFlag, Kind
+from onevalue.flags.flagd.limits import unwrapped_rules
+from onevalue.flags.flagd.rules import PERCENT
+from onevalue.flags.near_misses import COMPARISON, entry_mistake, near_misses
 
 Entry = tuple[str, str]
 """A list of an audience and a name in it, such as ("users", "acme"); or an attribute and its value."""

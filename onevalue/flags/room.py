@@ -7,12 +7,12 @@ a variant. Turning on a flag with an audience adds its rules to the export.
 from collections.abc import Callable
 from typing import Any
 
-from onevalue.document.flag_definitions import faults_of
-from onevalue.document.flag_export import AUDIENCE, FLAGD, GROUP, Kind, kind_of, rules_of
-from onevalue.document.flag_switch import switch_boolean
 from onevalue.document.paths import Path, patched
-from onevalue.document.switches import switched_off
 from onevalue.document.values import Value, canonical
+from onevalue.flags.controls import switch_boolean
+from onevalue.flags.export import AUDIENCE, FLAGD, GROUP, Kind, kind_of, rules_of
+from onevalue.flags.flagd.definitions import faults_of
+from onevalue.flags.switches import switched_off
 
 _WRAPPER_SIZE_MAX = 48  # bytes that turning a flag off adds, besides the names of variants
 _Convert = Callable[[Any, Path, Kind], Value]

@@ -7,14 +7,14 @@ from openfeature.evaluation_context import EvaluationContext
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue import FixedFlags
-from onevalue.document.flag_documents import flag_warnings
-from onevalue.document.flag_export import export
-from onevalue.document.flag_limits import RULE_NESTING_MAX, TOO_COSTLY
-from onevalue.document.flag_switch import switch
-from onevalue.document.flag_upgrade import changed_since_0_4
-from onevalue.document.parser_limits import KEY_SIZE_MAX, NESTING_MAX
 from onevalue.document.paths import patched
 from onevalue.document.values import is_deeper
+from onevalue.flags.checks import flag_warnings
+from onevalue.flags.controls import switch
+from onevalue.flags.export import export
+from onevalue.flags.flagd.limits import RULE_NESTING_MAX, TOO_COSTLY
+from onevalue.flags.flagd.parser_limits import KEY_SIZE_MAX, NESTING_MAX
+from onevalue.flags.upgrade import changed_since_0_4
 from tests.support.flags import ACCUMULATOR, DOUBLING, ENDLESS_COMPARISON, flags_of, slow_rule
 from tests.support.golden import check_wording
 

@@ -1,0 +1,1 @@
+"""Feature flags: what a document means to the programs that check it. No I/O; used by both nodes and clients."""
