@@ -5,7 +5,7 @@
 
 import marshal
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import compress, filterfalse, islice, repeat, zip_longest
+from itertools import compress, repeat, zip_longest
 from operator import is_not
 from typing import Any, NamedTuple, TypeVar
 
@@ -64,16 +64,30 @@ def differing_names(one: dict[str, Any], other: dict[str, Any]) -> Mapping[str, 
     if not (one and other):
         return one or other
     # A patch leaves most of a large document shared, and identity is the cheapest comparison.
-    names = dict.fromkeys(compress(one, map(is_not, one.values(), map(other.get, one, repeat(ABSENT)))))
-    extra = len(other) + sum(name not in other for name in names) - len(one)
-    if extra:  # names that only `other` has, which are usually its last ones
-        names |= dict.fromkeys([*islice(filterfalse(one.__contains__, reversed(other)), extra)][::-1])
+    counterparts = map(other.get, one, repeat(ABSENT))
+    is_replaced = map(is_not, one.values(), counterparts)
+    names = dict.fromkeys(compress(one, is_replaced))
+    removed_count = sum(name not in other for name in names)
+    added_count = len(other) - (len(one) - removed_count)
+    if added_count:
+        names |= dict.fromkeys(_added_names(one, other, added_count))
     unequal = {name: None for name in names if one.get(name, ABSENT) != other.get(name, ABSENT)}
     rest = [name for name in names if name not in unequal]
     # `!=` misses a change from 0 to false. One comparison of all other keys rules that out faster than one of each.
     if is_same([one[name] for name in rest], [other[name] for name in rest]):
         return unequal
     return names
+
+
+def _added_names(one: dict[str, Any], other: dict[str, Any], count: int) -> list[str]:
+    """Return the `count` names that only `other` has. They are usually its last ones, so search from its end."""
+    added = []
+    for name in reversed(other):
+        if name not in one:
+            added.append(name)
+            if len(added) == count:
+                break
+    return added[::-1]
 
 
 def changed_paths(old: Value, new: Value) -> list[Path]:

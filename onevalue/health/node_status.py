@@ -160,18 +160,18 @@ def decode_host_status(payload: bytes | str) -> HostStatus | None:
     if isinstance(held_s, bool) or not isinstance(held_s, int | float) or not 0 <= held_s < inf:
         held_s = None
     return HostStatus(
-        obj["tag"],
-        report_from_json(obj.get("applied")),
-        _short_string(obj.get("trouble")),
-        _short_string(obj.get("worry")),
-        held_s,
-        _short_string(obj.get("rollout")),
-        works if isinstance(works, bool) else None,
-        {name: _short_string(digest) for name, digest in digests.items()},
-        _tally(obj),
-        _table(obj.get("table")),
-        _losses(obj),
-        Unshared(tuple(_applications(obj.get("applications"))), tuple(_lacking(obj.get("lacking")))),
+        tag=obj["tag"],
+        report=report_from_json(obj.get("applied")),
+        problem=_short_string(obj.get("trouble")),
+        warning=_short_string(obj.get("worry")),
+        held_s=held_s,
+        rollout=_short_string(obj.get("rollout")),
+        works=works if isinstance(works, bool) else None,
+        digests={name: _short_string(digest) for name, digest in digests.items()},
+        programs=_tally(obj),
+        table=_table(obj.get("table")),
+        losses=_losses(obj),
+        unshared=Unshared(tuple(_applications(obj.get("applications"))), tuple(_lacking(obj.get("lacking")))),
     )
 
 

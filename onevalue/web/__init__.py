@@ -1,1 +1,1 @@
-"""The node's HTTP API. Start with `service`, which lists all routes and the checks that run before them."""
+"""The node's HTTP API. api.py lists the routes, and security.py has the checks that run before them."""

@@ -1,4 +1,4 @@
-"""The components of the node that the HTTP routes use. `tap.py` builds them."""
+"""The components of the node that the HTTP routes use. node/assembly.py builds them."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
