@@ -12,7 +12,7 @@ from onevalue.client.receipts import Receipts
 from onevalue.client.replica import Replica, place_of, quoted
 from onevalue.client.responses import HostIdentity, Reading, decode, reading_of
 from onevalue.client.sse import EventParser, ServerSentEvent
-from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.errors import InvalidResponseError
 from onevalue.document.diffs import clipped
 from onevalue.document.paths import path_text
 from onevalue.document.values import Value
@@ -167,7 +167,7 @@ class StateFollower:
             try:
                 self._handle(event, now_s)
             except _MALFORMED:
-                raise RemoteProtocolError(f"invalid response: a malformed {event.kind} event") from None
+                raise InvalidResponseError(f"invalid response: a malformed {event.kind} event") from None
             has_moved = self._take_place()
             if self.reading is not None and (has_moved or self.reading is not before):
                 readings.append(self.reading)
@@ -210,7 +210,7 @@ class StateFollower:
         stream = self._stream
         stream.reading = stream.reading or self.reading  # the node omits a state that the program already has
         if stream.reading is None:
-            raise RemoteProtocolError("invalid response: a cursor without a state")
+            raise InvalidResponseError("invalid response: a cursor without a state")
         stream.cursor = changed_cursor(stream.cursor, fields["changes"])
         if "hidden" in fields:
             stream.hidden = patch_from_json(fields["hidden"])

@@ -3,9 +3,9 @@
 import logging
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Set as AbstractSet
+from collections.abc import Iterable, Mapping, Sized
 from enum import Enum
-from typing import Any
+from typing import Any, TypeGuard
 
 from onevalue.document.values import Value
 from onevalue.flags.audiences.flag_audience import FlagAudience
@@ -15,6 +15,7 @@ from onevalue.flags.near_misses import near_misses
 NAMES_MAX = 10_000  # maximum number of flag names that are cached, and for which a warning is logged
 _LOG = logging.getLogger("onevalue")
 _ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+>")  # as in <shop.User object at 0x7f5c>
+_FIELD = re.compile(r"([\w.<>]+\()?\w+=[^=]")
 _JSON_SCALARS = {str, int, float, bool, type(None)}
 
 _Check = bool | FlagAudience | None  # None selects the caller's default
@@ -39,8 +40,8 @@ class FlagReader(ABC):
     def enabled(self, name: str, /, user: object = None, *, default: bool = False, **attributes: object) -> bool:
         """Return whether a flag such as "shop.checkout" is on for a user with the given attributes.
 
-        `targetingKey=` is another name for `user`. Bytes are read as UTF-8, an enum as its value, a tuple or a set as a
-        list, and any other object as `str` prints it.
+        `targetingKey=` is another name for `user`. Bytes are read as UTF-8, an enum as its value, any collection as a
+        list, and any other object as `str` prints it. A user whose `is_anonymous` is true counts as no user.
 
         Return `default`, and log a warning once, if the flag is missing, is not a boolean, or has flagd's rules.
         """
@@ -63,14 +64,24 @@ class FlagReader(ABC):
         if user is None:
             user = attributes.get("targetingKey")
         if type(user) is not str:
-            user = self._scalar(user)
+            user = self._user(user)
         return check.matches(user, attributes, self._attribute)
+
+    def _user(self, user: object) -> object:
+        if type(user) in _JSON_SCALARS:
+            return user
+        if getattr(user, "is_anonymous", False) is True:  # all of Django's visitors print as "AnonymousUser"
+            return None
+        type_name = type(user).__qualname__
+        if _is_record(user) and self._is_first_warning(type_name, "is a record"):
+            _LOG.warning("a %s as `user` gets other flags whenever one of its fields changes. Pass its id", type_name)
+        return self._scalar(user)
 
     def _attribute(self, attribute: object) -> object:
         if type(attribute) in _JSON_SCALARS:
             return attribute
-        if isinstance(attribute, list | tuple | AbstractSet):
-            return [self._scalar(element) for element in attribute]
+        if _is_collection(attribute):
+            return [self._scalar(_unwrapped(element)) for element in attribute]
         return self._scalar(attribute)
 
     def _scalar(self, given: object) -> object:
@@ -125,6 +136,25 @@ class FixedFlags(FlagReader):
 
     def _document(self) -> Value:
         return self.value
+
+
+def _is_collection(given: object) -> TypeGuard[Iterable[object]]:
+    """Django's query sets lack `__contains__`, so they are no `Collection`. Its lazy strings are no `str`."""
+    if isinstance(given, bytes | bytearray | Mapping | Enum) or hasattr(given, "casefold"):
+        return False
+    return isinstance(given, Iterable) and isinstance(given, Sized)
+
+
+def _unwrapped(element: object) -> object:
+    """Return the only column of a row, as `values_list("name")` yields it without `flat=True`."""
+    if isinstance(element, tuple) and len(element) == 1:
+        return element[0]
+    return element
+
+
+def _is_record(given: object) -> bool:
+    """Return whether an object prints its fields, as in `User(id=7, visits=3)` or pydantic's `id=7 visits=3`."""
+    return isinstance(given, Mapping) or _FIELD.match(str(given)) is not None
 
 
 def _exported_name(name: str, flags: Export) -> str:

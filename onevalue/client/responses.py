@@ -9,6 +9,7 @@ from typing import Any, NoReturn, TypeAlias
 from onevalue.common.errors import (
     ClientError,
     ConditionFailedError,
+    InvalidResponseError,
     OvertakenError,
     RefusedError,
     RemoteProtocolError,
@@ -110,17 +111,17 @@ class HostIdentity:
 
 
 def decode(body: bytes | str) -> Any:
-    """Parse a response body. Raise RemoteProtocolError unless it is JSON, which has no NaN or Infinity (RFC 8259)."""
+    """Parse a response body. Raise InvalidResponseError unless it is JSON, which has no NaN or Infinity (RFC 8259)."""
     try:
         return json.loads(body, parse_constant=_refuse_constant)
     except (ValueError, RecursionError):
-        raise RemoteProtocolError("invalid response: not JSON") from None
+        raise InvalidResponseError("invalid response: not JSON") from None
 
 
 def reading_of(obj: object, etag: str | None = None) -> Reading:
-    """Parse a state, or raise RemoteProtocolError. If the object has no tag, `etag` supplies it."""
+    """Parse a state, or raise InvalidResponseError. If the object has no tag, `etag` supplies it."""
     if not isinstance(obj, dict) or "value" not in obj:
-        raise RemoteProtocolError("invalid response: expected a JSON object with value and generation")
+        raise InvalidResponseError("invalid response: expected a JSON object with value and generation")
     generation = obj.get("generation")
     origin = obj.get("origin", "")
     time = obj.get("time", 0.0)
@@ -128,28 +129,28 @@ def reading_of(obj: object, etag: str | None = None) -> Reading:
     author = obj.get("author", "")
     message = obj.get("message", "")
     if type(generation) is not int or not 0 <= generation <= GENERATION_MAX:
-        raise RemoteProtocolError("invalid response: generation is not a 63-bit integer")
+        raise InvalidResponseError("invalid response: generation is not a 63-bit integer")
     if not isinstance(origin, str) or type(time) not in {int, float} or not math.isfinite(time):
-        raise RemoteProtocolError("invalid response: origin or time has the wrong type")
+        raise InvalidResponseError("invalid response: origin or time has the wrong type")
     if not isinstance(author, str) or not isinstance(message, str):
-        raise RemoteProtocolError("invalid response: author or message is not a string")
+        raise InvalidResponseError("invalid response: author or message is not a string")
     if not isinstance(tag, str) or not 0 < len(tag) <= TAG_LENGTH_MAX or not tag.isprintable():
-        raise RemoteProtocolError("invalid response: the tag is missing or malformed")
+        raise InvalidResponseError("invalid response: the tag is missing or malformed")
     state = State(Generation(generation), obj["value"], origin, float(time), author, message)
     try:
         state.text  # noqa: B018  # compute it now, so that comparisons cannot fail later
     except (ValueError, RecursionError):
-        raise RemoteProtocolError("invalid response: the value has no canonical form") from None
+        raise InvalidResponseError("invalid response: the value has no canonical form") from None
     return Reading(state, tag, {**obj, "tag": tag})
 
 
 def document_of(response: Response) -> Document:
-    """Return the JSON object in a 200 response. Raise RemoteProtocolError without one, or the error of `refusal`."""
+    """Return the JSON object in a 200 response. Raise InvalidResponseError without one, or the error of `refusal`."""
     if response.status != 200:
         raise refusal(response)
     document = decode(response.body)
     if not isinstance(document, dict):
-        raise RemoteProtocolError("invalid response: not a JSON object")
+        raise InvalidResponseError("invalid response: not a JSON object")
     return document
 
 

@@ -6,7 +6,7 @@ See https://html.spec.whatwg.org/multipage/server-sent-events.html, "Interpretin
 import re
 from dataclasses import dataclass
 
-from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.errors import InvalidResponseError
 
 EVENT_SIZE_MAX = 8 * 1024 * 1024  # maximum size of a line, and of an event's data, in bytes
 _LINE_END = re.compile(rb"\r\n|\r|\n")
@@ -61,7 +61,7 @@ class EventParser:
 
     def _extend(self, piece: bytes) -> None:
         if len(self._line) + len(piece) > self._size_max:
-            raise RemoteProtocolError(f"a line of the event stream exceeds {self._size_max} bytes")
+            raise InvalidResponseError(f"a line of the event stream exceeds {self._size_max} bytes")
         self._line += piece
 
     def _end_line(self, line: bytes) -> ServerSentEvent | None:
@@ -78,7 +78,7 @@ class EventParser:
             case "data":
                 self._size += len(line)
                 if self._size > self._size_max:
-                    raise RemoteProtocolError(f"an event in the stream exceeds {self._size_max} bytes")
+                    raise InvalidResponseError(f"an event in the stream exceeds {self._size_max} bytes")
                 self._data.append(value)
             case "id" if "\0" not in value:
                 self._last_id = value

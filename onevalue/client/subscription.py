@@ -168,7 +168,7 @@ def _disconnected(url: str, error: Exception) -> Disconnected:
     """Describe a failed connection. Raise `error` if it is a bug instead."""
     if not isinstance(error, _FAILURES):
         raise error
-    if isinstance(error, ClientError):
+    if isinstance(error, ClientError) and not isinstance(error, RemoteProtocolError):
         return Disconnected(url, str(error), error if (error.status or 0) < 500 else None)
     return Disconnected(url, reason_of(error))
 

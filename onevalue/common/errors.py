@@ -178,6 +178,10 @@ class UnreachableError(ClientError):
         self.failures = failures
 
 
+class InvalidResponseError(ClientError, RemoteProtocolError):
+    """The response is not that of a node, such as a proxy's login page. A write may or may not have succeeded."""
+
+
 class RefusedError(ClientError):
     """A node rejected the request, and a retry would fail too. Nothing was written."""
 

@@ -23,6 +23,7 @@ from onevalue.client import (
     UnreachableError,
 )
 from onevalue.client.api import CONNECT_SHARE, TIMEOUT_S
+from onevalue.common.errors import ClientError
 from tests.support.scripted_node import Net, Peer, state_json
 
 URLS = ["http://10.0.0.1:81", "http://10.0.0.2:82/"]
@@ -98,7 +99,7 @@ class GetTests(ClientTestCase):
         for invalid in responses:
             getting = self.client.get()
             self.net.accept().respond(200, invalid)
-            self.failure(getting, RemoteProtocolError)
+            assert isinstance(self.failure(getting, RemoteProtocolError), ClientError)
         getting = self.client.get()
         self.net.accept().respond(401, {"status": 401, "detail": "a token\x1b is wanted"})
         error = self.failure(getting, RefusedError)

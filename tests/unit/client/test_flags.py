@@ -1,6 +1,8 @@
 """`enabled`, through the stand-in that evaluates flags as a watch does."""
 
 import logging
+from collections import UserString, deque
+from types import SimpleNamespace
 from unittest import TestCase, mock
 from uuid import UUID
 
@@ -38,6 +40,28 @@ class EnabledTests(TestCase):
             assert not any(flags.enabled("nav", user, plan=user) for user in users)
         (line,) = logs.output
         assert "memory address" in line
+
+    def test_any_collection_is_a_list(self):
+        class QuerySet:
+            def __len__(self):
+                return 2
+
+            def __iter__(self):
+                return iter([("staff",), ("blocked",)])
+
+        nav = {"enabled": True, "enabled_for": {"percent": 100}, "disabled_for": {"group": "blocked"}}
+        flags = onevalue.FixedFlags({"nav": nav})
+        assert flags.enabled("nav", "7", group=deque(["staff"]))
+        for groups in (QuerySet(), deque(["blocked"]), {1: "blocked"}.values(), UserString("blocked")):
+            assert not flags.enabled("nav", "7", group=groups)
+
+    def test_an_anonymous_user_is_no_user_and_a_record_is_logged_once(self):
+        flags = onevalue.FixedFlags({"nav": {"enabled": True, "enabled_for": {"percent": 99}}})
+        assert not any(flags.enabled("nav", SimpleNamespace(is_anonymous=True, id=number)) for number in range(5))
+        with self.assertLogs("onevalue", logging.WARNING) as logs:
+            assert any([flags.enabled("nav", SimpleNamespace(id=7, visits=number)) for number in range(5)])  # noqa: C419  # all calls
+        (line,) = logs.output
+        assert "Pass its id" in line
 
     def test_other_objects_count_as_they_print(self):
         flags = onevalue.FixedFlags({"nav": {"enabled": True, "enabled_for": {"percent": 50}}})
