@@ -49,7 +49,8 @@ def replaced_flags(before: Value, after: Value) -> Iterator[str]:
     plain = {path: new for path, old, new in found if path and isinstance(old, dict) and new is not ABSENT}
     if not plain:
         return
-    from onevalue.flags.export import Kind, export  # noqa: PLC0415  # as above
+    from onevalue.flags.export import export  # noqa: PLC0415  # as above
+    from onevalue.flags.shapes import Kind  # noqa: PLC0415  # as above
 
     flags = export(before)
     for path, new in plain.items():
@@ -74,7 +75,8 @@ def warn_about_missed_flags(
     if not isinstance(flags, dict):
         return set()
     from onevalue.flags.controls import switch  # noqa: PLC0415  # as above
-    from onevalue.flags.export import Kind, export  # noqa: PLC0415  # as above
+    from onevalue.flags.export import export  # noqa: PLC0415  # as above
+    from onevalue.flags.shapes import Kind  # noqa: PLC0415  # as above
 
     missed = set()
     for path, new in keys.items():

@@ -14,6 +14,7 @@ from onevalue.document.diffs import Difference, differences, within_lists
 from onevalue.document.json_patch import is_json_patch
 from onevalue.document.paths import ABSENT, Path, find, is_in_other_group, similar_path
 from onevalue.document.values import Value
+from onevalue.flags.shapes import is_audience_flag, is_flag, is_switch, merges_as_flag
 from onevalue.store.crdt.registers import leaves
 
 DROPPED_MIN = 5  # a write that removes fewer keys than this is never questioned, however small the value
@@ -109,14 +110,14 @@ def warn_of_types(old: Value, new: Value, done: str, err: TextIO, notes: TextIO 
 
 
 def _is_conversion(old: Value, new: Value) -> bool:
-    return isinstance(old, bool) and isinstance(new, dict) and "enabled_for" in new
+    return is_switch(old) and is_audience_flag(new)
 
 
 def _type_changes(changes: Iterable[Difference]) -> Iterator[str]:
     for path, old, new in changes:
         if not path or old is None or old is ABSENT or new is ABSENT:
             continue
-        if _is_flag(path, old, new) or _is_conversion(old, new):
+        if _involves_flag(path, old, new) or _is_conversion(old, new):
             continue
         if type_name(old) != type_name(new):
             yield f"{key_name(path)} changed from {type_name(old)} to {type_name(new)}"
@@ -124,7 +125,7 @@ def _type_changes(changes: Iterable[Difference]) -> Iterator[str]:
             yield f"{key_name(path)} changed from a float to an integer. For typed clients, write {new}.0"
 
 
-def _is_flag(path: Path, old: Value, new: Value) -> bool:
+def _involves_flag(path: Path, old: Value, new: Value) -> bool:
     """Return whether a key is or becomes a flag definition. flag_warnings.py has better warnings for those."""
-    is_defined = path[:-1] == ("flags",) and isinstance(new, dict) and "variants" in new
-    return is_defined or (isinstance(old, dict) and ("enabled_for" in old or old.keys() >= {"state", "variants"}))
+    is_defined = path[:-1] == ("flags",) and merges_as_flag(new, path)
+    return is_defined or is_flag(old, path)

@@ -9,8 +9,10 @@ from typing import Any, TypeGuard
 
 from onevalue.document.values import Value
 from onevalue.flags.audiences.flag_audience import FlagAudience
-from onevalue.flags.export import GROUP, Export, ExportedFlag, export
+from onevalue.flags.export import Export, export
+from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.near_misses import near_misses
+from onevalue.flags.shapes import GROUP
 
 NAMES_MAX = 10_000  # maximum number of flag names that are cached, and for which a warning is logged
 _LOG = logging.getLogger("onevalue")

@@ -9,12 +9,22 @@ from itertools import chain, islice
 
 from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value
-from onevalue.flags.audiences.audience import Audience, is_audience_flag
-from onevalue.flags.audiences.flag_audience import segment_path
-from onevalue.flags.export import AUDIENCE, FLAGD, GROUP, Export, ExportedFlag, export, is_entry
-from onevalue.flags.flagd.definitions import faults_of, is_flag, is_whole_flag
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.export import Export, export
+from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.flagd.definitions import faults_of
 from onevalue.flags.flagd.rules import SHOWN_LENGTH_MAX, shown
 from onevalue.flags.near_misses import near_misses, of_audience
+from onevalue.flags.shapes import (
+    AUDIENCE,
+    FLAGD,
+    GROUP,
+    is_audience_flag,
+    is_entry,
+    is_flagd_flag,
+    resembles_flagd_flag,
+    segment_path,
+)
 
 WARNINGS_MAX = 10
 
@@ -50,11 +60,13 @@ def _warnings(value: Value, exported: Export) -> Iterator[str]:
         return
     form = '{"flags": {"sale": ...}}'
     flags = value.get("flags")
-    if is_whole_flag(value):
+    if is_flagd_flag(value):
         yield f"programs cannot use the flag because it has no name: use {form}"
     if any(isinstance(item, dict) and item.keys() >= {"variations", "defaultRule"} for item in value.values()):
         yield f"programs cannot use flags in GO Feature Flag's format: use flagd's, as in {form}"
-    if isinstance(flags, list) and any(is_flag(item) and not isinstance(item.get("key"), str) for item in flags):
+    if isinstance(flags, list) and any(
+        resembles_flagd_flag(item) and not isinstance(item.get("key"), str) for item in flags
+    ):
         yield "programs cannot use a flag in the list `flags` unless it has a `key`"
     if any(flag.kind is FLAGD and is_entry(flag.path) for flag in exported.named.values()):
         for mistake in _of_metadata(value.get("metadata")):
@@ -111,7 +123,9 @@ def _kubernetes_advice(prefix: str) -> str:
 
 def _mistakes(flag: ExportedFlag) -> Iterator[str]:
     source = flag.source
-    is_attempt = flag.kind is GROUP and is_flag(source) and (is_entry(flag.path) or "defaultVariant" in source)
+    is_attempt = (
+        flag.kind is GROUP and resembles_flagd_flag(source) and (is_entry(flag.path) or "defaultVariant" in source)
+    )
     if flag.kind is not FLAGD and not is_attempt:
         yield from flag.problems
     elif misspelt := _misspelt(source):

@@ -15,11 +15,13 @@ from typing import Any
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.paths import Path, find, patched, path_text
 from onevalue.document.values import Value, canonical, parse_json
-from onevalue.flags.audiences.spellings import DISABLED_FOR, ENABLED_FOR, names_of, percent_of
-from onevalue.flags.export import Export, ExportedFlag, Kind
+from onevalue.flags.audiences.spellings import names_of, percent_of
+from onevalue.flags.export import Export
+from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.flagd.limits import unwrapped_rules
 from onevalue.flags.flagd.rules import PERCENT
 from onevalue.flags.near_misses import COMPARISON, entry_mistake, near_misses
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, Kind
 
 Entry = tuple[str, str]
 """A list of an audience and a name in it, such as ("users", "acme"); or an attribute and its value."""
@@ -115,15 +117,12 @@ def labels_of(flag: ExportedFlag) -> tuple[str, str]:
     return str(labels.get("description") or ""), str(labels.get("owner") or "")
 
 
-rules_of = unwrapped_rules
-
-
 def is_on(flag: ExportedFlag) -> bool:
     """Return the position of a flag's switch. If a boolean flag is on, some users may still get false."""
     source = flag.source
     if flag.kind is not Kind.FLAGD:
         return flag.enabled if flag.kind is Kind.AUDIENCE else source is True
-    rules, is_wrapped = rules_of(source)
+    rules, is_wrapped = unwrapped_rules(source)
     serves = bool(rules) or not is_boolean(flag) or _default_value(flag) is True
     return source["state"] == "ENABLED" and serves and not is_wrapped
 
@@ -143,7 +142,7 @@ def describe(flag: ExportedFlag) -> str:
         when_on = flag.audience.describe()
     elif flag.definition["state"] != "ENABLED":
         return "disabled: programs use the default in their code"
-    elif flag.kind is Kind.FLAGD and rules_of(source)[0]:
+    elif flag.kind is Kind.FLAGD and unwrapped_rules(source)[0]:
         when_on = "its targeting rules decide"
     elif (value := _default_value(flag)) is None:
         return "without a value: programs use the default in their code"
@@ -177,7 +176,7 @@ def switch_boolean(source: Mapping[str, Any], *, on: bool, pending: Value = None
     patch: dict[str, Value] = {}
     if on or source["state"] != "ENABLED":
         patch["state"] = "ENABLED"
-    rules, is_wrapped = rules_of(source)
+    rules, is_wrapped = unwrapped_rules(source)
     if rules and on:
         if is_wrapped or "if" not in rules:
             patch["targeting"] = {"if": None, **rules}

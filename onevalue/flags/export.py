@@ -6,23 +6,33 @@ collide, those entries win, and otherwise the key that has the dots in its own n
 """
 
 from bisect import bisect_left
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from onevalue.common.caching import cached_property
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value, is_same
 from onevalue.flags.audiences.audience import Audience
-from onevalue.flags.audiences.flag_audience import FlagAudience, segment_path, segments_named_by
-from onevalue.flags.exported_flag import AUDIENCE, FLAGD, GROUP, PLAIN, ExportedFlag, Kind, ascii_json, kind_of
+from onevalue.flags.audiences.flag_audience import FlagAudience, segments_named_by
+from onevalue.flags.exported_flag import ExportedFlag, ascii_json
 from onevalue.flags.flagd.definitions import faults_of, labels
 from onevalue.flags.flagd.limits import constant_when_off, exceeded_limit
 from onevalue.flags.flagd.parser_limits import LONG_KEY, is_long_key
 from onevalue.flags.flagd.rules import Rules
+from onevalue.flags.shapes import (
+    AUDIENCE,
+    FLAGD,
+    GROUP,
+    PLAIN,
+    Kind,
+    entries_of_flags,
+    is_entry,
+    is_segment_with_users,
+    kind_of,
+    name_of,
+    segment_path,
+)
 from onevalue.flags.shares import Need, divide
-
-# These are defined in exported_flag.py.
-__all__ = ["AUDIENCE", "FLAGD", "GROUP", "PLAIN", "ExportedFlag", "Kind", "kind_of"]
 
 PATH_DEPTH_MAX = 8  # Maximum number of keys in a flag's name. Each level of groups repeats its content.
 PATH_LENGTH_MAX = 200  # maximum number of characters in the name of a nested flag
@@ -135,7 +145,7 @@ class Export:
         elif kind is GROUP:
             for key, child in item.items():
                 self._add(f"{name}.{key}", (*path, key), child, depth + 1)
-        if kind is GROUP and path[-2:-1] == ("segments",) and isinstance(item.get("users"), dict | list):
+        if kind is GROUP and is_segment_with_users(item, path):
             self._user_lists.add(path)
         segments = self._segments_of(path, item) if kind is AUDIENCE else {}
         if is_named and kind is GROUP:
@@ -326,22 +336,3 @@ def export(value: Value, before: Export | None = None) -> Export:
 def rules_of(document: Value) -> Rules:
     shared = find(document, ("$evaluators",))
     return Rules(shared if isinstance(shared, dict) else {})
-
-
-def entries_of_flags(flags: Value) -> Iterator[tuple[str, str, Value]]:
-    """Yield the path step, name and value of each entry of `flags`. flagd also allows a list of flags with a `key`."""
-    if isinstance(flags, dict):
-        yield from ((name, name, flag) for name, flag in flags.items())
-    elif isinstance(flags, list):
-        for index, flag in enumerate(flags):
-            name = flag.get("key") if isinstance(flag, dict) else None
-            if isinstance(name, str):
-                yield str(index), name, flag
-
-
-def is_entry(path: Path) -> bool:
-    return len(path) > 1 and path[0] == "flags"
-
-
-def name_of(path: Path) -> str:
-    return ".".join(path[1:] if is_entry(path) else path)

@@ -1,45 +1,24 @@
 """One flag of an export (export.py): its kind, its definition in flagd's format, and the room that it needs."""
 
 import json
-from enum import Enum
 from typing import Any
 
 from onevalue.common.caching import cached_property
 from onevalue.document.paths import Path
 from onevalue.document.values import Value
-from onevalue.flags.audiences.audience import Audience, is_audience_flag
+from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.flag_audience import FlagAudience
-from onevalue.flags.flagd.definitions import definition_of, faults_of, is_whole_flag, missing_variant
+from onevalue.flags.flagd.definitions import definition_of, faults_of, missing_variant
 from onevalue.flags.flagd.limits import constant_when_off, loading_steps
 from onevalue.flags.flagd.parser_limits import FIELD_NESTING_MAX, why_unreadable
 from onevalue.flags.flagd.rule_cost import LOOP_STEPS
 from onevalue.flags.flagd.rules import Rules
+from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP, PLAIN, Kind
 
 _RULE_WRAPPER_SIZE_MAX = 150  # bytes that a definition adds to the tests of an audience
 ascii_json = json.JSONEncoder(sort_keys=True, separators=(",", ":")).encode  # providers read files in any encoding
 _OFF: dict[str, Value] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
 _DISABLED: dict[str, Value] = {"state": "DISABLED", "variants": {"value": False}, "defaultVariant": "value"}
-
-
-class Kind(Enum):
-    PLAIN = "plain"
-    GROUP = "group"
-    AUDIENCE = "audience"
-    FLAGD = "flagd"
-
-
-PLAIN, GROUP, AUDIENCE, FLAGD = Kind
-
-
-def kind_of(item: Value, path: Path) -> Kind:
-    """Return what a key is, unless it is inside a flag. The document and its `flags` are never flags themselves."""
-    if not isinstance(item, dict):
-        return PLAIN
-    if path in {(), ("flags",)}:
-        return GROUP
-    if is_audience_flag(item):
-        return AUDIENCE
-    return FLAGD if "variants" in item and is_whole_flag(item) else GROUP
 
 
 class ExportedFlag:

@@ -4,9 +4,12 @@ from enum import Enum
 from typing import NamedTuple
 
 from onevalue.document.paths import Path
-from onevalue.flags.controls import describe, is_on, labels_of, problems_of, rules_of
-from onevalue.flags.export import AUDIENCE, FLAGD, GROUP, Export, ExportedFlag
+from onevalue.flags.controls import describe, is_on, labels_of, problems_of
+from onevalue.flags.export import Export
+from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.flagd.limits import unwrapped_rules
 from onevalue.flags.near_misses import is_almost_flag
+from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP
 
 
 class FlagState(Enum):
@@ -68,7 +71,7 @@ def state_of(flag: ExportedFlag) -> FlagState:
         if flag.audience.is_nobody:
             return FlagState.OFF
         return FlagState.ON if flag.audience.is_everyone else FlagState.PARTLY_ON
-    if flag.kind is FLAGD and rules_of(flag.source)[0]:
+    if flag.kind is FLAGD and unwrapped_rules(flag.source)[0]:
         return FlagState.PARTLY_ON
     return FlagState.ON
 
@@ -78,7 +81,7 @@ def _audience_of(flag: ExportedFlag) -> str:
         return "programs use their default"
     if flag.audience is not None:
         return "everyone" if flag.audience.is_everyone else flag.audience.describe()
-    if flag.kind is FLAGD and rules_of(flag.source)[0]:
+    if flag.kind is FLAGD and unwrapped_rules(flag.source)[0]:
         return "its targeting rules decide"
     description = describe(flag)
     return "everyone" if description in {"on", "off"} else description

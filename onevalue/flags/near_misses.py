@@ -8,8 +8,9 @@ from collections.abc import Iterator, Mapping
 
 from onevalue.document.paths import Path
 from onevalue.document.values import Value, canonical
-from onevalue.flags.audiences.spellings import BUILT_IN_LISTS, DISABLED_FOR, ENABLED_FOR, names_of, percent_of
+from onevalue.flags.audiences.spellings import BUILT_IN_LISTS, names_of, percent_of
 from onevalue.flags.flagd.rules import PERCENT, shown
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
 
 # The names in these tables are folded: in lower case, and without separators.
 _FIELDS = {

@@ -10,8 +10,9 @@ from typing import Any
 from onevalue.document.paths import Path, patched
 from onevalue.document.values import Value, canonical
 from onevalue.flags.controls import switch_boolean
-from onevalue.flags.export import AUDIENCE, FLAGD, GROUP, Kind, kind_of, rules_of
+from onevalue.flags.export import rules_of
 from onevalue.flags.flagd.definitions import faults_of
+from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP, Kind, kind_of
 from onevalue.flags.switches import switched_off
 
 _WRAPPER_SIZE_MAX = 48  # bytes that turning a flag off adds, besides the names of variants

@@ -7,11 +7,12 @@ from onevalue.common.escaping import first_few
 from onevalue.common.problems import NAMED_MAX
 from onevalue.document.values import Value
 from onevalue.flags.audiences.audience import Audience
-from onevalue.flags.audiences.spellings import DISABLED_FOR
 from onevalue.flags.controls import describe
-from onevalue.flags.export import FLAGD, Export, ExportedFlag, export
+from onevalue.flags.export import Export, export
+from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.flagd.limits import constant_when_off
 from onevalue.flags.flagd.rules import shown
+from onevalue.flags.shapes import DISABLED_FOR, FLAGD
 
 NEW_FORMS_RELEASE = (0, 5)  # the first release that reads lists, single values, "10%" and `disabled_for`
 ENTRIES_SHOWN_MAX = 3

@@ -8,7 +8,8 @@ from typing import Final, NamedTuple
 from onevalue.common.escaping import ellipsized, escape_controls
 from onevalue.document.diffs import Difference
 from onevalue.document.paths import path_text
-from onevalue.flags.export import FLAG_SET_PREFIX, name_of
+from onevalue.flags.export import FLAG_SET_PREFIX
+from onevalue.flags.shapes import name_of
 from onevalue.programs.runs import Run
 from onevalue.store.store import Change
 from onevalue.store.transition import EVERYWHERE

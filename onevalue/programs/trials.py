@@ -10,7 +10,8 @@ from onevalue.common.caching import cached_property
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import text_at
 from onevalue.document.values import Value, canonical, tag_of
-from onevalue.flags.export import FLAG_SET_PREFIX, Export, export, name_of
+from onevalue.flags.export import FLAG_SET_PREFIX, Export, export
+from onevalue.flags.shapes import name_of
 from onevalue.programs.streams import Stream
 from onevalue.store.stage import Stage
 

@@ -10,11 +10,10 @@ from typing import Any
 from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value, is_same
 from onevalue.flags.audiences.audience import Audience
-from onevalue.flags.audiences.flag_audience import FlagAudience, segment_path, segments_named_by
-from onevalue.flags.audiences.spellings import DISABLED_FOR, ENABLED_FOR
-from onevalue.flags.export import AUDIENCE, GROUP, kind_of
+from onevalue.flags.audiences.flag_audience import FlagAudience, segments_named_by
 from onevalue.flags.flagd.rules import shown
 from onevalue.flags.near_misses import has_only_flag_fields, is_almost_flag, not_a_flag
+from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, ENABLED_FOR, GROUP, kind_of, segment_path
 from onevalue.store.flag_guards import changed_keys, served_values
 from onevalue.store.state import State
 

@@ -10,9 +10,10 @@ from onevalue.common.escaping import first_few
 from onevalue.document.diffs import differing_names
 from onevalue.document.paths import ABSENT, Path, find, path_text
 from onevalue.document.values import Value, is_same
-from onevalue.flags.export import AUDIENCE, FLAGD, GROUP, entries_of_flags, kind_of, rules_of
+from onevalue.flags.export import rules_of
 from onevalue.flags.flagd.definitions import faults_of, missing_variant
 from onevalue.flags.flagd.rules import Rules, shown
+from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP, keys_in, kind_of
 from onevalue.store.crdt.overrides import Layers
 from onevalue.store.state import State
 
@@ -40,12 +41,6 @@ def changed_keys(old: Any, new: Any, path: Path = ()) -> Iterator[tuple[Path, An
         yield key, was, now
         if isinstance(was, (dict, list)) or isinstance(now, (dict, list)):
             yield from changed_keys(was, now, key)
-
-
-def keys_in(item: Any, path: Path) -> dict[str, Any]:
-    if path == ("flags",) and isinstance(item, list):
-        return {name: flag for _, name, flag in entries_of_flags(item)}
-    return item if kind_of(item, path) is GROUP else {}
 
 
 def broken_flag(base: State, state: State) -> str | None:

@@ -5,11 +5,12 @@ from typing import Any
 from onevalue.common.errors import TooLargeError
 from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import VALUE_SIZE_MAX, canonical, is_same
-from onevalue.flags.export import FLAGD, kind_of, rules_of
+from onevalue.flags.export import rules_of
 from onevalue.flags.flagd.definitions import faults_of
 from onevalue.flags.flagd.limits import constant_when_off, exceeded_limit, unwrapped_rules
 from onevalue.flags.flagd.rules import Rules, shown
 from onevalue.flags.room import largest_to_store
+from onevalue.flags.shapes import FLAGD, kind_of
 from onevalue.store.crdt.overrides import Layers
 from onevalue.store.flag_guards import changed_keys, served_values
 from onevalue.store.state import State, context_of

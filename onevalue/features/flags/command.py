@@ -19,8 +19,10 @@ from onevalue.document.values import Value, is_same
 from onevalue.features.flags.command_change import change, overrides_of
 from onevalue.features.flags.command_list import print_flags
 from onevalue.flags import controls
-from onevalue.flags.export import ExportedFlag, Kind, export, kind_of
+from onevalue.flags.export import export
+from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.near_misses import entry_mistake, near_misses
+from onevalue.flags.shapes import Kind, kind_of
 
 _POSITIONS = {"on": True, "true": True, "off": False, "false": False}
 

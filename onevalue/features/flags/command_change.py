@@ -23,11 +23,11 @@ from onevalue.common.members import Status, is_at_least, reported_version
 from onevalue.document.paths import ABSENT, Path, find, patch_at, patched, similar_path
 from onevalue.document.values import Value
 from onevalue.flags import controls
-from onevalue.flags.audiences.audience import is_audience_flag
-from onevalue.flags.audiences.spellings import DISABLED_FOR, ENABLED_FOR
 from onevalue.flags.controls import Entry
-from onevalue.flags.export import ExportedFlag, Kind, export
+from onevalue.flags.export import export
+from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.near_misses import near_misses
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, Kind, is_audience_flag
 from onevalue.flags.upgrade import NEW_FORMS_RELEASE, about_older_members, newly_misread
 
 AUDIENCES_RELEASE = (0, 4)

@@ -17,10 +17,11 @@ from openfeature.exception import ErrorCode, GeneralError, OpenFeatureError, Par
 
 from onevalue.document.values import Value
 from onevalue.flags.controls import is_boolean, is_on
-from onevalue.flags.export import FLAGD, ExportedFlag
+from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.flagd.definitions import labels
 from onevalue.flags.flagd.limits import evaluation_steps
 from onevalue.flags.flagd.rules import shown
+from onevalue.flags.shapes import FLAGD
 
 RULES_TIME_MAX_S = 0.05
 """Maximum CPU time for evaluating one flag's targeting rule. Its static bound assumes a context of ordinary size."""

@@ -11,8 +11,9 @@ from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value
 from onevalue.flags.checks import flag_warnings
-from onevalue.flags.export import GROUP, Export, export, is_entry
+from onevalue.flags.export import Export, export
 from onevalue.flags.flagd.rules import shown
+from onevalue.flags.shapes import GROUP, is_entry
 from onevalue.flags.upgrade import NEW_FORMS_RELEASE, about_older_members, misread_by_0_4, newly_misread
 from onevalue.node.assembly import Parts
 from onevalue.store.crdt.registers import is_broken_flag

@@ -8,11 +8,11 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.paths import ABSENT, Path, patch_at, patched, path_text
 from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
 from onevalue.features.page.key_changes import setting
-from onevalue.features.page.segments import as_flag, audience_of, flags_by_segment, is_segment
+from onevalue.features.page.segments import as_flag, audience_of, flags_by_segment
 from onevalue.flags import controls
-from onevalue.flags.audiences.spellings import ENABLED_FOR
 from onevalue.flags.controls import Entry
-from onevalue.flags.export import Export, Kind, export
+from onevalue.flags.export import Export, export
+from onevalue.flags.shapes import ENABLED_FOR, Kind, is_segment
 from onevalue.store.crdt.registers import is_within, leaves, value_at
 from onevalue.store.state import State, context_of
 

@@ -1,4 +1,4 @@
-"""What a row says about a flag or a segment. The modules in `document` decide what each one means."""
+"""What a row says about a flag or a segment. The modules in `flags` decide what each one means."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -8,20 +8,13 @@ from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value, canonical
 from onevalue.features.page.segments import as_flag, audience_of
 from onevalue.flags.audiences.flag_audience import FlagAudience
-from onevalue.flags.audiences.spellings import DISABLED_FOR, ENABLED_FOR
-from onevalue.flags.controls import (
-    describe,
-    flag_to_turn_off,
-    is_boolean,
-    is_on,
-    labels_of,
-    listed_names,
-    problems_of,
-    rules_of,
-)
-from onevalue.flags.export import Export, ExportedFlag
+from onevalue.flags.controls import describe, flag_to_turn_off, is_boolean, is_on, labels_of, listed_names, problems_of
+from onevalue.flags.export import Export
+from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.flagd.limits import unwrapped_rules
 from onevalue.flags.listing import FlagState, state_of
 from onevalue.flags.near_misses import of_audience
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
 
 WHO_LENGTH_MAX = 28  # characters that fit in the list's column
 Row = dict[str, object]
@@ -87,7 +80,7 @@ def segment_fields(path: Path, segment: Value, used_by: list[Path]) -> Row:
 
 
 def _flagd_fields(flag: ExportedFlag) -> Row:
-    rules, _ = rules_of(flag.source)
+    rules, _ = unwrapped_rules(flag.source)
     splits = list(_splits(rules))
     # With several splits, a variant has no single share.
     shares = _shares(splits[0]) if len(splits) == 1 else {}

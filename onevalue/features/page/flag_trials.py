@@ -5,7 +5,8 @@ from typing import Any
 from onevalue.document.paths import Path
 from onevalue.document.values import Value, canonical
 from onevalue.flags import controls
-from onevalue.flags.export import ExportedFlag, export
+from onevalue.flags.export import export
+from onevalue.flags.exported_flag import ExportedFlag
 
 
 def evaluation(document: Value, path: Path, user: str, text: str) -> dict[str, object]:

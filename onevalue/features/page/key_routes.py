@@ -20,7 +20,8 @@ from onevalue.features.page.narration import narrate
 from onevalue.features.page.rows import serialize_groups
 from onevalue.flags.checks import flag_warnings
 from onevalue.flags.controls import describe
-from onevalue.flags.export import Kind, export
+from onevalue.flags.export import export
+from onevalue.flags.shapes import Kind
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.registers import leaves, value_at
 from onevalue.store.schema import Schema

@@ -14,10 +14,18 @@ from onevalue.common.escaping import ellipsized, first_few
 from onevalue.common.limits import FOR_MAX_S
 from onevalue.document.paths import ABSENT, Path, PathError, find, patch_at, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, parse_value
-from onevalue.features.page.segments import has_segment_form, prefixes
-from onevalue.flags.audiences.spellings import BUILT_IN_LISTS, DISABLED_FOR, ENABLED_FOR, names_of, percent_of
-from onevalue.flags.controls import as_object, listed_names, rules_of
-from onevalue.flags.export import Kind, kind_of
+from onevalue.features.page.segments import prefixes
+from onevalue.flags.audiences.spellings import BUILT_IN_LISTS, names_of, percent_of
+from onevalue.flags.controls import as_object, listed_names
+from onevalue.flags.flagd.limits import unwrapped_rules
+from onevalue.flags.shapes import (
+    DISABLED_FOR,
+    ENABLED_FOR,
+    has_segment_form,
+    is_audience_flag,
+    is_flag,
+    is_switch,
+)
 
 CHANGES_MAX = 2000  # in one request
 NAMES_SHOWN_MAX = 8
@@ -104,10 +112,10 @@ def _flag_of(document: Value, change: Change, named: set[Path]) -> Path:
     """Return the path of the flag or segment that a change belongs to, or ()."""
     for prefix in prefixes(change.path):
         item = find(document, prefix, None)
-        if prefix in named or kind_of(item, prefix) in {Kind.AUDIENCE, Kind.FLAGD} or has_segment_form(item, prefix):
+        if prefix in named or is_flag(item, prefix) or has_segment_form(item, prefix):
             return prefix
-    is_switch = isinstance(change.old, bool) and isinstance(change.new, bool)
-    return change.path if is_switch else ()
+    is_flipped = is_switch(change.old) and is_switch(change.new)
+    return change.path if is_flipped else ()
 
 
 def _within(flag: Path, change: Change, *, is_segment: bool) -> Change:
@@ -139,7 +147,7 @@ def _is_readable(inner: Path, value: Any) -> bool:
 
 
 def _is_flag_or_absent(item: Any) -> bool:
-    return item is ABSENT or isinstance(item, bool) or (isinstance(item, dict) and ENABLED_FOR in item)
+    return item is ABSENT or is_switch(item) or is_audience_flag(item)
 
 
 def _phrases(changes: list[Change], current: Value) -> Iterator[str]:
@@ -234,7 +242,7 @@ def _variant(flag: dict[str, Any]) -> str:
 
 def _is_wrapped(partial: dict[str, Any], current: Value) -> bool:
     """Return whether the rules of a partial flag in flagd's format turn it off."""
-    return rules_of({"variants": find(current, ("variants",), None), "targeting": partial.get("targeting")})[1]
+    return unwrapped_rules({"variants": find(current, ("variants",), None), "targeting": partial.get("targeting")})[1]
 
 
 def _label(flag: dict[str, Any], label: str) -> str:

@@ -2,12 +2,11 @@
 
 from collections.abc import Iterator
 
-from onevalue.document.paths import Path, find
+from onevalue.document.paths import Path
 from onevalue.document.values import Value
 from onevalue.flags.audiences.audience import Audience
-from onevalue.flags.audiences.flag_audience import segment_path
-from onevalue.flags.audiences.spellings import ENABLED_FOR
-from onevalue.flags.export import Export, Kind, kind_of, name_of
+from onevalue.flags.export import Export
+from onevalue.flags.shapes import ENABLED_FOR, name_of, segment_path
 
 
 def flags_by_segment(document: Value, flags: Export) -> dict[Path, list[Path]]:
@@ -20,18 +19,6 @@ def flags_by_segment(document: Value, flags: Export) -> dict[Path, list[Path]]:
             if place := segment_path(document, flag.path, segment):
                 users.setdefault(place, []).append(flag.path)
     return users
-
-
-def has_segment_form(item: Value, path: Path) -> bool:
-    """Return whether a key is in `segments` and lists names, unlike the setting `.video.segments.hls.length_s`."""
-    if path[-2:-1] != ("segments",) or not isinstance(item, dict) or kind_of(item, path) is not Kind.GROUP:
-        return False
-    return all(key in {"users", "percent"} or isinstance(given, list | dict) for key, given in item.items())
-
-
-def is_segment(document: Value, path: Path, used: dict[Path, list[Path]]) -> bool:
-    item = find(document, path, None)
-    return has_segment_form(item, path) or (path in used and isinstance(item, dict))
 
 
 def as_flag(segment: Value) -> dict[str, Value]:

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator
 
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
-from onevalue.flags.export import PATH_LENGTH_MAX, Export, export, is_entry, name_of
+from onevalue.flags.export import PATH_LENGTH_MAX, Export, export
 from onevalue.flags.exported_flag import ascii_json
 from onevalue.flags.room import largest_to_export
-from onevalue.store.flag_guards import keys_in
+from onevalue.flags.shapes import is_entry, keys_in, name_of
 
 
 def served_name(path: Path) -> str:

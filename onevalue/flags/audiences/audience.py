@@ -14,14 +14,14 @@ import json
 import re
 import struct
 from collections.abc import Callable, Iterator, Mapping
-from typing import TypeGuard
 
 from onevalue.common.caching import cached_property
 from onevalue.common.escaping import first_few
 from onevalue.document.values import Value
 from onevalue.flags.audiences.json_logic import any_element_listed, as_text, numbers_among, text_listed
-from onevalue.flags.audiences.spellings import BUILT_IN_LISTS, ENABLED_FOR, names_of, percent_of, text_of
+from onevalue.flags.audiences.spellings import BUILT_IN_LISTS, names_of, percent_of, text_of
 from onevalue.flags.flagd.rules import PERCENT, shown
+from onevalue.flags.shapes import ENABLED_FOR
 
 BUCKETS = 100_000
 USER_LENGTH = 64  # number of characters at the end of a user's name that select the bucket
@@ -53,10 +53,6 @@ try:
     from mmh3 import hash as _hash  # signed
 except ImportError:
     _hash = murmur3
-
-
-def is_audience_flag(item: object) -> TypeGuard[dict[str, Value]]:
-    return isinstance(item, dict) and ENABLED_FOR in item
 
 
 Convert = Callable[[object], object]

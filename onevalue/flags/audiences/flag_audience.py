@@ -7,11 +7,11 @@ could mean anyone, so it excludes everyone. Exclusions are always exported as fu
 from collections.abc import Mapping
 
 from onevalue.common.caching import cached_property
-from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
 from onevalue.flags.audiences.audience import Audience, Convert, unchanged
-from onevalue.flags.audiences.spellings import DISABLED_FOR, ENABLED_FOR, segment_names, text_of
+from onevalue.flags.audiences.spellings import segment_names, text_of
 from onevalue.flags.flagd.rules import PERCENT
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
 
 
 class FlagAudience:
@@ -120,12 +120,3 @@ def segments_named_by(flag: Mapping[str, Value]) -> dict[str, bool]:
     for name, is_listed in segment_names(flag.get(DISABLED_FOR)).items():
         named[name] = is_listed or named.get(name, False)
     return named
-
-
-def segment_path(document: Value, flag_path: Path, name: str) -> Path | None:
-    """Find a segment. For `.shop.nav`, it is looked up in `.shop.segments`, then in `.segments`."""
-    for end in reversed(range(len(flag_path))):
-        path = (*flag_path[:end], "segments", name)
-        if find(document, path, None) is not None:
-            return path
-    return None

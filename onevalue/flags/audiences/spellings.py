@@ -12,8 +12,6 @@ from typing import NamedTuple
 from onevalue.document.values import Value
 from onevalue.flags.flagd.rules import PERCENT, shown
 
-ENABLED_FOR = "enabled_for"
-DISABLED_FOR = "disabled_for"
 BUILT_IN_LISTS = ("users", "segments")  # every other list is named after an attribute of the context
 
 _PERCENTAGE = re.compile(r"([0-9]{1,3}(\.[0-9]+)?|\.[0-9]+) ?%")

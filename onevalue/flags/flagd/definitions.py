@@ -2,28 +2,13 @@
 
 from collections.abc import Iterator, Mapping
 from itertools import islice
-from typing import TypeGuard
 
 from onevalue.document.values import Value
 from onevalue.flags.flagd.parser_limits import is_long_key
 from onevalue.flags.flagd.rules import Rules, shown
+from onevalue.flags.shapes import STATES
 
-_STATES = ("ENABLED", "DISABLED")
 _KINDS = {bool: "a boolean", int: "a number", float: "a number", str: "a string", dict: "an object", list: "an object"}
-
-
-def is_flag(item: Value) -> TypeGuard[dict[str, Value]]:
-    """Return whether a value looks like a flagd flag. A `state` field alone is too common to be enough."""
-    if not isinstance(item, dict):
-        return False
-    state = item.get("state")
-    has_state = state in _STATES or ("variants" in item and isinstance(state, str) and state.upper() in _STATES)
-    return has_state or "defaultVariant" in item
-
-
-def is_whole_flag(item: Value) -> bool:
-    """Return whether a value is certainly meant as a flagd flag, wherever it is in the document."""
-    return isinstance(item, dict) and isinstance(item.get("variants"), dict) and is_flag(item)
 
 
 def labels(metadata: Value) -> dict[str, Value]:
@@ -49,7 +34,7 @@ def _default_of(flag: Mapping[str, Value]) -> Value:
 
 
 def faults_of(flag: Mapping[str, Value], rules: Rules) -> Iterator[str]:
-    if flag.get("state") not in _STATES:
+    if flag.get("state") not in STATES:
         yield "state must be ENABLED or DISABLED"
     variants = flag.get("variants")
     if not isinstance(variants, dict) or not variants:

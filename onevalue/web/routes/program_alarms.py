@@ -9,7 +9,7 @@ from twisted.web.iweb import IRequest
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import QueryRequest
 from onevalue.document.paths import Path
-from onevalue.flags.export import name_of
+from onevalue.flags.shapes import name_of
 from onevalue.programs.dismissals import QUERY_NAME, Cleared, Dismissal, decode_cleared, encode_fields
 from onevalue.programs.registry import program_name
 from onevalue.store.authorization import Authorizer

@@ -11,7 +11,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.values import VALUE_SIZE_MAX, canonical
 from onevalue.flags.audiences.audience import Audience, murmur3
-from onevalue.flags.export import AUDIENCE, EXPORT_SIZE_MAX, FLAGD, GROUP, PLAIN, export
+from onevalue.flags.export import EXPORT_SIZE_MAX, export
+from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP, PLAIN
 from tests.support.skips import takes_long
 
 ON = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}

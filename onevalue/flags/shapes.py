@@ -1,0 +1,130 @@
+"""Recognize what a key is: a switch, a flag, a segment or a group. No other module tests a key's shape.
+
+switch     checkout: true
+flag       nav: {enabled: true, enabled_for: {...}}, or flagd's sale: {state: ENABLED, variants: {...}}
+segment    segments: {staff: {users: [ann]}}
+group      any other object, whose keys are flags of their own
+"""
+
+from collections.abc import Container, Iterator
+from enum import Enum
+from typing import Any, TypeGuard
+
+from onevalue.document.paths import Path, find
+from onevalue.document.values import Value
+
+ENABLED_FOR = "enabled_for"
+DISABLED_FOR = "disabled_for"
+STATES = ("ENABLED", "DISABLED")
+
+
+class Kind(Enum):
+    PLAIN = "plain"
+    GROUP = "group"
+    AUDIENCE = "audience"
+    FLAGD = "flagd"
+
+
+PLAIN, GROUP, AUDIENCE, FLAGD = Kind
+
+
+def kind_of(item: Value, path: Path) -> Kind:
+    """Return what a key is, unless it is inside a flag. The document and its `flags` are never flags themselves."""
+    if not isinstance(item, dict):
+        return PLAIN
+    if path in {(), ("flags",)}:
+        return GROUP
+    if is_audience_flag(item):
+        return AUDIENCE
+    return FLAGD if "variants" in item and is_flagd_flag(item) else GROUP
+
+
+def is_switch(item: object) -> TypeGuard[bool]:
+    return isinstance(item, bool)
+
+
+def is_flag(item: Value, path: Path) -> bool:
+    """Return whether a key is an object that programs get as one flag, in either format."""
+    return kind_of(item, path) in {AUDIENCE, FLAGD}
+
+
+def is_audience_flag(item: object) -> TypeGuard[dict[str, Value]]:
+    return isinstance(item, dict) and ENABLED_FOR in item
+
+
+def is_flagd_flag(item: Value) -> bool:
+    """Return whether a value is certainly meant as a flagd flag, wherever it is in the document."""
+    return isinstance(item, dict) and isinstance(item.get("variants"), dict) and resembles_flagd_flag(item)
+
+
+def resembles_flagd_flag(item: Value) -> TypeGuard[dict[str, Value]]:
+    """Return whether a value looks like a flagd flag. A `state` field alone is too common to be enough."""
+    if not isinstance(item, dict):
+        return False
+    state = item.get("state")
+    has_state = state in STATES or ("variants" in item and isinstance(state, str) and state.upper() in STATES)
+    return has_state or "defaultVariant" in item
+
+
+def merges_as_flag(item: Any, path: Path) -> bool:
+    """Return whether merges keep a key's variants and its default together.
+
+    All releases must agree on this, or their merges would not converge. So it differs from `is_flagd_flag`: it needs no
+    `state`, and it omits top-level objects, which could be groups with a key named `variants`.
+    """
+    return len(path) > 1 and isinstance(item, dict) and isinstance(item.get("variants"), dict)
+
+
+def merges_as_group(value: Any, path: Path) -> bool:
+    return isinstance(value, dict) and not merges_as_flag(value, path)
+
+
+def has_segment_form(item: Value, path: Path) -> bool:
+    """Return whether a key is in `segments` and lists names, unlike the setting `.video.segments.hls.length_s`."""
+    if path[-2:-1] != ("segments",) or not isinstance(item, dict) or kind_of(item, path) is not Kind.GROUP:
+        return False
+    return all(key in {"users", "percent"} or isinstance(given, list | dict) for key, given in item.items())
+
+
+def is_segment(document: Value, path: Path, used: Container[Path]) -> bool:
+    item = find(document, path, None)
+    return has_segment_form(item, path) or (path in used and isinstance(item, dict))
+
+
+def is_segment_with_users(item: Any, path: Path) -> bool:
+    """Return whether a key is a segment that names users. It is private, even if no flag uses it."""
+    return path[-2:-1] == ("segments",) and kind_of(item, path) is GROUP and isinstance(item.get("users"), dict | list)
+
+
+def segment_path(document: Value, flag_path: Path, name: str) -> Path | None:
+    """Find a segment. For `.shop.nav`, it is looked up in `.shop.segments`, then in `.segments`."""
+    for end in reversed(range(len(flag_path))):
+        path = (*flag_path[:end], "segments", name)
+        if find(document, path, None) is not None:
+            return path
+    return None
+
+
+def keys_in(item: Any, path: Path) -> dict[str, Any]:
+    if path == ("flags",) and isinstance(item, list):
+        return {name: flag for _, name, flag in entries_of_flags(item)}
+    return item if kind_of(item, path) is GROUP else {}
+
+
+def entries_of_flags(flags: Value) -> Iterator[tuple[str, str, Value]]:
+    """Yield the path step, name and value of each entry of `flags`. flagd also allows a list of flags with a `key`."""
+    if isinstance(flags, dict):
+        yield from ((name, name, flag) for name, flag in flags.items())
+    elif isinstance(flags, list):
+        for index, flag in enumerate(flags):
+            name = flag.get("key") if isinstance(flag, dict) else None
+            if isinstance(name, str):
+                yield str(index), name, flag
+
+
+def is_entry(path: Path) -> bool:
+    return len(path) > 1 and path[0] == "flags"
+
+
+def name_of(path: Path) -> str:
+    return ".".join(path[1:] if is_entry(path) else path)
