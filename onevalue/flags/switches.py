@@ -14,6 +14,11 @@ def is_flip(old: bytes, new: bytes) -> bool:
     return any(old in pair and new in pair for pair in _PAIRS)
 
 
+def is_position(text: bytes) -> bool:
+    """Return whether a JSON text is a value that a switch can have."""
+    return any(text in pair for pair in _PAIRS)
+
+
 def is_off(text: bytes) -> bool:
     return any(text == off for _, off in _PAIRS)
 

@@ -1,23 +1,44 @@
-"""Refuse writes after which programs would lose a flag, and use the default in their code.
+"""Refuse writes that would break a flag or its audience, or use up what all teams share.
 
 The checks visit only the keys that a write changes. None objects to flipping a switch that exists permanently.
+A flag that already has a problem is not protected, so that it can be corrected step by step.
 """
 
 from collections.abc import Iterator
 from typing import Any
 
+from onevalue.common.errors import ConflictError, TooLargeError
 from onevalue.common.escaping import first_few
 from onevalue.document.diffs import differing_names
 from onevalue.document.paths import ABSENT, Path, find, path_text
-from onevalue.document.values import Value, is_same
+from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, is_same
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.flag_audience import FlagAudience, segments_named_by
 from onevalue.flags.export import rules_of
 from onevalue.flags.flagd.definitions import faults_of, missing_variant
+from onevalue.flags.flagd.limits import constant_when_off, exceeded_limit, unwrapped_rules
 from onevalue.flags.flagd.rules import Rules, shown
-from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP, keys_in, kind_of
+from onevalue.flags.near_misses import has_only_flag_fields, is_almost_flag, not_a_flag
+from onevalue.flags.room import largest_to_store
+from onevalue.flags.shapes import (
+    AUDIENCE,
+    DISABLED_FOR,
+    ENABLED_FOR,
+    FLAGD,
+    GROUP,
+    is_flag,
+    keys_in,
+    kind_of,
+    merges_as_flag,
+    segment_path,
+)
+from onevalue.flags.switches import switched_off
 from onevalue.store.crdt.overrides import Layers
-from onevalue.store.state import State
+from onevalue.store.crdt.registers import is_broken_flag, json_at, value_at
+from onevalue.store.state import State, context_of
 
 KEYS_SHOWN_MAX = 10
+_ATTEMPTS_AT_OFF = {"off", "false", "no", "0"}  # as `enabled`, these turn a flag off, which is what their author wants
 
 
 def served_values(base: State, state: State) -> list[tuple[Value, Value]]:
@@ -43,6 +64,9 @@ def changed_keys(old: Any, new: Any, path: Path = ()) -> Iterator[tuple[Path, An
             yield from changed_keys(was, now, key)
 
 
+# Flags that programs would lose ---------------------------------------------------------------------------------------
+
+
 def broken_flag(base: State, state: State) -> str | None:
     """Return a refusal if a write breaks a valid flag, at once or when an override expires."""
     for old, new in served_values(base, state):
@@ -58,7 +82,7 @@ def broken_flag(base: State, state: State) -> str | None:
     if state.context is None or not state.context.overrides:
         return None
     changed = [override.path for override in Layers.of(base).overrides ^ Layers.of(state).overrides]
-    paths = {path[: end + 1] for path in changed for end in range(len(path))}
+    paths = _with_ancestors(changed)
     for path in sorted(paths | {path for path, _, _ in changed_keys(base.value, state.value)}):
         why = _damage_by_expiry(state, path)
         if why and not _damage_by_expiry(base, path) and not _was_broken(base, path):
@@ -80,7 +104,7 @@ def _damage(path: Path, old: Any, new: Any, old_rules: Rules, new_rules: Rules) 
 
 def _damage_by_expiry(state: State, path: Path) -> str:
     flag = find(state.value, path)
-    if kind_of(flag, path) not in {AUDIENCE, FLAGD}:
+    if not is_flag(flag, path):
         return ""
     permanent, overrides = Layers.of(state)
     is_stable = kind_of(find(permanent, path), path) is AUDIENCE  # then its many trials for customers do not matter
@@ -117,3 +141,160 @@ def hidden_by_flags(base: State, state: State) -> str | None:
 
 def _shown(path: Path) -> str:
     return shown(path_text(path))
+
+
+def check_flags(base: State, state: State) -> None:
+    """Raise ConflictError if a write leaves a feature flag that would become invalid when an override expires."""
+    if not context_of(state).overrides:
+        return
+    before, after = Layers.of(base).permanent, Layers.of(state).permanent
+    overridden = [override.path for override in context_of(state).overrides]
+    for path in sorted(_with_ancestors(overridden)):
+        is_invalid = _is_valid_flag(state.value, path) and not _is_valid_flag(after, path)
+        if is_invalid and switched_off(json_at(before, path)) != switched_off(json_at(after, path)):
+            raise ConflictError(
+                f"the flag {path_text(path)} would be invalid once its override expires. Set the overridden fields in"
+                " the same write, or wait for the expiry"
+            )
+
+
+def _is_valid_flag(document: Value, path: Path) -> bool:
+    return merges_as_flag(value_at(document, path), path) and not is_broken_flag(value_at(document, path), path)
+
+
+def _with_ancestors(paths: list[Path]) -> set[Path]:
+    return {path[: end + 1] for path in paths for end in range(len(path))}
+
+
+# Audiences ------------------------------------------------------------------------------------------------------------
+
+
+class _Audiences:
+    """Reads the audiences of one document. Each segment is read once, however many flags list it."""
+
+    def __init__(self, document: Value) -> None:
+        self._document = document
+        self._segments: dict[Path, Audience] = {}
+
+    def of(self, path: Path, flag: dict[str, Value]) -> FlagAudience:
+        segments = {}
+        for name in segments_named_by(flag):
+            place = segment_path(self._document, path, name)
+            if place is None:
+                continue
+            if place not in self._segments:
+                self._segments[place] = Audience(find(self._document, place), name)
+            segments[name] = self._segments[place]
+        return FlagAudience(flag, "", segments)
+
+
+def broken_audience(base: State, state: State) -> str | None:
+    """Return a refusal if programs would get another value than a write seems to give them."""
+    for old, new in served_values(base, state):
+        for path, why in _audience_damages(old, new):
+            return f"this write would break the flag {_shown(path)}: {why}"
+    return None
+
+
+def _audience_damages(old: Value, new: Value) -> Iterator[tuple[Path, str]]:
+    old_audiences = _Audiences(old)
+    new_audiences = _Audiences(new)
+    changes = [*changed_keys(old, new)]
+    segment_users = _flags_beside_changed_segments(new, [path for path, _, _ in changes])
+    unchanged = [(path, flag, flag) for path, flag in segment_users.items() if find(old, path) == flag]
+    for path, before, after in [*changes, *unchanged]:
+        problems: list[str] = []
+        if isinstance(before, bool):
+            problems = _of_conversion(path, after, new_audiences)
+        elif kind_of(before, path) is AUDIENCE and kind_of(after, path) is AUDIENCE:
+            if before.get("enabled") is True:
+                problems = _of_switch(after)
+            if path in segment_users or not _have_same_audiences(before, after):
+                problems += _added_problems(old_audiences.of(path, before), new_audiences.of(path, after))
+        yield from ((path, problem) for problem in problems)
+
+
+def _flags_beside_changed_segments(document: Value, changed: list[Path]) -> dict[Path, Any]:
+    """Return the flags that name a segment, and that can see one of the changed `segments` groups."""
+    groups = [path[:-1] for path in changed if path[-1] == "segments"]
+    keys = [key for group in groups for key in changed_keys({}, find(document, group), group)]
+    return {path: item for path, _, item in keys if kind_of(item, path) is AUDIENCE and segments_named_by(item)}
+
+
+def _of_conversion(path: Path, after: Any, audiences: _Audiences) -> list[str]:
+    """Return what is wrong with the value that replaces a plain switch."""
+    kind = kind_of(after, path)
+    if kind is AUDIENCE:
+        return [*_of_switch(after), *audiences.of(path, after).problems]
+    if kind is GROUP and (has_only_flag_fields(after) or is_almost_flag(after)):
+        return [not_a_flag(after)]
+    return []
+
+
+def _of_switch(flag: dict[str, Value]) -> list[str]:
+    enabled = flag.get("enabled")
+    if isinstance(enabled, bool) or str(enabled).lower() in _ATTEMPTS_AT_OFF:
+        return []
+    return ["`enabled` must be true or false; with anything else, the flag is off"]
+
+
+def _have_same_audiences(before: dict[str, Value], after: dict[str, Value]) -> bool:
+    return all(is_same(before.get(field), after.get(field)) for field in (ENABLED_FOR, DISABLED_FOR))
+
+
+def _added_problems(before: FlagAudience, after: FlagAudience) -> list[str]:
+    is_newly_blocked = after.is_blocked and not before.is_blocked
+    if is_newly_blocked or not before.problems:
+        return after.problems
+    return []
+
+
+# What all teams share: the time of their programs, and the room to turn a flag off ------------------------------------
+
+
+def flag_over_limit(base: State, state: State) -> str | None:
+    """Return a refusal if a write adds a flag beyond the limits (limits.py), changes its rules or turns it on.
+
+    That includes a flag that is turned off, since a member of release 0.4 would pass its rules on to programs.
+    """
+    for old, new in served_values(base, state):
+        old_rules = rules_of(old)
+        new_rules = rules_of(new)
+        changes = [*changed_keys(old, new)]
+        if not is_same(old_rules.shared, new_rules.shared):  # any flag may use them
+            changes += [(path, item, item) for path, _, item in changed_keys({}, new) if find(old, path) == item]
+        for path, before, after in changes:
+            why = _exceeded_limit(path, after, new_rules)
+            if why and not (_exceeded_limit(path, before, old_rules) and _is_no_worse(before, after)):
+                return f"the flag {_shown(path)} would harm programs that load it: {why}"
+    return None
+
+
+def _exceeded_limit(path: Path, item: Any, rules: Rules) -> str:
+    if kind_of(item, path) is not FLAGD or any(faults_of(item, rules)):
+        return ""
+    return exceeded_limit(item, rules)
+
+
+def _is_no_worse(before: Any, after: Any) -> bool:
+    is_turned_on = constant_when_off(before) is not None and constant_when_off(after) is None
+    return not is_turned_on and is_same(unwrapped_rules(before)[0], unwrapped_rules(after)[0])
+
+
+def require_room_to_turn_off(base: State, state: State) -> None:
+    """Raise TooLargeError if a write takes the room in VALUE_SIZE_MAX that flags in flagd's format need to be off."""
+    # Turning a flag off never doubles its size.
+    if len(state.text) <= VALUE_SIZE_MAX // 2 and not context_of(state).overrides:
+        return
+    excess = _excess_when_off(state)
+    if excess and excess > _excess_when_off(base):
+        raise TooLargeError(
+            f"with every flag turned off, the value and its overrides would exceed their limits by {excess} bytes"
+        )
+
+
+def _excess_when_off(state: State) -> int:
+    layers = Layers.of(state)
+    if b'"variants"' not in canonical(layers.permanent):
+        return 0
+    return layers._replace(permanent=largest_to_store(layers.permanent)).excess

@@ -80,8 +80,6 @@ PURE = (
     *(f"features.tokens.{name}" for name in ("grants", "ledger", "scopes", "flag_effects")),
     "store.authorization",
     "store.flag_guards",
-    "store.audience_guard",
-    "store.limit_guards",
     "common.problems",
 )
 """Modules and packages that run in virtual time: no Twisted, clock, socket, log or global random source."""

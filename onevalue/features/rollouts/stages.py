@@ -10,8 +10,8 @@ from onevalue.common.errors import ConflictError, OneValueError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value, is_same
 from onevalue.store.crdt.local_writes import SETS_STAGE, apply_write
-from onevalue.store.crdt.overrides import check_flags
 from onevalue.store.crdt.rebasing import ends_rollout, rebased
+from onevalue.store.flag_guards import check_flags
 from onevalue.store.operations import Operations
 from onevalue.store.stage import CANARIES_MAX, Stage, UnfitRolloutError, staged
 from onevalue.store.state import State
