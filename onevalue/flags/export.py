@@ -261,7 +261,7 @@ class Export:
 
     @cached_property
     def shortened(self) -> frozenset[str]:
-        """The names that have room only for `Audience.short_tests`."""
+        """The names that have room only for `Condition.short_tests`."""
         return frozenset(() if self._surely_fits else self._entries.shortened)
 
     @cached_property

@@ -138,9 +138,4 @@ class ExportedFlag:
 
 def _steps_of_segments(audience: Audience) -> int:
     """Return the work of loading the full rules of an audience's segments, which have a loop for each attribute."""
-    attribute_count = 0
-    for segment in audience.segments.values():
-        attribute_count += len(segment.lists)
-        if "users" in segment.lists:
-            attribute_count -= 1
-    return attribute_count * LOOP_STEPS
+    return LOOP_STEPS * sum(segment.loop_count for segment in audience.segments.values())

@@ -96,7 +96,7 @@ STANDARD = (
 LIBRARIES = {
     "gossip.wire": ("cryptography", "msgpack"),
     "gossip.serf": ("re2",),
-    "flags.audiences.audience": ("mmh3",),  # optional
+    "flags.audiences.buckets": ("mmh3",),  # optional
     "features.flags.sync_protocol": ("h2",),
     "document.formats": ("decimal", "ruamel", "tomllib"),
     "store.schema_files": ("urllib",),  # only to parse URIs

@@ -8,7 +8,8 @@ from collections.abc import Mapping
 
 from onevalue.common.caching import cached_property
 from onevalue.document.values import Value
-from onevalue.flags.audiences.audience import Audience, Convert, unchanged
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.conditions import Convert, unchanged
 from onevalue.flags.audiences.spellings import segment_names, text_of
 from onevalue.flags.flagd.rules import PERCENT
 from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
@@ -74,10 +75,10 @@ class FlagAudience:
         """Return the JsonLogic that selects the variant "on" or "off"."""
         branches: list[Value] = []
         if self.has_exclusions:
-            branches += [{"or": self.excluded.tests}, "off"]
+            branches += [{"or": self.excluded.tests(is_short=False)}, "off"]
         if self.included.is_everyone:
             return {"if": [*branches, "on"]}
-        tests = self.included.short_tests if is_short else self.included.tests
+        tests = self.included.tests(is_short=is_short)
         return {"if": [*branches, {"or": tests}, "on", "off"]}
 
     @cached_property

@@ -10,7 +10,8 @@ from json_logic import jsonLogic
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.values import VALUE_SIZE_MAX, canonical
-from onevalue.flags.audiences.audience import Audience, murmur3
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.buckets import murmur3
 from onevalue.flags.export import EXPORT_SIZE_MAX, export
 from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP, PLAIN
 from tests.support.skips import takes_long
@@ -170,7 +171,7 @@ class AudienceTests(SynchronousTestCase):
             for attribute in [*matching, *others]:
                 expected = any(attribute is candidate for candidate in matching)
                 assert audience.matches(None, {"x": attribute}) is expected, (name, attribute)
-                assert jsonLogic({"or": audience.tests}, {"x": attribute}) is expected, (name, attribute)
+                assert jsonLogic({"or": audience.tests(is_short=False)}, {"x": attribute}) is expected, (name, attribute)
 
     def test_the_plain_python_hash_is_murmur3(self):
         for size in range(80):
