@@ -5,13 +5,14 @@ Example: `programs cannot use flag sale: state must be ENABLED or DISABLED`.
 
 from collections.abc import Iterator, Mapping
 from difflib import get_close_matches
-from itertools import chain, islice
+from itertools import chain
 
 from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.findings import Finding
 from onevalue.flags.flagd.definitions import faults_of
 from onevalue.flags.flagd.rules import SHOWN_LENGTH_MAX, shown
 from onevalue.flags.near_misses import near_misses, of_audience
@@ -40,19 +41,31 @@ FLAG_FIELDS: Mapping[str, tuple[type, ...]] = {
 CHARACTERS_DIFFERENT_MAX = 3  # a name and its misspelling differ by at most this many distinct characters
 
 
-def flag_warnings(value: Value, exported: Export | None = None, before: Value = None) -> list[str]:
-    """Return a warning for each mistake, up to WARNINGS_MAX.
+def flag_findings(value: Value, exported: Export | None = None, before: Value = None) -> list[Finding]:
+    """Return a finding for each mistake: up to WARNINGS_MAX warnings, and then as many notes.
 
     Args:
         exported: the document's export, if there is one.
         before: the document that this one replaces. Near misses that it already had may be intended, and are omitted.
     """
     exported = exported or export(value)
-    warnings = chain(_warnings(value, exported), _new_near_misses(value, exported, before))
-    found = list(islice(warnings, WARNINGS_MAX + 1))
-    if len(found) > WARNINGS_MAX:
-        return [*found[:WARNINGS_MAX], "the flags have further errors"]
-    return found
+    invalid = (Finding(text, is_invalid=True) for text in _warnings(value, exported))
+    warnings: list[Finding] = []
+    notes: list[Finding] = []
+    for finding in chain(invalid, map(Finding, _new_near_misses(value, exported, before))):
+        if not finding.is_warning:
+            notes.append(finding)
+        elif len(warnings) < WARNINGS_MAX:
+            warnings.append(finding)
+        else:
+            warnings.append(finding._replace(text="the flags have further errors"))
+            break
+    return warnings + notes[:WARNINGS_MAX]
+
+
+def flag_warnings(value: Value, exported: Export | None = None, before: Value = None) -> list[str]:
+    """Return the text of each warning among `flag_findings`."""
+    return [finding.text for finding in flag_findings(value, exported, before) if finding.is_warning]
 
 
 def _warnings(value: Value, exported: Export) -> Iterator[str]:

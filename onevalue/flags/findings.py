@@ -1,0 +1,29 @@
+"""What a check has found in a flag, and how sure it is."""
+
+from enum import Enum
+from typing import NamedTuple, Self
+
+
+class Level(Enum):
+    WARNING = "warning"  # there is evidence that programs get another value than was meant
+    NOTE = "note"  # a guess, which never fails anything
+
+
+class Finding(NamedTuple):
+    """One result of a check. Only a warning fails `--warnings-as-errors`.
+
+    Attributes:
+        is_invalid: whether programs cannot use what was written. `--yes` accepts only the other warnings.
+    """
+
+    text: str
+    level: Level = Level.WARNING
+    is_invalid: bool = False
+
+    @property
+    def is_warning(self) -> bool:
+        return self.level is Level.WARNING
+
+    def within(self, place: str) -> Self:
+        """Return the finding with a prefix that says where it is, such as "flag nav:"."""
+        return self._replace(text=f"{place} {self.text}")
