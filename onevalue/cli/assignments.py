@@ -6,9 +6,9 @@ from itertools import pairwise
 from typing import NamedTuple, TextIO
 
 from onevalue.cli.subcommand import CommandError, UsageError, printable, shortened
-from onevalue.cli.value_arguments import key_name, require_text, type_name, typed_value
+from onevalue.cli.value_arguments import key_name, require_text, typed_value
 from onevalue.document.paths import ABSENT, Path, find, patched, replacing_patch, take_path
-from onevalue.document.values import VALUE_DEPTH_MAX, Value
+from onevalue.document.values import VALUE_DEPTH_MAX, Value, type_name
 
 _ASSIGNMENT = re.compile(r"""\.(?!\.?/|[0-9]+$)|[^\s"{}\[\]=]+(?:["\[][^=]*|\s*)=""")
 _INDEX = re.compile(r"\[[0-9]+\]")

@@ -9,20 +9,14 @@ from onevalue.client.failover import TAG
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, TooLargeError
 from onevalue.document.formats.conversion import TOML_EXTENSIONS, YAML_EXTENSIONS
 from onevalue.document.paths import ABSENT, Path, path_text
-from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, parse_value
+from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, parse_value, type_name
 
 FILE_MARK = "@"  # Prefix of a file name, as in curl. JSON never starts with it.
 _MEANT_AS_JSON = re.compile(r"""'?[\[{"\u201c]|-?[0-9]+\Z""")  # an integer gets here only if it is too large
 _KEYWORD = re.compile("true|false|yes|no|on|off|null|none|nil|undefined|nan", re.IGNORECASE)
 """Booleans and nulls of other languages. As strings, most programs would read all of them as true."""
 
-_TYPES = {bool: "a boolean", int: "a number", float: "a number", str: "a string", list: "a list", dict: "an object"}
 _FORMS = {"a boolean": "true or false", "a number": "a number such as 25 or 0.5"}
-
-
-def type_name(value: object) -> str:
-    """Return the JSON type of a value, with its article: "a boolean"."""
-    return _TYPES.get(type(value), "null")
 
 
 def key_name(path: Path) -> str:

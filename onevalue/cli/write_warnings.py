@@ -9,11 +9,11 @@ from typing import TextIO
 
 from onevalue.cli.changes import brief
 from onevalue.cli.prompts import confirm
-from onevalue.cli.value_arguments import key_name, type_name
+from onevalue.cli.value_arguments import key_name
 from onevalue.document.diffs import Difference, differences, within_lists
 from onevalue.document.json_patch import is_json_patch
 from onevalue.document.paths import ABSENT, Path, find, is_in_other_group, similar_path
-from onevalue.document.values import Value
+from onevalue.document.values import Value, type_name
 from onevalue.flags.shapes import is_audience_flag, is_flag, is_switch, merges_as_flag
 from onevalue.store.crdt.registers import leaves
 

@@ -225,3 +225,11 @@ class _AmbiguousError(Exception):
 
 _DECODER = json.JSONDecoder(object_pairs_hook=_object, parse_int=_integer, parse_float=_float, parse_constant=_constant)
 _ENCODER = json.JSONEncoder(sort_keys=True, separators=(",", ":"), ensure_ascii=False, allow_nan=False)
+
+
+_TYPES = {bool: "a boolean", int: "a number", float: "a number", str: "a string", list: "a list", dict: "an object"}
+
+
+def type_name(value: object) -> str:
+    """Return the JSON type of a value, with its article: "a boolean"."""
+    return _TYPES.get(type(value), "null")

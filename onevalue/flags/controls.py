@@ -13,15 +13,15 @@ from contextlib import suppress
 from typing import Any
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.document.paths import Path, find, patched, path_text
+from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value, canonical, parse_json
-from onevalue.flags.audiences.spellings import names_of, percent_of
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.spellings import percent_of
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.flagd.limits import unwrapped_rules
-from onevalue.flags.flagd.rules import PERCENT
 from onevalue.flags.near_misses import COMPARISON, entry_mistake, near_misses
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, Kind
+from onevalue.flags.shapes import Kind
 
 Entry = tuple[str, str]
 """A list of an audience and a name in it, such as ("users", "acme"); or an attribute and its value."""
@@ -202,66 +202,6 @@ def _variant_name(variants: Mapping[str, Value], *, on: bool) -> str:
     return name
 
 
-def as_object(*, on: bool) -> dict[str, Value]:
-    """Return the flag that means the same as a plain switch, and can have exclusions, a description and an owner."""
-    return {"enabled": on, ENABLED_FOR: {"percent": PERCENT}}
-
-
-def labels_patch(kind: Kind, description: str | None, owner: str | None) -> dict[str, Value]:
-    """Return the merge patch that labels a flag that is an object. None keeps a label, and "" removes it."""
-    given = {"description": description, "owner": owner}
-    patch: dict[str, Value] = {name: text or None for name, text in given.items() if text is not None}
-    if patch and kind is Kind.FLAGD:
-        return {"metadata": patch}
-    return patch
-
-
-def audience_patch(
-    flag: Value, percent: Value, entries: Mapping[Entry, bool], exclusions: Mapping[Entry, bool] | None = None
-) -> dict[str, Value]:
-    """Return the merge patch of a flag that sets its percentage, unless None, and adds (True) or removes entries.
-
-    `entries` are those of `enabled_for`, and `exclusions` those of `disabled_for`. The patch includes their
-    `conversion_patch`.
-    """
-    patch: Any = conversion_patch(flag, entries, exclusions)
-    converted = patched(flag, patch)
-    if percent is not None:
-        patch.setdefault(ENABLED_FOR, {})["percent"] = percent
-    for field, changes in ((ENABLED_FOR, entries), (DISABLED_FOR, exclusions or {})):
-        for (kind, name), is_added in changes.items():
-            if is_added or find(converted, (field, kind), None):  # a removal creates no list
-                patch.setdefault(field, {}).setdefault(kind, {})[name] = is_added or None
-    return dict(patch)
-
-
-def conversion_patch(
-    flag: Value, entries: Mapping[Entry, bool], exclusions: Mapping[Entry, bool] | None = None
-) -> dict[str, Value]:
-    """Return the merge patch that puts the lists of these entries into object form, without changing their meaning.
-
-    It repeats the names that were read, so write it conditionally. Write it permanently before an override, so that
-    only the changed name expires.
-    """
-    patch: dict[str, Any] = {}
-    for field, changes in ((ENABLED_FOR, entries), (DISABLED_FOR, exclusions or {})):
-        for kind, _ in changes:
-            if kind == "percent":
-                raise RemoteProtocolError("percent is not a list of names. Set a percentage such as 25% instead")
-            given = find(flag, (field, kind), None)
-            if given is None or isinstance(given, dict):
-                continue
-            names, problem = names_of(kind, given)
-            if problem:  # converting would drop what could not be read
-                raise RemoteProtocolError(f"correct {field} first: {problem}")
-            patch.setdefault(field, {})[kind] = dict.fromkeys(sorted(names), True)
-    return patch
-
-
-def listed_names(flag: Value, field: str) -> dict[str, list[str]]:
-    """Return the sorted names in each list of `enabled_for` or `disabled_for`, including segments that do not exist."""
-    entries = find(flag, (field,))
-    if not isinstance(entries, dict):
-        return {}
-    lists = {kind: sorted(names_of(kind, entries[kind]).listed) for kind in sorted(entries) if kind != "percent"}
-    return {kind: names for kind, names in lists.items() if names}
+def written_audience(flag: Value, field: str) -> Audience:
+    """Parse `enabled_for` or `disabled_for` of a flag that may be incomplete. Its segments are not looked up."""
+    return Audience(find(flag, (field,), {}), "", {})

@@ -1,4 +1,4 @@
-"""Find the flags that this release reads differently from 0.4, so that an upgrade launches nothing unnoticed."""
+"""Find the flags that older releases read differently, so that an upgrade launches nothing unnoticed."""
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
@@ -6,7 +6,7 @@ from typing import NamedTuple
 from onevalue.common.escaping import first_few
 from onevalue.common.problems import NAMED_MAX
 from onevalue.document.values import Value
-from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.conditions import SPELLINGS_RELEASE, Form, Release
 from onevalue.flags.controls import describe
 from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag
@@ -14,7 +14,6 @@ from onevalue.flags.flagd.limits import constant_when_off
 from onevalue.flags.flagd.rules import shown
 from onevalue.flags.shapes import DISABLED_FOR, FLAGD
 
-NEW_FORMS_RELEASE = (0, 5)  # the first release that reads lists, single values, "10%" and `disabled_for`
 ENTRIES_SHOWN_MAX = 3
 
 
@@ -34,15 +33,15 @@ def changed_since_0_4(flags: Export) -> list[ChangedFlag]:
     return changed
 
 
-def misread_by_0_4(flags: Export) -> list[ExportedFlag]:
+def with_new_forms(flags: Export) -> list[ExportedFlag]:
     return [flag for name, flag in flags.named.items() if name == flag.name and new_forms(flag)]
 
 
 def newly_misread(flags: Export, before: Value) -> list[ExportedFlag]:
-    """Return the flags that release 0.4 misreads and that a write has changed, other than by turning them off."""
+    """Return the flags that an older release misreads and that a write has changed, other than by turning them off."""
     previous = export(before, flags).named  # it shares the flags that the write left alone
     changed = []
-    for flag in misread_by_0_4(flags):
+    for flag in with_new_forms(flags):
         old = previous.get(flag.name)
         if flag is old:
             continue
@@ -51,43 +50,38 @@ def newly_misread(flags: Export, before: Value) -> list[ExportedFlag]:
     return changed
 
 
-def about_older_members(older: Sequence[str], misread: Sequence[ExportedFlag]) -> list[str]:
-    """Return a warning that names the members and what they ignore, or none if either is empty."""
-    if not (older and misread):
-        return []
-    first, *others = misread
-    members = first_few(older, NAMED_MAX)
-    text = f"the older release on {members} ignores {new_forms(first)[0]} in flag {shown(first.name)}"
-    if others:
-        text += f", and parts of {first_few([shown(flag.name) for flag in others], NAMED_MAX)}"
-    return [f"{text}, so programs there get other results"]
+def about_older_members(older_than: Callable[[Release], Sequence[str]], flags: Sequence[ExportedFlag]) -> list[str]:
+    """Return warnings that name older members and what they ignore. `older_than` lists the members before a release."""
+    ignored: dict[Release, dict[str, str]] = {}  # the first form of each flag that needs a release
+    for flag in flags:
+        for form in new_forms(flag):
+            ignored.setdefault(form.release, {}).setdefault(flag.name, form.text)
+    warnings = []
+    for release, forms in sorted(ignored.items()):
+        members = older_than(release)
+        if not members:
+            continue
+        first, *others = forms
+        text = f"the older release on {first_few(members, NAMED_MAX)} ignores {forms[first]} in flag {shown(first)}"
+        if others:
+            text += f", and parts of {first_few([*map(shown, others)], NAMED_MAX)}"
+        warnings.append(f"{text}, so programs there get other results")
+    return warnings
 
 
-def new_forms(flag: ExportedFlag) -> list[str]:
-    """Return the parts of a flag that have an effect, but that release 0.4 ignores."""
+def new_forms(flag: ExportedFlag) -> list[Form]:
+    """Return the parts of a flag that have an effect, but that some release with audiences ignores."""
     if flag.audience is None:
         return []
-    forms = list(_newly_read_entries(flag.audience.included))
+    forms = []
     if flag.audience.has_exclusions:
-        forms.insert(0, DISABLED_FOR)
-    return forms
-
-
-def _newly_read_entries(audience: Audience) -> Iterator[str]:
-    entries = audience.entries
-    if not isinstance(entries, dict):
-        return
-    if audience.percent and isinstance(entries["percent"], str):
-        yield f"percent: {shown(entries['percent'])}"
-    for key in [*audience.lists, *(["segments"] if audience.segments else [])]:
-        if not isinstance(entries[key], dict):
-            yield f"{shown(key)}: {shown(entries[key])}"
-    for name, segment in audience.segments.items():
-        yield from (f"{entry} in the segment {shown(name)}" for entry in _newly_read_entries(segment))
+        forms.append(Form(DISABLED_FOR, SPELLINGS_RELEASE))
+        forms += [form for form in flag.audience.excluded.new_forms() if form.release > SPELLINGS_RELEASE]
+    return [*forms, *flag.audience.included.new_forms()]
 
 
 def _ignored_forms(flag: ExportedFlag) -> Iterator[str]:
-    if forms := new_forms(flag):
+    if forms := [form.text for form in new_forms(flag) if form.release == SPELLINGS_RELEASE]:
         yield f"0.4 ignores {first_few(forms, ENTRIES_SHOWN_MAX)}. From 0.5, the flag is {describe(flag)}"
 
 

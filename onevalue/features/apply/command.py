@@ -16,7 +16,7 @@ from onevalue.cli.prompts import ask
 from onevalue.cli.shell_syntax import split_command
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, key_path, printable
 from onevalue.cli.terminal import write_json
-from onevalue.cli.value_arguments import key_name, type_name
+from onevalue.cli.value_arguments import key_name
 from onevalue.cli.write_warnings import DROPPED_MIN, Warnings, add_yes_option, warn_of_removals, warn_of_types
 from onevalue.cli.writing import ATTEMPTS_MAX, Write, add_message_option
 from onevalue.client.nodes import Nodes
@@ -30,7 +30,7 @@ from onevalue.common.errors import (
     UnconfirmedError,
 )
 from onevalue.document.paths import ABSENT, Path, patched, path_text
-from onevalue.document.values import Value, is_same
+from onevalue.document.values import Value, is_same, type_name
 from onevalue.features.apply.arguments import FILE_HELP, add_at_option, read_file, require_subtree
 from onevalue.features.apply.cluster import Live, last_writes, read_live, require_contact, schema_refusal, untouched
 from onevalue.features.apply.plan import Action, Policy, Step, merge_patch_of, plan, replaces_group, result_of

@@ -9,10 +9,9 @@ from typing import Any, TextIO
 from onevalue.cli.changes import VALUE_SHOWN_MAX, brief
 from onevalue.cli.subcommand import json_text, printable
 from onevalue.cli.terminal import Style, ago, styled, time_left
-from onevalue.cli.value_arguments import type_name
 from onevalue.document.diffs import differences, within_lists
 from onevalue.document.paths import ABSENT, Path, path_text
-from onevalue.document.values import is_same
+from onevalue.document.values import is_same, type_name
 from onevalue.features.apply.cluster import Live, SetBy
 from onevalue.features.apply.plan import Action, Step
 from onevalue.store.crdt.rebasing import overlaps

@@ -6,14 +6,15 @@ import shlex
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
+from functools import partial
 from typing import TextIO
 
 from onevalue.cli.assignments import patch_of, sets_list_element
 from onevalue.cli.prompts import confirm
 from onevalue.cli.set import with_options
 from onevalue.cli.subcommand import CommandError, json_text, printable
-from onevalue.cli.value_arguments import key_name, type_name
+from onevalue.cli.value_arguments import key_name
 from onevalue.cli.write_warnings import confirm_write, key_warnings
 from onevalue.cli.writing import ATTEMPTS_MAX, Write, confirm_rollout_end, send_and_report
 from onevalue.client.nodes import Nodes
@@ -21,31 +22,15 @@ from onevalue.client.responses import Document, Reading, document_of
 from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError
 from onevalue.common.members import Status, is_at_least, reported_version
 from onevalue.document.paths import ABSENT, Path, find, patch_at, patched, similar_path
-from onevalue.document.values import Value
+from onevalue.document.values import Value, type_name
 from onevalue.flags import controls
+from onevalue.flags.audiences.conditions import AUDIENCES_RELEASE, Release
 from onevalue.flags.controls import Entry
+from onevalue.flags.edits import Edit, EditPlan, plan_edit
 from onevalue.flags.export import export
-from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.near_misses import near_misses
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, Kind, is_audience_flag
-from onevalue.flags.upgrade import NEW_FORMS_RELEASE, about_older_members, newly_misread
-
-AUDIENCES_RELEASE = (0, 4)
-
-
-@dataclass(frozen=True, slots=True)
-class _Plan:
-    """The merge patches of a flag for one command. An override writes `creation` or `conversion` permanently first.
-
-    Attributes:
-        patch: the change that was typed.
-        creation: the flag that replaces a missing key or a plain switch.
-        conversion: puts the edited lists into object form. `patch` includes it.
-    """
-
-    patch: Value
-    creation: dict[str, Value] = field(default_factory=dict)
-    conversion: dict[str, Value] = field(default_factory=dict)
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, is_audience_flag
+from onevalue.flags.upgrade import about_older_members, newly_misread
 
 
 def overrides_of(nodes: Nodes, path: Path) -> list[Document]:
@@ -82,7 +67,9 @@ def change(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO) 
                 raise
 
 
-def _prepare_override(options: argparse.Namespace, before: Reading, plan: _Plan, nodes: Nodes) -> tuple[Reading, Write]:
+def _prepare_override(
+    options: argparse.Namespace, before: Reading, plan: EditPlan, nodes: Nodes
+) -> tuple[Reading, Write]:
     """Write what must outlast the override. Return the new state, and the write that remains."""
     path = options.path
     permanent = _write(before, path, plan.creation or plan.conversion, is_new=bool(plan.creation))
@@ -92,43 +79,21 @@ def _prepare_override(options: argparse.Namespace, before: Reading, plan: _Plan,
     return prepared, replace(remaining, if_match=None, if_none_match=None)
 
 
-def _plan(options: argparse.Namespace, before: Reading) -> _Plan:
+def _plan(options: argparse.Namespace, before: Reading) -> EditPlan:
     path = options.path
     old = find(before.value, path, None)
     pending = find(before.state.newest, path, None)
     if old is None and pending is not None:
         raise CommandError(f"only a rollout has {key_name(path)}. To remove it everywhere: onevalue rollout --back")
-    if creation := _creation(options, old):
-        return replace(_audience_plan(options, creation), creation=creation)
-    if find(before.value, path) is ABSENT:
+    edit = _edit_of(options, old)
+    if find(before.value, path) is ABSENT and not edit.selects_users:
         similar = similar_path(before.value, path)
         hint = f"A similar key is {key_name(similar)}" if similar else "A percentage, such as 0%, creates it"
         raise CommandError(f"there is no flag {key_name(path)}, so nothing was written. {hint}")
-    look_up = controls.flag_to_turn_off if options.to is False else controls.flag_at
-    found = look_up(export(before.value), path)
-    if found.kind is Kind.AUDIENCE:
-        return _audience_plan(options, old)
-    return _Plan(_patch_without_audience(options, found, pending))
+    return plan_edit(before.value, path, edit, pending)
 
 
-def _percent(options: argparse.Namespace) -> Value:
-    return None if isinstance(options.to, bool) else options.to
-
-
-def _creation(options: argparse.Namespace, old: Value) -> dict[str, Value]:
-    """Return the flag that must replace a missing key or a plain switch, if the change needs one.
-
-    A switch keeps its meaning, for the users whom the change does not name and after an expiry.
-    """
-    selects_users = _percent(options) is not None or options.add
-    if selects_users and (old is None or old is False):
-        return {"enabled": old is None, ENABLED_FOR: {}}
-    if isinstance(old, bool) and (selects_users or options.exclude or options.description or options.owner):
-        return controls.as_object(on=old)
-    return {}
-
-
-def _audience_plan(options: argparse.Namespace, flag: Value) -> _Plan:
+def _edit_of(options: argparse.Namespace, flag: Value) -> Edit:
     entries = dict.fromkeys(options.add, True)
     exclusions = dict.fromkeys(options.exclude, True)
     for entry in options.remove:
@@ -139,17 +104,17 @@ def _audience_plan(options: argparse.Namespace, flag: Value) -> _Plan:
             exclusions[entry] = False
         if fields != [DISABLED_FOR]:  # also if it is not listed, which makes a temporary removal permanent
             entries[entry] = False
-    patch = controls.audience_patch(flag, _percent(options), entries, exclusions)
-    patch |= controls.labels_patch(Kind.AUDIENCE, options.description, options.owner)
+    edit = Edit(entries=entries, exclusions=exclusions, description=options.description, owner=options.owner)
     if isinstance(options.to, bool):
-        patch["enabled"] = options.to
-    return _Plan(patch, conversion=controls.conversion_patch(flag, entries, exclusions))
+        return replace(edit, on=options.to)
+    return replace(edit, percent=options.to)
 
 
 def _fields_with(flag: Value, entry: Entry) -> list[str]:
     """Return which of `enabled_for` and `disabled_for` list an entry."""
     kind, name = entry
-    return [part for part in (ENABLED_FOR, DISABLED_FOR) if name in controls.listed_names(flag, part).get(kind, ())]
+    audiences = {part: controls.written_audience(flag, part) for part in (ENABLED_FOR, DISABLED_FOR)}
+    return [part for part, audience in audiences.items() if name in audience.written_names().get(kind, ())]
 
 
 def _not_listed(entry: Entry) -> str:
@@ -157,20 +122,7 @@ def _not_listed(entry: Entry) -> str:
     return f"{kind} has no {json_text(name)}, so nothing was removed"
 
 
-def _patch_without_audience(options: argparse.Namespace, flag: ExportedFlag, pending: Value) -> Value:
-    labels = controls.labels_patch(flag.kind, options.description, options.owner)
-    what = "a flag in flagd's format" if flag.kind is Kind.FLAGD else type_name(flag.source)
-    if _percent(options) is not None or options.add or options.remove or options.exclude:
-        raise CommandError(f"{key_name(flag.path)} is {what}, and has no audience. `onevalue edit` changes it")
-    if labels and flag.kind is not Kind.FLAGD:
-        raise CommandError(f"{key_name(flag.path)} is {what}, and has no description or owner")
-    if options.to is None:
-        return labels
-    patch = controls.switch(flag, on=options.to, pending=pending)
-    return patch | labels if isinstance(patch, dict) else patch
-
-
-def _planned_write(before: Reading, path: Path, plan: _Plan) -> Write:
+def _planned_write(before: Reading, path: Path, plan: EditPlan) -> Write:
     if plan.creation:
         return _write(before, path, patched(plan.creation, plan.patch), is_new=True)
     write = _write(before, path, plan.patch)
@@ -190,7 +142,7 @@ def _write(before: Reading, path: Path, patch: Value, *, is_new: bool = False) -
 
 
 def _confirm(
-    options: argparse.Namespace, before: Reading, plan: _Plan, write: Write, nodes: Nodes, out: TextIO, err: TextIO
+    options: argparse.Namespace, before: Reading, plan: EditPlan, write: Write, nodes: Nodes, out: TextIO, err: TextIO
 ) -> None:
     """Ask about the side effects of a write, or raise CommandError if it would disturb an override."""
     path = options.path
@@ -239,7 +191,7 @@ def _protect_hidden_flag(nodes: Nodes, path: Path) -> None:
             raise CommandError(f"this would drop the object that an override of {key_name(path)} hides. End it first")
 
 
-def _protect_overridden_lists(nodes: Nodes, path: Path, plan: _Plan) -> None:
+def _protect_overridden_lists(nodes: Nodes, path: Path, plan: EditPlan) -> None:
     for override in overrides_of(nodes, path):
         overridden = tuple(override["names"])
         if find(plan.conversion, overridden[len(path) :]) is not ABSENT:
@@ -248,15 +200,20 @@ def _protect_overridden_lists(nodes: Nodes, path: Path, plan: _Plan) -> None:
 
 def _warn_of_older_members(before: Reading, written: Reading, nodes: Nodes, err: TextIO) -> None:
     """Name the members that ignore an exclusion, unless the node has. It cannot if it is one, or serves no flags."""
+    misread = newly_misread(export(written.value), before.value)
+    for warning in about_older_members(partial(_members_older_than, nodes), misread):
+        if warning not in written.document.get("warnings", ()):
+            err.write(f"onevalue: written, but {printable(warning)}\n")
+
+
+def _members_older_than(nodes: Nodes, release: Release) -> list[str]:
     older = []
     with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
         for member in document_of(nodes.read("/v1/members")).get("members", ()):
             version = reported_version(member["tags"])
-            if member["status"] == Status.ALIVE.value and version and not is_at_least(version, NEW_FORMS_RELEASE):
+            if member["status"] == Status.ALIVE.value and version and not is_at_least(version, release):
                 older.append(member["name"])
-    for warning in about_older_members(sorted(older), newly_misread(export(written.value), before.value)):
-        if warning not in written.document.get("warnings", ()):
-            err.write(f"onevalue: written, but {printable(warning)}\n")
+    return sorted(older)
 
 
 def _report(options: argparse.Namespace, old: Value, new: Value, out: TextIO, err: TextIO) -> None:

@@ -10,11 +10,12 @@ from onevalue.common.members import runs_at_least
 from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value
+from onevalue.flags.audiences.conditions import NEWEST_RELEASE, Release
 from onevalue.flags.checks import flag_warnings
 from onevalue.flags.export import Export, export
 from onevalue.flags.flagd.rules import shown
 from onevalue.flags.shapes import GROUP, is_entry
-from onevalue.flags.upgrade import NEW_FORMS_RELEASE, about_older_members, misread_by_0_4, newly_misread
+from onevalue.flags.upgrade import about_older_members, newly_misread, with_new_forms
 from onevalue.node.assembly import Parts
 from onevalue.store.crdt.registers import is_broken_flag
 from onevalue.store.flag_guards import hidden_by_flags
@@ -67,14 +68,14 @@ class FlagHealth:
     def warnings(self, value: Value, before: Value) -> list[str]:
         self._written = export(value, self._written)
         warnings = flag_warnings(value, self._written, before)
-        if older := self._older_members():
-            warnings += about_older_members(older, newly_misread(self._written, before))
+        if self._older_than(NEWEST_RELEASE):
+            warnings += about_older_members(self._older_than, newly_misread(self._written, before))
         return warnings
 
-    def _older_members(self) -> list[str]:
-        """Return the members that do not read all forms of an audience. Presumably they serve flags, like this one."""
+    def _older_than(self, release: Release) -> list[str]:
+        """Return the members that run an earlier release. Presumably they serve flags, like this one."""
         others = (member for member in self._fleet.up() if member.name != self._store.host)
-        return sorted(member.name for member in others if not runs_at_least(member, NEW_FORMS_RELEASE))
+        return sorted(member.name for member in others if not runs_at_least(member, release))
 
     def requested(self, name: str) -> None:
         if self._is_hidden(name):
@@ -90,10 +91,10 @@ class FlagHealth:
         value = self._store.current.value
         yield from _bounded([*_invalid(exported, value)], "correct it, or revert its last change: onevalue undo .PATH")
         yield from _bounded([*_collisions(exported)], "rename or remove one of the two keys")
-        if older := self._older_members():
+        if self._older_than(NEWEST_RELEASE):
             remedy = "upgrade them, or write such flags in object form and without disabled_for"
-            misread = [flag for flag in misread_by_0_4(exported) if flag.enabled]
-            yield from (Problem(text, remedy) for text in about_older_members(older, misread))
+            misread = [flag for flag in with_new_forms(exported) if flag.enabled]
+            yield from (Problem(text, remedy) for text in about_older_members(self._older_than, misread))
         if self._has_flagd:
             large = [f"flag {shown(name)} is too large for flagd's providers" for name in sorted(exported.oversized)]
             yield from _bounded(large, "shorten its segments, loops or shared rules, or use them in fewer flags")

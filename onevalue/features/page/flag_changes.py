@@ -8,11 +8,12 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.paths import ABSENT, Path, patch_at, patched, path_text
 from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
 from onevalue.features.page.key_changes import setting
-from onevalue.features.page.segments import as_flag, audience_of, flags_by_segment
+from onevalue.features.page.segments import audience_of, flags_by_segment
 from onevalue.flags import controls
 from onevalue.flags.controls import Entry
-from onevalue.flags.export import Export, export
-from onevalue.flags.shapes import ENABLED_FOR, Kind, is_segment
+from onevalue.flags.edits import Edit, plan_edit, plan_segment_edit
+from onevalue.flags.export import export
+from onevalue.flags.shapes import Kind, is_segment, is_switch
 from onevalue.store.crdt.registers import is_within, leaves, value_at
 from onevalue.store.state import State, context_of
 
@@ -56,17 +57,19 @@ def plan_for(state: State, path: Path, action: str, text: str) -> Plan:
         return _creation(state, path, _form(text), is_flag=action == "create")
     flags = export(state.value)
     old = value_at(state.value, path)
-    if action == "label":
-        plan = _labelling(flags, path, _form(text))
-    elif is_segment(state.value, path, flags_by_segment(state.value, flags)):
-        plan = _segment_change(old, action, text)
+    edit = _edit_of(action, text)
+    if action != "label" and is_segment(state.value, path, flags_by_segment(state.value, flags)):
+        plan = plan_segment_edit(old, edit)
     else:
-        plan = _audience_change(_audience_flag(flags, path), action, text)
+        controls.flag_at(flags, path)  # raises if someone has removed the flag, which an edit must not create again
+        if is_switch(old) and not edit.needs_object:
+            return Plan({})
+        plan = plan_edit(state.value, path, edit)
     if not plan.patch:
         return Plan({})
-    if not plan.base:
+    if not (plan.creation or plan.conversion):
         return Plan(patch_at(path, plan.patch))
-    base = patch_at(path, plan.base)
+    base = patch_at(path, plan.creation or plan.conversion)
     _require_no_override(state, [path] if isinstance(old, bool) else [key[:-1] for key, _ in leaves(base)])
     return Plan(patch_at(path, plan.patch), base)
 
@@ -77,29 +80,15 @@ def _require_no_override(state: State, converted: list[Path]) -> None:
             raise RemoteProtocolError(f"{path_text(override.path)} has an override. End it or make it permanent first")
 
 
-def _audience_flag(flags: Export, path: Path) -> Value:
-    flag = controls.flag_at(flags, path)
-    if flag.audience is None and not isinstance(flag.source, bool):
-        raise RemoteProtocolError(f"{path_text(path)} has no audience any more")
-    source: Value = flag.source
-    return source
-
-
-def _audience_change(flag: Value, action: str, text: str) -> Plan:
-    percent = controls.percentage(text) if action == "percent" else None
-    entries: dict[Entry, bool] = {}
-    exclusions: dict[Entry, bool] = {}
+def _edit_of(action: str, text: str) -> Edit:
+    if action == "label":
+        form = _form(text)
+        return Edit(description=form.get("description"), owner=form.get("owner"))
+    if action == "percent":
+        return Edit(percent=controls.percentage(text))
     if action in {"include", "exclude"}:
-        entries = _entry_change(text, is_added=action == "include")
-    elif action in {"keep_out", "let_in"}:
-        exclusions = _entry_change(text, is_added=action == "keep_out")
-    if flag is False and action in {"percent", "include"}:  # turning it on must not reach more than was asked for
-        base: Value = {"enabled": False, ENABLED_FOR: {}}
-    elif isinstance(flag, bool):
-        base = controls.as_object(on=flag)
-    else:
-        base = controls.conversion_patch(flag, entries, exclusions)
-    return Plan(controls.audience_patch(patched(flag, base), percent, entries, exclusions), base)
+        return Edit(entries=_entry_change(text, is_added=action == "include"))
+    return Edit(exclusions=_entry_change(text, is_added=action == "keep_out"))
 
 
 def _entry_change(text: str, *, is_added: bool) -> dict[Entry, bool]:
@@ -107,24 +96,6 @@ def _entry_change(text: str, *, is_added: bool) -> dict[Entry, bool]:
     if is_added:
         controls.require_literal(entry)
     return {entry: is_added}
-
-
-def _segment_change(segment: Value, action: str, text: str) -> Plan:
-    if action not in {"percent", "include", "exclude"}:
-        raise RemoteProtocolError("a segment cannot keep anyone out. Do that in each flag")
-    plan = _audience_change(as_flag(segment), action, text)
-    base = value_at(plan.base, (ENABLED_FOR,)) if plan.base else None
-    return Plan(value_at(plan.patch, (ENABLED_FOR,)) if plan.patch else {}, base)
-
-
-def _labelling(flags: Export, path: Path, form: Mapping[str, Any]) -> Plan:
-    flag = controls.flag_at(flags, path)
-    base = None
-    if isinstance(flag.source, bool):
-        base = controls.as_object(on=flag.source)
-    elif flag.kind is Kind.PLAIN:
-        raise RemoteProtocolError(f"{path_text(path)} is not a flag any more")
-    return Plan(controls.labels_patch(flag.kind, form.get("description"), form.get("owner")), base)
 
 
 def _creation(state: State, path: Path, form: Mapping[str, Any], *, is_flag: bool) -> Plan:
@@ -138,12 +109,12 @@ def _creation(state: State, path: Path, form: Mapping[str, Any], *, is_flag: boo
     percent: Value = None if entries else 0
     if "percent" in form:
         percent = controls.percentage(form["percent"])
-    new = controls.audience_patch({}, percent, entries)
+    edit = Edit(percent=percent, entries=entries, description=form.get("description"), owner=form.get("owner"))
     document = state.value if isinstance(state.value, dict) else {}
     if not is_flag:
-        return Plan({}, setting(document, path, new[ENABLED_FOR]))
-    labels = controls.labels_patch(Kind.AUDIENCE, form.get("description") or None, form.get("owner") or None)
-    base = setting(document, path, {"enabled": True, **new, **labels})
+        return Plan({}, setting(document, path, plan_segment_edit({}, edit).patch))
+    plan = plan_edit({}, path, edit)
+    base = setting(document, path, patched(plan.creation, plan.patch))
     controls.flag_at(export(patched(state.value, base)), path)  # raises if programs would not get the flag
     return Plan({}, base)
 

@@ -6,15 +6,14 @@ from typing import Any
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value, canonical
-from onevalue.features.page.segments import as_flag, audience_of
+from onevalue.features.page.segments import audience_of
 from onevalue.flags.audiences.flag_audience import FlagAudience
-from onevalue.flags.controls import describe, flag_to_turn_off, is_boolean, is_on, labels_of, listed_names, problems_of
+from onevalue.flags.controls import describe, flag_to_turn_off, is_boolean, is_on, labels_of, problems_of
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.flagd.limits import unwrapped_rules
 from onevalue.flags.listing import FlagState, state_of
 from onevalue.flags.near_misses import of_audience
-from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
 
 WHO_LENGTH_MAX = 28  # characters that fit in the list's column
 Row = dict[str, object]
@@ -43,8 +42,8 @@ def flag_fields(path: Path, flags: Export) -> Row:
     fields["who"] = _who(flag.audience)
     fields["audience"] = {
         "percent": f"{flag.audience.included.percent:g}",
-        "lists": [*listed_names(flag.source, ENABLED_FOR).items()],
-        "kept_out": [*listed_names(flag.source, DISABLED_FOR).items()],
+        "lists": [*flag.audience.included.written_names().items()],
+        "kept_out": [*flag.audience.excluded.written_names().items()],
     }
     return fields
 
@@ -71,7 +70,7 @@ def segment_fields(path: Path, segment: Value, used_by: list[Path]) -> Row:
         "used_by": [*map(path_text, used_by)],
         "audience": {
             "percent": f"{audience.percent:g}",
-            "lists": [*listed_names(as_flag(segment), ENABLED_FOR).items()],
+            "lists": [*audience.written_names().items()],
         },
     }
     if problems := [*audience.problems, *of_audience(segment)]:

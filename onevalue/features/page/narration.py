@@ -10,13 +10,14 @@ from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.escaping import ellipsized, first_few
+from onevalue.common.escaping import ellipsized
 from onevalue.common.limits import FOR_MAX_S
 from onevalue.document.paths import ABSENT, Path, PathError, find, patch_at, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, parse_value
 from onevalue.features.page.segments import prefixes
-from onevalue.flags.audiences.spellings import BUILT_IN_LISTS, names_of, percent_of
-from onevalue.flags.controls import as_object, listed_names
+from onevalue.flags.audiences.conditions import NameList, Percent, describe_names
+from onevalue.flags.controls import written_audience
+from onevalue.flags.edits import as_object
 from onevalue.flags.flagd.limits import unwrapped_rules
 from onevalue.flags.shapes import (
     DISABLED_FOR,
@@ -138,12 +139,13 @@ def _has_words(change: Change, *, is_switched: bool) -> bool:
 
 def _is_readable(inner: Path, value: Any) -> bool:
     """Return whether a field of an audience is valid. An invalid one has no words, and must not go unmentioned."""
-    entries = find(_with_field({}, inner, value), inner[:1], {})
-    if not isinstance(entries, dict):
-        return False
-    lists = {kind: given for kind, given in entries.items() if kind != "percent"}
-    has_valid_lists = not any(names_of(kind, given).problem for kind, given in lists.items())
-    return has_valid_lists and percent_of(entries.get("percent", 0)) is not None
+    audience = written_audience(_with_field({}, inner, value), inner[0])
+    for condition in audience.written.values():
+        # The trail does not say which segments existed, so a list only needs to be readable.
+        problem = condition.unreadable if isinstance(condition, NameList) else condition.problems
+        if problem:
+            return False
+    return isinstance(audience.entries, dict)
 
 
 def _is_flag_or_absent(item: Any) -> bool:
@@ -203,8 +205,8 @@ def _differences(before: dict[str, Any], after: dict[str, Any], current: Value) 
         yield "created the flag, turned off" if after.get("enabled") is False else "created the flag"
     else:
         yield from _switching(before, after, current)
-    old_percent = percent_of(find(before, (ENABLED_FOR, "percent"), None)) or 0
-    new_percent = percent_of(find(after, (ENABLED_FOR, "percent"), None)) or 0
+    old_percent = written_audience(before, ENABLED_FOR).percent
+    new_percent = written_audience(after, ENABLED_FOR).percent
     if old_percent != new_percent:
         yield f"{old_percent:g}% → {new_percent:g}%"
     yield from (f"added {names}" for names in _only_in(after, before, ENABLED_FOR))
@@ -250,19 +252,19 @@ def _label(flag: dict[str, Any], label: str) -> str:
 
 
 def _only_in(flag: Value, other: Value, field: str) -> Iterator[str]:
-    """Yield a phrase such as "the users ann, bob" for each list of an audience with names that the other lacks."""
-    known = listed_names(other, field)
-    for kind, names in listed_names(flag, field).items():
-        if missing := sorted(set(names).difference(known.get(kind, ()))):
-            yield _names(kind, missing)
+    """Yield a phrase such as "the users ann, bob" for each part of an audience that the other flag lacks."""
+    known = written_audience(other, field)
+    known_names = known.written_names()
+    for key, condition in written_audience(flag, field).written.items():
+        if isinstance(condition, NameList):
+            if missing := sorted(condition.names.difference(known_names.get(key, ()))):
+                yield _names(key, missing)
+        elif not isinstance(condition, Percent) and condition.given != find(known.entries, (key,)):
+            yield condition.describe()
 
 
 def _names(kind: str, names: list[str]) -> str:
-    listed = first_few(names, NAMES_SHOWN_MAX)
-    if kind not in BUILT_IN_LISTS:
-        return f"users with {kind} {listed}"
-    noun = kind if len(names) > 1 else kind.removesuffix("s")
-    return f"the {noun} {listed}"
+    return describe_names(kind, names, NAMES_SHOWN_MAX)
 
 
 def override_subject(inner: Path, temporary_value: Any) -> str:

@@ -6,7 +6,7 @@ from onevalue.document.paths import Path
 from onevalue.document.values import Value
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.export import Export
-from onevalue.flags.shapes import ENABLED_FOR, name_of, segment_path
+from onevalue.flags.shapes import name_of, segment_path
 
 
 def flags_by_segment(document: Value, flags: Export) -> dict[Path, list[Path]]:
@@ -19,11 +19,6 @@ def flags_by_segment(document: Value, flags: Export) -> dict[Path, list[Path]]:
             if place := segment_path(document, flag.path, segment):
                 users.setdefault(place, []).append(flag.path)
     return users
-
-
-def as_flag(segment: Value) -> dict[str, Value]:
-    """Wrap a segment, so that the functions that read and edit a flag's audience apply to it."""
-    return {ENABLED_FOR: segment}
 
 
 def audience_of(segment: Value, path: Path) -> Audience:

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 import onevalue
 from onevalue.document.paths import patched
 from onevalue.features.flags.ofrep import user_of
-from onevalue.flags.controls import audience_patch, conversion_patch
+from onevalue.flags.edits import audience_patch, conversion_patch
 from onevalue.flags.export import export
 from tests.support.audience_cases import TEAM, generate
 from tests.support.flags import flags_of

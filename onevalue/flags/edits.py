@@ -1,0 +1,168 @@
+"""Plan the edit of a flag or a segment as merge patches. The command and the page both use this."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.document.paths import Path, find, patched, path_text
+from onevalue.document.values import Value, type_name
+from onevalue.flags.audiences.conditions import NameList
+from onevalue.flags.controls import Entry, flag_at, flag_to_turn_off, switch, written_audience
+from onevalue.flags.export import export
+from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.flagd.rules import PERCENT, shown
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, Kind, is_switch
+
+
+@dataclass(frozen=True, slots=True)
+class Edit:
+    """What someone wants to change. None keeps a field.
+
+    Attributes:
+        entries: the names to add to `enabled_for` (True), or to remove from it.
+        exclusions: the same for `disabled_for`.
+    """
+
+    on: bool | None = None
+    percent: Value = None
+    entries: Mapping[Entry, bool] = field(default_factory=dict)
+    exclusions: Mapping[Entry, bool] = field(default_factory=dict)
+    description: str | None = None
+    owner: str | None = None
+
+    @property
+    def selects_users(self) -> bool:
+        return self.percent is not None or any(self.entries.values())
+
+    @property
+    def needs_object(self) -> bool:
+        """Whether a plain switch cannot hold the result."""
+        return self.selects_users or any(self.exclusions.values()) or bool(self.description or self.owner)
+
+
+@dataclass(frozen=True, slots=True)
+class EditPlan:
+    """The merge patches of a flag for one edit. An override writes `creation` or `conversion` permanently first.
+
+    Attributes:
+        patch: the change that was asked for.
+        creation: the flag that replaces a missing key or a plain switch.
+        conversion: puts the edited lists into object form. `patch` includes it.
+    """
+
+    patch: Value
+    creation: dict[str, Value] = field(default_factory=dict)
+    conversion: dict[str, Value] = field(default_factory=dict)
+
+
+def plan_edit(document: Value, path: Path, edit: Edit, pending: Value = None) -> EditPlan:
+    """Plan the edit of a flag, or raise RemoteProtocolError. `pending` is the flag in a running rollout."""
+    old = find(document, path, None)
+    if creation := _creation(old, edit):
+        return replace(_audience_plan(creation, edit), creation=creation)
+    look_up = flag_to_turn_off if edit.on is False else flag_at
+    flag = look_up(export(document), path)
+    if flag.kind is Kind.AUDIENCE:
+        return _audience_plan(old, edit)
+    return EditPlan(_patch_without_audience(flag, edit, pending))
+
+
+def plan_segment_edit(segment: Value, edit: Edit) -> EditPlan:
+    if edit.exclusions:
+        raise RemoteProtocolError("a segment cannot keep anyone out. Do that in each flag")
+    plan = _audience_plan({ENABLED_FOR: segment}, edit)
+    return EditPlan(find(plan.patch, (ENABLED_FOR,), {}), conversion=find(plan.conversion, (ENABLED_FOR,), {}))
+
+
+def _creation(old: Value, edit: Edit) -> dict[str, Value]:
+    """Return the flag that must replace a missing key or a plain switch, if the edit needs one.
+
+    A switch keeps its meaning, for the users whom the edit does not name and after an expiry.
+    """
+    if edit.selects_users and (old is None or old is False):
+        return {"enabled": old is None, ENABLED_FOR: {}}
+    if is_switch(old) and edit.needs_object:
+        return as_object(on=old)
+    return {}
+
+
+def _audience_plan(flag: Value, edit: Edit) -> EditPlan:
+    patch = audience_patch(flag, edit.percent, edit.entries, edit.exclusions)
+    patch |= _labels_patch(Kind.AUDIENCE, edit.description, edit.owner)
+    if edit.on is not None:
+        patch["enabled"] = edit.on
+    return EditPlan(patch, conversion=conversion_patch(flag, edit.entries, edit.exclusions))
+
+
+def _patch_without_audience(flag: ExportedFlag, edit: Edit, pending: Value) -> Value:
+    labels = _labels_patch(flag.kind, edit.description, edit.owner)
+    what = "a flag in flagd's format" if flag.kind is Kind.FLAGD else type_name(flag.source)
+    if edit.percent is not None or edit.entries or edit.exclusions:
+        raise RemoteProtocolError(f"{path_text(flag.path)} is {what}, and has no audience. `onevalue edit` changes it")
+    if labels and flag.kind is not Kind.FLAGD:
+        raise RemoteProtocolError(f"{path_text(flag.path)} is {what}, and has no description or owner")
+    if edit.on is None:
+        return labels
+    patch = switch(flag, on=edit.on, pending=pending)
+    return patch | labels if isinstance(patch, dict) else patch
+
+
+def as_object(*, on: bool) -> dict[str, Value]:
+    """Return the flag that means the same as a plain switch, and can have exclusions, a description and an owner."""
+    return {"enabled": on, ENABLED_FOR: {"percent": PERCENT}}
+
+
+def _labels_patch(kind: Kind, description: str | None, owner: str | None) -> dict[str, Value]:
+    """Return the merge patch that labels a flag that is an object. None keeps a label, and "" removes it."""
+    given = {"description": description, "owner": owner}
+    patch: dict[str, Value] = {name: text or None for name, text in given.items() if text is not None}
+    if patch and kind is Kind.FLAGD:
+        return {"metadata": patch}
+    return patch
+
+
+def audience_patch(
+    flag: Value, percent: Value, entries: Mapping[Entry, bool], exclusions: Mapping[Entry, bool] | None = None
+) -> dict[str, Value]:
+    """Return the merge patch of a flag that sets its percentage, unless None, and adds (True) or removes entries.
+
+    `entries` are those of `enabled_for`, and `exclusions` those of `disabled_for`. The patch includes their
+    `conversion_patch`.
+    """
+    patch: Any = conversion_patch(flag, entries, exclusions)
+    converted = patched(flag, patch)
+    if percent is not None:
+        patch.setdefault(ENABLED_FOR, {})["percent"] = percent
+    for audience, changes in ((ENABLED_FOR, entries), (DISABLED_FOR, exclusions or {})):
+        for (kind, name), is_added in changes.items():
+            if is_added or find(converted, (audience, kind), None):  # a removal creates no list
+                patch.setdefault(audience, {}).setdefault(kind, {})[name] = is_added or None
+    return dict(patch)
+
+
+def conversion_patch(
+    flag: Value, entries: Mapping[Entry, bool], exclusions: Mapping[Entry, bool] | None = None
+) -> dict[str, Value]:
+    """Return the merge patch that puts the lists of these entries into object form, without changing their meaning.
+
+    It repeats the names that were read, so write it conditionally. Write it permanently before an override, so that
+    only the changed name expires.
+    """
+    patch: dict[str, Any] = {}
+    for audience, changes in ((ENABLED_FOR, entries), (DISABLED_FOR, exclusions or {})):
+        conditions = written_audience(flag, audience).written
+        for kind, _ in changes:
+            if kind == "percent":
+                raise RemoteProtocolError("percent is not a list of names. Set a percentage such as 25% instead")
+            condition = conditions.get(kind)
+            if condition is None:
+                continue
+            if not isinstance(condition, NameList):
+                raise RemoteProtocolError(f"{shown(kind)} is not a list of names. `onevalue edit` changes it")
+            if isinstance(condition.given, dict | None):
+                continue
+            if condition.unreadable:  # converting would drop what could not be read
+                raise RemoteProtocolError(f"correct {audience} first: {condition.unreadable}")
+            patch.setdefault(audience, {})[kind] = dict.fromkeys(sorted(condition.names), True)
+    return patch
