@@ -4,15 +4,18 @@ Example: `onevalue: written, but programs cannot use flag sale: state must be EN
 """
 
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
-from typing import TextIO
+from typing import NamedTuple, TextIO
 
 from onevalue.cli.subcommand import json_text, printable, shortened
+from onevalue.cli.write_warnings import Warnings
 from onevalue.client.responses import Document
 from onevalue.document.diffs import differences
 from onevalue.document.paths import ABSENT, Path, command_for, path_text
 from onevalue.document.values import Value
+from onevalue.flags.findings import Finding, Level
+from onevalue.flags.shapes import Kind, is_audience_flag, resembles_flagd_flag
 from onevalue.store.crdt.registers import leaves
 
 WARNING_LENGTH_MAX = 500
@@ -30,18 +33,50 @@ def warn_about_flags(
         response: the node's response to the write. Its warnings take precedence, because the node knows which consumers
             are configured.
     """
+    print_findings([*_findings(value, before, response), *_replacements(before, value)], done, err)
+
+
+def warn_about_plan(before: Value, value: Value, response: Document | None, err: TextIO, *, yes: bool) -> None:
+    """Print the findings that a write would add. `yes` accepts the warnings about what is valid, which become notes."""
+    known = {finding.text for finding in _findings(before, None, None) if finding.is_invalid}
+    added = []
+    for finding in _findings(value, before, response):
+        if finding.text in known:  # another team's mistake must not block this
+            continue
+        is_accepted = yes and not finding.is_invalid
+        added.append(finding._replace(level=Level.NOTE) if is_accepted else finding)
+    print_findings([*added, *_replacements(before, value)], "planned", err)
+
+
+def print_findings(findings: Iterable[Finding], done: str, err: TextIO) -> None:
+    for finding in findings:
+        text = shortened(printable(finding.text), WARNING_LENGTH_MAX)
+        if finding.is_warning:
+            err.write(f"onevalue: {done}, but {text}\n")
+        else:
+            Warnings.uncounted(err).write(f"onevalue: note: {text}\n")
+
+
+def _findings(value: Value, before: Value, response: Document | None) -> list[Finding]:
+    """Combine the node's warnings with our own findings, which supply their levels."""
+    own: list[Finding] = []
+    if isinstance(value, dict):
+        from onevalue.flags.checks import flag_findings  # noqa: PLC0415  # slow, and not needed for scalars
+
+        own = flag_findings(value, before=before)
     reported = (response or {}).get("warnings")
-    items = [*map(str, reported if isinstance(reported, list) else _mistakes(value, before))]
-    items += islice(replaced_flags(before, value), REPLACED_FLAGS_MAX)
-    err.writelines(f"onevalue: {done}, but {shortened(printable(item), WARNING_LENGTH_MAX)}\n" for item in items)
+    if not isinstance(reported, list):
+        return own
+    by_text = {finding.text: finding for finding in own}
+    found = [by_text.get(text, Finding(text, is_invalid=True)) for text in map(str, reported)]
+    if before is None:  # only the node knows which mistakes are new
+        return found
+    # A node sends no notes, and an older one knows fewer slips.
+    return found + [finding for finding in own if not finding.is_invalid and finding not in found]
 
 
-def _mistakes(value: Value, before: Value) -> Sequence[str]:
-    if not isinstance(value, dict):
-        return ()
-    from onevalue.flags.checks import flag_warnings  # noqa: PLC0415  # slow, and not needed for scalars
-
-    return flag_warnings(value, before=before)
+def _replacements(before: Value, value: Value) -> list[Finding]:
+    return [Finding(text) for text in islice(replaced_flags(before, value), REPLACED_FLAGS_MAX)]
 
 
 def replaced_flags(before: Value, after: Value) -> Iterator[str]:
@@ -50,7 +85,6 @@ def replaced_flags(before: Value, after: Value) -> Iterator[str]:
     if not plain:
         return
     from onevalue.flags.export import export  # noqa: PLC0415  # as above
-    from onevalue.flags.shapes import Kind  # noqa: PLC0415  # as above
 
     flags = export(before)
     for path, new in plain.items():
@@ -69,20 +103,38 @@ def warn_about_missed_flags(
     keys: Mapping[Path, Value], before: Value, err: TextIO, for_s: float = 0.0, *, done: str = "written to"
 ) -> set[Path]:
     """Warn about keys such as `.sale` that were set although the flag is `.flags.sale`, and return their paths."""
+    missed = missed_flags(keys, before)
+    for miss in missed:
+        advice = f"{miss.text} To change it: {command_for(miss.right_values, for_s)}"
+        err.write(f"onevalue: {done} {printable(advice)}\n")
+    return {miss.path for miss in missed}
+
+
+class MissedFlag(NamedTuple):
+    """A key that was set beside the flag of its name, and the JSON of the keys that would change the flag."""
+
+    path: Path
+    right_values: dict[Path, str]
+
+    @property
+    def text(self) -> str:
+        return f"{path_text(self.path[:1])}, but flag {self.path[0]} is unchanged."
+
+
+def missed_flags(keys: Mapping[Path, Value], before: Value) -> list[MissedFlag]:
     if not isinstance(before, dict):
-        return set()
+        return []
     flags = before.get("flags")
     if not isinstance(flags, dict):
-        return set()
+        return []
     from onevalue.flags.controls import switch  # noqa: PLC0415  # as above
     from onevalue.flags.export import export  # noqa: PLC0415  # as above
-    from onevalue.flags.shapes import Kind  # noqa: PLC0415  # as above
 
-    missed = set()
+    missed = []
     for path, new in keys.items():
         name = path[0]
         beside = before.get(path[0])
-        has_settings = isinstance(beside, dict) and not beside.keys() & {"defaultVariant", "enabled_for"}
+        has_settings = isinstance(beside, dict) and not (is_audience_flag(beside) or resembles_flagd_flag(beside))
         cleans_up = new is None and name in before  # undoing an earlier such mistake
         if name in flags and name != "flags" and not has_settings and not cleans_up:
             right: dict[Path, Value] = {("flags", *path): new}
@@ -90,8 +142,5 @@ def warn_about_missed_flags(
             if flag is not None and flag.kind in {Kind.AUDIENCE, Kind.FLAGD} and not isinstance(new, dict | None):
                 patch = switch(flag, on=new) if isinstance(new, bool) else {"defaultVariant": new}
                 right = dict(leaves(patch, flag.path))
-            command = command_for({key: json_text(value) for key, value in right.items()}, for_s)
-            what = f"{path_text((name,))}, but flag {name} is unchanged. To change it: {command}"
-            err.write(f"onevalue: {done} {printable(what)}\n")
-            missed.add(path)
+            missed.append(MissedFlag(path, {key: json_text(value) for key, value in right.items()}))
     return missed

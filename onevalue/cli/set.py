@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TextIO
 
 from onevalue.cli.assignments import Assignment, assignments_in, new_values, patch_of, sets_list_element
-from onevalue.cli.flag_warnings import replaced_flags, warn_about_flags, warn_about_missed_flags
+from onevalue.cli.flag_warnings import replaced_flags, warn_about_missed_flags, warn_about_plan
 from onevalue.cli.history import find_in_history
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.sources import STANDARD_INPUT
@@ -181,16 +181,12 @@ def _planned_write(
 def _warn_in_advance(
     write: Write, keys: dict[Path, Value], before: Reading, nodes: Nodes, err: TextIO, *, yes: bool
 ) -> None:
-    """Print the warnings that would otherwise follow the write. As in `apply`, `yes` accepts removals and new types."""
-    from onevalue.flags.checks import flag_warnings  # noqa: PLC0415  # slow, and most writes need none of it
-
+    """Print the warnings that would otherwise follow the write. `yes` accepts removals, new types and slips."""
     old = before.value
     if not yes:
         _warn_of_removals(keys, old, write.makes, err)
         warn_of_types(old, write.makes, "planned", err)
-    known = set(flag_warnings(old))  # another team's mistake must not block this
-    found = (write.dry_run(nodes) or {}).get("warnings") or flag_warnings(write.makes, before=old)
-    warn_about_flags(write.makes, "planned", err, {"warnings": [text for text in found if text not in known]}, old)
+    warn_about_plan(old, write.makes, write.dry_run(nodes), err, yes=yes)
     warn_about_missed_flags(keys, old, err, write.for_s or 0.0, done="this would write")
     err.writelines(f"onevalue: planned, and {warning}\n" for warning in key_warnings(keys, old, new_keys=False))
 

@@ -28,14 +28,19 @@ class Warnings(io.StringIO):
 
     def __init__(self, err: TextIO) -> None:
         super().__init__()
-        self._err = err
+        self.target = err
 
     @staticmethod
     def add_option(parser: argparse.ArgumentParser) -> None:
         parser.add_argument("--warnings-as-errors", action="store_true", help="fail if there is a warning; for CI")
 
+    @staticmethod
+    def uncounted(err: TextIO) -> TextIO:
+        """Return the stream for notes, which never fail a command."""
+        return err.target if isinstance(err, Warnings) else err
+
     def write(self, text: str) -> int:
-        self._err.write(text)
+        self.target.write(text)
         return super().write(text)
 
 

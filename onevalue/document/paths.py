@@ -68,11 +68,15 @@ def _step_text(name: str) -> str:
 
 def command_for(values: Mapping[Path, str], for_s: float = 0.0) -> str:
     """Return the command line that sets keys to the given JSON, with an optional TTL. An empty string removes a key."""
-    words = (quote(f"{_target(path)}{text or 'null'}") for path, text in values.items())
-    command = f"onevalue set {' '.join(words)}"
+    command = f"onevalue set {assignments_for(values)}"
     if for_s:
         command += f" --for {ceil(for_s)}s"
     return command
+
+
+def assignments_for(values: Mapping[Path, str]) -> str:
+    """Return the arguments of `command_for`, quoted for a shell."""
+    return " ".join(quote(f"{_target(path)}{text or 'null'}") for path, text in values.items())
 
 
 def _target(path: Path) -> str:

@@ -4,7 +4,7 @@ from enum import Enum
 from typing import NamedTuple
 
 from onevalue.document.paths import Path
-from onevalue.flags.controls import describe, is_on, labels_of, problems_of
+from onevalue.flags.controls import describe, is_boolean, is_on, labels_of, problems_of
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.flagd.limits import unwrapped_rules
@@ -83,5 +83,5 @@ def _audience_of(flag: ExportedFlag) -> str:
         return "everyone" if flag.audience.is_everyone else flag.audience.describe()
     if flag.kind is FLAGD and unwrapped_rules(flag.source)[0]:
         return "its targeting rules decide"
-    description = describe(flag)
-    return "everyone" if description in {"on", "off"} else description
+    has_value = flag.definition["state"] == "ENABLED" and flag.definition["defaultVariant"] is not None
+    return "everyone" if has_value and is_boolean(flag) else describe(flag)

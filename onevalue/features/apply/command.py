@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Any, TextIO
 
 from onevalue.cli.conflicts import check_overwritten
-from onevalue.cli.flag_warnings import warn_about_flags
+from onevalue.cli.flag_warnings import warn_about_flags, warn_about_plan
 from onevalue.cli.fleet import NAMED_MAX, OTHER_HOSTS, QUICK_SETTLE_TIME_S, SETTLE_TIME_S, fleet_of
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.prompts import ask
@@ -37,7 +37,6 @@ from onevalue.features.apply.plan import Action, Policy, Step, merge_patch_of, p
 from onevalue.features.apply.report import Report
 from onevalue.features.rollouts.preparation import add_stage_options, prepare, require_no_rollout
 from onevalue.features.rollouts.runner import BACK
-from onevalue.flags.checks import flag_warnings
 from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.crdt.registers import is_within, value_at
 
@@ -216,10 +215,7 @@ class _Apply:
         if refusal:
             return self._finish(report, Exit.ERROR, f"the node would refuse this plan: {refusal}")
         old = report.live.value_for(self.file)
-        known = set(flag_warnings(old))  # another team's mistake must not block this
-        found = (response or {}).get("warnings") or flag_warnings(write.makes, before=old)
-        added = [warning for warning in found if warning not in known]
-        warn_about_flags(write.makes, "planned", self.warnings, {"warnings": added}, old)
+        warn_about_plan(old, write.makes, response, self.warnings, yes=self.options.yes)
         status = self._stop_at_warnings(report)
         if status is not None or not self.options.dry_run:
             return status

@@ -1,18 +1,17 @@
 """The `rollout` subcommand: give a new value to some hosts first, and roll it back if it fails there."""
 
 import argparse
-import io
 import time
 from contextlib import suppress
 from typing import TextIO
 
 from onevalue.cli.assignments import assignments_in, new_values, patch_of
-from onevalue.cli.flag_warnings import warn_about_flags, warn_about_missed_flags
+from onevalue.cli.flag_warnings import missed_flags, warn_about_flags
 from onevalue.cli.fleet import OTHER_HOSTS, shortfall
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.shell_syntax import split_command
 from onevalue.cli.sources import STANDARD_INPUT
-from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, printable
 from onevalue.cli.terminal import write_json
 from onevalue.cli.value_arguments import FILE_MARK, typed_value
 from onevalue.cli.write_warnings import add_yes_option, confirm_write, key_warnings, warn_of_types
@@ -23,7 +22,7 @@ from onevalue.client.responses import Reading, reading
 from onevalue.client.write_request import write_request
 from onevalue.common.errors import ClientError, ConditionFailedError, OutcomeOpenError, RemoteProtocolError
 from onevalue.common.types import Generation
-from onevalue.document.paths import Path, patched
+from onevalue.document.paths import Path, assignments_for, patched
 from onevalue.document.values import Value, is_same
 from onevalue.features.rollouts.plan import QUERY_PAUSE_S
 from onevalue.features.rollouts.preparation import STAGES_DEFAULT, add_stage_options, prepare, require_no_rollout
@@ -131,11 +130,12 @@ def _is_rolled_back(before: State, after: State) -> bool:
 
 def _warn(keys: dict[Path, Value], old: Value, new: Value, err: TextIO) -> None:
     """Print the warnings of `set`, but suggest no `onevalue set`, which would reach all hosts at once."""
-    flags = io.StringIO()
-    warn_about_flags(new, "rolling out", flags, before=old)
-    missed = warn_about_missed_flags(keys, old, flags)
-    err.write(flags.getvalue().replace(": onevalue set ", ", roll out "))
-    others = {path: value for path, value in keys.items() if path not in missed}
+    warn_about_flags(new, "rolling out", err, before=old)
+    others = dict(keys)
+    for miss in missed_flags(keys, old):
+        advice = f"{miss.text} To change it, roll out {assignments_for(miss.right_values)}"
+        err.write(f"onevalue: written to {printable(advice)}\n")
+        del others[miss.path]
     err.writelines(f"onevalue: rolling out, and {warning}\n" for warning in key_warnings(others, old, new_keys=False))
     warn_of_types(old, new, "rolling out", err)
 
