@@ -222,6 +222,17 @@ NINE_REPLICAS = (
 
 OTHER_HISTORIES = (
     Scenario(
+        "the service had barely run, and comes up during the first stage",
+        Layout.HOSTS,
+        Application("script", GIVES_UP),
+        CRASH,
+        RolledBack(within_s=40, harmed_max=2),
+        before=(Stop(), Launch(SEARCH)),
+        meanwhile=(Start(),),
+        every_s=12,
+        is_extended=True,
+    ),
+    Scenario(
         "watch --exec behind NAT",
         Layout.NAT,
         Application("script"),
