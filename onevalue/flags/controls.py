@@ -19,6 +19,7 @@ from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.spellings import percent_of
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.flagd.definitions import faults_of
 from onevalue.flags.flagd.limits import unwrapped_rules
 from onevalue.flags.near_misses import COMPARISON, entry_mistake, near_misses
 from onevalue.flags.shapes import Kind
@@ -80,9 +81,30 @@ def flag_at(flags: Export, path: Path) -> ExportedFlag:
 
 
 def flag_to_turn_off(flags: Export, path: Path) -> ExportedFlag:
-    """Like `flag_at`, but accept a flag that is invalid only by exceeding a limit. Off, it is served as a constant."""
-    over_limit = (flag for flag in flags.named.values() if flag.path == path and flag.exceeded_limit)
-    return next(over_limit, None) or flag_at(flags, path)
+    """Like `flag_at`, but accept an invalid flag that is served again once it is off.
+
+    That is one that only exceeds a limit, or one that a merge has left half off.
+    """
+    for flag in flags.named.values():
+        if flag.path == path and (flag.exceeded_limit or _is_half_off(flag)):
+            return flag
+    return flag_at(flags, path)
+
+
+def _is_half_off(flag: ExportedFlag) -> bool:
+    if not flag.fault:
+        return False
+    rules = _rules_beside_wrapper(flag.source)
+    return bool(rules) and not any(faults_of({**flag.source, "targeting": rules}, flag.rules))
+
+
+def _rules_beside_wrapper(source: Mapping[str, Any]) -> dict[str, Value]:
+    # The rules of a top-level flag merge operator by operator. If A replaces `if` by `fractional` while B turns the
+    # flag off, the result has both B's wrapper around the old rules, and A's new ones.
+    _, is_wrapped = unwrapped_rules(source)
+    if not is_wrapped:
+        return {}
+    return {operator: given for operator, given in source["targeting"].items() if operator != "if"}
 
 
 def problems_of(flags: Export, flag: ExportedFlag) -> list[str]:
@@ -128,7 +150,8 @@ def is_on(flag: ExportedFlag) -> bool:
 
 
 def is_boolean(flag: ExportedFlag) -> bool:
-    return all(isinstance(value, bool) for value in find(flag.definition, ("variants",)).values())
+    definition = flag.source if flag.kind is Kind.FLAGD else flag.definition  # an invalid flag has only its source
+    return all(isinstance(value, bool) for value in find(definition, ("variants",)).values())
 
 
 def _default_value(flag: ExportedFlag) -> Any:
@@ -177,6 +200,7 @@ def switch_boolean(source: Mapping[str, Any], *, on: bool, pending: Value = None
     if on or source["state"] != "ENABLED":
         patch["state"] = "ENABLED"
     rules, is_wrapped = unwrapped_rules(source)
+    rules = _rules_beside_wrapper(source) or rules
     if rules and on:
         if is_wrapped or "if" not in rules:
             patch["targeting"] = {"if": None, **rules}

@@ -79,10 +79,12 @@ def merges_as_group(value: Any, path: Path) -> bool:
     return isinstance(value, dict) and not merges_as_flag(value, path)
 
 
-def has_segment_form(item: Value, path: Path) -> bool:
+def has_segment_form(item: Any, path: Path) -> bool:
     """Return whether a key is in `segments` and lists names, unlike the setting `.video.segments.hls.length_s`."""
-    if path[-2:-1] != ("segments",) or not isinstance(item, dict) or kind_of(item, path) is not Kind.GROUP:
+    if path[-2:-1] != ("segments",) or kind_of(item, path) is not GROUP:
         return False
+    if _names_users(item):
+        return True
     return all(key in {"users", "percent"} or isinstance(given, list | dict) for key, given in item.items())
 
 
@@ -93,7 +95,11 @@ def is_segment(document: Value, path: Path, used: Container[Path]) -> bool:
 
 def is_segment_with_users(item: Any, path: Path) -> bool:
     """Return whether a key is a segment that names users. It is private, even if no flag uses it."""
-    return path[-2:-1] == ("segments",) and kind_of(item, path) is GROUP and isinstance(item.get("users"), dict | list)
+    return has_segment_form(item, path) and _names_users(item)
+
+
+def _names_users(group: dict[str, Value]) -> bool:
+    return not isinstance(group.get("users"), bool | None)
 
 
 def segment_path(document: Value, flag_path: Path, name: str) -> Path | None:

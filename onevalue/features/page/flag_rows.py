@@ -25,7 +25,7 @@ def flag_fields(path: Path, flags: Export) -> Row:
         flag = flag_to_turn_off(flags, path)
     except RemoteProtocolError as error:
         return invalid_fields([str(error)])
-    if flag.fault:  # it exceeds a limit. A program's default may be true, so it keeps its switch
+    if flag.fault:  # turning it off repairs it. A program's default may be true, so it keeps its switch
         return {"control": "switch", "on": True, **invalid_fields(problems_of(flags, flag))}
     description, owner = labels_of(flag)
     fields: Row = {
