@@ -36,15 +36,21 @@ def warn_about_flags(
     print_findings([*_findings(value, before, response), *_replacements(before, value)], done, err)
 
 
-def warn_about_plan(before: Value, value: Value, response: Document | None, err: TextIO, *, yes: bool) -> None:
+def warn_about_plan(
+    before: Value, value: Value, response: Document | None, err: TextIO, *, yes: bool, is_dry_run: bool = False
+) -> None:
     """Print the findings that a write would add. `yes` accepts the warnings about what is valid, which become notes."""
     known = {finding.text for finding in _findings(before, None, None) if finding.is_invalid}
+    if response and not response.get("warnings"):  # a node that checks no flags answers a dry run with an empty list
+        response = None
     added = []
     for finding in _findings(value, before, response):
         if finding.text in known:  # another team's mistake must not block this
             continue
         is_accepted = yes and not finding.is_invalid
         added.append(finding._replace(level=Level.NOTE) if is_accepted else finding)
+    if not is_dry_run:  # the write itself prints the notes
+        added = [finding for finding in added if finding.is_warning]
     print_findings([*added, *_replacements(before, value)], "planned", err)
 
 

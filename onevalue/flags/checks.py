@@ -5,6 +5,7 @@ Example: `programs cannot use flag sale: state must be ENABLED or DISABLED`.
 
 from collections.abc import Iterator, Mapping
 from difflib import get_close_matches
+from functools import cache
 from itertools import chain
 
 from onevalue.document.paths import Path, find, path_text
@@ -12,22 +13,21 @@ from onevalue.document.values import Value
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.export import Export, export
 from onevalue.flags.exported_flag import ExportedFlag
-from onevalue.flags.findings import Finding
+from onevalue.flags.findings import WARNINGS_MAX, Finding, note
 from onevalue.flags.flagd.definitions import faults_of
 from onevalue.flags.flagd.rules import SHOWN_LENGTH_MAX, shown
-from onevalue.flags.near_misses import near_misses, of_audience
+from onevalue.flags.near_misses import near_misses
 from onevalue.flags.shapes import (
-    AUDIENCE,
     FLAGD,
     GROUP,
-    is_audience_flag,
+    PLAIN,
     is_entry,
     is_flagd_flag,
     resembles_flagd_flag,
     segment_path,
 )
-
-WARNINGS_MAX = 10
+from onevalue.flags.slips.entries import slips_in_audience
+from onevalue.flags.slips.fields import slips_in_flag
 
 FLAG_FIELDS: Mapping[str, tuple[type, ...]] = {
     "state": (str,),
@@ -46,13 +46,13 @@ def flag_findings(value: Value, exported: Export | None = None, before: Value = 
 
     Args:
         exported: the document's export, if there is one.
-        before: the document that this one replaces. Near misses that it already had may be intended, and are omitted.
+        before: the document that this one replaces. Slips that it already had may be intended, and are omitted.
     """
     exported = exported or export(value)
     invalid = (Finding(text, is_invalid=True) for text in _warnings(value, exported))
     warnings: list[Finding] = []
     notes: list[Finding] = []
-    for finding in chain(invalid, map(Finding, _new_near_misses(value, exported, before))):
+    for finding in chain(invalid, _new_slips(value, exported, before)):
         if not finding.is_warning:
             notes.append(finding)
         elif len(warnings) < WARNINGS_MAX:
@@ -92,35 +92,53 @@ def _warnings(value: Value, exported: Export) -> Iterator[str]:
             yield from (f"programs cannot use {what} {shown(name)}: {mistake}" for mistake in _mistakes(flag))
 
 
-def _new_near_misses(value: Value, exported: Export, before: Value) -> Iterator[str]:
+def _new_slips(value: Value, exported: Export, before: Value) -> Iterator[Finding]:
     if _is_kubernetes_resource(value) and not _is_kubernetes_resource(before):
-        yield f"the value is {_kubernetes_advice('')}"
+        yield Finding(f"the value is {_kubernetes_advice('')}")
+    old_flags = cache(lambda: export(before, exported))  # most writes have no slip, and do not need it
     segments: dict[Path, Audience] = {}
     for name, flag in exported.named.items():
-        if name != flag.name or flag.kind not in {GROUP, AUDIENCE}:
+        if name != flag.name or flag.kind is PLAIN:
             continue
-        old = find(before, flag.path, None)
-        if old != flag.source:
-            yield from _of_changed_object(flag, old)
         for segment_name, segment in flag.audience.segments.items() if flag.audience else ():
             segments[segment_path(value, flag.path, segment_name) or ()] = segment
+        old = find(before, flag.path, None)
+        if old == flag.source:
+            continue
+        if flag.kind is GROUP:
+            yield from map(Finding, _of_changed_group(flag, old))
+        elif slips := list(slips_in_flag(exported, flag)):
+            yield from _of_changed_flag(flag, slips, old_flags())
     for path, segment in segments.items():
-        old = find(before, path, None)
-        if old != segment.entries:
-            known = set(of_audience(old))
-            added = [mistake for mistake in of_audience(segment.entries) if mistake not in known]
-            yield from (f"in the segment {shown(path_text(path))}, {mistake}" for mistake in added)
+        yield from _of_segment(path, segment, before)
+    for path in sorted(exported.unused_user_lists):  # they affect no program yet
+        yield from (note(slip.text) for slip in _of_segment(path, Audience(find(value, path), ""), before))
 
 
-def _of_changed_object(flag: ExportedFlag, old: Value) -> Iterator[str]:
-    name = shown(flag.name)
-    known = near_misses(old, flag.path)
-    if flag.kind is AUDIENCE:
-        yield from (f"flag {name}: {miss}" for miss in near_misses(flag.source, flag.path) if miss not in known)
-    elif _is_kubernetes_resource(flag.source) and not _is_kubernetes_resource(old):
+def _of_changed_flag(flag: ExportedFlag, slips: list[Finding], old_flags: Export) -> list[Finding]:
+    if flag.kind is FLAGD and _misspelt(flag.source):  # `_mistakes` has better advice
+        return []
+    old = old_flags.at(flag.path)
+    known = set(slips_in_flag(old_flags, old)) if old else set()
+    return [slip.within(f"flag {shown(flag.name)}:") for slip in slips if slip not in known]
+
+
+def _of_segment(path: Path, segment: Audience, before: Value) -> Iterator[Finding]:
+    old = find(before, path, None)
+    if old == segment.entries:
+        return
+    known = set(slips_in_audience(Audience(old, "")))
+    for slip in slips_in_audience(segment):
+        if slip not in known:
+            yield slip.within(f"in the segment {shown(path_text(path))},")
+
+
+def _of_changed_group(group: ExportedFlag, old: Value) -> Iterator[str]:
+    name = shown(group.name)
+    if _is_kubernetes_resource(group.source) and not _is_kubernetes_resource(old):
         yield f"{name} is {_kubernetes_advice(f'{name}.')}"
-    elif not known or is_audience_flag(old):
-        yield from (f"{name} is not a flag: {miss}" for miss in near_misses(flag.source, flag.path))
+    elif not near_misses(old, group.path):
+        yield from (f"{name} is not a flag: {miss}" for miss in near_misses(group.source, group.path))
 
 
 def _is_kubernetes_resource(item: Value) -> bool:

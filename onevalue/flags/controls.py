@@ -19,10 +19,13 @@ from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.spellings import percent_of
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.findings import first_warnings
 from onevalue.flags.flagd.definitions import faults_of
 from onevalue.flags.flagd.limits import unwrapped_rules
-from onevalue.flags.near_misses import COMPARISON, entry_mistake, near_misses
+from onevalue.flags.near_misses import near_misses
 from onevalue.flags.shapes import Kind
+from onevalue.flags.slips.fields import slips_in_flag
+from onevalue.flags.slips.names import COMPARISON, entry_mistake
 
 Entry = tuple[str, str]
 """A list of an audience and a name in it, such as ("users", "acme"); or an attribute and its value."""
@@ -116,6 +119,7 @@ def problems_of(flags: Export, flag: ExportedFlag) -> list[str]:
         included = flag.audience.included.problems
         found = [f"{problem}, so it matches nobody" if problem in included else problem for problem in flag.problems]
     found += near_misses(flag.source, flag.path)
+    found += first_warnings(slips_in_flag(flags, flag))
     if (winner := flags.named[flag.name]) is not flag:
         found.append(f"programs that ask for {flag.name} get {path_text(winner.path)} instead")
     return found

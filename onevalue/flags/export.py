@@ -219,6 +219,10 @@ class Export:
         flag = self._by_path.get(path)
         return None if flag is None or flag.fault else flag
 
+    def has_segment(self, flag_path: Path, name: str) -> bool:
+        """Return whether the flag at a path could use a segment of this name."""
+        return segment_path(self._document, flag_path, name) is not None
+
     @cached_property
     def public(self) -> dict[str, ExportedFlag]:
         """What browsers may request, valid or not: only `flags` if that key exists, and no segment."""

@@ -1,7 +1,11 @@
 """What a check has found in a flag, and how sure it is."""
 
+from collections.abc import Iterable
 from enum import Enum
+from itertools import islice
 from typing import NamedTuple, Self
+
+WARNINGS_MAX = 10
 
 
 class Level(Enum):
@@ -27,3 +31,12 @@ class Finding(NamedTuple):
     def within(self, place: str) -> Self:
         """Return the finding with a prefix that says where it is, such as "flag nav:"."""
         return self._replace(text=f"{place} {self.text}")
+
+
+def note(text: str) -> Finding:
+    return Finding(text, Level.NOTE)
+
+
+def first_warnings(findings: Iterable[Finding]) -> list[str]:
+    """Return the text of up to WARNINGS_MAX warnings, and of no note."""
+    return list(islice((finding.text for finding in findings if finding.is_warning), WARNINGS_MAX))

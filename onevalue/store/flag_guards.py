@@ -5,6 +5,8 @@ A flag that already has a problem is not protected, so that it can be corrected 
 """
 
 from collections.abc import Iterator
+from functools import cache
+from itertools import starmap
 from typing import Any
 
 from onevalue.common.errors import ConflictError, TooLargeError
@@ -32,6 +34,7 @@ from onevalue.flags.shapes import (
     merges_as_flag,
     segment_path,
 )
+from onevalue.flags.slips.names import swallowed_exclusion
 from onevalue.flags.switches import switched_off
 from onevalue.store.crdt.overrides import Layers
 from onevalue.store.crdt.registers import is_broken_flag, json_at, value_at
@@ -199,6 +202,7 @@ def broken_audience(base: State, state: State) -> str | None:
 def _audience_damages(old: Value, new: Value) -> Iterator[tuple[Path, str]]:
     old_audiences = _Audiences(old)
     new_audiences = _Audiences(new)
+    swallowed = cache(swallowed_exclusion)  # many flags may keep out one large segment
     changes = [*changed_keys(old, new)]
     segment_users = _flags_beside_changed_segments(new, [path for path, _, _ in changes])
     unchanged = [(path, flag, flag) for path, flag in segment_users.items() if find(old, path) == flag]
@@ -210,7 +214,10 @@ def _audience_damages(old: Value, new: Value) -> Iterator[tuple[Path, str]]:
             if before.get("enabled") is True:
                 problems = _of_switch(after)
             if path in segment_users or not _have_same_audiences(before, after):
-                problems += _added_problems(old_audiences.of(path, before), new_audiences.of(path, after))
+                was = old_audiences.of(path, before)
+                now = new_audiences.of(path, after)
+                problems += _added_problems(was, now)
+                problems += filter(None, starmap(swallowed, _exclusion_pairs(was, now)))
         yield from ((path, problem) for problem in problems)
 
 
@@ -240,6 +247,14 @@ def _of_switch(flag: dict[str, Value]) -> list[str]:
 
 def _have_same_audiences(before: dict[str, Value], after: dict[str, Value]) -> bool:
     return all(is_same(before.get(field), after.get(field)) for field in (ENABLED_FOR, DISABLED_FOR))
+
+
+def _exclusion_pairs(before: FlagAudience, after: FlagAudience) -> Iterator[tuple[Audience, Audience]]:
+    """Yield the old and new form of `disabled_for`, and of each segment that it keeps out."""
+    yield before.excluded, after.excluded
+    for name, segment in before.excluded.segments.items():
+        if name in after.excluded.segments:
+            yield segment, after.excluded.segments[name]
 
 
 def _added_problems(before: FlagAudience, after: FlagAudience) -> list[str]:

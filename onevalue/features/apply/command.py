@@ -74,7 +74,7 @@ conflict."""
         "--force", action="store_true", help="write even if the value violates the schema or breaks a flag"
     )
     Warnings.add_option(parser)
-    add_yes_option(parser, "warn about that or a change of type")
+    add_yes_option(parser, "warn about that, a change of type or a likely slip in a flag")
     add_message_option(parser)
     add_stage_options(parser.add_argument_group("options for a rollout"), "all hosts at once")
     add_node_options(parser)
@@ -215,7 +215,9 @@ class _Apply:
         if refusal:
             return self._finish(report, Exit.ERROR, f"the node would refuse this plan: {refusal}")
         old = report.live.value_for(self.file)
-        warn_about_plan(old, write.makes, response, self.warnings, yes=self.options.yes)
+        warn_about_plan(
+            old, write.makes, response, self.warnings, yes=self.options.yes, is_dry_run=self.options.dry_run
+        )
         status = self._stop_at_warnings(report)
         if status is not None or not self.options.dry_run:
             return status

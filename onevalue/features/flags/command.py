@@ -21,8 +21,9 @@ from onevalue.features.flags.command_list import print_flags
 from onevalue.flags import controls
 from onevalue.flags.export import export
 from onevalue.flags.exported_flag import ExportedFlag
-from onevalue.flags.near_misses import entry_mistake, near_misses
+from onevalue.flags.near_misses import near_misses
 from onevalue.flags.shapes import Kind, kind_of
+from onevalue.flags.slips.names import entry_mistake
 
 _POSITIONS = {"on": True, "true": True, "off": False, "false": False}
 

@@ -28,8 +28,9 @@ from onevalue.flags.audiences.conditions import AUDIENCES_RELEASE, Release
 from onevalue.flags.controls import Entry
 from onevalue.flags.edits import Edit, EditPlan, plan_edit
 from onevalue.flags.export import export
-from onevalue.flags.near_misses import near_misses
+from onevalue.flags.findings import first_warnings
 from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, is_audience_flag
+from onevalue.flags.slips.fields import slips_in_flag
 from onevalue.flags.upgrade import about_older_members, newly_misread
 
 
@@ -228,7 +229,7 @@ def _report(options: argparse.Namespace, old: Value, new: Value, out: TextIO, er
     if is_shown:
         out.write(f"{key_name(path)} is {printable(state)}\n")
     notes = [*key_warnings({path: True}, old, new_keys=not is_shown)]
-    reported = near_misses(found.source, path)  # `send_and_report` has warned about the new ones
+    reported = first_warnings(slips_in_flag(flags, found))  # `send_and_report` has warned about the new ones
     notes += [problem for problem in controls.problems_of(flags, found) if problem not in reported]
     selects_users = options.to is not False and (options.to is not None or options.add or options.remove)
     if selects_users and not controls.is_on(found):
@@ -249,7 +250,3 @@ def _entry_notes(options: argparse.Namespace, old_flag: Value, new_flag: Value) 
     for entry in options.add:
         if DISABLED_FOR in _fields_with(new_flag, entry):
             yield f"{'='.join(entry)} stays excluded. To change that, --remove it and then --add it again"
-    for option, entries in (("--add", options.add), ("--exclude", options.exclude)):
-        yield from (
-            f"{json_text(name)} is one name. For several, repeat {option}" for _, name in entries if "," in name
-        )

@@ -11,9 +11,10 @@ from onevalue.flags.audiences.flag_audience import FlagAudience
 from onevalue.flags.controls import describe, flag_to_turn_off, is_boolean, is_on, labels_of, problems_of
 from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.findings import first_warnings
 from onevalue.flags.flagd.limits import unwrapped_rules
 from onevalue.flags.listing import FlagState, state_of
-from onevalue.flags.near_misses import of_audience
+from onevalue.flags.slips.entries import slips_in_audience
 
 WHO_LENGTH_MAX = 28  # characters that fit in the list's column
 Row = dict[str, object]
@@ -73,7 +74,7 @@ def segment_fields(path: Path, segment: Value, used_by: list[Path]) -> Row:
             "lists": [*audience.written_names().items()],
         },
     }
-    if problems := [*audience.problems, *of_audience(segment)]:
+    if problems := [*audience.problems, *first_warnings(slips_in_audience(audience))]:
         fields["problems"] = problems
     return fields
 

@@ -18,7 +18,7 @@ from onevalue.features.page.key_changes import rebased, rewriting_override, sett
 from onevalue.features.page.last_writes import LastWrites
 from onevalue.features.page.narration import narrate
 from onevalue.features.page.rows import serialize_groups
-from onevalue.flags.checks import flag_warnings
+from onevalue.flags.checks import flag_findings, flag_warnings
 from onevalue.flags.controls import describe
 from onevalue.flags.export import export
 from onevalue.flags.shapes import Kind
@@ -108,7 +108,7 @@ class KeyRoutes:
             refusal = error.reason
         found = [*within_lists(differences(value_at(state.value, path), value_at(new, path), path))]
         known = set(flag_warnings(state.value))
-        warnings += [warning for warning in flag_warnings(new, before=state.value) if warning not in known]
+        warnings += [finding.text for finding in flag_findings(new, before=state.value) if finding.text not in known]
         preview = {
             "path": path_text(path),
             "patch": canonical(patch).decode(),

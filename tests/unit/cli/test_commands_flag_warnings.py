@@ -55,6 +55,32 @@ class FlagWarningTests(CommandTestCase):
                 result = self.run_("apply", str(file), "--overwrite", ".shop", option)
             assert result[0] == status, result
 
+    def test_a_note_fails_no_pipeline(self):
+        value = json.dumps({"nav": {"enabled": True, "enabled_for": {"segment": {"smb": True}}}})
+        for command in ("check", "set"):
+            self.hold({})
+            status, _, err = self.run_(command, value, "--warnings-as-errors")
+            assert status == 0
+            assert err.count("note: flag nav") == 1
+
+    def test_yes_accepts_a_slip_but_not_an_invalid_flag(self):
+        for options in ([], ["--ofrep"]):
+            self.node = WebNode(options=options)
+            self.run_("flag", ".nav", "10%")
+            slip = ("set", ".nav.on=false", "--warnings-as-errors")
+            assert self.run_(*slip)[0] == 1
+            assert self.run_(*slip, "--yes")[0] == 0
+            assert self.run_("set", '.sale={"enabled_for": 1}', "--warnings-as-errors", "--yes")[0] == 1
+
+    def test_off_repairs_rules_that_a_merge_left_half_off(self):
+        new_rules = {"fractional": [["on", 1], ["off", 1]]}
+        wrapper = {"if": [True, "off", {"if": [{"var": "beta"}, "on", "off"]}]}
+        self.hold({"sale": {**ON, "targeting": wrapper | new_rules}})
+        assert self.run_("flag", ".sale", "off")[0] == 0
+        assert self.run_("flag", ".sale", "--user", "7")[1].startswith("false")
+        assert self.run_("flag", ".sale", "on")[0] == 0
+        assert self.node.store.current.value["sale"]["targeting"] == new_rules
+
     def test_an_unconfirmed_write_still_warns(self) -> None:
         problem = {"detail": "too few", "acks": {"needed": 2, "held": 1}, "written": state_json(5, 1)}
         self.script = {"PUT /v1/value": [json_response(504, problem)]}

@@ -5,7 +5,8 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.values import Value
-from onevalue.flags.checks import WARNINGS_MAX, flag_warnings
+from onevalue.flags.checks import flag_warnings
+from onevalue.flags.findings import WARNINGS_MAX
 from onevalue.flags.flagd.rules import SHOWN_LENGTH_MAX
 from tests.support.golden import check_wording
 

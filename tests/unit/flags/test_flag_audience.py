@@ -83,6 +83,11 @@ class AgreementTests(SynchronousTestCase):
 
 
 class SpellingTests(SynchronousTestCase):
+    def test_an_unused_segment_is_private_in_every_spelling(self):
+        for users in ("bob", 1001, ["bob"], {"bob": True}):
+            public = export({"segments": {"vip": {"users": users, "plan": "pro"}}}).public
+            assert {name: found.value for name, found in public.items()} == {"segments": {}}
+
     def test_an_invalid_element_leaves_the_others(self):
         for wrong in (None, "", ["bob"], {"bob": True}, True):
             audience = export({"nav": flag({"users": ["ann", wrong]})}).flags["nav"].audience

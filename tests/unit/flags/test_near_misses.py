@@ -40,10 +40,10 @@ class NearMissTests(SynchronousTestCase):
         )
 
     def test_an_entry_that_matches_other_users_than_it_seems_to(self):
-        entries = [{"user": "ann"}, {"Users": ["ann"]}, {"percentage": 10}, {"everyone": True}, {"users": "ann, bob"}]
+        entries = [{"Users": ["ann"]}, {"percentage": 10}, {"everyone": True}]
         entries += [{"email": "*@example.com"}, {"age": ">=18"}, {"percent": 5, "users": {"acme": False}}]
         self.check_warns_once(*({"nav": flag(entry)} for entry in entries))
-        self.check_warns_once({"nav": flag({"segments": "staff"}), "segments": {"staff": {"user": "ann"}}})
+        self.check_warns_once({"nav": flag({"segments": "staff"}), "segments": {"staff": {"Users": "ann"}}})
 
     def test_the_kubernetes_resource(self):
         self.check_warns_once(RESOURCE, {"shop": RESOURCE})
@@ -60,4 +60,4 @@ class NearMissTests(SynchronousTestCase):
         keys, _ = generate(1, flags_count=200, contexts_count=0)
         for name, generated in keys.items():
             warnings = flag_warnings({name: generated, "segments": keys["segments"]})
-            assert [text for text in warnings if "keeps nobody out" not in text and "name a,b" not in text] == []
+            assert [text for text in warnings if "keeps nobody out" not in text] == []

@@ -34,6 +34,16 @@ class AudienceGuardTests(SynchronousTestCase):
         ]
         self.check_needs_force(*({"shop": {"checkout": flag}} for flag in almost))
 
+    def test_an_excluded_name_cannot_become_part_of_another(self):
+        value = {"nav": {**NAV, "disabled_for": {"users": ["big co"]}}, "segments": SEGMENTS}
+        for name in ("big co, acme", "big co - acme", "acme\nbig co", "big co "):
+            assert self.write({"nav": {"disabled_for": {"users": [name]}}}, value=value).status == 422
+        self.check_needs_force({"segments": {"banned": {"users": ["eve acme"]}}})
+
+    def test_an_excluded_name_can_be_replaced_or_joined_by_a_similar_one(self):
+        for names in (["steve"], ["eve", "eve, Inc."]):
+            assert self.write({"segments": {"banned": {"users": names}}}).status == 200
+
     def test_a_valid_audience_cannot_gain_a_problem(self):
         changes = [
             {"enabled": "true"},

@@ -1,0 +1,122 @@
+"""Slips in the entries of an audience. Any key can be a real attribute, so without further evidence it gets a note."""
+
+import re
+from collections.abc import Callable, Iterator
+
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.conditions import NameList
+from onevalue.flags.audiences.spellings import BUILT_IN_LISTS, percent_of, text_of
+from onevalue.flags.findings import Finding, note
+from onevalue.flags.flagd.rules import PERCENT, shown
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
+from onevalue.flags.slips.names import slip_in_name
+from onevalue.flags.slips.words import AUDIENCE_FIELDS, ENTRIES, EXCLUSIONS, fold, resembles
+
+HasSegment = Callable[[str], bool]
+
+_EVERYONE = {"everyone", "everybody"}
+_USER_IDS = {"user", "userid", "userids", "userkey", "userkeys", "userlist", "uid", "uids", "ids"}
+_RECORDS = {"org", "organization", "organisation", "account", "company", "customer", "tenant", "team", "device"}
+_PROPERTY = re.compile(r"(is|has)[_A-Z].*|[a-z_]{4,}ed|active|admin|beta|enterprise|internal|paid|premium|trial")
+
+
+def slips_in_audience(audience: Audience, has_segment: HasSegment = lambda _name: False) -> Iterator[Finding]:
+    """Yield what looks wrong in `enabled_for`, `disabled_for` or a segment, which cannot use other segments."""
+    for entry in _lists_of(audience):
+        if mistake := _wrong_key(entry, has_segment):
+            yield Finding(f"{shown(entry.key)} is read as an attribute of the context. {mistake}")
+            continue
+        if doubt := _doubtful_key(entry):
+            yield note(f"{shown(entry.key)} is read as an attribute of the context. {doubt}")
+        if entry.given is None:
+            yield Finding(f"{shown(entry.key)} is empty. Indent its names, or write []")
+        for name in sorted(entry.names):
+            if slip := slip_in_name(entry.key, name):
+                yield slip
+        yield from _shortened_numbers(entry)
+        yield from _nested_attributes(entry)
+
+
+def _lists_of(audience: Audience) -> list[NameList]:
+    return [condition for condition in audience.written.values() if isinstance(condition, NameList)]
+
+
+def _wrong_key(entry: NameList, has_segment: HasSegment) -> str:
+    folded = fold(entry.key)
+    if meant := _evident_key(entry, has_segment):
+        return f"You probably mean {meant}"
+    if folded in _EVERYONE:
+        return f'For everyone, write "percent": {PERCENT}'
+    if folded in EXCLUSIONS or AUDIENCE_FIELDS.get(folded) == DISABLED_FOR:
+        return f"To keep users out, write {DISABLED_FOR} beside {ENABLED_FOR}"
+    if folded in {"enabled", "description"}:
+        return f"It belongs beside {ENABLED_FOR}"
+    return ""
+
+
+def _evident_key(entry: NameList, has_segment: HasSegment) -> str:
+    """Return the built-in key that an attribute was evidently meant to be, or ""."""
+    folded = fold(entry.key)
+    if entry.key in BUILT_IN_LISTS:
+        return ""
+    if folded in ENTRIES and folded not in {"user", "segment"}:  # these two are common attributes
+        return ENTRIES[folded]
+    if resembles(folded, "segments") and any(map(has_segment, entry.names)):
+        return "segments"
+    is_like_percent = resembles(folded, "percent") or resembles(folded, "percentage")
+    if is_like_percent and percent_of(entry.given) is not None:
+        return "percent"
+    return ""
+
+
+def _doubtful_key(entry: NameList) -> str:
+    folded = fold(entry.key)
+    if entry.key in BUILT_IN_LISTS:
+        return ""
+    if folded in _USER_IDS or resembles(folded, "users"):
+        return "You probably mean users"
+    if resembles(folded, "segments"):
+        return "You probably mean segments"
+    if folded == "all":
+        return f'For everyone, write "percent": {PERCENT}'
+    if folded.startswith(tuple(EXCLUSIONS)):
+        return f"To keep users out, list them in {DISABLED_FOR}.users"
+    is_share = isinstance(entry.given, str) or "percent" in folded
+    return "For a share of users, write percent" if is_share and percent_of(entry.given) is not None else ""
+
+
+def _shortened_numbers(entry: NameList) -> Iterator[Finding]:
+    """Report `app_version: 2.0`, which does not match the string "2.0"."""
+    elements = entry.given if isinstance(entry.given, list) else [entry.given]
+    for element in elements:
+        if isinstance(element, float) and str(element) not in entry.names:
+            yield note(f'{shown(entry.key)}: {element} is read as {text_of(element)}. For a string, write "{element}"')
+
+
+def _nested_attributes(entry: NameList) -> Iterator[Finding]:
+    """Report `org: {regulated: true}`. It has the form of `org: {acme: true}`, so only the words can tell."""
+    if entry.key not in _RECORDS or not isinstance(entry.given, dict):
+        return
+    for name in sorted(filter(_PROPERTY.fullmatch, entry.names)):
+        advice = f'For a nested attribute, write "{entry.key}.{shown(name)}": true'
+        yield note(f"{entry.key} matches the name {shown(name)}. {advice}")
+
+
+def ineffective_exclusions(included: Audience, excluded: Audience) -> Iterator[Finding]:
+    """Report `users: {acme: false}` where it seems to keep acme out."""
+    if included.percent:
+        for key, name in _false_names(included):
+            right = f'"{DISABLED_FOR}": {shown({key: [name]})}'
+            yield Finding(
+                f"{shown(key)}.{shown(name)} is false, which keeps nobody out of the percentage. Write {right}"
+            )
+    for key, name in _false_names(excluded):
+        yield note(
+            f"in {DISABLED_FOR}, {shown(key)}.{shown(name)} is false, which keeps nobody out. For that, write true"
+        )
+
+
+def _false_names(audience: Audience) -> Iterator[tuple[str, str]]:
+    for entry in _lists_of(audience):
+        if isinstance(entry.given, dict):
+            yield from ((entry.key, name) for name, is_listed in entry.given.items() if is_listed is False)

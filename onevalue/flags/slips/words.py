@@ -1,0 +1,44 @@
+"""The words of a flag, and how people misspell them."""
+
+import re
+
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
+
+# The names in these tables are folded: in lower case, and without separators.
+AUDIENCE_FIELDS = {
+    "enabledfor": ENABLED_FOR,
+    "enablefor": ENABLED_FOR,
+    "disabledfor": DISABLED_FOR,
+    "disablefor": DISABLED_FOR,
+}
+EXCLUSIONS = {"exclude", "excluded", "except"}
+ENTRIES = {
+    "percent": "percent",
+    "percentage": "percent",
+    "rollout": "percent",
+    "users": "users",
+    "user": "users",
+    "segments": "segments",
+    "segment": "segments",
+}
+LABELS = {"description", "owner"}
+
+_SEPARATORS = re.compile(r"[-_ ]")
+
+
+def fold(name: str) -> str:
+    return _SEPARATORS.sub("", name).lower()
+
+
+def resembles(typed: str, known: str, typos_max: int = 1) -> bool:
+    """Return whether two words differ by at most `typos_max` added, missing, wrong or swapped characters."""
+    if typed == known:
+        return True
+    if not typos_max or abs(len(typed) - len(known)) > typos_max:
+        return False
+    if typed[:1] == known[:1]:
+        return resembles(typed[1:], known[1:], typos_max)
+    remainders = [(typed[1:], known), (typed, known[1:]), (typed[1:], known[1:])]
+    if typed[:2] == known[1::-1]:
+        remainders.append((typed[2:], known[2:]))
+    return any(resembles(rest, known_rest, typos_max - 1) for rest, known_rest in remainders)

@@ -1,0 +1,80 @@
+"""Which slips in a valid flag get a warning, and which only a note."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.flags.checks import flag_findings
+from onevalue.flags.findings import Level
+from tests.support.golden import check_wording
+
+NAV = {"enabled": True, "enabled_for": {"percent": 10}}
+SALE = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
+
+
+def with_fields(flag, **fields):
+    return [{"nav": {**flag, name: given}} for name, given in fields.items()]
+
+
+def with_entries(**entries):
+    return [{"nav": {**NAV, "enabled_for": {key: given}}} for key, given in entries.items()]
+
+
+def excluding(*names):
+    return [{"nav": {**NAV, "disabled_for": {"users": given}}} for given in names]
+
+
+class SlipTests(SynchronousTestCase):
+    def check(self, level, documents):
+        texts = []
+        for document in documents:
+            findings = flag_findings(document)
+            assert [finding.level for finding in findings] == [level], document
+            relabelled = {**document, "nav": {**document["nav"], "description": "New"}}
+            assert flag_findings(relabelled, before=document) == []
+            texts.append(findings[0].text)
+        check_wording("\n".join(texts))
+
+    def test_a_field_that_seems_to_select_users_gets_a_warning(self):
+        names = ["disbled_for", "enabeld_for", "excluded_users", "constraints", "strategies"]
+        self.check(Level.WARNING, with_fields(NAV, **dict.fromkeys(names, NAV["enabled_for"])))
+        self.check(Level.WARNING, with_fields(SALE, disabled_for={"users": "acme"}))
+
+    def test_a_field_that_contradicts_the_switch_gets_a_warning(self):
+        self.check(Level.WARNING, with_fields(NAV, disabled=True, on=False, state="DISABLED", enabeld=False))
+        self.check(Level.WARNING, with_fields(SALE, enabled=False))
+
+    def test_a_harmless_field_gets_a_note(self):
+        self.check(
+            Level.NOTE, with_fields(NAV, jira="A-1", owners=["ann"], disabled=False, constraints=[], enabled_on="May 1")
+        )
+
+    def test_an_attribute_that_may_be_real_gets_a_note(self):
+        self.check(Level.NOTE, with_entries(segment={"smb": True}, user="ann", all=True, userId=7, user_ids=[7]))
+
+    def test_a_misspelt_key_with_a_fitting_value_gets_a_warning(self):
+        documents = with_entries(segment={"smb": True}, precent="50%")
+        self.check(Level.WARNING, [{**document, "segments": {"smb": {}}} for document in documents])
+
+    def test_a_value_with_two_readings_gets_a_note(self):
+        self.check(Level.NOTE, with_entries(app_version=2.0, org={"regulated": True}, beta="TRUE"))
+        self.check(Level.NOTE, excluding({"acme": False}))
+
+    def test_a_damaged_name_gets_a_warning(self):
+        self.check(Level.WARNING, excluding("initech\nacme", "acme ", "\u201cacme\u201d", "\ufeffacme"))
+
+    def test_a_name_with_a_separator_gets_a_note(self):
+        self.check(Level.NOTE, excluding("Acme, Inc.", ["initech - acme"], "a;b", "1001 1002"))
+
+    def test_an_old_slip_does_not_hide_a_new_one(self):
+        before, after = excluding(["a*"], ["a*", "b*"])
+        assert len(flag_findings(after, before=before)) == 1
+
+    def test_rules_at_the_top_level_get_a_note(self):
+        [document] = with_fields(SALE, targeting={"if": [{"var": "beta"}, "on", "off"]})
+        self.check(Level.NOTE, [document])
+        assert flag_findings({"shop": document}) == []
+
+    def test_real_names_and_attributes_are_not_reported(self):
+        documents = excluding("@carl:matrix.org", "[::1]", "auth0|7", "o\u2019brien")
+        documents += with_entries(org={"acme": True}, country="New Zealand", parent=5, version=2.5, beta="True")
+        for document in documents:
+            assert flag_findings(document) == []
