@@ -47,7 +47,7 @@ export class Editor {
 
   validate() {
     const typed = this.text.value.trim();
-    const fault = this.dialog.base === null ? "" : syntaxErrorOf(typed);
+    const fault = this.dialog.proposal.base === null ? "" : syntaxErrorOf(typed);
     setText("writing-fault", fault);
     setText("writing-place", "");
     setText("as-text", fault !== "" && /^[^{["]/.test(typed) ? "Save as a string" : "");

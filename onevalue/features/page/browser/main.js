@@ -17,6 +17,8 @@ import { TemporaryView } from "./temporary.js";
 import { Toolbar } from "./toolbar.js";
 import { ValueView } from "./value.js";
 import { counted, describeStage, duration, escaped } from "./words.js";
+import { Edit, Restoration } from "./edit_proposal.js";
+import { Rollback, Undo } from "./undo_proposal.js";
 import { Writing } from "./writing.js";
 
 const TRANSIENT_MS = 1500; // shorter states are neither shown as waiting nor announced
@@ -78,14 +80,14 @@ const ifWritable =
     if (page.access.write) return page.writable && action(...details);
     return page.access.signed_in || session.open();
   };
-const edit = ifWritable(() => writing.edit());
-const undo = ifWritable((state) => writing.undo(state));
+const edit = ifWritable(() => writing.open(Edit).start());
+const undo = ifWritable((state) => writing.open(Undo).start(state));
 const undoListed = ifWritable((listed, lines) => {
-  if (whyNoUndo(page.access, listed.paths) === "") writing.undo(listed, lines);
+  if (whyNoUndo(page.access, listed.paths) === "") writing.open(Undo).start(listed, lines);
 });
 const undoNewest = ifWritable(() => {
-  if (route.key === "") return writing.undo();
-  return writing.undoOnceFound(newestChangeOf(route.key, page.state.rollout !== undefined));
+  if (route.key === "") return writing.open(Undo).start();
+  return writing.open(Undo).startOnceFound(newestChangeOf(route.key, page.state.rollout !== undefined));
 });
 const onWritten = (path, written) => board.onWritten(path, written);
 const change = new Change(page, onWritten, () => board.overrides);
@@ -96,9 +98,9 @@ const views = [
   session,
   new Toolbar(edit),
   new TemporaryView(changeKey, board),
-  new ConflictsView(ifWritable((conflict, who) => writing.restoreChange(conflict, who))),
+  new ConflictsView(ifWritable((conflict, who) => writing.open(Restoration).start(conflict, who))),
   new StaleView(),
-  new RolloutView(ifWritable(() => writing.rollBack())),
+  new RolloutView(ifWritable(() => writing.open(Rollback).refresh())),
   board,
   new ValueView(),
   new AuditView(undoListed, draw),

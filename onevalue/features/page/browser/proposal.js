@@ -1,0 +1,103 @@
+// One use of the dialog in writing.js: what would be written, compared with which state, and how to send it.
+
+import { diffLines } from "./diff.js";
+import { byId, setText } from "./dom.js";
+import { indented, member, parsed, plain } from "./json.js";
+import { fetchBody } from "./requests.js";
+import { endedBy, timerChange } from "./temporary.js";
+import { capitalized } from "./words.js";
+
+/** A state's author, for display. */
+export const writerOf = ({ author, origin }) => author || (origin ? `a client of ${origin}` : "an unknown client");
+
+/** A subclass has a `heading`, a `label` for the button, and `refresh`, which follows the newest state. */
+export class Proposal {
+  base = null; // the state that is compared: {tag, text}
+  wanted = null; // the JSON to write
+  isSame = false;
+  isEditable = false;
+  mayEndRollout = true;
+
+  constructor(dialog) {
+    this.dialog = dialog;
+    this.page = dialog.page;
+  }
+
+  /** False once the dialog has been reopened, so that late responses are ignored. */
+  get isCurrent() {
+    return this.dialog.proposal === this;
+  }
+
+  get isWritable() {
+    return this.wanted !== null && !this.isSame;
+  }
+
+  /** Return the response body, or show the error and return null. */
+  async fetch(path) {
+    try {
+      const body = await fetchBody(path);
+      return this.isCurrent ? body : null;
+    } catch (error) {
+      if (this.isCurrent && !(await this.explain(error))) setText("writing-problem", `${capitalized(error.message)}.`);
+      return null;
+    }
+  }
+
+  /** Show an error that only this kind of proposal can meet, and return whether it was one. */
+  async explain() {
+    return false;
+  }
+
+  /** Load the newest state as the base, and return whether that worked. */
+  async load() {
+    const { state } = this.page;
+    if (state.text !== undefined) {
+      this.base = { tag: state.tag, text: indented(parsed(state.text)) };
+      return true;
+    }
+    const response = await this.fetch("v1/value");
+    if (response === null) return false;
+    this.base = { tag: JSON.parse(response).tag, text: indented(plain(member(parsed(response), "value"))) };
+    return true;
+  }
+
+  /** Show the lines that change if this JSON is written. */
+  compare(wanted, changesTimers = false) {
+    this.wanted = wanted;
+    const lines = diffLines(this.base.text, indented(parsed(wanted)));
+    this.isSame = !changesTimers && !lines.some((line) => line.matches("del, ins"));
+    const notes = this.timerNotes().map((note) => `${note}\n`);
+    byId("diff").replaceChildren(...(this.isSame ? ["Nothing would change."] : [...notes, ...lines]));
+    this.dialog.delayConfirm();
+  }
+
+  timerNotes() {
+    return endedBy(this.page.state.temporary ?? [], this.base.text, this.wanted).map(timerChange);
+  }
+
+  async onConcurrentWrite(state) {
+    const old = this.base;
+    this.base = this.wanted = null; // nothing is written before it is compared with the new value
+    await this.refresh();
+    if (!this.isCurrent) return;
+    if (this.base === null) {
+      this.base = { ...old, unread: true }; // so that the dialog tries again
+      return;
+    }
+    if (old.unread) setText("writing-problem", "");
+    this.announce(`The value was changed by ${writerOf(state)} in the meantime.`, old);
+  }
+
+  announce(notice) {
+    if (this.wanted !== null) setText("writing-news", `${notice} This is what would change now.`);
+  }
+
+  headers(isConditional) {
+    const condition = isConditional ? { "If-Match": `"${this.base.tag}"` } : {};
+    return { "Content-Type": "application/json", ...condition };
+  }
+
+  send(query) {
+    return fetchBody(`v1/value?${query}`, { method: "PUT", headers: this.headers(true), body: this.wanted });
+  }
+}
