@@ -123,6 +123,9 @@ class Schema:
                     return f"{prefix}{ellipsized(self._why(found[key]), FAULT_LENGTH_MAX)} (schema)"
         return None
 
+    def is_violated_at(self, path: Path, value: Value) -> bool:
+        return any(fault is not None and fault[0] == path for fault in self._violations(value).values())
+
     def _violations(self, value: Value) -> "dict[object, _Fault | None]":
         """Return a value's violations, each under a key that changes if the offending part of the value does."""
         if self._validator.is_valid(value):

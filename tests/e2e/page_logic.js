@@ -20,6 +20,12 @@ async function sse() {
   }
 }
 
+async function names() {
+  const { namesIn } = await import("/page/names.js");
+  same(namesIn('ann, "Acme, Inc.";bob\r\nann\tBig Corp,'), ["ann", "Acme, Inc.", "bob", "Big Corp"], "separators");
+  same(namesIn('1001 1002, "1 2"'), ["1001", "1002", "1 2"], "numbers");
+}
+
 async function backoff() {
   const { PAUSE_FIRST_MS, PAUSE_MAX_MS, pauseMs } = await import("/page/stream.js");
   same([pauseMs(1, 0), pauseMs(1, 1), pauseMs(2, 1)], [PAUSE_FIRST_MS / 2, PAUSE_FIRST_MS, 2 * PAUSE_FIRST_MS], "pauses");
@@ -178,6 +184,6 @@ async function suspension() {
   setHidden(true); // it tries nothing any more
 }
 
-Promise.all([sse(), backoff(), json(), merging(), words(), floats(), colours(), refusals(), streams()])
+Promise.all([sse(), names(), backoff(), json(), merging(), words(), floats(), colours(), refusals(), streams()])
   .then(suspension)
   .then(() => done(wrong), (error) => done([String(error)]));

@@ -134,3 +134,30 @@ async def test_the_first_flag_replaces_the_initial_value(sandbox, browser):
     await page.shows("#flag-state", "On: 10% of users.")
     assert await value_of(node) == {"shop": {"nav": {"enabled": True, "enabled_for": {"percent": 10}}}}
     assert browser.console_errors() == []
+
+
+PASTE = """
+const clipboardData = new DataTransfer();
+clipboardData.setData("text/plain", arguments[1]);
+document.getElementById(arguments[0]).dispatchEvent(new ClipboardEvent("paste", { clipboardData }));
+"""
+
+
+@ensure_deferred
+async def test_a_pasted_column_is_shown_and_written_as_separate_names(sandbox, browser):
+    node = await secured(sandbox, f"write {ADMIN} ann\n")
+    page = Switchboard(browser)
+    assert (await node.call("PATCH", "/v1/value", json={"shop": {"nav": NAV}}, headers=AS_ADMIN)).status == 200
+    browser.open(node.url)
+    await page.click("#sign-in")
+    await page.sign_in(ADMIN)
+    await page.shows("#user", "ann")
+    await page.click(row(".shop.nav", ".name"))
+    await page.shows("#flag-state", "25%")
+    browser.driver.execute_script(PASTE, "kept-out-name", "1001\r\n1002\r\nAcme, Inc.\r\n")
+    await page.click("#kept-out-add")
+    await page.shows("#change", "Found 3 names: “1001”, “1002”, “Acme, Inc.”")
+    await page.confirm("1002")
+    await page.shows("#kept-out", "Acme, Inc.")
+    value = (await node.call("GET", "/v1/value.json", headers=AS_ADMIN)).json()
+    assert set(value["shop"]["nav"]["disabled_for"]["users"]) == {"1001", "1002", "Acme, Inc."}

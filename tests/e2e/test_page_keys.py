@@ -140,7 +140,7 @@ async def test_each_kind_of_key_can_be_changed(sandbox: Sandbox, browser: Browse
     page.fill(row(".shop.rps", "input"), "many")
     await page.shows(row(".shop.rps", ".fault"), "Enter a number.")
     page.fill(row(".shop.rps", "input"), "9000" + Keys.ENTER)
-    await page.shows(row(".shop.rps", ".fault"), "Must be at most 5000")
+    await page.shows(row(".shop.rps", ".fault"), " must be at most 5000")
     assert not browser.shown("change")
     page.fill(row(".shop.rps", "input"), "900" + Keys.ENTER)
     await page.confirm("800 → 900")

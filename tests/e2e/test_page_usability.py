@@ -99,7 +99,7 @@ async def test_names_descriptions_and_messages_stay_text(sandbox: Sandbox, brows
     await page.shows(row(path_text((MARKUP, MARKUP))), f"{MARKUP} · ")
     assert (violations(browser), browser.overflow()) == ([], 0)
     page.fill(row(path_text((MARKUP, "a b")), "input"), "10")
-    await page.shows(".key .fault", "Must be at most 9")
+    await page.shows(".key .fault", " must be at most 9")
     for name in names:
         path = path_text((MARKUP, name))
         await page.click(row(path, ".name"))

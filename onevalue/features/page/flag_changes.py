@@ -92,10 +92,13 @@ def _edit_of(action: str, text: str) -> Edit:
 
 
 def _entry_change(text: str, *, is_added: bool) -> dict[Entry, bool]:
-    entry = controls.entry(text)
-    if is_added:
+    """Add the entry of each line, or remove one entry. A stored name may contain a line break."""
+    if not is_added:
+        return {controls.entry(text): False}
+    entries = [controls.entry(line) for line in text.split("\n")]
+    for entry in entries:
         controls.require_literal(entry)
-    return {entry: is_added}
+    return dict.fromkeys(entries, True)
 
 
 def _creation(state: State, path: Path, form: Mapping[str, Any], *, is_flag: bool) -> Plan:

@@ -91,6 +91,8 @@ def _flagd_fields(flag: ExportedFlag) -> Row:
     ]
     is_split_only = bool(shares) and list(rules) == ["fractional"]
     fields: Row = {"variants": variants, "is_split_only": is_split_only}
+    fields["is_disabled"] = flag.definition["state"] != "ENABLED"
+    fields["who_begins_with_name"] = not rules and default is not None and not is_boolean(flag)
     if rules:
         fields["rules"] = canonical(rules).decode()
     if is_split_only:

@@ -118,6 +118,9 @@ class KeyRoutes:
             "warnings": warnings,
             "ends_rollout": state.stage is not None and ends_rollout(state.stage, state.value, new, named),
         }
+        schema = self._context.writer.schema
+        if refusal and schema is not None and schema.is_violated_at(path, new):
+            preview["own_refusal"] = refusal
         if plan.base:
             preview["steps"] = [canonical(step).decode() for step in (plan.base, plan.patch)]
             preview["if_match"] = state.tag

@@ -171,7 +171,10 @@ class AudienceTests(SynchronousTestCase):
             for attribute in [*matching, *others]:
                 expected = any(attribute is candidate for candidate in matching)
                 assert audience.matches(None, {"x": attribute}) is expected, (name, attribute)
-                assert jsonLogic({"or": audience.tests(is_short=False)}, {"x": attribute}) is expected, (name, attribute)
+                assert jsonLogic({"or": audience.tests(is_short=False)}, {"x": attribute}) is expected, (
+                    name,
+                    attribute,
+                )
 
     def test_the_plain_python_hash_is_murmur3(self):
         for size in range(80):

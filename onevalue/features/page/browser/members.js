@@ -1,6 +1,7 @@
-// The names in one audience, each with a button that removes it, and a form that adds one.
+// The names in one audience, each with a button that removes it, and a form that adds more.
 
 import { button, element, enable, enabled, refresh, setIfChanged } from "./dom.js";
+import { acceptPastedCells, describeNames, namesIn } from "./names.js";
 
 const SHOWN_MAX = 24; // of each list; typing a name finds the others
 const TRIAL_S = 14 * 86400;
@@ -37,6 +38,7 @@ export class Members {
     this.kind = element("select", { id: `${id}-kind` }, ...options);
     this.attribute = element("input", { id: `${id}-attribute`, placeholder: "e.g. plan" });
     this.name = element("input", { id: `${id}-name`, list: `${id}-segments`, required: true });
+    acceptPastedCells(this.name);
     this.nameLabel = element("span");
     this.suggestions = element("datalist", { id: `${id}-segments` });
     this.add = element("button", { id: `${id}-add`, type: "submit", text: this.words.add.label });
@@ -68,10 +70,12 @@ export class Members {
   submit(control) {
     if (enabled(control) && !this.form.reportValidity()) return;
     const typed = this.name.value;
-    const name = typed.trim();
-    const request = { ...this.words.add, text: `${this.list}=${name}`, name };
+    const names = namesIn(typed);
+    const name = names.length === 1 ? names[0] : `${names.length} names`;
+    const entries = names.map((each) => `${this.list}=${each}`);
+    const request = { ...this.words.add, text: entries.join("\n"), name };
     if (control === this.trial) Object.assign(request, { heading: "Give NAME a trial of KEY?", forS: TRIAL_S });
-    if (name.includes(",")) request.note = `“${name}” counts as one name. To add several, add each on its own.`;
+    if (names.length > 1) request.note = describeNames(names);
     request.done = () => {
       if (this.name.value === typed) this.name.value = "";
     };

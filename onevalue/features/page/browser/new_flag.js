@@ -1,6 +1,7 @@
 // The fields of "New flag" and "New segment". The confirmation previews and writes what they hold.
 
 import { byId, element, setText } from "./dom.js";
+import { acceptPastedCells, namesIn } from "./names.js";
 import { isWithin } from "./route.js";
 import { whyLocked } from "./session.js";
 import { quoted } from "./words.js";
@@ -9,15 +10,9 @@ const TOP_LEVEL = "";
 
 const pathOf = (names) => names.map((name) => `.${quoted(name)}`).join("");
 
-/** The names in a field, separated by commas or line breaks. */
-const namesIn = (id) =>
-  byId(id)
-    .value.split(/[,\n]/)
-    .map((name) => name.trim())
-    .filter(Boolean);
-
 export class NewFlagForm {
   constructor() {
+    acceptPastedCells(byId("new-users"));
     byId("new-group").addEventListener("change", () => this.offerSegments());
     byId("new-who").addEventListener("change", () => this.showChoice());
   }
@@ -87,7 +82,7 @@ export class NewFlagForm {
       case "percent":
         return { percent: percentage(byId("new-percent").value) };
       case "users":
-        return { entries: namesIn("new-users").map((name) => `users=${name}`) };
+        return { entries: namesIn(byId("new-users").value).map((name) => `users=${name}`) };
       case "segments":
         return { entries: this.tickedSegments.map((name) => `segments=${name}`) };
       default:

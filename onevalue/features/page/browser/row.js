@@ -157,10 +157,10 @@ export class Row {
     if (this.data.control === "number" && !/^-?\d+(\.\d+)?(e[+-]?\d+)?$/i.test(text)) fault = "Enter a number.";
     else {
       const request = { path: this.data.path, action: "set", text };
-      const { refusal, error } = await previewOf(request).catch((error) => ({ error }));
+      const { own_refusal: ownRefusal, error } = await previewOf(request).catch((error) => ({ error }));
       // A refusal about another key is no fault of this field. The confirmation shows it.
       if (error?.status === 400) fault = error.message;
-      else if (refusal?.startsWith(`${request.path} `)) fault = refusal.slice(request.path.length + 1);
+      else fault = ownRefusal ?? "";
     }
     if (text === this.text && this.save !== undefined) this.showFault(sentence(fault));
     return fault === "";
@@ -216,11 +216,11 @@ export class Row {
 }
 
 /** Who gets a flag, in a few words. */
-function reachOf({ on, status, who = "everyone", state = "" }) {
+function reachOf({ on, status, who = "everyone", is_disabled: isDisabled, who_begins_with_name: beginsWithName }) {
   if (status === "invalid") return "Programs use their default";
-  if (state.startsWith("disabled")) return "Disabled";
+  if (isDisabled) return "Disabled";
   if (status === "off") return on ? "Nobody yet" : "Nobody";
-  return brief(who, 60).replace(/^(everyone|by rules|no default|the |users )/, capitalized);
+  return brief(beginsWithName ? who : capitalized(who), 60);
 }
 
 function turnedOff({ author, time, message }, now) {
@@ -241,7 +241,7 @@ function badgesOf(data, { override, conflict, stale }, now) {
 
 /** What expires, and when: "acme's trial ends in 14 days". */
 function expiryOf(override, now) {
-  const subject = override.expiry?.subject.replace(/^the /, "");
+  const subject = override.expiry?.subject;
   const what = subject === undefined ? "reverts" : `${brief(subject, 32)} ends`;
   return `${what} in ${countdown(override, now)}`;
 }
