@@ -123,13 +123,16 @@ class FleetJudge:
     def would_be_tried(self, selection: Selection) -> bool:
         """Return whether any program that receives the change would be in this stage."""
         for application, verdict in self.verdicts.items():
-            if verdict.exemption is Exemption.IGNORED:
+            if verdict.exemption is Exemption.IGNORED or self._is_behind_proxy(application):
                 continue
             if verdict.doubt is Doubt.DOWN or (selection.share and self._candidates(application)):
                 return True
             if any(stream.stage_host in selection.on for stream in self._open(application)):
                 return True
         return False
+
+    def _is_behind_proxy(self, application: Application) -> bool:
+        return not any(stream.traits.gives_proof for stream in self._by_application[application])
 
     def blind_spots(self) -> Iterator[str]:
         """Yield a sentence for each way in which an application hides from the judge."""
@@ -141,7 +144,7 @@ class FleetJudge:
             elif addresses := self._shared[application]:
                 yield f"Cannot choose among the hosts of {name} behind {min(addresses)}, so each member's are a replica"
             if not all(each.gives_proof for each in traits):
-                yield f"An HTTP/2 proxy responds in place of {name}, so only a --check would notice a freeze"
+                yield f"An HTTP/2 proxy responds in place of {name}, so only a --check can show that it works"
 
     # Canaries ---------------------------------------------------------------------------------------------------------
 
@@ -230,14 +233,15 @@ class FleetJudge:
                 objections.append(Objection(text, gone, is_routine=verdict.doubt is Doubt.DUE))
         if objections:
             return min(objections, key=lambda objection: objection.is_routine)
-        if needs_witness and self.terms.number == 1 and not any(map(self._is_witness, self.verdicts.values())):
+        if needs_witness and self.terms.number == 1 and not any(map(self._is_witness, self.verdicts)):
             return Objection("no program that receives the change has run with it for long enough")
         return None
 
-    def _is_witness(self, verdict: Verdict) -> bool:
+    def _is_witness(self, application: Application) -> bool:
+        verdict = self.verdicts[application]
+        if verdict.exemption is Exemption.IGNORED or self._is_behind_proxy(application):
+            return False
         history = verdict.history
         if verdict.exemption is None:
             return bool(history.canary_runs)
-        if verdict.exemption is Exemption.IGNORED:
-            return False
         return any(tried_s(run, history.now) >= self.every_s for run in history.canary_runs)

@@ -179,6 +179,11 @@ class VerdictTests(FleetTestCase):
         canary.exit()
         assert "and 2 more has restarted 3 times" in self.command.watch(1)
 
+    def test_the_responses_of_a_proxy_prove_nothing(self):
+        self.replicas(3, gives_proof=False)
+        assert not self.roll_out().watch(25)
+        assert self.command.missing_proof().startswith("no program")
+
     def test_a_lone_program_that_ends_later_is_a_job_only_with_a_check(self):
         for has_checks in (True, False):
             self.setUp()
