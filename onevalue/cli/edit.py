@@ -12,6 +12,7 @@ from pathlib import Path as FilePath
 from typing import TextIO
 
 from onevalue.cli.changes import change_lines, credit, diff
+from onevalue.cli.flag_effects import review_effects
 from onevalue.cli.flag_warnings import warn_about_flags
 from onevalue.cli.get import key_in
 from onevalue.cli.nodes import add_node_options, nodes_of
@@ -69,6 +70,7 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         value = _edited(file, base.value, path, err)
         while not is_same(value, base.value):
             err.write(diff(base.value, value, err))
+            review_effects(base.value, value, nodes, err)
             warn_about_flags(value, "valid", err, before=base.value)
             warn_of_types(base.value, value, "valid", err)
             write = replacement(value, base, options.message, force=options.force)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import TextIO
 
 from onevalue.cli.assignments import Assignment, assignments_in, new_values, patch_of, sets_list_element
+from onevalue.cli.flag_effects import warn_about_references
 from onevalue.cli.flag_warnings import replaced_flags, warn_about_missed_flags, warn_about_plan
 from onevalue.cli.history import find_in_history
 from onevalue.cli.nodes import add_node_options, nodes_of
@@ -186,6 +187,7 @@ def _warn_in_advance(
     if not yes:
         _warn_of_removals(keys, old, write.makes, err)
         warn_of_types(old, write.makes, "planned", err)
+    warn_about_references(old, write.makes, nodes, err, yes=yes)
     warn_about_plan(old, write.makes, write.dry_run(nodes), err, yes=yes)
     warn_about_missed_flags(keys, old, err, write.for_s or 0.0, done="this would write")
     err.writelines(f"onevalue: planned, and {warning}\n" for warning in key_warnings(keys, old, new_keys=False))

@@ -11,6 +11,7 @@ from typing import TextIO
 
 from onevalue.cli.assignments import patch_of
 from onevalue.cli.changes import brief, credit, diff
+from onevalue.cli.flag_effects import print_effects, review_effects
 from onevalue.cli.history import find_in_history, last_change
 from onevalue.cli.history_pages import entries_in
 from onevalue.cli.nodes import add_node_options, nodes_of
@@ -93,7 +94,8 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         err.write("That write was an undo, so this reapplies the change. For older writes, see `onevalue history`.\n")
     reason = options.message or f"{UNDO_OF}{what}"
     write = replacement(proposal["value"], current, reason, force=True)  # the schema must not block an undo
-    _print_effects(write, current, proposal, err)
+    _print_changes(write, current, proposal, err)
+    review_effects(current.value, write.makes, nodes, err)
     if "timers" in proposal:  # a value alone cannot recreate a TTL
         write = replace(write, method="POST /v1/undo", sent={} if wanted is None else {"tag": wanted})
     again = _command_for(path, undone.tag if has_tag else None)
@@ -106,13 +108,14 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     return Exit.DONE
 
 
-def _print_effects(write: Write, current: Reading, proposal: Document, err: TextIO) -> None:
+def _print_changes(write: Write, current: Reading, proposal: Document, err: TextIO) -> None:
     """Show what an undo would do to the value, to a running rollout and to TTLs."""
     if not is_same(current.value, write.makes):
         err.write(diff(current.value, write.makes, err))
         warn_of_rollout(write, current, err)
     elif current.state.stage is not None and "timers" not in proposal:
         err.write("This rolls back the whole rollout. On its hosts:\n" + diff(current.state.newest, write.makes, err))
+        print_effects(current.state.newest, write.makes, err)
     if "timers" in proposal:
         err.writelines(f"Then: {line}\n" for line in timer_lines(proposal["timers"]))
 

@@ -14,6 +14,7 @@ from typing import TextIO
 
 from onevalue.cli.changes import brief, change_lines
 from onevalue.cli.conflicts import check_overwritten
+from onevalue.cli.flag_effects import report_effects
 from onevalue.cli.flag_warnings import warn_about_flags
 from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, FleetReport, fleet_of, print_problems
 from onevalue.cli.prompts import ask
@@ -157,10 +158,12 @@ def send_and_report(
     *,
     as_json: bool = False,
     old: Value = None,
+    is_reviewed: bool = False,
 ) -> Reading:
     """Send a write, and print and return the new state: its tag, or a summary on a terminal.
 
     `before` is the last state read, if any. Without it, `old` may give the previous value, for the flag warnings.
+    `is_reviewed` means that the user has seen the effects on flags.
     Raises the errors of `Write.send` and `check_overwritten`.
     """
     if before is not None:
@@ -168,6 +171,7 @@ def send_and_report(
     try:
         written = write.send(nodes)
     except UnconfirmedError as error:  # the write was still applied
+        report_effects(old, write.makes, nodes, err, is_interactive=False)
         warn_about_flags(write.makes, "written", err, before=old)
         raise UnconfirmedError(f"{error}{_problems_suffix(nodes)}", error.status, error.document) from None
     depends_on_state = before is not None and (write.method == "PATCH" or write.if_match is not None)
@@ -190,6 +194,8 @@ def send_and_report(
         err.write(f"onevalue: written, and superseded by {newer}\n")
     if notice:
         err.write(f"onevalue: {notice}\n")
+    if not is_reviewed:
+        report_effects(old, write.makes, nodes, err, is_interactive=is_interactive)
     warn_about_flags(written.value, "written", err, written.document, old)
     return written
 
@@ -229,7 +235,7 @@ def send_confirmed(
     """
     for attempts_left in reversed(range(ATTEMPTS_MAX)):
         try:
-            send_and_report(write, base, nodes, out, err, as_json=as_json)
+            send_and_report(write, base, nodes, out, err, as_json=as_json, is_reviewed=True)
             break
         except ConditionFailedError as error:
             retry = rebase(write, base, error) if attempts_left else None

@@ -48,6 +48,11 @@ def is_flag(item: Value, path: Path) -> bool:
     return kind_of(item, path) in {AUDIENCE, FLAGD}
 
 
+def may_have_flags(text: bytes) -> bool:
+    """Return False if no key in a document's canonical JSON can satisfy `is_flag`. Visiting them is slower."""
+    return b'"enabled_for":' in text or b'"variants":' in text
+
+
 def is_audience_flag(item: object) -> TypeGuard[dict[str, Value]]:
     return isinstance(item, dict) and ENABLED_FOR in item
 

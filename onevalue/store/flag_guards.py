@@ -11,11 +11,11 @@ from typing import Any
 
 from onevalue.common.errors import ConflictError, TooLargeError
 from onevalue.common.escaping import first_few
-from onevalue.document.diffs import differing_names
-from onevalue.document.paths import ABSENT, Path, find, path_text
+from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, is_same
 from onevalue.flags.audiences.audience import Audience
 from onevalue.flags.audiences.flag_audience import FlagAudience, segments_named_by
+from onevalue.flags.changes import affected_keys, changed_keys
 from onevalue.flags.export import rules_of
 from onevalue.flags.flagd.definitions import faults_of, missing_variant
 from onevalue.flags.flagd.limits import constant_when_off, exceeded_limit, unwrapped_rules
@@ -52,21 +52,6 @@ def served_values(base: State, state: State) -> list[tuple[Value, Value]]:
     return [(base.value, state.value), (base.newest if is_running else base.value, state.newest)]
 
 
-def changed_keys(old: Any, new: Any, path: Path = ()) -> Iterator[tuple[Path, Any, Any]]:
-    """Yield the path, old value and new value of each changed key that is served as a flag before or after.
-
-    This cannot refine `differences`: a group that becomes a flag stops serving even its unchanged keys.
-    """
-    before, after = keys_in(old, path), keys_in(new, path)
-    for name in differing_names(after, before):
-        key = (*path, name)
-        was = before.get(name, ABSENT)
-        now = after.get(name, ABSENT)
-        yield key, was, now
-        if isinstance(was, (dict, list)) or isinstance(now, (dict, list)):
-            yield from changed_keys(was, now, key)
-
-
 # Flags that programs would lose ---------------------------------------------------------------------------------------
 
 
@@ -74,10 +59,7 @@ def broken_flag(base: State, state: State) -> str | None:
     """Return a refusal if a write breaks a valid flag, at once or when an override expires."""
     for old, new in served_values(base, state):
         rules = rules_of(old), rules_of(new)
-        changes = [*changed_keys(old, new)]
-        if not is_same(rules[0].shared, rules[1].shared):  # any flag may use them
-            changes += [(key, item, item) for key, _, item in changed_keys({}, old) if find(new, key) == item]
-        for path, before, after in changes:
+        for path, before, after, _ in affected_keys(old, new):
             if not isinstance(before, dict):
                 continue
             if why := _damage(path, before, after, *rules):
@@ -203,29 +185,19 @@ def _audience_damages(old: Value, new: Value) -> Iterator[tuple[Path, str]]:
     old_audiences = _Audiences(old)
     new_audiences = _Audiences(new)
     swallowed = cache(swallowed_exclusion)  # many flags may keep out one large segment
-    changes = [*changed_keys(old, new)]
-    segment_users = _flags_beside_changed_segments(new, [path for path, _, _ in changes])
-    unchanged = [(path, flag, flag) for path, flag in segment_users.items() if find(old, path) == flag]
-    for path, before, after in [*changes, *unchanged]:
+    for path, before, after, is_dependent in affected_keys(old, new):
         problems: list[str] = []
         if isinstance(before, bool):
             problems = _of_conversion(path, after, new_audiences)
         elif kind_of(before, path) is AUDIENCE and kind_of(after, path) is AUDIENCE:
             if before.get("enabled") is True:
                 problems = _of_switch(after)
-            if path in segment_users or not _have_same_audiences(before, after):
+            if is_dependent or not _have_same_audiences(before, after):
                 was = old_audiences.of(path, before)
                 now = new_audiences.of(path, after)
                 problems += _added_problems(was, now)
                 problems += filter(None, starmap(swallowed, _exclusion_pairs(was, now)))
         yield from ((path, problem) for problem in problems)
-
-
-def _flags_beside_changed_segments(document: Value, changed: list[Path]) -> dict[Path, Any]:
-    """Return the flags that name a segment, and that can see one of the changed `segments` groups."""
-    groups = [path[:-1] for path in changed if path[-1] == "segments"]
-    keys = [key for group in groups for key in changed_keys({}, find(document, group), group)]
-    return {path: item for path, _, item in keys if kind_of(item, path) is AUDIENCE and segments_named_by(item)}
 
 
 def _of_conversion(path: Path, after: Any, audiences: _Audiences) -> list[str]:
@@ -275,10 +247,7 @@ def flag_over_limit(base: State, state: State) -> str | None:
     for old, new in served_values(base, state):
         old_rules = rules_of(old)
         new_rules = rules_of(new)
-        changes = [*changed_keys(old, new)]
-        if not is_same(old_rules.shared, new_rules.shared):  # any flag may use them
-            changes += [(path, item, item) for path, _, item in changed_keys({}, new) if find(old, path) == item]
-        for path, before, after in changes:
+        for path, before, after, _ in affected_keys(old, new):
             why = _exceeded_limit(path, after, new_rules)
             if why and not (_exceeded_limit(path, before, old_rules) and _is_no_worse(before, after)):
                 return f"the flag {_shown(path)} would harm programs that load it: {why}"

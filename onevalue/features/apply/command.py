@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Any, TextIO
 
 from onevalue.cli.conflicts import check_overwritten
+from onevalue.cli.flag_effects import print_effects, warn_about_references
 from onevalue.cli.flag_warnings import warn_about_flags, warn_about_plan
 from onevalue.cli.fleet import NAMED_MAX, OTHER_HOSTS, QUICK_SETTLE_TIME_S, SETTLE_TIME_S, fleet_of
 from onevalue.cli.nodes import add_node_options, nodes_of
@@ -182,10 +183,12 @@ class _Apply:
                 "onevalue: without --prune, keys that the file has dropped stay in the cluster. To remove them, even"
                 f" after the base has moved, add --prune {_overwriting(kept)}\n"
             )
-        if self.options.yes:
-            return False
         old = report.live.value_for(self.file)
         new = result_of(old, steps)
+        print_effects(old, new, self.err, with_new_flags=False)  # the plan shows all of a new flag
+        warn_about_references(old, new, self.nodes, warnings, yes=self.options.yes)
+        if self.options.yes:
+            return False
         warn_of_types(old, new, "planned", warnings, notes=self.err)
         dropped_min = DROPPED_MIN if value_at(self.file, at) else 1
         return warn_of_removals(value_at(old, at), value_at(new, at), warnings, dropped_min)

@@ -3,7 +3,7 @@
 import shlex
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, TextIO
 
 from onevalue.cli.changes import VALUE_SHOWN_MAX, brief
@@ -13,7 +13,9 @@ from onevalue.document.diffs import differences, within_lists
 from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import is_same, type_name
 from onevalue.features.apply.cluster import Live, SetBy
-from onevalue.features.apply.plan import Action, Step
+from onevalue.features.apply.plan import Action, Step, result_of
+from onevalue.flags.changes import changed_keys
+from onevalue.flags.shapes import is_flag
 from onevalue.store.crdt.rebasing import overlaps
 
 MARKS = {Action.ADD: "+", Action.CHANGE: "~", Action.REMOVE: "-", Action.KEEP: "=", Action.CONFLICT: "!"}
@@ -33,14 +35,30 @@ class Report:
 
     def print(self, out: TextIO) -> None:
         """Print a line per key. Values that would be written are never truncated."""
-        names = [printable(path_text(step.path)) for step in self.steps]
+        steps = self._with_whole_flags() if out.isatty() else self.steps  # scripts rely on a line per key
+        names = [printable(path_text(step.path)) for step in steps]
         width = max((len(name) for name in names if len(name) <= PATH_COLUMN_MAX), default=0)
-        for step, name in zip(self.steps, names, strict=True):
+        for step, name in zip(steps, names, strict=True):
             line = f"  {MARKS[step.action]} {name:{width}}  {self._summary(step)}".rstrip()
             if step.action in _STYLES:
                 line = styled(line, _STYLES[step.action], out)
             out.write(f"{line}\n")
             out.writelines(f"        {detail}\n" for detail in _details(step))
+
+    def _with_whole_flags(self) -> list[Step]:
+        """Return the steps, with a single one for all fields of a new flag."""
+        old = self.live.value_for({})
+        changes = changed_keys(old, result_of(old, self.steps))
+        new_flags = {path: item for path, was, item in changes if was is ABSENT and is_flag(item, path)}
+        steps: dict[Path, Step] = {}
+        for step in self.steps:
+            parents = (step.path[:end] for end in range(len(step.path)))
+            flag = next((parent for parent in parents if parent in new_flags), None)
+            if flag is not None and step.action is Action.ADD and step.path not in self.set_by:
+                steps[flag] = replace(step, path=flag, file=new_flags[flag])
+            else:
+                steps[step.path] = step
+        return [*steps.values()]
 
     def to_json(self) -> dict[str, object]:
         return {"tag": self.live.reading.tag, "changes": [self._step_to_json(step) for step in self.steps]}

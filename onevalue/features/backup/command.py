@@ -12,6 +12,7 @@ from urllib.parse import urlencode
 
 from onevalue.cli.backup_file import backup_lines, earlier_export, read_backup, write_backup
 from onevalue.cli.changes import change_lines, diff
+from onevalue.cli.flag_effects import review_effects
 from onevalue.cli.history_pages import RESTORED
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.prompts import confirm
@@ -114,6 +115,7 @@ def restore(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     current = reading_of(plan["current"])
     has_effect = plan["writes"] or token_notes
     _print_plan(name, plan, current, err)
+    review_effects(current.value, plan["value"], nodes, err)
     err.writelines(f"{printable(note)}\n" for note in notes)
     if has_effect and not options.yes:
         _confirm_restore(current, err)

@@ -11,9 +11,10 @@ from functools import partial
 from typing import TextIO
 
 from onevalue.cli.assignments import patch_of, sets_list_element
+from onevalue.cli.flag_effects import read_expiries
 from onevalue.cli.prompts import confirm
 from onevalue.cli.set import with_options
-from onevalue.cli.subcommand import CommandError, json_text, printable
+from onevalue.cli.subcommand import CommandError, json_text, printable, utc
 from onevalue.cli.value_arguments import key_name
 from onevalue.cli.write_warnings import confirm_write, key_warnings
 from onevalue.cli.writing import ATTEMPTS_MAX, Write, confirm_rollout_end, send_and_report
@@ -27,6 +28,7 @@ from onevalue.flags import controls
 from onevalue.flags.audiences.conditions import AUDIENCES_RELEASE, Release
 from onevalue.flags.controls import Entry
 from onevalue.flags.edits import Edit, EditPlan, plan_edit
+from onevalue.flags.expiries import turning_on
 from onevalue.flags.export import export
 from onevalue.flags.findings import first_warnings
 from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR, is_audience_flag
@@ -61,7 +63,7 @@ def change(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO) 
             written = send_and_report(write, before, nodes, out, err, as_json=options.json)
             if options.exclude:
                 _warn_of_older_members(before, written, nodes, err)
-            _report(options, before.value, written.value, out, err)
+            _report(options, before.value, written.value, nodes, out, err)
             break
         except ConditionFailedError:
             if options.if_match or options.if_none_match or not attempts_left:
@@ -217,7 +219,7 @@ def _members_older_than(nodes: Nodes, release: Release) -> list[str]:
     return sorted(older)
 
 
-def _report(options: argparse.Namespace, old: Value, new: Value, out: TextIO, err: TextIO) -> None:
+def _report(options: argparse.Namespace, old: Value, new: Value, nodes: Nodes, out: TextIO, err: TextIO) -> None:
     """Say what programs get after the write, and where that may not be what the user meant."""
     path = options.path
     flags = export(new)
@@ -233,11 +235,24 @@ def _report(options: argparse.Namespace, old: Value, new: Value, out: TextIO, er
     notes += [problem for problem in controls.problems_of(flags, found) if problem not in reported]
     selects_users = options.to is not False and (options.to is not None or options.add or options.remove)
     if selects_users and not controls.is_on(found):
-        notes.append(f"the flag stays off until: onevalue flag {shlex.quote(key_name(path))} on")
+        notes.append(_while_off(new, path, nodes))
     elif state.startswith("disabled") and not is_shown:
         notes.append(f"{key_name(path)} is {state}")
     notes += _entry_notes(options, find(old, path, None), found.source)
     err.writelines(f"onevalue: written, and {printable(note)}\n" for note in notes)
+
+
+def _while_off(document: Value, path: Path, nodes: Nodes) -> str:
+    """Say what turns on a flag that is off: a command, or the expiry of an override."""
+    command = f"onevalue flag {shlex.quote(key_name(path))}"
+    found = turning_on(document, path, read_expiries(nodes))
+    if found is None:
+        return f"the flag stays off until: {command} on"
+    until, flag = found
+    return (
+        f"the flag is off only until its override expires at {utc(until)}. Then it is {controls.describe(flag)}."
+        f" To keep it off: {command} off"
+    )
 
 
 def _entry_notes(options: argparse.Namespace, old_flag: Value, new_flag: Value) -> Iterator[str]:

@@ -1,14 +1,14 @@
 """What a node that serves flags reports about them: in `status`, in its log, and in responses to writes."""
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from twisted.logger import Logger
 
 from onevalue.common.logs import LimitedLog
 from onevalue.common.members import runs_at_least
 from onevalue.common.problems import NAMED_MAX, Problem
-from onevalue.document.paths import Path, find, path_text
+from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value
 from onevalue.flags.audiences.conditions import NEWEST_RELEASE, Release
 from onevalue.flags.checks import flag_warnings
@@ -16,8 +16,8 @@ from onevalue.flags.export import Export, export
 from onevalue.flags.flagd.rules import shown
 from onevalue.flags.shapes import GROUP, is_entry
 from onevalue.flags.upgrade import about_older_members, newly_misread, with_new_forms
+from onevalue.health.flags import first_problems
 from onevalue.node.assembly import Parts
-from onevalue.store.crdt.registers import is_broken_flag
 from onevalue.store.flag_guards import hidden_by_flags
 from onevalue.store.state import State
 
@@ -88,42 +88,30 @@ class FlagHealth:
 
     def problems(self) -> Iterator[Problem]:
         exported = self.export
-        value = self._store.current.value
-        yield from _bounded([*_invalid(exported, value)], "correct it, or revert its last change: onevalue undo .PATH")
-        yield from _bounded([*_collisions(exported)], "rename or remove one of the two keys")
+        yield from first_problems([*_collisions(exported)], "rename or remove one of the two keys")
         if self._older_than(NEWEST_RELEASE):
             remedy = "upgrade them, or write such flags in object form and without disabled_for"
             misread = [flag for flag in with_new_forms(exported) if flag.enabled]
             yield from (Problem(text, remedy) for text in about_older_members(self._older_than, misread))
         if self._has_flagd:
             large = [f"flag {shown(name)} is too large for flagd's providers" for name in sorted(exported.oversized)]
-            yield from _bounded(large, "shorten its segments, loops or shared rules, or use them in fewer flags")
+            yield from first_problems(large, "shorten its segments, loops or shared rules, or use them in fewer flags")
             unreadable = [
                 f"flagd's providers do not get flag {shown(name)}: it {why}"
                 for name, why in sorted(exported.unreadable.items())
             ]
-            yield from _bounded(unreadable, "shorten that key, or flatten that value")
+            yield from first_problems(unreadable, "shorten that key, or flatten that value")
             shortened = [
                 f"flag {shown(name)} is so large that flagd's providers match only its string attributes reliably"
                 for name in sorted(exported.shortened)
             ]
-            yield from _bounded(shortened, "shorten its segments, or use them in fewer flags")
+            yield from first_problems(shortened, "shorten its segments, or use them in fewer flags")
         since_s = self._seconds() - HIDDEN_REPORTED_S
         if hidden := [shown(name) for name, at_s in self._hidden.items() if at_s > since_s and self._is_hidden(name)]:
             text = (
                 f"programs on {self._store.host} request {', '.join(hidden[-NAMED_MAX:])}, but OFREP serves only .flags"
             )
             yield Problem(text, "move those keys into .flags, or remove .flags", here=True)
-
-
-def _invalid(exported: Export, value: Value) -> Iterator[str]:
-    for name, flag in exported.named.items():
-        if name != flag.name or not flag.problems:
-            continue
-        if is_broken_flag(find(value, flag.path), flag.path):  # every node reports a missing default variant
-            continue
-        what = "invalid and not served" if flag.fault else "partly invalid"
-        yield f"flag {shown(name)} is {what}: {flag.problems[0]}"
 
 
 def _collisions(exported: Export) -> Iterator[str]:
@@ -133,12 +121,6 @@ def _collisions(exported: Export) -> Iterator[str]:
         if not (are_groups and is_entry(winner.path)):
             hidden = _shown(flag.path)
             yield f"the flag name {shown(name)} means {_shown(winner.path)}, so programs cannot read {hidden}"
-
-
-def _bounded(texts: Sequence[str], remedy: str) -> Iterator[Problem]:
-    yield from (Problem(text, remedy) for text in texts[:NAMED_MAX])
-    if len(texts) > NAMED_MAX:
-        yield Problem(f"{len(texts) - NAMED_MAX} more flags have such a problem")
 
 
 def _shown(path: Path) -> str:

@@ -13,6 +13,7 @@ from onevalue.document.paths import ABSENT, Path, PathError, patched, path_of, p
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
 from onevalue.features.page.annotations import Annotations
 from onevalue.features.page.flag_changes import BECOMES_OBJECT, FLAG_ACTIONS, Plan, comparison, plan_for
+from onevalue.features.page.flag_effects import review_of
 from onevalue.features.page.flag_trials import evaluation
 from onevalue.features.page.key_changes import rebased, rewriting_override, setting, switching
 from onevalue.features.page.last_writes import LastWrites
@@ -32,8 +33,8 @@ from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, respond_json, respond_json_bytes
 from onevalue.web.server.request import BODY_SIZE_MAX
 
-ACTIONS = ("set", "add", "remove", "on", "off", "keep", "end", *FLAG_ACTIONS, "evaluate", "narrate")
-"""What a user can do to a key. `keep` and `end` refer to its override. The last two only ask a question."""
+ACTIONS = ("set", "add", "remove", "on", "off", "keep", "end", *FLAG_ACTIONS, "evaluate", "narrate", "review")
+"""What a user can do to a key. `keep` and `end` refer to its override. The last three only ask a question."""
 
 DIFFERENCES_SHOWN_MAX = 20
 
@@ -87,6 +88,9 @@ class KeyRoutes:
         text = body.optional("text", (str,), "")
         if action == "narrate":
             return respond_json(request, {"writes": narrate(state.value, text)})
+        if action == "review":  # of a whole value, as in an undo
+            new = parse_value(text.encode(), VALUE_SIZE_MAX)
+            return respond_json(request, review_of(state, new, self._context.countdown)._asdict())
         path = _path_in(body)
         is_first_flag = action == "create" and state.is_placeholder
         if not (isinstance(state.value, dict) or is_first_flag):
@@ -109,6 +113,8 @@ class KeyRoutes:
         found = [*within_lists(differences(value_at(state.value, path), value_at(new, path), path))]
         known = set(flag_warnings(state.value))
         warnings += [finding.text for finding in flag_findings(new, before=state.value) if finding.text not in known]
+        review = review_of(state, new, self._context.countdown, path, action)
+        warnings += review.warnings
         preview = {
             "path": path_text(path),
             "patch": canonical(patch).decode(),
@@ -121,6 +127,8 @@ class KeyRoutes:
         schema = self._context.writer.schema
         if refusal and schema is not None and schema.is_violated_at(path, new):
             preview["own_refusal"] = refusal
+        if review.effects:
+            preview["effects"] = review.effects
         if plan.base:
             preview["steps"] = [canonical(step).decode() for step in (plan.base, plan.patch)]
             preview["if_match"] = state.tag

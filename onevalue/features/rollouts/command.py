@@ -6,6 +6,7 @@ from contextlib import suppress
 from typing import TextIO
 
 from onevalue.cli.assignments import assignments_in, new_values, patch_of
+from onevalue.cli.flag_effects import review_effects
 from onevalue.cli.flag_warnings import missed_flags, warn_about_flags
 from onevalue.cli.fleet import OTHER_HOSTS, shortfall
 from onevalue.cli.nodes import add_node_options, nodes_of
@@ -84,6 +85,7 @@ def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         [text] = options.value
         new = typed_value(FILE_MARK + text if text == STANDARD_INPUT else text, before.value, err=err)
     new = _suitable(new, before.value)
+    review_effects(before.value, new, nodes, err)
     if not options.yes:
         confirm_write(keys, before.value, new, out, err)
     running = prepare(nodes, before, new, options, err)

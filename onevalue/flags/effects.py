@@ -1,0 +1,246 @@
+"""Compare two documents by what their flags mean for users, with segments and shared rules resolved.
+
+Example: `shop.nav: no longer keeps out "initech"; keeps out "initech, acme"`.
+
+Whenever a flag's result differs for some user, it has an effect. The converse does not hold: a newly listed user may
+have been within the percentage already.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from onevalue.common.escaping import ellipsized, first_few
+from onevalue.document.paths import Path, path_text
+from onevalue.document.values import Value, canonical, is_same
+from onevalue.flags.audiences.audience import Audience
+from onevalue.flags.audiences.conditions import InSegment, Listed, Percent
+from onevalue.flags.audiences.flag_audience import FlagAudience
+from onevalue.flags.changes import affected_keys
+from onevalue.flags.controls import describe, is_on
+from onevalue.flags.export import Export, export
+from onevalue.flags.exported_flag import ExportedFlag
+from onevalue.flags.flagd.rules import shown
+from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, FLAGD, GROUP, is_segment, name_of, segment_path
+
+EFFECTS_SHOWN_MAX = 50
+MEMBERS_SHOWN_MAX = 10
+PHRASE_LENGTH_MAX = 120  # of one name or value
+
+_USE_DEFAULT = "so programs that still check it use the default in their code"
+
+
+@dataclass(frozen=True, slots=True)
+class Effect:
+    """How the meaning of one flag name changes.
+
+    Attributes:
+        old: the flag that programs got under this name, if any. Likewise `new`.
+        clauses: who gains and who loses, such as `keeps out "acme"`.
+    """
+
+    name: str
+    old: ExportedFlag | None
+    new: ExportedFlag | None
+    clauses: tuple[str, ...]
+
+    @property
+    def text(self) -> str:
+        return f"{shown(self.name)}: {'; '.join(self.clauses)}"
+
+    @property
+    def is_side_effect(self) -> bool:
+        """Whether the written keys do not show it: programs lose a flag that was on, or an unwritten flag changes."""
+        if self.old is None:
+            return False
+        if self.new is None:
+            return _is_on_for_anyone(self.old)
+        return self.old.path != self.new.path or is_same(self.old.source, self.new.source)
+
+    @property
+    def is_obvious(self) -> bool:
+        """Whether a diff says it all, as for a setting that goes from 5 to 10."""
+        has_rules = any(flag.kind in {AUDIENCE, FLAGD} for flag in (self.old, self.new) if flag)
+        return not (has_rules or self.is_side_effect)
+
+
+def flag_effects(old: Value, new: Value) -> list[Effect]:
+    """Return an effect for each flag whose meaning differs, the new flags last. Groups and segments have none."""
+    names = {name_of(key.path) for key in affected_keys(old, new)}
+    if not names:
+        return []
+    before = _Flags(old, export(old))
+    after = _Flags(new, export(new, before.exported))
+    effects = []
+    for name in sorted(names):
+        clauses = tuple(_clauses(name, before, after))
+        if clauses:
+            effects.append(Effect(name, before.get(name), after.get(name), clauses))
+    return sorted(effects, key=lambda effect: effect.old is None)
+
+
+def effect_lines(effects: list[Effect]) -> list[str]:
+    """Return a line for each effect that is not obvious, up to EFFECTS_SHOWN_MAX."""
+    lines = [effect.text for effect in effects if not effect.is_obvious]
+    more_count = len(lines) - EFFECTS_SHOWN_MAX
+    if more_count <= 1:
+        return lines
+    return [*lines[:EFFECTS_SHOWN_MAX], f"{more_count} more flags change"]
+
+
+class _Members:
+    """An audience with its segments flattened.
+
+    Attributes:
+        names: the listed names, by attribute or "users".
+        percents: by the path of their segment, or () for the flag's own. Each selects different users.
+        others: the description of every other condition, by its rules.
+    """
+
+    def __init__(self) -> None:
+        self.names: dict[str, set[str]] = {}
+        self.percents: dict[Path, float] = {}
+        self.others: dict[bytes, str] = {}
+
+    def add(self, audience: Audience, segment: Path) -> None:
+        for condition in audience.conditions:
+            if type(condition) is Listed:  # a subclass may match its names in another way
+                self.names.setdefault(condition.key, set()).update(condition.names)
+            elif type(condition) is Percent:
+                self.percents[segment] = condition.percent
+            elif not isinstance(condition, InSegment):
+                self.others[canonical(condition.tests())] = condition.describe()
+
+    def beyond(self, other: "_Members") -> list[str]:
+        """Describe the members that `other` lacks, apart from percentages."""
+        phrases = [phrase for rules, phrase in self.others.items() if rules not in other.others]
+        for key, names in sorted(self.names.items()):
+            if added := sorted(names.difference(other.names.get(key, ()))):
+                phrases.append(_quoted(key, added))
+        return phrases
+
+    def describe(self) -> str:
+        shares = [_share(percent, segment) for segment, percent in self.percents.items()]
+        return first_few(shares + self.beyond(_Members()), MEMBERS_SHOWN_MAX)
+
+
+def _quoted(key: str, names: list[str]) -> str:
+    quoted = [ellipsized(canonical(name).decode(), PHRASE_LENGTH_MAX) for name in names[:MEMBERS_SHOWN_MAX]]
+    if key != "users":
+        quoted = [f"{shown(key)}={name}" for name in quoted]
+    return first_few(quoted + names[MEMBERS_SHOWN_MAX:], MEMBERS_SHOWN_MAX)
+
+
+def _share(percent: float, segment: Path) -> str:
+    if segment:
+        return f"{percent:g}% of users through {shown(path_text(segment))}"
+    return f"{percent:g}% of users"
+
+
+class _Flags(NamedTuple):
+    """The flags of one of the two documents."""
+
+    document: Value
+    exported: Export
+
+    def get(self, name: str) -> ExportedFlag | None:
+        flag = self.exported.flags.get(name)
+        if flag is None or flag.kind is GROUP:
+            return None
+        if flag.kind not in {AUDIENCE, FLAGD} and self._is_in_segment(flag.path):
+            return None
+        return flag
+
+    def _is_in_segment(self, path: Path) -> bool:
+        used = self.exported.segments_hidden_by_use
+        return any(is_segment(self.document, path[:end], used) for end in range(len(path)))
+
+    def members(self, flag: ExportedFlag, audience: Audience) -> _Members:
+        members = _Members()
+        members.add(audience, ())
+        for name, segment in audience.segments.items():
+            members.add(segment, segment_path(self.document, flag.path, name) or ())
+        return members
+
+    def describe(self, flag: ExportedFlag) -> str:
+        """Say who gets a flag, as in `on for 10% of users, "ann", except "bob"`."""
+        if flag.audience is None:
+            return ellipsized(describe(flag), PHRASE_LENGTH_MAX)
+        if not flag.enabled:
+            return "off"
+        return f"on for {self._describe_audience(flag, flag.audience)}"
+
+    def _describe_audience(self, flag: ExportedFlag, audience: FlagAudience) -> str:
+        if audience.is_blocked:
+            return audience.describe()
+        included = self.members(flag, audience.included).describe() or "nobody"
+        if excluded := self.members(flag, audience.excluded).describe():
+            return f"{included}, except {excluded}"
+        return included
+
+
+def _clauses(name: str, before: _Flags, after: _Flags) -> Iterator[str]:
+    old = before.get(name)
+    new = after.get(name)
+    if old is None:
+        if new is not None:
+            yield f"is new, and {after.describe(new)}"
+    elif new is None:
+        yield _of_loss(after.exported.named.get(name))
+    elif old is not new:  # the export reuses a flag if nothing that it depends on has changed
+        clauses = _of_change(old, new, before, after)
+        if clauses and old.path != new.path:
+            yield f"now means {shown(path_text(new.path))}"
+        yield from clauses
+
+
+def _of_loss(remnant: ExportedFlag | None) -> str:
+    if remnant is None:
+        return f"is removed, {_USE_DEFAULT}"
+    if remnant.fault:
+        return f"becomes invalid, {_USE_DEFAULT}"
+    return f"is no longer a flag, {_USE_DEFAULT}"
+
+
+def _of_change(old: ExportedFlag, new: ExportedFlag, before: _Flags, after: _Flags) -> list[str]:
+    if old.audience is None or new.audience is None:
+        return _of_definitions(old, new, before, after)
+    if new.audience.is_blocked and not old.audience.is_blocked:
+        return [f"is false for everyone, because {DISABLED_FOR} is invalid"]
+    clauses = []
+    if old.enabled != new.enabled or (new.enabled and old.audience.is_blocked != new.audience.is_blocked):
+        clauses.append(f"turns {after.describe(new)}")
+    for verb, old_audience, new_audience in (
+        ("includes", old.audience.included, new.audience.included),
+        ("keeps out", old.audience.excluded, new.audience.excluded),
+    ):
+        clauses += _of_members(verb, before.members(old, old_audience), after.members(new, new_audience))
+    if clauses and not (old.enabled or new.enabled):
+        clauses.append("is still off")
+    return clauses
+
+
+def _of_members(verb: str, old: _Members, new: _Members) -> Iterator[str]:
+    for segment in sorted(old.percents.keys() | new.percents.keys()):
+        old_percent = old.percents.get(segment, 0)
+        new_percent = new.percents.get(segment, 0)
+        if old_percent != new_percent:
+            yield f"{verb} {_share(new_percent, segment)} instead of {old_percent:g}%"
+    if removed := old.beyond(new):
+        yield f"no longer {verb} {first_few(removed, MEMBERS_SHOWN_MAX)}"
+    if added := new.beyond(old):
+        yield f"{verb} {first_few(added, MEMBERS_SHOWN_MAX)}"
+
+
+def _of_definitions(old: ExportedFlag, new: ExportedFlag, before: _Flags, after: _Flags) -> list[str]:
+    fields = ("state", "variants", "defaultVariant", "targeting")
+    changed = [field for field in fields if not is_same(old.definition.get(field), new.definition.get(field))]
+    if not changed:
+        return []
+    if old.kind is new.kind is FLAGD and is_on(old) == is_on(new) and "targeting" in new.definition:
+        return [f"changes its {' and '.join(changed)}"]
+    return [f"was {before.describe(old)}", f"is {after.describe(new)}"]
+
+
+def _is_on_for_anyone(flag: ExportedFlag) -> bool:
+    return is_on(flag) and not (flag.audience and flag.audience.is_nobody)

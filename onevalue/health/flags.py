@@ -1,0 +1,48 @@
+"""Report broken flags. Every node does, since the Python client evaluates flags whatever the node's options."""
+
+from collections.abc import Iterator, Sequence
+
+from onevalue.common.problems import NAMED_MAX, Problem
+from onevalue.document.paths import find
+from onevalue.document.values import Value
+from onevalue.flags.export import Export, export
+from onevalue.flags.flagd.rules import shown
+from onevalue.flags.shapes import may_have_flags
+from onevalue.store.crdt.registers import is_broken_flag
+from onevalue.store.state import State
+from onevalue.store.store import Store
+
+
+class InvalidFlags:
+    """Checks each state of this host at most once, and parses only the flags that have changed."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._state: State | None = None
+        self._export = export({})
+        self._problems: list[Problem] = []
+
+    def problems(self) -> list[Problem]:
+        state = self._store.here
+        if state is not self._state:
+            self._state = state
+            self._export = export(state.value if may_have_flags(state.text) else {}, self._export)
+            texts = [*_invalid(self._export, self._store.current.value)]
+            self._problems = [*first_problems(texts, "correct it, or revert its last change: onevalue undo .PATH")]
+        return self._problems
+
+
+def _invalid(exported: Export, value: Value) -> Iterator[str]:
+    for name, flag in exported.named.items():
+        if name != flag.name or not flag.problems:
+            continue
+        if is_broken_flag(find(value, flag.path), flag.path):  # document.py reports a missing default variant
+            continue
+        what = "invalid and not served" if flag.fault else "partly invalid"
+        yield f"flag {shown(name)} is {what}: {flag.problems[0]}"
+
+
+def first_problems(texts: Sequence[str], remedy: str) -> Iterator[Problem]:
+    yield from (Problem(text, remedy) for text in texts[:NAMED_MAX])
+    if len(texts) > NAMED_MAX:
+        yield Problem(f"{len(texts) - NAMED_MAX} more flags have such a problem")
