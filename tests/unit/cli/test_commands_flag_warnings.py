@@ -156,7 +156,8 @@ class FlagWarningTests(CommandTestCase):
             status, _, err = self.run_("set", *arguments, "--yes")
             assert (status, "`onevalue flag .flags.sale off`" in err, "--value-file" in err) == (0, True, True)
         self.hold(before)
-        assert self.run_("set", ".flags.sale=null", "--yes")[2] == ""
+        [removal] = self.run_("set", ".flags.sale=null", "--yes")[2].splitlines()
+        assert removal.startswith("onevalue: note: sale:")
         assert self.run_("set", ".flags.sale=false")[2] == "onevalue: written, and .flags.sale is new\n"
 
     def test_a_failed_read_for_warnings_does_not_block_the_write(self) -> None:

@@ -110,6 +110,7 @@ class SummaryTests(KeysTestCase):
         assert self.at_terminal("set", "25") == (0, shown, "")
 
     def test_a_write_that_reaches_no_peer_warns(self) -> None:
+        self.node = WebNode(state=State(Generation(4), 50))
         warning = "onevalue: written, but no other host is reachable; it will spread when one reconnects\n"
         self.node.membership.set_members(make_member("n1", http="1"), make_member("n2", http="1", status=Status.FAILED))
         for silence_s, asked, err in ((0.5, 2, ""), (60.0, 3, warning), (None, 3, warning)):

@@ -12,7 +12,7 @@ from onevalue.flags.expiries import Expiry, by_deadline, expired, expiries_in
 from onevalue.flags.references import DEADLINES_CHECKED_MAX, may_move_references, reference_warnings
 from tests.support.golden import check_wording
 from tests.support.page_node import ON_OFF, PageNode
-from tests.support.web_node import JSON
+from tests.support.skips import takes_long
 
 NAV = {"enabled": True, "enabled_for": {"percent": 100}, "disabled_for": {"segments": {"blocked": True}}}
 SHOP = {"shop": {"nav": NAV}, "segments": {"blocked": {"users": {"initech": True}}}}
@@ -119,6 +119,7 @@ def results(document):
 
 
 class PropertyTests(SynchronousTestCase):
+    @takes_long
     def test_the_effects_name_each_flag_whose_result_a_write_an_undo_or_an_expiry_changes(self):
         seen = Counter()
         for seed in range(12):
@@ -148,7 +149,7 @@ class PropertyTests(SynchronousTestCase):
         planned = node.get("/v1/undo").json.get("value")
         if not isinstance(planned, dict):
             return node.value
-        assert node.request("POST", "/v1/undo", b"{}", JSON).status == 200
+        node.write("POST", {}, "/v1/undo")
         return planned
 
     def expire(self, node, _random):

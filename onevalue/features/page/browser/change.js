@@ -5,7 +5,7 @@ import { byId, element, enable, enabled, setText } from "./dom.js";
 import { DurationField, FOR_MAX_S } from "./durations.js";
 import { changes } from "./history.js";
 import { indented, parsed } from "./json.js";
-import { isSamePreview, previewOf, writeReviewed } from "./previews.js";
+import { effectLines, isSamePreview, previewOf, writeReviewed } from "./previews.js";
 import { Refusal } from "./requests.js";
 import { overlap } from "./route.js";
 import { AUTHOR, forDevice } from "./storage.js";
@@ -165,7 +165,8 @@ export class Change {
     if (preview.ends_rollout) notes.push("This ends the rollout that is in progress.");
     if (preview.differences.some((difference) => difference.new === '"DISABLED"'))
       notes.push("While a flag is disabled, programs use the default in their code.");
-    return [...this.effect(preview), ...notes.map((text) => element("p", { class: "news", text }))];
+    const news = notes.map((text) => element("p", { class: "news", text }));
+    return [...this.effect(preview), ...effectLines(preview), ...news];
   }
 
   /** What the change does: in words for a flag, unless the user has edited its JSON. */

@@ -1,5 +1,6 @@
 // Ask the node what a change of one key would do, and write the merge patch that it proposes.
 
+import { element } from "./dom.js";
 import { Refusal, fetchBody } from "./requests.js";
 
 const JSON_BODY = { "Content-Type": "application/json" };
@@ -10,6 +11,11 @@ const CHANGED = "someone else was writing at the same time. Check the change, an
 export async function previewOf({ path, action, text, base, user }) {
   const body = JSON.stringify({ path, action: action === "extend" ? "keep" : action, text, base, user });
   return JSON.parse(await fetchBody("v1/page/preview", { method: "POST", headers: JSON_BODY, body }));
+}
+
+/** A paragraph for each flag whose users a change affects. */
+export function effectLines({ effects = [] }) {
+  return effects.map((text) => element("p", { class: "effect", text }));
 }
 
 /** Whether two previews show the same. Writes of other keys change only `if_match`. */

@@ -1,11 +1,12 @@
 // One use of the dialog in writing.js: what would be written, compared with which state, and how to send it.
 
 import { diffLines } from "./diff.js";
-import { byId, setText } from "./dom.js";
+import { byId, element, setText } from "./dom.js";
 import { indented, member, parsed, plain } from "./json.js";
+import { effectLines, previewOf } from "./previews.js";
 import { fetchBody } from "./requests.js";
 import { endedBy, timerChange } from "./temporary.js";
-import { capitalized } from "./words.js";
+import { capitalized, sentence } from "./words.js";
 
 /** A state's author, for display. */
 export const writerOf = ({ author, origin }) => author || (origin ? `a client of ${origin}` : "an unknown client");
@@ -69,6 +70,19 @@ export class Proposal {
     const notes = this.timerNotes().map((note) => `${note}\n`);
     byId("diff").replaceChildren(...(this.isSame ? ["Nothing would change."] : [...notes, ...lines]));
     this.dialog.delayConfirm();
+    this.showEffects();
+  }
+
+  /** Show what the write does to the users of flags. An urgent undo does not wait for this. */
+  async showEffects() {
+    const { base, wanted } = this;
+    byId("writing-effects").replaceChildren();
+    const review = await previewOf({ path: ".", action: "review", text: wanted }).catch((error) => ({
+      warnings: [`the effects on flags are unknown: ${error.message}`],
+    }));
+    if (!this.isCurrent || base !== this.base || wanted !== this.wanted) return;
+    const warnings = review.warnings.map((text) => element("p", { class: "news", text: sentence(text) }));
+    byId("writing-effects").replaceChildren(...effectLines(review), ...warnings);
   }
 
   timerNotes() {

@@ -53,6 +53,7 @@ export class Writing {
     this.busy = this.delayed = this.forced = false;
     this.text.readOnly = false;
     byId("candidates").replaceChildren();
+    byId("writing-effects").replaceChildren();
     foldDiff(false);
     for (const id of ["writing-news", "writing-fault", "writing-problem", "undo-note", "as-text"]) setText(id, "");
     setText("writing-heading", this.proposal.heading);
