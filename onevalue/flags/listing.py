@@ -9,7 +9,7 @@ from onevalue.flags.export import Export
 from onevalue.flags.exported_flag import ExportedFlag
 from onevalue.flags.flagd.limits import unwrapped_rules
 from onevalue.flags.near_misses import is_almost_flag
-from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP
+from onevalue.flags.shapes import AUDIENCE, FLAGD, GROUP, is_inside_segment, is_switch
 
 
 class FlagState(Enum):
@@ -26,12 +26,14 @@ class FlagSummary(NamedTuple):
 
     Attributes:
         audience: who gets the flag while its switch is on, such as "25% of users, except the user acme".
+        current_audience: the same, but "nobody" or "when on: 25% of users" for a flag that is off.
     """
 
     name: str
     path: Path
     state: FlagState
     audience: str
+    current_audience: str
     description: str
     owner: str
     problems: list[str]
@@ -49,17 +51,26 @@ def list_flags(flags: Export, group: Path = ()) -> list[FlagSummary]:
 def _is_listed(flag: ExportedFlag) -> bool:
     if flag.kind in {AUDIENCE, FLAGD}:
         return True
-    if "segments" in flag.path[:-2] or flag.path[0] == "$evaluators":  # such as .segments.staff.users.ann
+    if is_inside_segment(flag.path) or flag.path[0] == "$evaluators":
         return False
     if flag.kind is GROUP:
         return is_almost_flag(flag.source)
-    return isinstance(flag.source, bool)
+    return is_switch(flag.source)
 
 
 def summary_of(flags: Export, flag: ExportedFlag) -> FlagSummary:
     description, owner = labels_of(flag)
     problems = problems_of(flags, flag)
-    return FlagSummary(flag.name, flag.path, state_of(flag), _audience_of(flag), description, owner, problems)
+    return FlagSummary(
+        flag.name,
+        flag.path,
+        state_of(flag),
+        _audience_of(flag),
+        _current_audience_of(flag),
+        description,
+        owner,
+        problems,
+    )
 
 
 def state_of(flag: ExportedFlag) -> FlagState:
@@ -71,7 +82,7 @@ def state_of(flag: ExportedFlag) -> FlagState:
         if flag.audience.is_nobody:
             return FlagState.OFF
         return FlagState.ON if flag.audience.is_everyone else FlagState.PARTLY_ON
-    if flag.kind is FLAGD and unwrapped_rules(flag.source)[0]:
+    if _has_rules(flag):
         return FlagState.PARTLY_ON
     return FlagState.ON
 
@@ -79,9 +90,29 @@ def state_of(flag: ExportedFlag) -> FlagState:
 def _audience_of(flag: ExportedFlag) -> str:
     if flag.fault or flag.kind is GROUP:
         return "programs use their default"
+    if _is_for_everyone(flag):
+        return "everyone"
     if flag.audience is not None:
-        return "everyone" if flag.audience.is_everyone else flag.audience.describe()
-    if flag.kind is FLAGD and unwrapped_rules(flag.source)[0]:
-        return "its targeting rules decide"
-    has_value = flag.definition["state"] == "ENABLED" and flag.definition["defaultVariant"] is not None
-    return "everyone" if has_value and is_boolean(flag) else describe(flag)
+        return flag.audience.describe()
+    return "its targeting rules decide" if _has_rules(flag) else describe(flag)
+
+
+def _current_audience_of(flag: ExportedFlag) -> str:
+    audience = flag.audience
+    names_nobody = audience is not None and (audience.is_blocked or not audience.included.conditions)
+    if state_of(flag) is not FlagState.OFF or names_nobody:
+        return _audience_of(flag)
+    return "nobody" if _is_for_everyone(flag) else f"when on: {_audience_of(flag)}"
+
+
+def _is_for_everyone(flag: ExportedFlag) -> bool:
+    """Return whether a flag's switch alone decides between true and false."""
+    if flag.audience is not None:
+        return flag.audience.is_everyone
+    if _has_rules(flag) or not is_boolean(flag):
+        return False
+    return flag.definition["state"] == "ENABLED" and flag.definition["defaultVariant"] is not None
+
+
+def _has_rules(flag: ExportedFlag) -> bool:
+    return flag.kind is FLAGD and bool(unwrapped_rules(flag.source)[0])

@@ -107,6 +107,11 @@ def _names_users(group: dict[str, Value]) -> bool:
     return not isinstance(group.get("users"), bool | None)
 
 
+def is_inside_segment(path: Path) -> bool:
+    """Return whether a path is like `.segments.staff.users.ann`, where `true` lists a name and is not a switch."""
+    return "segments" in path[:-2]
+
+
 def segment_path(document: Value, flag_path: Path, name: str) -> Path | None:
     """Find a segment. For `.shop.nav`, it is looked up in `.shop.segments`, then in `.segments`."""
     for end in reversed(range(len(flag_path))):

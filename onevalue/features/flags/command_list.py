@@ -11,7 +11,7 @@ from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.document.paths import Path, path_text
 from onevalue.flags.export import Export
-from onevalue.flags.listing import FlagState, FlagSummary, list_flags
+from onevalue.flags.listing import FlagSummary, list_flags
 
 PROBLEMS_SHOWN_MAX = 10
 TEXT_SHOWN_MAX = 48  # characters of an audience or a description on a terminal
@@ -70,9 +70,7 @@ def _serialize(flag: FlagSummary, change: Document | None) -> dict[str, object]:
 
 
 def _row(flag: FlagSummary, change: Document, *, is_terminal: bool) -> tuple[str, ...]:
-    audience = flag.audience
-    if flag.state is FlagState.OFF and not audience.startswith("nobody"):
-        audience = "nobody" if audience == "everyone" else f"when on: {audience}"
+    audience = flag.current_audience
     description = flag.description
     changed_at = change.get("time", 0)
     changed = utc(changed_at)

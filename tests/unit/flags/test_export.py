@@ -171,7 +171,8 @@ class AudienceTests(SynchronousTestCase):
             for attribute in [*matching, *others]:
                 expected = any(attribute is candidate for candidate in matching)
                 assert audience.matches(None, {"x": attribute}) is expected, (name, attribute)
-                assert jsonLogic({"or": audience.tests(is_short=False)}, {"x": attribute}) is expected, (
+                rule = {"or": audience.tests(is_short=False)}
+                assert jsonLogic(rule, {"x": attribute}) is expected, (
                     name,
                     attribute,
                 )
