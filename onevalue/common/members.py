@@ -11,10 +11,12 @@ from onevalue.common.types import Address
 HTTP_TAG = "http"  # name of the Serf tag that says where a member serves HTTP: `http:8080`, for example
 
 VERSION_TAG = "ov"
-"""Name of the Serf tag that says which version of OneValue a member runs. Releases before 0.2.0 have none."""
+"""Name of the Serf tag with a member's version of OneValue. A node omits it if the user's tags leave no room."""
+
+OLDEST_SUPPORTED_RELEASE: Final = (0, 5)  # for members; clients and stored data may be of any release
 
 CALLS_TAG = "ov-calls"
-"""The Serf tag that marks members that accept HTTP calls on their gossip port. Older nodes and Serf agents lack it."""
+"""The Serf tag of members that accept HTTP calls on their gossip port. Nodes that use a Serf agent lack it."""
 
 CALLS_AT_GOSSIP = (CALLS_TAG, "gossip")
 """The tag and value with which a node advertises that it accepts HTTP calls on its gossip port."""
@@ -22,7 +24,7 @@ CALLS_AT_GOSSIP = (CALLS_TAG, "gossip")
 KEYS_TAG = "ov-keys"  # name of the Serf tag of members that merge concurrent writes key by key, at any nesting depth
 
 MERGES_BY_KEY = (KEYS_TAG, "1")
-"""The tag and value with which a node advertises that it merges concurrent writes key by key."""
+"""Every node advertises this tag and value. Release 0.5 pushes no tokens to a member without it."""
 
 CLUSTER_TAG = "ov-cluster"  # name of the Serf tag with a member's cluster name (replication/cluster_name.py)
 UNREACHABLE = "-"  # the value of HTTP_TAG if other members cannot reach the HTTP service
@@ -112,14 +114,19 @@ def is_at_least(version: str, release: tuple[int, int]) -> bool:
     return found is not None and (int(found[1]), int(found[2])) >= release
 
 
-def all_merge_by_key(members: Iterable[Member], lost: Iterable[Member]) -> bool:
-    """Return whether all known nodes, whatever their status, run release 0.3 or later.
+def is_too_old(tags: Mapping[str, str]) -> bool:
+    """Return whether a member runs an unsupported release. Serf agents and the original program never do."""
+    if HTTP_TAG not in tags:
+        return False
+    if VERSION_TAG in tags:
+        return not is_at_least(tags[VERSION_TAG], OLDEST_SUPPORTED_RELEASE)
+    # Release 0.1 has neither tag. A node that has no room for its version keeps the shorter one.
+    return KEYS_TAG not in tags
 
-    Serf agents are ignored. The tags of a lost (failed and forgotten) member may be unknown, so such a member counts as
-    upgraded only if it has KEYS_TAG.
-    """
-    nodes = (member for member in members if HTTP_TAG in member.tags)
-    return all(KEYS_TAG in member.tags for member in (*nodes, *lost))
+
+def release_text(release: tuple[int, int]) -> str:
+    major, minor = release
+    return f"{major}.{minor}"
 
 
 def count_by_status(members: Iterable[Member]) -> dict[Status, int]:

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from functools import lru_cache
 
 from onevalue.common.escaping import escape_controls, first_few
-from onevalue.common.members import HTTP_TAG, KEYS_TAG, Member
+from onevalue.common.members import OLDEST_SUPPORTED_RELEASE, Member, is_too_old, release_text
 from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import canonical
@@ -42,8 +42,9 @@ def flag_problems(state: State) -> Iterator[Problem]:
 
 
 def release_problems(members: Iterable[Member]) -> Iterator[Problem]:
-    if names := [member.name for member in members if HTTP_TAG in member.tags and KEYS_TAG not in member.tags]:
-        text = f"a release before 0.3 runs on {_listed(names)}, so concurrent writes can be lost"
+    if names := [member.name for member in members if is_too_old(member.tags)]:
+        oldest = release_text(OLDEST_SUPPORTED_RELEASE)
+        text = f"a release before {oldest} runs on {_listed(names)}, which is too old for this cluster"
         yield Problem(text, "upgrade or stop the node there")
 
 

@@ -13,16 +13,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 
 from onevalue.common.escaping import escape_controls
-from onevalue.common.members import (
-    CLUSTER_TAG,
-    HTTP_TAG,
-    KEYS_TAG,
-    OTHER_CLUSTER,
-    Candidate,
-    Member,
-    Status,
-    all_merge_by_key,
-)
+from onevalue.common.members import CLUSTER_TAG, HTTP_TAG, OTHER_CLUSTER, Candidate, Member, Status, is_too_old
 from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.document.values import tag_of
 from onevalue.store.state import shortened
@@ -111,8 +102,7 @@ class ClusterName:
         """See MemberFilter. Refuse a member list that has members of another cluster and no member of this cluster."""
         others = [(member, member.tags.get(CLUSTER_TAG, "")) for member in members if member.name != self._node]
         tokens = Counter(token for _, token in others if token)
-        has_old = any(HTTP_TAG in member.tags and KEYS_TAG not in member.tags for member, _ in others)
-        if self._is_new and (has_old or tokens) and all(token.endswith(LENIENT) for token in tokens):
+        if self._is_new and tokens and all(token.endswith(LENIENT) for token in tokens):
             self._set_lenient(is_lenient=True)
         self._adopt(tokens)
         foreign = [
@@ -135,7 +125,7 @@ class ClusterName:
         self._is_new &= not any(HTTP_TAG in member.tags for member in others)
         self._tokens = Counter(member.tags[CLUSTER_TAG] for member in named if member.status is not Status.LEFT)
         has_one_name = all(_name_in(member.tags[CLUSTER_TAG]) == self._name for member in named)
-        self._is_uniform = has_one_name and all_merge_by_key(others, lost)
+        self._is_uniform = has_one_name and _are_all_upgraded(others, lost)
         sentences = self.unenforced()
         if sentences and sentences != before:
             self.on_mixed(sentences[0])
@@ -195,6 +185,12 @@ class ClusterName:
         if len(self._refused) > REFUSED_MAX:
             del self._refused[next(iter(self._refused))]
         return why
+
+
+def _are_all_upgraded(members: Sequence[Member], lost: Sequence[Member]) -> bool:
+    if any(HTTP_TAG not in member.tags for member in lost):  # its tags are unknown, so it may run any release
+        return False
+    return not any(is_too_old(member.tags) for member in (*members, *lost))
 
 
 def _name_in(token: str) -> str:

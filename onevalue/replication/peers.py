@@ -1,7 +1,7 @@
 """Peers: how to reach the other members (`Contacts`), and which state each has (`PeerStates`).
 
 Nodes call each other over HTTP. A member with the tag `ov-calls` accepts calls on its gossip port, so hosts need only
-one open port. Older nodes, and nodes that use a Serf agent, accept them on the client API. Their tag `http` gives its
+one open port. Nodes that use a Serf agent accept them on the client API. Their tag `http` gives its
 scheme and port, e.g. `http:8080`, or `-` if other hosts cannot reach it. The host is the member's address.
 
 A *plain* member has no `http` tag. It is either a Serf agent or the original Go program on port 8080. The member list

@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 
 from onevalue.document.paths import patched
 from tests.support.command_process import printed, run
-from tests.support.releases import PREVIOUS, TWO_LEVEL, WITHOUT_CURSORS, WITHOUT_RECEIPTS, code_of
+from tests.support.releases import PREVIOUS, WITHOUT_CURSORS, WITHOUT_RECEIPTS, code_of
 from tests.support.waiting import ensure_deferred, eventually
 
 
@@ -43,7 +43,6 @@ async def keeps_a_kill_switch(sandbox, node, other):
         PREVIOUS,
         pytest.param(WITHOUT_CURSORS, marks=pytest.mark.extended),
         WITHOUT_RECEIPTS,
-        pytest.param(TWO_LEVEL, marks=pytest.mark.extended),
     ],
 )
 @ensure_deferred

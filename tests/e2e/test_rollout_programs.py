@@ -67,21 +67,13 @@ async def test_a_plain_write_that_crashes_a_program_is_named_and_stays(sandbox):
 
 @pytest.mark.extended
 @ensure_deferred
-async def test_with_release_0_4_a_check_is_required_and_decides(sandbox):
+async def test_the_command_and_the_client_of_release_0_4_work(sandbox):
     previous = {"PYTHONPATH": code_of(WITHOUT_CURSORS)}
     async with fleet_of(sandbox, 1) as fleet:
         [new] = fleet.nodes
-        old = await sandbox.node("old", join=[new], environ=previous).start()
-        await new.sees({"n1": "alive", "old": "alive"})
         await fleet.serve(new.host, **previous)
         await fleet.counts(1)
         stages = ["--stages", "n1,100%", "--every", "1s"]
-        for node in (new, old):
-            value = f".shop.parser={node.name}"
-            status, _, errors = await run(node, sandbox, "rollout", value, *stages)
-            assert (status, "--check" in errors) == (2, True), errors
-            status, _, errors = await run(node, sandbox, "rollout", value, *stages, "--check", "true")
-            assert status == 0, errors
 
         def previous_command(value, *options):
             words = [sys.executable, "-m", "onevalue", "rollout", f".shop.parser={value}", "--check", "true", *options]

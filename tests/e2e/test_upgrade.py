@@ -161,7 +161,7 @@ async def test_a_host_of_release_0_2_gets_the_value_and_fails_the_health_check(s
     value = await agreed([new, old])
     assert (value["pay"]["enabled"], value["mail"]["release"], await overrides(new)) == (False, "v2", [".pay.enabled"])
     code, output, _ = await run(new, sandbox, "status", "--check")
-    assert (code, "a release before 0.3 runs on forgotten" in output) == (6, True), output
+    assert (code, "a release before 0.5 runs on forgotten" in output) == (6, True), output
 
 
 async def check_no_loop(old: Node, nodes: list[Node], digest_field: str) -> None:

@@ -11,7 +11,6 @@ from typing import TypeVar
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Response, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
-from onevalue.common.members import EVENT_NAME
 from onevalue.features.rollouts.news import (
     FETCHED_MEMBERS_MAX,
     FleetStreams,
@@ -44,8 +43,6 @@ def members_of(nodes: Nodes) -> list[Document]:
 def query_hosts(nodes: Nodes) -> dict[str, HostStatus]:
     """Query all members. This needs a write token."""
     response = nodes.ask(_ROUTE, {}, QUERY_TIME_S)
-    if response.status == 404:  # a release before 0.3.0, on which `apply` still works
-        response = nodes.ask("/v1/query", {"name": EVENT_NAME, "timeout_s": QUERY_TIME_S}, QUERY_TIME_S)
     return _decoded(response, "answers", decode_host_status)
 
 

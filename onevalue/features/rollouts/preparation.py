@@ -16,7 +16,7 @@ from onevalue.common.errors import (
     OneValueError,
 )
 from onevalue.common.limits import STAGE_TIME_MIN_S
-from onevalue.common.members import KEYS_TAG, VERSION_TAG, is_at_least
+from onevalue.common.members import OLDEST_SUPPORTED_RELEASE, VERSION_TAG, is_at_least, is_too_old, release_text
 from onevalue.common.problems import NAMED_MAX
 from onevalue.document.diffs import changed_paths
 from onevalue.document.paths import path_text
@@ -103,8 +103,10 @@ def _require_healthy_fleet(nodes: Nodes, present: Sequence[Document]) -> None:
             " there. Retry when they are back; `onevalue status` says how to remove a host permanently"
         )
     for member in up:
-        if KEYS_TAG not in member["tags"]:
-            raise CommandError(f"{printable(member['name'])} runs a release before 0.3. Upgrade it before a rollout")
+        if is_too_old(member["tags"]):
+            name = printable(member["name"])
+            oldest = release_text(OLDEST_SUPPORTED_RELEASE)
+            raise CommandError(f"{name} runs a release before {oldest}. Upgrade it before a rollout")
 
 
 def _voters(nodes: Nodes) -> list[str]:

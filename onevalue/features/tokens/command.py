@@ -123,8 +123,8 @@ def _revoke(nodes: Nodes, options: argparse.Namespace, out: TextIO, err: TextIO)
         out.write(f"{cell(document['name'])} is revoked on all hosts\n")
     if unreached:
         err.write(
-            f"onevalue: revoked, except on {cell(unreached)}. The token may work there until the host runs 0.3 or"
-            " later and reaches a peer. Repeat this command to check whether all hosts have the revocation\n"
+            f"onevalue: revoked, except on {cell(unreached)}. The token may work there until the host reaches a"
+            " peer. Repeat this command to check whether all hosts have the revocation\n"
         )
     return Exit.UNCONFIRMED if unreached else Exit.DONE
 

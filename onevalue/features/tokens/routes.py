@@ -7,7 +7,6 @@ from difflib import get_close_matches
 
 from twisted.web.iweb import IRequest
 
-from onevalue.common.members import KEYS_TAG
 from onevalue.common.tokens import Right, digest_of
 from onevalue.document.paths import ABSENT, Path, PathError, find, path_of, path_text
 from onevalue.document.values import Value
@@ -152,16 +151,14 @@ class TokenRoutes:
         return self._with_missing_hosts(unreached)
 
     def _peers(self) -> list[str]:
-        """Return the other hosts that are up and support tokens."""
+        """Return the other hosts that are up."""
         context = self._context
-        return [member.name for member in context.fleet.up() if member.name != context.name and KEYS_TAG in member.tags]
+        return [member.name for member in context.fleet.up() if member.name != context.name]
 
     def _with_missing_hosts(self, names: Sequence[str]) -> list[str]:
-        """Add the hosts that cannot confirm. One that was rolled back keeps its grants until its next upgrade."""
-        context = self._context
+        """Add the hosts that cannot confirm, because they are not up."""
         hosts = self._context.fleet.hosts()
-        older = {member.name for member in context.fleet.up()} - {context.name, *self._peers()}
-        return sorted({*names, *older, *hosts.down, *hosts.left, *hosts.absent})
+        return sorted({*names, *hosts.down, *hosts.left, *hosts.absent})
 
 
 def _grant_in(body: Body, now: float, author: str) -> Grant:

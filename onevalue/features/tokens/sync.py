@@ -74,9 +74,9 @@ class LedgerSync(Service):
                 await Deferred.fromCoroutine(self._reconcile(host)).addErrback(self._failed, host)
 
     def compare(self, message: SyncMessage) -> None:
-        """Reconcile with the sender of a sync message if its ledger differs. Releases before 0.3.0 have none."""
+        """Reconcile with the sender of a sync message if its ledger differs."""
         peer = message.name
-        differs = message.merges_by_key and message.digests.get(FEATURE, "") != self._registry.ledger.hash
+        differs = message.digests.get(FEATURE, "") != self._registry.ledger.hash
         has_room = peer not in self._reconciling and len(self._reconciling) < RECONCILIATIONS_MAX
         if differs and has_room and self.running and self._registry.is_enabled:
             self._reconciling[peer] = self._calls.replicator.learning

@@ -104,6 +104,7 @@ class UpgradeTests(SynchronousTestCase):
         for members, lost, sentences in (
             ([known("n", OLD, Status.LEFT)], [], 0),
             ([], [known("n", OLD, Status.FAILED)], 0),
+            ([], [known("n", {}, Status.FAILED)], 0),
             ([known("n", tags("us/any"))], [], 1),
             ([known("n", tags("us/any"), Status.LEFT)], [], 0),
         ):
@@ -122,7 +123,7 @@ class UpgradeTests(SynchronousTestCase):
         """Otherwise a cluster in mid-upgrade could switch off the check in another one."""
         old, lenient = Candidate("old", "10.0.0.8", OLD), candidate("n", "us/any")
         for is_new, members, expected in (
-            (True, [old], True),
+            (True, [old], False),
             (True, [lenient], True),
             (True, [candidate("n")], False),
             (True, [old, lenient, candidate("m", "us")], False),

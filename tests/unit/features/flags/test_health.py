@@ -73,6 +73,9 @@ class UpgradeTests(SynchronousTestCase):
         n2 = replace(make_member("n2"), tags={HTTP_TAG: "http:8080", KEYS_TAG: "1", VERSION_TAG: release})
         self.node.context.membership.set_members(make_member("n1"), n2)
 
+    def flag_problems(self):
+        return [text for text in problems(self.node) if "too old" not in text]
+
     def warnings(self, patch):
         body = json.dumps(patch).encode()
         response = self.node.request("PATCH", "/v1/value", body, {"Content-Type": "application/merge-patch+json"})
@@ -80,18 +83,18 @@ class UpgradeTests(SynchronousTestCase):
         return response.json.get("warnings", [])
 
     def test_a_new_form_names_the_older_members_until_they_are_upgraded(self):
-        assert self.warnings({"nav": {"enabled_for": {"users": {"ann": True}}}}) == problems(self.node) == []
+        assert self.warnings({"nav": {"enabled_for": {"users": {"ann": True}}}}) == self.flag_problems() == []
         for change in ({"enabled_for": {"plan": "pro"}}, *({"disabled_for": {"users": {name: True}}} for name in "ab")):
             [warning] = self.warnings({"nav": change})
-            assert problems(self.node) == [warning]
+            assert self.flag_problems() == [warning]
             check_wording(warning)
         assert self.warnings({"other": 1}) == []
         self.set_release_of_n2("0.5.0")
-        assert self.warnings({"nav": {"enabled_for": {"percent": "20%"}}}) == problems(self.node) == []
+        assert self.warnings({"nav": {"enabled_for": {"percent": "20%"}}}) == self.flag_problems() == []
 
     def test_a_flag_that_is_off_is_read_alike(self):
         self.warnings({"nav": {"enabled_for": {"plan": "pro"}}})
-        assert self.warnings({"nav": {"enabled": False}}) == problems(self.node) == []
+        assert self.warnings({"nav": {"enabled": False}}) == self.flag_problems() == []
         assert len(self.warnings({"nav": {"enabled": True}})) == 1
 
     def test_a_segment_counts_for_its_flags(self):

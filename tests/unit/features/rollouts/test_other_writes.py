@@ -3,7 +3,6 @@
 import json
 from typing import Any
 
-from onevalue.common.members import KEYS_TAG
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_DEFAULT, canonical, tag_of
 from onevalue.programs import applied
@@ -31,7 +30,7 @@ class IdTestCase(RolloutTestCase):
 
     def setUp(self) -> None:
         self.node = WebNode(state=State(Generation(5), OLD, "n2", 12.5)).start_features()
-        self.node.membership.set_members(make_member("n1", http="http:8080", ov="0.3.0", **{KEYS_TAG: "1"}))
+        self.node.membership.set_members(make_member("n1", http="http:8080", ov="0.5.0"))
 
     def start(self, changes: dict[str, Any] | None = None, **fields: Any) -> Response:
         new = {**self.others, **(release(2) if changes is None else changes)}

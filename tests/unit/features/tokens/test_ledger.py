@@ -66,8 +66,8 @@ class SyncTests(SynchronousTestCase):
         self.one, self.other = SecuredNode(hosts=2), SecuredNode(hosts=2)
         self.one.peers["n2"] = self.other
 
-    def exchange(self, **changes):
-        message = replace(self.other.replicator.sync_message(), name="n2", **changes)
+    def exchange(self):
+        message = replace(self.other.replicator.sync_message(), name="n2")
         self.one.replicator.receive_sync_message(decode_sync_message(encode_sync_message(message)), 0.0)
 
     def test_large_ledgers_are_reconciled_in_both_directions(self):
@@ -89,10 +89,8 @@ class SyncTests(SynchronousTestCase):
         assert b"digests" not in encode_sync_message(self.one.replicator.sync_message())
         assert [each() for each in self.one.health.digests] == [{}]
 
-    def test_an_older_node_is_not_called(self):
-        self.one.registry.merge(grants([1]))
-        self.exchange(merges_by_key=False)
-        assert not self.other.registry.grants
+    def test_a_sync_message_has_the_field_without_which_release_0_5_does_not_reconcile(self):
+        assert b'"keys":true' in encode_sync_message(self.one.replicator.sync_message())
 
     def test_a_failed_reconciliation_is_tried_again(self):
         self.other.registry.merge(grants([1]))
