@@ -89,3 +89,20 @@ async def test_a_scoped_token_is_offered_only_its_own_changes(sandbox: Sandbox, 
     await page.lacks("#writing")
     assert await value_of(node) == {**SHOP, "pay": {**SHOP["pay"], "refunds": False}}
     assert browser.console_errors() == []
+
+
+@ensure_deferred
+async def test_confirmations_name_the_flags_that_use_a_segment(sandbox: Sandbox, browser: Browser) -> None:
+    [node] = await shop(sandbox, schema={})
+    page = Switchboard(browser)
+    nav = {"enabled": True, "enabled_for": {"percent": 100}, "disabled_for": {"segments": ["blocked"]}}
+    await patch(node, {"shop": {"nav": nav}, "segments": {"blocked": {"users": ["initech"]}}})
+    await patch(node, {"shop": {"segments": {"blocked": {"users": ["<b>"]}}}})
+    browser.open(f"{node.url}/?view=history")
+    await page.click(NEWEST_UNDO)
+    await page.shows("#writing-effects", 'shop.nav: no longer keeps out "<b>"; keeps out "initech"')
+    await page.shows("#writing-effects .news", ".segments.blocked instead of .shop.segments.blocked")
+    browser.open(f"{node.url}/?key=.shop.segments.blocked")
+    await page.click("[aria-label='Remove <b> from users']")
+    await page.confirm('shop.nav: no longer keeps out "<b>"')
+    assert browser.console_errors() == []
