@@ -1,5 +1,5 @@
 """Show what a write does to the users of flags. All of it goes to standard error, which scripts do not parse."""
-# ruff: noqa: PLC0415  # importing the flags is slow, and a kill switch must be sent first
+# ruff: noqa: PLC0415  # importing the flags is slow, and a kill switch must not wait for it
 
 from contextlib import suppress
 from typing import TYPE_CHECKING, TextIO
@@ -11,6 +11,7 @@ from onevalue.client.responses import document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.document.values import Value
 from onevalue.flags.findings import Finding, Level
+from onevalue.flags.switches import only_turns_off
 
 if TYPE_CHECKING:
     from onevalue.flags.expiries import Expiry
@@ -23,6 +24,8 @@ def review_effects(old: Value, new: Value, nodes: Nodes, err: TextIO) -> None:
 
 
 def print_effects(old: Value, new: Value, err: TextIO, *, with_new_flags: bool = True) -> None:
+    if only_turns_off(old, new):
+        return
     from onevalue.flags.effects import effect_lines, flag_effects
 
     effects = [effect for effect in flag_effects(old, new) if effect.old or with_new_flags]
@@ -33,6 +36,8 @@ def print_effects(old: Value, new: Value, err: TextIO, *, with_new_flags: bool =
 
 def warn_about_references(old: Value, new: Value, nodes: Nodes, err: TextIO, *, yes: bool = False) -> None:
     """Warn about the segments that a planned write replaces or takes away. `yes` turns the warnings into notes."""
+    if only_turns_off(old, new):
+        return
     from onevalue.flags.expiries import outlasting
     from onevalue.flags.references import may_move_references, reference_warnings
 
@@ -46,7 +51,7 @@ def warn_about_references(old: Value, new: Value, nodes: Nodes, err: TextIO, *, 
 
 def report_effects(old: Value, new: Value, nodes: Nodes, err: TextIO, *, is_interactive: bool) -> None:
     """Print the effects of a completed write that had no plan. A script gets only the side effects."""
-    if not isinstance(old, dict):
+    if not isinstance(old, dict) or only_turns_off(old, new):
         return
     from onevalue.flags.effects import effect_lines, flag_effects
     from onevalue.flags.references import may_move_references, reference_warnings

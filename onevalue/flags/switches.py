@@ -4,14 +4,25 @@ Size limits measure a document so that flipping a switch never changes the resul
 """
 
 from onevalue.common.errors import TooLargeError
-from onevalue.document.values import VALUE_SIZE_MAX, require_length
+from onevalue.document.diffs import differences
+from onevalue.document.values import VALUE_SIZE_MAX, Value, require_length
+from onevalue.flags.shapes import DISABLED_FOR, ENABLED_FOR
 
 _PAIRS = ((b"true", b"false"), (b'"ENABLED"', b'"DISABLED"'))  # the second is one byte longer
+_TARGETING_KEYS = {ENABLED_FOR, DISABLED_FOR, "segments", "targeting", "$evaluators"}
 
 
 def is_flip(old: bytes, new: bytes) -> bool:
     """Return whether two JSON texts are positions of the same switch, equal or not."""
     return any(old in pair and new in pair for pair in _PAIRS)
+
+
+def only_turns_off(old: Value, new: Value) -> bool:
+    """Return whether a write only sets switches to false. A name such as `disabled_for.users.acme` is not a switch."""
+    for path, before, after in differences(old, new):
+        if before is not True or after is not False or _TARGETING_KEYS.intersection(path):
+            return False
+    return True
 
 
 def is_position(text: bytes) -> bool:

@@ -73,6 +73,13 @@ class EffectTests(CommandTestCase):
         self.messages("flag", ".shop.nav", "off")
         assert "stays off" in self.messages("flag", ".shop.nav", "90%")
 
+    def test_a_kill_switch_has_no_report(self):
+        assert self.at_terminal("flag", ".shop.nav", "off")[2] == ""
+
+    def test_setting_an_exclusion_to_false_is_not_taken_for_a_kill_switch(self):
+        err = self.at_terminal("set", ".shop.nav.disabled_for.segments.blocked=false")[2]
+        assert 'no longer keeps out "initech"' in err
+
     def test_a_new_flag_is_one_line_of_a_plan_on_a_terminal(self):
         file = self.file({"shop": {"sale": NAV}})
         assert self.at_terminal("apply", file, "--dry-run")[1].count(".shop.sale") == 1
