@@ -18,6 +18,7 @@ from onevalue.common.errors import (
     ClientError,
     ConditionFailedError,
     ConfigError,
+    InputError,
     OutcomeOpenError,
     OvertakenError,
     RemoteProtocolError,
@@ -230,7 +231,7 @@ def _run_subcommand(name: str, subcommand: Subcommand, words: Sequence[str]) -> 
         if options.json and error.document:
             write_json(error.document, sys.stdout)
         return _fail(f"{error}{_hint_for(error, options)}", _exit_status(error))
-    except (CommandError, RemoteProtocolError) as error:
+    except (CommandError, InputError, RemoteProtocolError) as error:
         return _fail(error, Exit.ERROR)
 
 

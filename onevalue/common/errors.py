@@ -21,6 +21,10 @@ class OptionError(ConfigError):
         self.problem = problem
 
 
+class InputError(OneValueError):
+    """A person has asked for a change that is mistyped, or that the key cannot take. Nothing was written."""
+
+
 class JournalError(OneValueError):
     """The journal cannot be opened, read or written. The message names the file, which is unchanged.
 

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 
-from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.errors import InputError, RemoteProtocolError
 from onevalue.document.paths import Path, find, path_text
 from onevalue.document.values import Value, canonical, parse_json
 from onevalue.flags.audiences.audience import Audience
@@ -32,27 +32,27 @@ Entry = tuple[str, str]
 
 
 def percentage(text: str) -> Value:
-    """Parse a percentage such as `25%` or `0.5%`, or raise RemoteProtocolError."""
+    """Parse a percentage such as `25%` or `0.5%`, or raise InputError."""
     number = percent_of(text)
     if number is not None:
         return int(number) if number == int(number) else number
-    raise RemoteProtocolError(f"{text!r} is not a percentage from 0% to 100%, such as 25% or 0.5%")
+    raise InputError(f"{text!r} is not a percentage from 0% to 100%, such as 25% or 0.5%")
 
 
 def entry(text: str) -> Entry:
-    """Parse `users=acme`, or raise RemoteProtocolError. The name is literal, whatever its characters."""
+    """Parse `users=acme`, or raise InputError. The name is literal, whatever its characters."""
     kind, _, name = (part.strip() for part in text.partition("="))
     if not name and re.search("[<>]", kind):
-        raise RemoteProtocolError(f"{text!r} cannot be listed: {COMPARISON}")
+        raise InputError(f"{text!r} cannot be listed: {COMPARISON}")
     if not (kind and name) or re.search("[\ud800-\udfff]", text):
-        raise RemoteProtocolError(f"{text!r} is not of the form users=acme, segments=staff or plan=pro")
+        raise InputError(f"{text!r} is not of the form users=acme, segments=staff or plan=pro")
     return kind, name
 
 
 def require_literal(added: Entry) -> None:
-    """Raise RemoteProtocolError if an entry that is to be added looks like a pattern or a comparison, or has a slip."""
+    """Raise InputError if an entry that is to be added looks like a pattern or a comparison, or has a slip."""
     if mistake := entry_mistake(*added):
-        raise RemoteProtocolError(mistake)
+        raise InputError(mistake)
 
 
 def attributes(entries: Iterable[Entry]) -> dict[str, Value]:
@@ -68,19 +68,19 @@ def attributes(entries: Iterable[Entry]) -> dict[str, Value]:
 
 
 def flag_at(flags: Export, path: Path) -> ExportedFlag:
-    """Return the flag at a path, or raise RemoteProtocolError with the reason why programs do not get one."""
+    """Return the flag at a path, or raise InputError with the reason why programs do not get one."""
     flag = flags.at(path)
     if flag is not None and flag.kind is not Kind.GROUP:
         return flag
     every = (*flags.named.values(), *(other for _, other in flags.shadowed))
     if fault := next((other.fault for other in every if other.path == path), ""):
-        raise RemoteProtocolError(f"{path_text(path)} is invalid, so programs use the default in their code: {fault}")
+        raise InputError(f"{path_text(path)} is invalid, so programs use the default in their code: {fault}")
     if flag is not None and (mistakes := near_misses(flag.source, path)):
-        raise RemoteProtocolError(f"{path_text(path)} is not a flag: {mistakes[0]}")
+        raise InputError(f"{path_text(path)} is not a flag: {mistakes[0]}")
     why = "missing, inside a flag or a list, or nested too deeply"
     if flag or path == ("flags",):
         why = "a group of keys"
-    raise RemoteProtocolError(f"{path_text(path)} is not a flag: it is {why}")
+    raise InputError(f"{path_text(path)} is not a flag: it is {why}")
 
 
 def flag_to_turn_off(flags: Export, path: Path) -> ExportedFlag:
@@ -181,7 +181,7 @@ def describe(flag: ExportedFlag) -> str:
 
 
 def switch(flag: ExportedFlag, *, on: bool, pending: Value = None) -> Value:
-    """Return the merge patch that turns a flag on or off. Raise RemoteProtocolError if it is not a switch.
+    """Return the merge patch that turns a flag on or off. Raise InputError if it is not a switch.
 
     The patch also names fields that already have their value, so that it ends or extends their overrides. `pending` is
     the flag in a running rollout.
@@ -192,7 +192,7 @@ def switch(flag: ExportedFlag, *, on: bool, pending: Value = None) -> Value:
     if flag.kind is Kind.AUDIENCE:
         return {"enabled": on}
     if flag.kind is not Kind.FLAGD:
-        raise RemoteProtocolError(f"{path_text(flag.path)} is not a switch, so it has no on and off")
+        raise InputError(f"{path_text(flag.path)} is not a switch, so it has no on and off")
     if not is_boolean(flag):
         return {"state": "ENABLED" if on else "DISABLED"}
     return switch_boolean(source, on=on, pending=pending)

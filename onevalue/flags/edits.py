@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.errors import InputError
 from onevalue.document.paths import Path, find, patched, path_text
 from onevalue.document.values import Value, type_name
 from onevalue.flags.audiences.conditions import NameList
@@ -57,7 +57,7 @@ class EditPlan:
 
 
 def plan_edit(document: Value, path: Path, edit: Edit, pending: Value = None) -> EditPlan:
-    """Plan the edit of a flag, or raise RemoteProtocolError. `pending` is the flag in a running rollout."""
+    """Plan the edit of a flag, or raise InputError. `pending` is the flag in a running rollout."""
     old = find(document, path, None)
     if creation := _creation(old, edit):
         return replace(_audience_plan(creation, edit), creation=creation)
@@ -70,7 +70,7 @@ def plan_edit(document: Value, path: Path, edit: Edit, pending: Value = None) ->
 
 def plan_segment_edit(segment: Value, edit: Edit) -> EditPlan:
     if edit.exclusions:
-        raise RemoteProtocolError("a segment cannot keep anyone out. Do that in each flag")
+        raise InputError("a segment cannot keep anyone out. Do that in each flag")
     plan = _audience_plan({ENABLED_FOR: segment}, edit)
     return EditPlan(find(plan.patch, (ENABLED_FOR,), {}), conversion=find(plan.conversion, (ENABLED_FOR,), {}))
 
@@ -99,9 +99,9 @@ def _patch_without_audience(flag: ExportedFlag, edit: Edit, pending: Value) -> V
     labels = _labels_patch(flag.kind, edit.description, edit.owner)
     what = "a flag in flagd's format" if flag.kind is Kind.FLAGD else type_name(flag.source)
     if edit.percent is not None or edit.entries or edit.exclusions:
-        raise RemoteProtocolError(f"{path_text(flag.path)} is {what}, and has no audience. `onevalue edit` changes it")
+        raise InputError(f"{path_text(flag.path)} is {what}, and has no audience. `onevalue edit` changes it")
     if labels and flag.kind is not Kind.FLAGD:
-        raise RemoteProtocolError(f"{path_text(flag.path)} is {what}, and has no description or owner")
+        raise InputError(f"{path_text(flag.path)} is {what}, and has no description or owner")
     if edit.on is None:
         return labels
     patch = switch(flag, on=edit.on, pending=pending)
@@ -154,15 +154,15 @@ def conversion_patch(
         conditions = written_audience(flag, audience).written
         for kind, _ in changes:
             if kind == "percent":
-                raise RemoteProtocolError("percent is not a list of names. Set a percentage such as 25% instead")
+                raise InputError("percent is not a list of names. Set a percentage such as 25% instead")
             condition = conditions.get(kind)
             if condition is None:
                 continue
             if not isinstance(condition, NameList):
-                raise RemoteProtocolError(f"{shown(kind)} is not a list of names. `onevalue edit` changes it")
+                raise InputError(f"{shown(kind)} is not a list of names. `onevalue edit` changes it")
             if isinstance(condition.given, dict | None):
                 continue
             if condition.unreadable:  # converting would drop what could not be read
-                raise RemoteProtocolError(f"correct {audience} first: {condition.unreadable}")
+                raise InputError(f"correct {audience} first: {condition.unreadable}")
             patch.setdefault(audience, {})[kind] = dict.fromkeys(sorted(condition.names), True)
     return patch

@@ -24,6 +24,7 @@ from onevalue.common.errors import (
     ExhaustedError,
     ForbiddenError,
     InDoubtError,
+    InputError,
     NoJsonError,
     NotDurableError,
     NotReadyError,
@@ -96,6 +97,7 @@ ERROR_LOG_PERIOD_S = 60.0  # the period over which at most ERRORS_LOGGED_MAX une
 
 _STATUS: dict[type, int] = {
     RemoteProtocolError: 400,
+    InputError: 400,
     NoJsonError: 400,
     ForbiddenError: 403,
     TooLargeError: 413,

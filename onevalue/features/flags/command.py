@@ -13,7 +13,7 @@ from onevalue.cli.subcommand import Exit, Subcommand, UsageError, add_path, json
 from onevalue.cli.terminal import write_json
 from onevalue.cli.ttl import override_lines
 from onevalue.client.nodes import Nodes
-from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.errors import InputError
 from onevalue.document.paths import Path, find
 from onevalue.document.values import Value, is_same
 from onevalue.features.flags.command_change import change, overrides_of
@@ -64,7 +64,7 @@ def _typed(parse: Callable[[str], object]) -> Callable[[str], object]:
     def parsed(text: str) -> object:
         try:
             return parse(text)
-        except RemoteProtocolError as error:
+        except InputError as error:
             raise argparse.ArgumentTypeError(str(error)) from None
 
     return parsed

@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.errors import InputError
 from onevalue.document.paths import ABSENT, Path, patch_at, patched, path_text
 from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
 from onevalue.features.page.key_changes import setting
@@ -52,7 +52,7 @@ def _combined(first: Value, second: Value) -> Value:
 
 
 def plan_for(state: State, path: Path, action: str, text: str) -> Plan:
-    """Plan one of FLAG_ACTIONS. Raise RemoteProtocolError if the input is invalid, or the key cannot take it."""
+    """Plan one of FLAG_ACTIONS. Raise InputError if the input is invalid, or the key cannot take it."""
     if action in {"create", "create_segment"}:
         return _creation(state, path, _form(text), is_flag=action == "create")
     flags = export(state.value)
@@ -77,7 +77,7 @@ def plan_for(state: State, path: Path, action: str, text: str) -> Plan:
 def _require_no_override(state: State, converted: list[Path]) -> None:
     for override in context_of(state).overrides:
         if is_within(override.path, converted):
-            raise RemoteProtocolError(f"{path_text(override.path)} has an override. End it or make it permanent first")
+            raise InputError(f"{path_text(override.path)} has an override. End it or make it permanent first")
 
 
 def _edit_of(action: str, text: str) -> Edit:
@@ -103,9 +103,9 @@ def _entry_change(text: str, *, is_added: bool) -> dict[Entry, bool]:
 
 def _creation(state: State, path: Path, form: Mapping[str, Any], *, is_flag: bool) -> Plan:
     if not _NAME.fullmatch(path[-1]):
-        raise RemoteProtocolError("a name has only letters, digits, _ and -, such as new_menu")
+        raise InputError("a name has only letters, digits, _ and -, such as new_menu")
     if any(value_at(value, path) is not ABSENT for value in (state.value, state.newest, state.view.permanent)):
-        raise RemoteProtocolError(f"{path_text(path)[1:]} exists already. Choose another name")
+        raise InputError(f"{path_text(path)[1:]} exists already. Choose another name")
     entries: dict[Entry, bool] = {}
     for text in form.get("entries", []):
         entries |= _entry_change(text, is_added=True)
@@ -129,7 +129,7 @@ def _form(text: str) -> dict[str, Any]:
         strings = [*form.get("entries", []), *(field for name, field in form.items() if name != "entries")]
         if all(isinstance(field, str) for field in strings):
             return form
-    raise RemoteProtocolError("text must be a JSON object with the fields of the form")
+    raise InputError("text must be a JSON object with the fields of the form")
 
 
 def comparison(old: Value, new: Value, path: Path) -> list[dict[str, str]]:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
-from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.errors import InputError
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import Value, canonical
 from onevalue.features.page.segments import audience_of
@@ -24,7 +24,7 @@ def flag_fields(path: Path, flags: Export) -> Row:
     """Return the fields of a flag that is an object. `who` is the short form of `state`, for the list."""
     try:
         flag = flag_to_turn_off(flags, path)
-    except RemoteProtocolError as error:
+    except InputError as error:
         return invalid_fields([str(error)])
     if flag.fault:  # turning it off repairs it. A program's default may be true, so it keeps its switch
         return {"control": "switch", "on": True, **invalid_fields(problems_of(flags, flag))}

@@ -7,7 +7,7 @@ from math import inf
 from twisted.internet.defer import DeferredLock
 from twisted.web.iweb import IRequest
 
-from onevalue.common.errors import NoJsonError, RemoteProtocolError, SchemaError
+from onevalue.common.errors import InputError, NoJsonError, SchemaError
 from onevalue.document.diffs import Difference, differences, within_lists
 from onevalue.document.paths import ABSENT, Path, PathError, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
@@ -176,7 +176,7 @@ def _path_in(body: Body) -> Path:
 def _patch_for(state: State, path: Path, action: str, text: str) -> Value:
     match action:
         case "add" if value_at(state.value, path) is not ABSENT:
-            raise RemoteProtocolError(f"{path_text(path)} exists already")
+            raise InputError(f"{path_text(path)} exists already")
         case "set" | "add":
             return setting(state.value, path, parse_value(text.encode(), VALUE_SIZE_MAX))
         case "remove":
@@ -185,7 +185,7 @@ def _patch_for(state: State, path: Path, action: str, text: str) -> Value:
             return switching(state, path, on=action == "on")
         case "keep" | "end":
             return rewriting_override(state, path, keeps=action == "keep")
-    raise RemoteProtocolError(f"action must be one of {', '.join(ACTIONS)}")
+    raise InputError(f"action must be one of {', '.join(ACTIONS)}")
 
 
 def _edit(state: State, path: Path, base: str, text: str) -> tuple[Value, list[Path]]:
