@@ -65,7 +65,10 @@ class WaitingWrite:
 
 
 class WriteQueue:
-    """Commits writes in arrival order, makes them visible, and then acknowledges them.
+    """Commits writes, makes them visible, and then acknowledges them.
+
+    Authors take turns, so that a kill switch does not wait behind another team's bulk writes. The writes of one author
+    keep their order. A token with a name is one author, whatever its requests say.
 
     Args:
         soon: calls a function in the next reactor turn, so that all writes of one turn share a commit.
@@ -91,7 +94,8 @@ class WriteQueue:
         self._clock = clock
         self._soon = soon
         self._validate = validate
-        self._writes: deque[WaitingWrite] = deque()
+        self._writes: dict[str, deque[WaitingWrite]] = {}  # by author, in the order of their turns
+        self._count = 0
         self._size = 0
         self._busy = False  # a commit is running, or starts in the next turn
         self._idle: Waiters[None] = Waiters()
@@ -101,7 +105,7 @@ class WriteQueue:
         """Queue a write. The result fires when it is durable and visible, or fails with its refusal."""
         waiting = WaitingWrite(write, write.retries)
         if not self._has_room_for(write):
-            why = f"{len(self._writes)} writes ({self._size} bytes) are already waiting for the disk"
+            why = f"{self._count} writes ({self._size} bytes) are already waiting for the disk"
             self._fail(waiting, NotDurableError(why))
             return waiting.done
         self._push(waiting)
@@ -112,11 +116,10 @@ class WriteQueue:
 
     def _has_room_for(self, write: ClientWrite) -> bool:
         # An author who has no write waiting may use twice the limits, so that one flood does not lock the others out.
-        load = max((len(self._writes) + 1) / WAITING_WRITES_MAX, (self._size + write.size) / WAITING_SIZE_MAX)
+        load = max((self._count + 1) / WAITING_WRITES_MAX, (self._size + write.size) / WAITING_SIZE_MAX)
         if load <= 1:
             return True
-        authors = (waiting.write.options.author for waiting in self._writes)
-        return load <= 2 and write.options.author not in authors
+        return load <= 2 and write.options.author not in self._writes
 
     def when_idle(self) -> Deferred[None]:
         return self._idle.wait() if self._busy else succeed(None)
@@ -134,12 +137,19 @@ class WriteQueue:
         waiting.done.errback(error)
 
     def _push(self, waiting: WaitingWrite) -> None:
-        self._writes.append(waiting)
+        self._writes.setdefault(waiting.write.options.author, deque()).append(waiting)
+        self._count += 1
         self._size += waiting.write.size
 
     def _pop(self) -> WaitingWrite:
-        self._size -= self._writes[0].write.size
-        return self._writes.popleft()
+        author = next(iter(self._writes))
+        own = self._writes.pop(author)
+        waiting = own.popleft()
+        if own:
+            self._writes[author] = own
+        self._count -= 1
+        self._size -= waiting.write.size
+        return waiting
 
     def _begin_commit(self) -> None:
         Deferred.fromCoroutine(self._commit()).addErrback(self._log_bug)
@@ -206,7 +216,7 @@ class WriteQueue:
             self._fail_all(self._journal.refusal)
 
     def _fail_all(self, why: str) -> None:
-        for waiting in [self._pop() for _ in range(len(self._writes))]:
+        for waiting in [self._pop() for _ in range(self._count)]:
             self._fail(waiting, NotDurableError(why))
 
     def _acknowledge(self, waiting: WaitingWrite, state: State) -> None:
