@@ -6,6 +6,7 @@ scripts that nobody reviews. The package bundles its libraries because Debian's 
 Two builds of one commit are identical: the libraries are locked, and no file holds the time or directory of the build.
 """
 
+import gzip
 import math
 import os
 import re
@@ -13,6 +14,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from importlib.metadata import distributions
 from pathlib import Path
 
 CLONE = Path(__file__).parents[1]
@@ -111,6 +113,24 @@ def add_scripts(root: Path) -> None:
         put(root, f"DEBIAN/{script}", (source / script).read_text(), 0o755)
 
 
+def add_documents(root: Path) -> None:
+    """Add the changelog, and the licenses of OneValue and of each bundled library."""
+    [libraries] = (root / HOME).glob("lib/*/site-packages")
+    sections = [(CLONE / "LICENSE").read_text(), f"The package bundles these libraries in /{HOME}."]
+    for library in sorted(distributions(path=[str(libraries)]), key=lambda library: library.name.lower()):
+        if library.name == "onevalue":
+            continue
+        files = [file for file in library.files or () if re.match(r"LICEN[CS]E|COPYING|NOTICE", file.name)]
+        texts = [file.read_text() for file in sorted(files)]
+        declared = library.metadata.get("License-Expression") or library.metadata.get("License")
+        if not (texts or declared):
+            sys.exit(f"{library.name} has no license, so it cannot be bundled")
+        sections += [f"{library.name} {library.version}\n{'-' * 72}", *(texts or [f"License: {declared}"])]
+    put(root, "usr/share/doc/onevalue/copyright", "\n\n".join(map(str.strip, sections)) + "\n")
+    changelog = gzip.compress((CLONE / "CHANGELOG.md").read_bytes(), mtime=0)
+    (root / "usr/share/doc/onevalue/changelog.gz").write_bytes(changelog)
+
+
 def build_package(wheel: Path, directory: Path, commit_time: int) -> Path:
     """Build the package from OneValue's wheel, and return its path in `directory`."""
     python = output(PYTHON, "--version").strip()
@@ -122,7 +142,7 @@ def build_package(wheel: Path, directory: Path, commit_time: int) -> Path:
         make_environment(root, wheel, commit_time)
         for unit in ("onevalue.service", "onevalue.socket"):
             put(root, f"lib/systemd/system/{unit}", (CLONE / "deploy" / unit).read_text())
-        put(root, "usr/share/doc/onevalue/copyright", (CLONE / "LICENSE").read_text())
+        add_documents(root)
         completion = output(root / HOME / "bin" / "python", root / HOME / "bin" / "onevalue", "completion", "bash")
         put(root, "usr/share/bash-completion/completions/onevalue", completion)
         (root / "usr/bin").mkdir()
