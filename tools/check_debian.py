@@ -259,6 +259,25 @@ def documented_blocks(page: str, heading: str) -> list[str]:
     return re.findall(r"(?:^ {4}.*\n)+", section, re.MULTILINE)
 
 
+def check_audit_file(package: Path) -> None:
+    """Follow the documentation, and read the audit file as a log shipper would."""
+    [setup] = documented_blocks("audit.md", "Under systemd")
+    read = ("grep", "shipped", "/var/log/onevalue-audit/audit.jsonl")
+    as_nobody = ("setpriv", "--reuid=nobody", "--regid=nogroup")
+    with booted(bare_copy("audit")) as host:
+        host.install(package)
+        host.run("bash", "-ec", setup)
+        for key in ("first", "restarted"):
+            host.run("onevalue", "set", f".shipped_{key}=1")
+            host.run("systemctl", "restart", "onevalue")
+        expect("shipped_restarted" in host.run(*as_nobody, "--groups=onevalue-audit", *read), True, "the shipper reads")
+        expect(host.succeeds(*as_nobody, "--clear-groups", *read), False, "another user reads the audit file")
+        expect(
+            host.succeeds("grep", "-i", "^twisted ", "/usr/share/doc/onevalue/copyright"), True, "Twisted has credit"
+        )
+        expect(host.succeeds("gzip", "--test", "/usr/share/doc/onevalue/changelog.gz"), True, "there is a changelog")
+
+
 def check_repository(before: Path, current: Path) -> None:
     """Follow the documentation: publish a repository, upgrade from it with the script, and roll back."""
     root = bare_copy("repository")
@@ -345,6 +364,7 @@ def main() -> None:
     check_new_host(before, current)
     check_manual_installation(before, current)
     check_reload(current)
+    check_audit_file(current)
     check_repository(before, current)
     print(f"{current.relative_to(CLONE)} passed: fresh install, upgrade from {before.name}, rollback, manual install")
 

@@ -43,7 +43,7 @@ from onevalue.node.option import (
     web_origin,
     yes_or_no,
 )
-from onevalue.node.value_paths import check_directory, check_path
+from onevalue.node.value_paths import check_appended_path, check_directory, check_path
 from onevalue.replication.certificates import read_authorities
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, HISTORY_MAX_LIMIT
 from onevalue.store.state import INITIAL_DEFAULT
@@ -293,7 +293,7 @@ class NodeConfig:
     audit_file: Path | None = option(
         "--audit-file FILE: a file to which the node appends its audit entries as JSON lines"
         " ([audit.md](audit.md#the-audit-file))",
-        check_path,
+        check_appended_path,
         None,
     )
     data_dir: Path | None = option(

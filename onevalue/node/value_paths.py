@@ -30,6 +30,15 @@ def check_path(text: str) -> Path:
     return path
 
 
+def check_appended_path(text: str) -> Path:
+    """Like `check_path`, but also accept a pipe or a terminal, which appending does not replace."""
+    path = Path(text).absolute()
+    with _explaining_os_errors():
+        if path.is_fifo() or path.is_char_device():
+            return path
+    return check_path(text)
+
+
 def check_directory(text: str) -> Path:
     """Return the absolute path for `text`. Raise ValueError unless a directory exists or can be created there."""
     with _explaining_os_errors():

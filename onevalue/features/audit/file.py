@@ -6,7 +6,7 @@ saved only after the lines are synced. A crash can therefore repeat entries, but
 
 import json
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from math import inf
@@ -22,7 +22,7 @@ from onevalue.common.logs import LimitedLog, reason
 from onevalue.common.problems import Problem
 from onevalue.common.services import RepeatingService
 from onevalue.common.types import Reactor
-from onevalue.features.audit.log import AuditLog
+from onevalue.features.audit.log import AuditLog, last_position
 from onevalue.features.audit.records import LIMIT_MAX, POSITIONS_PER_S, Entry, Event, Page, Query
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.storage import daemon_thread_pool
@@ -33,8 +33,16 @@ FILE_MODE: Final = 0o640  # entries show values and token changes, so only the s
 TICK_S: Final = 0.25
 SLOW_S: Final = 10.0  # an append that takes longer is reported
 STOP_TIME_MAX_S: Final = 2.0
+ROTATIONS_MAX: Final = 3  # of the file during one append
+
+_DESCRIPTORS: Final = {Path("/dev/stdout"): 1, Path("/dev/stderr"): 2}
+"""These are not opened by name: they may be a socket, or a pipe of another user."""
 
 _log = Logger(namespace="onevalue.features.audit")
+
+
+class NotSyncedError(OSError):
+    """The lines are in the file, but may not be on its disk."""
 
 
 class AuditFile(RepeatingService):
@@ -58,6 +66,8 @@ class AuditFile(RepeatingService):
         self._path = path
         self._position_file = position_file
         self._position = 0 if position_file is None else _read_position(position_file)
+        self._saved_position = self._position
+        self._is_position_checked = False
         self._commits_copied = -1
         self._pruned_until = 0.0  # as far as the file reports it
         self._copying: Deferred[None] = succeed(None)
@@ -95,6 +105,7 @@ class AuditFile(RepeatingService):
         """Append all new entries. After a failure, the next tick continues from the same position."""
         commits = self._journal.commit_times.count
         try:
+            await self._check_position()
             while await self._copy_page():
                 pass
         except CancelledError:
@@ -108,25 +119,47 @@ class AuditFile(RepeatingService):
         self._failure = ""
         self._commits_copied = commits
 
+    async def _check_position(self) -> None:
+        """Start again if the saved position is beyond the log's end, since nothing would be copied until then."""
+        if not self._is_position_checked and self._position > await self._journal.read(last_position):
+            _log.warn("{path} does not belong to this audit log, so all of it is copied", path=self._position_file)
+            self._position = 0
+        self._is_position_checked = True
+
     async def _copy_page(self) -> bool:
         """Return whether more entries follow."""
         query = Query(limit=LIMIT_MAX, actions=True, after=(self._audit_log.host, self._position))
         page = await self._journal.read(partial(self._audit_log.read, query, ()))
         assert isinstance(page, Page), "only a search by time is split"
         entries = [*self._pruned_entries(page), *page.entries]
-        position = page.entries[-1].position if page.entries else self._position
+        lines = b"".join(json.dumps(entry.to_json()).encode() + b"\n" for entry in entries)
+        try:
+            await self._in_thread(partial(append_lines, self._path, lines))
+        except NotSyncedError:
+            self._position_file = None  # so that the next start repeats these lines, once
+            self._advance(page)
+            raise
+        self._advance(page)
+        if self._position_file is not None and self._saved_position != self._position:
+            await self._in_thread(partial(_save_position, self._position_file, self._position))
+            self._saved_position = self._position
+        return page.more
+
+    def _advance(self, page: Page) -> None:
+        if page.entries:
+            self._position = page.entries[-1].position
+        self._pruned_until = page.pruned_until
+
+    async def _in_thread(self, work: Callable[[], None]) -> None:
         if not self._threads.started:  # only now, because twistd may fork after the services are made
             self._threads.start()
         self._appending_since_s = self._reactor.seconds()
         try:
-            await deferToThreadPool(self._reactor, self._threads, self._append, entries, position)
+            await deferToThreadPool(self._reactor, self._threads, work)
         except OSError:
             self._appending_since_s = inf
             raise
         self._appending_since_s = inf
-        self._position = position
-        self._pruned_until = page.pruned_until
-        return page.more
 
     def _pruned_entries(self, page: Page) -> Iterator[Entry]:
         """Yield an entry that marks the gap, if the full log has dropped entries before they were copied."""
@@ -146,31 +179,54 @@ class AuditFile(RepeatingService):
                 details="",
             )
 
-    def _append(self, entries: Sequence[Entry], position: int) -> None:
-        """This runs in the thread."""
-        append_lines(self._path, b"".join(json.dumps(entry.to_json()).encode() + b"\n" for entry in entries))
-        if entries and self._position_file is not None:
-            temporary = self._position_file.with_suffix(".new")
-            temporary.write_text(str(position), encoding="ascii")
-            temporary.replace(self._position_file)
-
 
 def append_lines(path: Path, lines: bytes) -> None:
-    """Append durably to the file that has this name now, and create it if a rotation has moved it away."""
-    while True:
-        with open(os.open(path, os.O_RDWR | os.O_APPEND | os.O_CREAT, FILE_MODE), "ab") as file:  # noqa: PTH123  # not a path
-            if not lines:
-                return
-            opened = os.fstat(file.fileno())
-            if opened.st_size and os.pread(file.fileno(), 1, opened.st_size - 1) != b"\n":
-                file.write(b"\n")  # a crash or a full disk has left half a line
-            file.write(lines)
-            file.flush()
-            os.fsync(file.fileno())
+    """Append to the file or pipe that has this name now. Create the file if a rotation has moved it away."""
+    if path in _DESCRIPTORS:
+        _write_to_stream(os.dup(_DESCRIPTORS[path]), lines)
+        return
+    if path.is_fifo() or path.is_char_device():
+        _write_to_stream(os.open(path, os.O_WRONLY), lines)
+        return
+    for _ in range(ROTATIONS_MAX):
+        opened = _append_durably(path, lines)
         # If the file was rotated meanwhile, it may have been compressed without these lines.
         with suppress(FileNotFoundError):
             if os.path.samestat(opened, path.stat()):
                 return
+    raise NotSyncedError("it is replaced after each write")
+
+
+def _write_to_stream(descriptor: int, lines: bytes) -> None:
+    with os.fdopen(descriptor, "wb") as stream:
+        for line in lines.splitlines(keepends=True):  # one at a time, so that the node's log cannot split one
+            stream.write(line)
+            stream.flush()
+
+
+def _append_durably(path: Path, lines: bytes) -> os.stat_result:
+    with os.fdopen(os.open(path, os.O_RDWR | os.O_APPEND | os.O_CREAT, FILE_MODE), "ab") as file:
+        opened = os.fstat(file.fileno())
+        if not lines:
+            return opened
+        if opened.st_size and os.pread(file.fileno(), 1, opened.st_size - 1) != b"\n":
+            file.write(b"\n")  # a crash or a full disk has left half a line
+        file.write(lines)
+        file.flush()
+        try:
+            os.fsync(file.fileno())
+        except OSError as error:
+            raise NotSyncedError(*error.args) from None
+        return opened
+
+
+def _save_position(path: Path, position: int) -> None:
+    temporary = path.with_suffix(".new")
+    try:
+        temporary.write_text(str(position), encoding="ascii")
+        temporary.replace(path)
+    except OSError as error:
+        raise OSError(f"its position cannot be saved in {path}: {error.strerror}") from None
 
 
 def _read_position(path: Path) -> int:

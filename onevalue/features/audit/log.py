@@ -99,7 +99,7 @@ class AuditLog:
         if not has_table(connection, "audit"):
             for statement in _SCHEMA:
                 connection.execute(statement)
-        position = connection.execute("SELECT coalesce(max(position), 0) FROM audit").fetchone()[0]
+        position = last_position(connection)
         for write in transaction.writes:
             attempt = write.retries
             if attempt is not None:
@@ -189,3 +189,9 @@ def _select(connection: sqlite3.Connection, query: Query, found: Sequence[Entry]
             entries.append(entry)
             size += len(json.dumps(entry))
     return entries, False
+
+
+def last_position(connection: sqlite3.Connection) -> int:
+    if not has_table(connection, "audit"):
+        return 0
+    return int(connection.execute("SELECT coalesce(max(position), 0) FROM audit").fetchone()[0])

@@ -1,6 +1,8 @@
 """`--audit-file`, written by its real thread."""
 
+import errno
 import json
+import os
 import stat
 import tempfile
 from pathlib import Path
@@ -78,6 +80,50 @@ class AuditFileTests(TestCase):
         self.start()
         await self.tick()
         assert (before[-1], self.numbers()) == (2, [*before, 3])
+
+    async def test_a_pipe_gets_each_entry_once(self):
+        await self.tick()
+        self.path.unlink()
+        os.mkfifo(self.path)
+        reader = os.open(self.path, os.O_RDWR | os.O_NONBLOCK)
+        self.addCleanup(os.close, reader)
+        self.write(1, 2)
+        await self.tick()
+        await self.tick()
+        assert list(self.service.problems()) == []
+        await self.service.stopService()
+        lines = os.read(reader, 65536).splitlines()
+        assert [*map(json.loads, lines)] == self.node.get("/v1/audit").json["entries"][::-1]
+
+    async def test_a_position_that_cannot_be_saved_repeats_nothing(self):
+        (self.directory / "position.new").symlink_to("/dev/full")
+        self.write(1, 2)
+        await self.tick()
+        await self.tick()
+        assert self.numbers().count(2) == 1
+        [problem] = self.service.problems()
+        assert "position cannot be saved" in problem.text
+
+    async def test_lines_that_were_not_synced_are_repeated_only_by_the_next_start(self):
+        def fail(_):
+            raise OSError(errno.EIO, "Input/output error")
+
+        self.patch(audit_file.os, "fsync", fail)
+        self.write(1, 2)
+        for copies in (1, 2):
+            await self.tick()
+            await self.tick()
+            assert self.numbers().count(2) == copies
+            await self.service.stopService()
+            self.start()
+
+    async def test_a_position_in_the_future_does_not_stop_the_file(self):
+        await self.service.stopService()
+        (self.directory / "position").write_text("9" * 17)
+        self.start()
+        self.write(1, 2)
+        await self.tick()
+        assert self.numbers()[-1] == 2
 
     async def test_half_a_line_does_not_spoil_the_next(self):
         self.path.write_text('{"id": "17')
