@@ -23,13 +23,12 @@ def review_effects(old: Value, new: Value, nodes: Nodes, err: TextIO) -> None:
     warn_about_references(old, new, nodes, err)
 
 
-def print_effects(old: Value, new: Value, err: TextIO, *, with_new_flags: bool = True) -> None:
+def print_effects(old: Value, new: Value, err: TextIO) -> None:
     if only_turns_off(old, new):
         return
     from onevalue.flags.effects import effect_lines, flag_effects
 
-    effects = [effect for effect in flag_effects(old, new) if effect.old or with_new_flags]
-    if lines := effect_lines(effects):
+    if lines := effect_lines(flag_effects(old, new)):
         err.write("Effects on flags:\n")
         err.writelines(f"    {printable(line)}\n" for line in lines)
 

@@ -3,7 +3,7 @@
 Example: `programs cannot use flag sale: state must be ENABLED or DISABLED`.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from difflib import get_close_matches
 from functools import cache
 from itertools import chain
@@ -46,13 +46,15 @@ def flag_findings(value: Value, exported: Export | None = None, before: Value = 
 
     Args:
         exported: the document's export, if there is one.
-        before: the document that this one replaces. Slips that it already had may be intended, and are omitted.
+        before: the document that this one replaces. Mistakes that it already had are omitted, unless they make a flag
+            invalid that has changed.
     """
     exported = exported or export(value)
-    invalid = (Finding(text, is_invalid=True) for text in _warnings(value, exported))
+    old_flags = cache(lambda: export(before, exported))  # most writes have no mistake, and do not need it
+    invalid = _new_faults(value, exported, before, old_flags)
     warnings: list[Finding] = []
     notes: list[Finding] = []
-    for finding in chain(invalid, _new_slips(value, exported, before)):
+    for finding in chain(invalid, _new_slips(value, exported, before, old_flags)):
         if not finding.is_warning:
             notes.append(finding)
         elif len(warnings) < WARNINGS_MAX:
@@ -68,7 +70,24 @@ def flag_warnings(value: Value, exported: Export | None = None, before: Value = 
     return [finding.text for finding in flag_findings(value, exported, before) if finding.is_warning]
 
 
-def _warnings(value: Value, exported: Export) -> Iterator[str]:
+def _new_faults(value: Value, exported: Export, before: Value, old_flags: Callable[[], Export]) -> Iterator[Finding]:
+    for text in _faults_of_document(value, exported):
+        if text not in _faults_of_document(before, old_flags()):
+            yield Finding(text, is_invalid=True)
+    for name, why in exported.unreadable.items():
+        if old_flags().unreadable.get(name) != why:
+            yield Finding(f"flagd's providers do not get flag {shown(name)}: it {why}", is_invalid=True)
+    for name, flag in exported.named.items():
+        if name != flag.name or not isinstance(flag.source, dict):
+            continue
+        what = "part of flag" if flag.audience else "flag"
+        for mistake in _mistakes(flag):
+            old = old_flags().named.get(name)
+            if old is None or old.source != flag.source or mistake not in _mistakes(old):
+                yield Finding(f"programs cannot use {what} {shown(name)}: {mistake}", is_invalid=True)
+
+
+def _faults_of_document(value: Value, exported: Export) -> Iterator[str]:
     if not isinstance(value, dict):
         return
     form = '{"flags": {"sale": ...}}'
@@ -84,18 +103,11 @@ def _warnings(value: Value, exported: Export) -> Iterator[str]:
     if any(flag.kind is FLAGD and is_entry(flag.path) for flag in exported.named.values()):
         for mistake in _of_metadata(value.get("metadata")):
             yield f"programs cannot use the flags' metadata: {mistake}"
-    for name, why in exported.unreadable.items():
-        yield f"flagd's providers do not get flag {shown(name)}: it {why}"
-    for name, flag in exported.named.items():
-        if name == flag.name and isinstance(flag.source, dict):
-            what = "part of flag" if flag.audience else "flag"
-            yield from (f"programs cannot use {what} {shown(name)}: {mistake}" for mistake in _mistakes(flag))
 
 
-def _new_slips(value: Value, exported: Export, before: Value) -> Iterator[Finding]:
+def _new_slips(value: Value, exported: Export, before: Value, old_flags: Callable[[], Export]) -> Iterator[Finding]:
     if _is_kubernetes_resource(value) and not _is_kubernetes_resource(before):
         yield Finding(f"the value is {_kubernetes_advice('')}")
-    old_flags = cache(lambda: export(before, exported))  # most writes have no slip, and do not need it
     segments: dict[Path, Audience] = {}
     for name, flag in exported.named.items():
         if name != flag.name or flag.kind is PLAIN:

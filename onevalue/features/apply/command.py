@@ -185,7 +185,7 @@ class _Apply:
             )
         old = report.live.value_for(self.file)
         new = result_of(old, steps)
-        print_effects(old, new, self.err, with_new_flags=False)  # the plan shows all of a new flag
+        print_effects(old, new, self.err)
         warn_about_references(old, new, self.nodes, warnings, yes=self.options.yes)
         if self.options.yes:
             return False

@@ -73,6 +73,8 @@ def _typed(parse: Callable[[str], object]) -> Callable[[str], object]:
 def _setting(text: str) -> Value:
     if text.lower() in _POSITIONS:
         return _POSITIONS[text.lower()]
+    if text.isalpha():
+        raise InputError(f"{text!r} is not on, off, or a percentage such as 25%")
     return controls.percentage(text)
 
 

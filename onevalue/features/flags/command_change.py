@@ -236,7 +236,7 @@ def _report(options: argparse.Namespace, old: Value, new: Value, nodes: Nodes, o
     selects_users = options.to is not False and (options.to is not None or options.add or options.remove)
     if selects_users and not controls.is_on(found):
         notes.append(_while_off(new, path, nodes))
-    elif state.startswith("disabled") and not is_shown:
+    elif found.audience is None and found.definition["state"] != "ENABLED" and not is_shown:
         notes.append(f"{key_name(path)} is {state}")
     notes += _entry_notes(options, find(old, path, None), found.source)
     err.writelines(f"onevalue: written, and {printable(note)}\n" for note in notes)

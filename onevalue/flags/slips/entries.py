@@ -15,7 +15,9 @@ from onevalue.flags.slips.words import AUDIENCE_FIELDS, ENTRIES, EXCLUSIONS, fol
 HasSegment = Callable[[str], bool]
 
 _EVERYONE = {"everyone", "everybody"}
-_USER_IDS = {"user", "userid", "userids", "userkey", "userkeys", "userlist", "uid", "uids", "ids"}
+_USER_IDS = {"user", "userid", "userids", "userkey", "userkeys", "userlist", "uid", "uids", "ids", "actors"}
+_LIKE_SEGMENTS = {"users", "groups", "cohorts", "audiences"}
+_OPERATOR = re.compile(r"(min|max|not)_.+|.+_(in|gte?|lte?|min|max|contains|matches)|op|operator")
 _RECORDS = {"org", "organization", "organisation", "account", "company", "customer", "tenant", "team", "device"}
 _PROPERTY = re.compile(r"(is|has)[_A-Z].*|[a-z_]{4,}ed|active|admin|beta|enterprise|internal|paid|premium|trial")
 
@@ -28,11 +30,15 @@ def slips_in_audience(audience: Audience, has_segment: HasSegment = lambda _name
             continue
         if doubt := _doubtful_key(entry):
             yield note(f"{shown(entry.key)} is read as an attribute of the context. {doubt}")
+        elif _OPERATOR.fullmatch(entry.key):
+            yield note(f"{shown(entry.key)} is read as an attribute of the context. An audience has no operators")
         if entry.given is None:
             yield Finding(f"{shown(entry.key)} is empty. Indent its names, or write []")
         for name in sorted(entry.names):
             if slip := slip_in_name(entry.key, name):
                 yield slip
+            elif entry.key in _LIKE_SEGMENTS and has_segment(name):
+                yield note(f"{entry.key} has the name {shown(name)}. For the segment of that name, write segments")
         yield from _shortened_numbers(entry)
         yield from _nested_attributes(entry)
 

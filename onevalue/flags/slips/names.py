@@ -15,6 +15,17 @@ _IPV6_ADDRESS = re.compile(r"\[([0-9a-fA-F]*:){2,7}[0-9a-fA-F.]*(%\w+)?\]")
 _TYPOGRAPHIC_QUOTES = "\u2018\u2019\u201a\u201c\u201d\u201e\u00ab\u00bb"
 _INVISIBLE = "\u200b\u2060\ufeff"
 _LIST_SEPARATOR = re.compile(r"[,;\t\r\n\uff0c\u3001]|\s(?:[-/|&+]|and|or)\s")  # but auth0|123 is a user
+_EXPRESSION = re.compile(
+    r"""
+    (!|not\s).+                                 # a negation
+    | \$.+ | .*\{\{.+                           # a variable that nothing has expanded
+    | [\da-f]*[.:][\da-f.:]+/\d+                # a network
+    | \d+(-|\.\.)\d+                            # a range
+    | [a-z]+(\|[a-z]+)+                         # alternatives
+    | all | any | every(one|body)
+    """,
+    re.VERBOSE,
+)
 _WORD_SEPARATOR = re.compile(r"[\s,;|/]")
 _PADDING = f" \u00a0\"'[]{_TYPOGRAPHIC_QUOTES}{_INVISIBLE}"
 
@@ -27,12 +38,18 @@ def slip_in_name(key: str, name: str) -> Finding | None:
         return Finding(mistake)
     if damage := _damage(name):
         return Finding(f"{shown(key)} has {_quoted(name)}, which matches only with its {damage}. Type it again")
+    return _doubt_about_name(key, name)
+
+
+def _doubt_about_name(key: str, name: str) -> Finding | None:
     if _LIST_SEPARATOR.search(name) or (key == "users" and " " in name):
         return note(f"{shown(key)} has the single name {_quoted(name)}. If these are several, list each separately")
     if name.lower() in {"true", "false"} and not name[1:].islower():
         return note(f"{shown(key)} has the string {_quoted(name)}. To match a boolean, write {name.lower()}")
     if name.strip(_TYPOGRAPHIC_QUOTES) != name:
         return note(f"{shown(key)} has {_quoted(name)}, whose quotation mark is a part of the name")
+    if _EXPRESSION.fullmatch(name):
+        return note(f"{shown(key)} has {_quoted(name)}, which matches only that exact string")
     return None
 
 

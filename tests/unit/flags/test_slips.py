@@ -42,6 +42,16 @@ class SlipTests(SynchronousTestCase):
         self.check(Level.WARNING, with_fields(NAV, disabled=True, on=False, state="DISABLED", enabeld=False))
         self.check(Level.WARNING, with_fields(SALE, enabled=False))
 
+    def test_an_entry_that_looks_like_an_expression_gets_a_note(self):
+        self.check(Level.NOTE, excluding("!free", "${BLOCKED}", "10.0.0.0/8", "1000-2000", "pro|team", "all"))
+        self.check(Level.NOTE, with_entries(min_version="2.1.0", country_in=["DE"]))
+        self.check(Level.NOTE, [excluding("staff")[0] | {"segments": {"staff": {"users": ["ann"]}}}])
+
+    def test_a_broken_flag_is_not_reported_for_writes_of_other_keys(self):
+        [broken] = with_entries(percent=200)
+        assert flag_findings({**broken, "other": 1}, before=broken) == []
+        assert flag_findings({"nav": {**broken["nav"], "enabled": False}}, before=broken)
+
     def test_a_harmless_field_gets_a_note(self):
         self.check(
             Level.NOTE, with_fields(NAV, jira="A-1", owners=["ann"], disabled=False, constraints=[], enabled_on="May 1")
