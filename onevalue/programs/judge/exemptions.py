@@ -91,9 +91,9 @@ def is_absent(history: History) -> bool:
         return True
     if history.present:
         return False
-    for run in history.canary_runs:
-        if run.changed_s - run.began_s >= AT_ONCE_S and run.has_failed_within(AT_ONCE_S):
-            return False  # it started during the rollout, and ran until the change reached it
+    victims = [run for run in history.canary_runs if run.has_failed_within(AT_ONCE_S)]
+    if len(victims) > 1 and any(run.changed_s - run.began_s >= AT_ONCE_S for run in victims):
+        return False  # it started during the rollout, and ran until the change came. One job may end then by chance
     just_stopped = [run for run in history.runs if 0 <= first_s - run.ended_s < PATIENCE_MAX_S]
     return all(run.life_s < AT_ONCE_S for run in just_stopped)  # a script, such as the last rollout's check
 
