@@ -221,6 +221,8 @@ def _dispatch(chosen: str, words: Sequence[str]) -> int:
 
 def _run_subcommand(name: str, subcommand: Subcommand, words: Sequence[str]) -> int:
     """Parse the options, run the subcommand and print its errors. Raise OSError if writing to stdout fails."""
+    if not sys.stdout:  # closed, as by `>&-`. Writes to a read-only descriptor fail with the usual OSError
+        sys.stdout = os.fdopen(os.open(os.devnull, os.O_RDONLY), "w", encoding="utf-8")
     parser = _parser(name, subcommand)
     options = parser.parse(words, ABBREVIATIONS.get(name, {}))
     try:

@@ -19,6 +19,7 @@ from onevalue.cli.prompts import confirm
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, path_in, printable, utc
 from onevalue.cli.terminal import write_json
 from onevalue.cli.writing import add_message_option, author
+from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, Response, document_of, reading_of
 from onevalue.document.diffs import differences
 from onevalue.features.backup.succession import why_not_successor
@@ -60,7 +61,7 @@ def backup(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         out.writelines(backup_lines(export, records()))
         out.flush()
     else:
-        _save(path_in(options.file), export, records(), force=options.force)
+        _save(path_in(options.file), export, records(), nodes, force=options.force)
     summary = err if is_piped else out
     generation = export["state"]["generation"]
     if options.json:
@@ -73,10 +74,10 @@ def backup(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     return Exit.DONE
 
 
-def _save(path: Path, export: Document, records: Iterator[Document], *, force: bool) -> None:
+def _save(path: Path, export: Document, records: Iterator[Document], nodes: Nodes, *, force: bool) -> None:
     try:
         earlier = None if force else earlier_export(path)
-        if earlier is not None and (loss := why_not_successor(earlier, export)):
+        if earlier is not None and (loss := why_not_successor(earlier, export, nodes)):
             raise CommandError(
                 f"{path} was not replaced: {loss}. If the cluster has lost its data, run `onevalue restore {path}`."
                 " Otherwise choose another name, or add --force"

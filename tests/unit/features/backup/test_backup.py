@@ -279,6 +279,28 @@ class RestoreTests(BackupTestCase):
             self.ok("restore", self.file)
             assert (self.value, self.node.store.current.is_strict) == (VALUE, bool(voters))
 
+    def back_up_strict_cluster(self):
+        self.rebuild(voters=("n1",))
+        self.ok("set", ".rps=1")
+        self.ok("backup", self.file, "--force")
+
+    def test_a_rebuilt_strict_cluster_keeps_the_backup_whatever_its_count(self):
+        self.back_up_strict_cluster()
+        self.rebuild(voters=("n1",))
+        for count in range(3):
+            self.ok("set", f".other={count}")
+            assert "was not replaced" in self.fails("backup", self.file)
+        self.script["GET /v1/history"] = [json_response(200, {"history": []})]
+        assert "was not replaced" in self.fails("backup", self.file)
+
+    def test_a_strict_cluster_replaces_its_backup_even_after_the_history_has_moved_on(self):
+        self.back_up_strict_cluster()
+        self.ok("set", ".rps=2")
+        self.ok("backup", self.file)
+        self.ok("set", ".rps=3")
+        self.script["GET /v1/history"] = [json_response(200, {"history": []})]
+        self.ok("backup", self.file)
+
     def test_the_largest_document_fits_even_if_each_key_has_its_own_stamp(self):
         rng, value = random.Random(1), {f"{number:x}": 0 for number in range(VALUE_SIZE_MAX // 9)}
         stamps = {(key,): Stamp(1.6e9 + rng.uniform(0, 1e8), rng.randrange(1, 10**6), "n1~a") for key in value}

@@ -1,0 +1,14 @@
+"""Commands whose standard output is closed."""
+
+from tests.support.command_process import COMMAND_TIME_MAX_S, Command
+from tests.support.waiting import ensure_deferred
+
+
+@ensure_deferred
+async def test_a_closed_standard_output_is_an_ordinary_error(sandbox):
+    [node] = await sandbox.cluster(1)
+    await node.set(7)
+    for words in (["backup", "-"], ["get"]):
+        command = Command(node.url, sandbox.directory, *words, prefix=["sh", "-c", 'exec "$@" >&-', "sh"])
+        assert await command.ended(COMMAND_TIME_MAX_S) == 1
+        assert command.errors == "onevalue: standard output: Bad file descriptor\n"
