@@ -6,7 +6,7 @@ import pytest
 from twisted.internet.defer import Deferred
 
 from onevalue.document.paths import patched
-from tests.support.command_process import printed, run
+from tests.support.command_process import Command, printed, run
 from tests.support.releases import PREVIOUS, WITHOUT_CURSORS, WITHOUT_RECEIPTS, code_of
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -80,3 +80,28 @@ async def test_stages_while_someone_else_writes(sandbox):
     [(status, output, errors)] = done
     assert (status, bool(json.loads(output)["written"])) == (0, True), errors
     assert json.loads(await n1.get()) == {**settings(shop=25), "count": writes}
+
+
+@ensure_deferred
+async def test_a_killed_rollout_fails_its_retry_and_its_revert_until_it_is_rolled_back(sandbox):
+    n1, n2 = await sandbox.cluster(2)
+    write_files(sandbox, shop=25)
+    await printed(n1, sandbox, "apply", "base.json")
+    options = ("--base", "base.json", "--stages", "n2", "--check", "true", "-m", "x" * 200)
+    job = Command(n1.url, sandbox.directory, "apply", "prod.json", *options, "--every", "1h")
+
+    async def is_staged():
+        job.assert_running()
+        return json.loads(await n2.get()) == settings(shop=25)
+
+    await eventually(is_staged, 30, "n2 has the new value")
+    await job.kill()
+    for file in ("prod.json", "base.json"):
+        status, _, errors = await run(n1, sandbox, "apply", file, *options)
+        assert status == 3
+        assert "rollout --back" in errors
+        assert "--overwrite" not in errors
+    await printed(n1, sandbox, "rollout", "--back")
+    await printed(n1, sandbox, "apply", "prod.json", *options, "--every", "0.1s")
+    _, _, errors = await run(n2, sandbox, "apply", "base.json", "--base", "base.json")
+    assert "the base is stale" in errors

@@ -1,9 +1,8 @@
 """The `apply` subcommand: write what has changed in a file, and keep what people have changed in the cluster."""
 
 import argparse
-import shlex
 import sys
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, TextIO
@@ -31,11 +30,13 @@ from onevalue.common.errors import (
     UnconfirmedError,
 )
 from onevalue.document.paths import ABSENT, Path, patched, path_text
-from onevalue.document.values import Value, is_same, type_name
+from onevalue.document.values import Value, is_same
+from onevalue.features.apply.advice import conflict_advice, overwriting
 from onevalue.features.apply.arguments import FILE_HELP, add_at_option, read_file, require_subtree
 from onevalue.features.apply.cluster import Live, last_writes, read_live, require_contact, schema_refusal, untouched
-from onevalue.features.apply.plan import Action, Policy, Step, merge_patch_of, plan, replaces_group, result_of
+from onevalue.features.apply.plan import Action, Policy, Step, merge_patch_of, plan, result_of
 from onevalue.features.apply.report import Report
+from onevalue.features.apply.stale_base import Mark, stale_keys
 from onevalue.features.rollouts.preparation import add_stage_options, prepare, require_no_rollout
 from onevalue.features.rollouts.runner import BACK
 from onevalue.store.crdt.rebasing import overlaps
@@ -90,7 +91,11 @@ def apply(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     base = ABSENT if options.base is None else read_file(options.base, (), None, None)
     file = read_file(options.file, options.at, warnings, lambda: _types(nodes.whole().value, base))
     host_count = require_contact(nodes, queries=not options.dry_run)
-    return _Apply(nodes, host_count, file, base, options, out, err, warnings).run()
+    command = _Apply(nodes, host_count, file, base, options, out, err, warnings)
+    if mark := Mark.of(base, file, options.at):
+        options.message = mark.added_to(options.message, is_staged=bool(options.stages))
+        command = command.with_stale_keys(mark)
+    return command.run()
 
 
 def _types(live: Value, base: Any) -> Value:
@@ -108,6 +113,7 @@ class _Apply:
     out: TextIO
     err: TextIO
     warnings: Warnings
+    stale: Collection[Path] = ()
 
     @property
     def _is_interactive(self) -> bool:
@@ -118,11 +124,18 @@ class _Apply:
         """Whether the user confirms the plan, which then overwrites every difference."""
         return self.base is ABSENT and self._is_interactive
 
+    def with_stale_keys(self, mark: Mark) -> "_Apply":
+        live = read_live(self.nodes)
+        steps = plan(live.value_for(self.file), self.file, self.base, self._policy(live))
+        return replace(self, stale=stale_keys(self.nodes, live, steps, mark, self.options.at, self.err))
+
     def run(self) -> int:
         report = self._show(*self._plan())
         for _ in range(ATTEMPTS_MAX):
             if conflicts := [step for step in report.steps if step.action is Action.CONFLICT]:
-                return self._finish(report, Exit.CONDITION, self._conflict_advice(conflicts, report.live))
+                policy = self._policy(report.live)
+                advice = conflict_advice(conflicts, report.live, policy, has_base=self.base is not ABSENT)
+                return self._finish(report, Exit.CONDITION, f"nothing was written: {advice}")
             asks = (self._review(report) and self._is_interactive) or self._asks
             if not any(step.writes for step in report.steps):
                 return self._stop_at_warnings(report) or self._finish(report, Exit.DONE, "Nothing to write")
@@ -134,17 +147,21 @@ class _Apply:
             report = self._show(*self._plan())
         raise _contended()
 
-    def _plan(self) -> tuple[list[Step], Live]:
-        live = read_live(self.nodes)
+    def _policy(self, live: Live) -> Policy:
         options = self.options
-        value = live.value_for(self.file)
-        require_subtree(options.at, value, self.file)
-        policy = Policy(
+        return Policy(
             at=options.at,
             prune=options.prune,
             overwrite=[()] if self._asks or live.is_blank else options.overwrite or (),
             held=[*live.overrides, *live.rolling_out],
+            stale=self.stale,
         )
+
+    def _plan(self) -> tuple[list[Step], Live]:
+        live = read_live(self.nodes)
+        value = live.value_for(self.file)
+        require_subtree(self.options.at, value, self.file)
+        policy = self._policy(live)
         steps = plan(value, self.file, self.base, policy)
         if never_applied := self._never_applied(steps, live, policy):
             steps = plan(value, self.file, self.base, replace(policy, overwrite=[*policy.overwrite, *never_applied]))
@@ -178,10 +195,10 @@ class _Apply:
         for path in self.options.overwrite or ():
             if not any(is_within(step.path, [path]) for step in steps):
                 warnings.write(f"onevalue: --overwrite {printable(path_text(path))} matches no key of the plan\n")
-        if kept := [step for step in steps if not step.writes and step.file is ABSENT and step.base is not ABSENT]:
+        if kept := [step for step in steps if not step.writes and self._is_dropped(step)]:
             warnings.write(
                 "onevalue: without --prune, keys that the file has dropped stay in the cluster. To remove them, even"
-                f" after the base has moved, add --prune {_overwriting(kept)}\n"
+                f" after the base has moved, add --prune {overwriting(kept)}\n"
             )
         old = report.live.value_for(self.file)
         new = result_of(old, steps)
@@ -192,6 +209,12 @@ class _Apply:
         warn_of_types(old, new, "planned", warnings, notes=self.err)
         dropped_min = DROPPED_MIN if value_at(self.file, at) else 1
         return warn_of_removals(value_at(old, at), value_at(new, at), warnings, dropped_min)
+
+    def _is_dropped(self, step: Step) -> bool:
+        """Return whether the file lacks a key that an earlier version of it had."""
+        if step.file is not ABSENT or step.live is ABSENT:
+            return False
+        return step.base is not ABSENT or overlaps(self.stale, [step.path])
 
     def _show(self, steps: Sequence[Step], live: Live) -> Report:
         """Print a plan, with the last writer of each key that was changed by hand."""
@@ -291,24 +314,6 @@ class _Apply:
             self.err.write(f"onevalue: {summary}\n")
         return status
 
-    def _conflict_advice(self, conflicts: Sequence[Step], live: Live) -> str:
-        for step in conflicts:
-            if step.path == self.options.at and isinstance(step.live, dict) and not isinstance(step.file, dict):
-                return (
-                    f"nothing was written: the file has {type_name(step.file)} where the cluster has an object of keys."
-                    " If it is another tool's export, convert it to such an object first"
-                )
-        overwrite = _overwriting(conflicts)
-        why = "the file and the cluster have both changed the keys marked !"
-        if not self.options.prune and any(replaces_group(step.path, step.live, step.file) for step in conflicts):
-            why = "the file replaces a group of keys with a single value"
-            overwrite = f"--prune {overwrite}"
-        elif all(overlaps(live.overrides, [step.path]) for step in conflicts):
-            why = "the keys marked ! have temporary overrides"
-        elif self.base is ABSENT:
-            why = "without --base, every key that differs is a conflict"
-        return f"nothing was written: {why}. To write the file's values anyway, add {overwrite}"
-
 
 def _deliver(write: Write, nodes: Nodes, host_count: int) -> tuple[Reading, str]:
     """Send a write. Return the new state, and a suffix such as ", on 3 of 3 hosts" if the count is known.
@@ -337,10 +342,6 @@ def _differs_from_base(step: Step) -> bool:
     if step.writes or step.file is ABSENT or step.base is ABSENT:
         return False
     return not is_same(step.live, step.base)
-
-
-def _overwriting(steps: Sequence[Step]) -> str:
-    return " ".join(f"--overwrite {shlex.quote(printable(path_text(step.path)))}" for step in steps)
 
 
 def _effect(steps: Sequence[Step], live: Live) -> object:

@@ -2,10 +2,6 @@
 
 import json
 import shlex
-import socket
-import time
-from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from onevalue.client.failover import Lost, NotSent
 from onevalue.common.members import Status
@@ -15,57 +11,12 @@ from onevalue.store.schema import Schema
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from tests.support.command_in_memory import CommandTestCase, json_response
+from tests.support.applying import BASE, FASTER, ApplyTestCase
+from tests.support.command_in_memory import json_response
 from tests.support.fakes import make_member
 from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
 from tests.support.web_node import WebNode
-
-FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
-BASE = {"checkout": True, "limits": {"rps": 10}, "flags": {"sale": FLAG}, "release": "v1"}
-FASTER = {"limits": {"rps": 25}}
-
-
-class ApplyTestCase(CommandTestCase):
-    def setUp(self):
-        super().setUp()
-        self.environ["SUDO_USER"] = "ann"
-        self.patch(socket, "gethostname", lambda: "laptop")
-        directory = TemporaryDirectory()
-        self.addCleanup(directory.cleanup)
-        self.directory = Path(directory.name)
-        self.node = WebNode(state=State(Generation(0), 42)).start_features()
-        self.patch(time, "time", lambda: self.node.store.current.time)
-        assert self.run_("apply", self.file(BASE))[0] == 0
-
-    @property
-    def value(self):
-        return self.node.store.current.value
-
-    def file(self, value, name="prod.json"):
-        (self.directory / name).write_text(json.dumps(value))
-        return str(self.directory / name)
-
-    def apply(self, patch, *options):
-        return self.run_("apply", self.file(patched(BASE, patch)), "--base", self.file(BASE, "base.json"), *options)
-
-    def by_hand(self, *words):
-        assert self.run_("set", *words, "-m", "INC-412")[0] == 0
-
-    def roll_out(self, patch, rollout_id="r1"):
-        body = {"on": ["n1"], "next": patched(self.value, patch)} | ({"id": rollout_id} if rollout_id else {})
-        assert self.node.request("PUT", "/v1/rollout", json.dumps(body).encode()).status == 200
-
-    def before_each_write(self, *patches):
-        """Let someone else write just before each of the command's next writes."""
-        pending, exchange = list(patches), self.exchange
-
-        def racing(url, request, *rest):
-            if request.method != "GET" and pending:
-                assert self.node.request("PATCH", "/v1/value", json.dumps(pending.pop(0)).encode()).status == 200
-            return exchange(url, request, *rest)
-
-        self.exchange = racing
 
 
 class ApplyTests(ApplyTestCase):
@@ -82,7 +33,8 @@ class ApplyTests(ApplyTestCase):
         self.by_hand(".checkout=false")
         status, out, _ = self.apply(FASTER, "-m", "PR 412")
         assert (status, self.value) == (0, patched(BASE, {**FASTER, "checkout": False}))
-        assert (self.node.store.current.message, self.node.store.current.generation) == ("PR 412", 3)
+        assert self.node.store.current.message.startswith("PR 412 (apply ")
+        assert self.node.store.current.generation == 3
         check_wording(out)
 
     def test_a_conflict_writes_nothing_and_the_advice_resolves_it(self):
@@ -133,7 +85,8 @@ class ApplyTests(ApplyTestCase):
         check_wording("".join(self.apply(patch, "--dry-run", "--overwrite", ".flags.sale.state")[1:]))
 
     def test_a_message_with_a_split_character_is_accepted(self):
-        assert (self.apply(FASTER, "-m", "Gr\udcc3")[0], self.node.store.current.message) == (0, "Gr?")
+        assert self.apply(FASTER, "-m", "Gr\udcc3")[0] == 0
+        assert self.node.store.current.message.startswith("Gr? (apply ")
 
     def test_a_missing_base_is_an_error(self):
         self.asked.clear()
@@ -328,7 +281,7 @@ class ConcurrencyTests(ApplyTestCase):
         self.roll_out({"release": "v2"})
         assert self.apply(FASTER)[0] == 0
         assert self.node.store.current.stage.next == patched(BASE, {**FASTER, "release": "v2"})
-        assert self.apply({"checkout": False}, "--stages", "n1")[0] == 1
+        assert self.apply({**FASTER, "checkout": False}, "--stages", "n1")[0] == 1
 
     def test_a_key_of_a_rollout_is_a_conflict(self):
         self.roll_out({"release": "v2"})

@@ -1,0 +1,69 @@
+"""Spell a file's audiences as the cluster does, so that they are compared by meaning.
+
+The page and `onevalue flag` turn `users: [ann]` into `users: {ann: true}`, and write `25` for `25%`.
+"""
+
+from collections.abc import Iterator
+from typing import Any
+
+from onevalue.document.paths import ABSENT, Path, with_key
+from onevalue.document.values import Value
+from onevalue.flags.audiences.spellings import names_of, percent_of
+from onevalue.flags.shapes import AUDIENCE, DISABLED_FOR, ENABLED_FOR, GROUP, has_segment_form, kind_of
+from onevalue.store.crdt.registers import value_at
+
+
+def respelled(file: Any, live: Value) -> tuple[Any, set[Path]]:
+    """Return the file in the cluster's spelling, and the paths of its lists of names that became objects."""
+    name_lists = set()
+    for path, stored in _entries(live, ()):
+        given = value_at(file, path)
+        if given is ABSENT or isinstance(given, dict):
+            continue
+        key = path[-1]
+        if key == "percent":
+            if type(given) is not type(stored):
+                file = with_key(file, path, _percent_like(stored, given))
+        elif isinstance(stored, dict) and (names := _names_like(stored, given, key)) is not None:
+            file = with_key(file, path, names)
+            name_lists.add(path)
+    return file, name_lists
+
+
+def _entries(item: Any, path: Path) -> Iterator[tuple[Path, Value]]:
+    """Yield each entry of all audiences and segments, such as `.nav.enabled_for.users`."""
+    kind = kind_of(item, path)
+    if kind is AUDIENCE:
+        for field in (ENABLED_FOR, DISABLED_FOR):
+            yield from _fields(item.get(field), (*path, field))
+    elif has_segment_form(item, path):
+        yield from _fields(item, path)
+    elif kind is GROUP:
+        for name, child in item.items():
+            yield from _entries(child, (*path, name))
+
+
+def _fields(item: Value, path: Path) -> Iterator[tuple[Path, Value]]:
+    if isinstance(item, dict):
+        for name, child in item.items():
+            yield (*path, name), child
+
+
+def _percent_like(stored: Value, given: Value) -> Value:
+    percent = percent_of(given)
+    if percent is None:
+        return given
+    if percent == percent_of(stored):
+        return stored
+    if isinstance(stored, int) and percent == int(percent):
+        return int(percent)
+    return percent
+
+
+def _names_like(stored: dict[str, Value], given: Value, key: str) -> dict[str, Value] | None:
+    """Return a list of names as an object, or None if either side is not a valid list of names."""
+    names = names_of(key, given)
+    if names.problem or names_of(key, stored).problem:
+        return None
+    unlisted = [name for name, is_listed in stored.items() if not is_listed]  # false means the same as absent
+    return {name: name in names.listed for name in (*unlisted, *sorted(names.listed))}

@@ -1,0 +1,179 @@
+"""Run the scripts of docs/git.md through cancelled, retried and reordered jobs, with people's edits between them.
+
+The shell, git and the runners' clones are real. Their `onevalue` hands its arguments to this process, which runs the
+command against an in-memory node, and can kill the job before or after it.
+"""
+
+import json
+import os
+import shlex
+import subprocess
+from collections import Counter
+from contextlib import chdir
+from pathlib import Path
+from random import Random
+from tempfile import TemporaryDirectory
+
+import pytest
+
+from onevalue.common.types import Generation
+from onevalue.document.paths import patched
+from onevalue.store.state import State
+from tests.support.command_in_memory import CommandTestCase
+from tests.support.page_blocks import blocks_of
+from tests.support.skips import takes_long
+from tests.support.web_node import WebNode
+
+RELAY = """#!/bin/sh
+printf '%s\\t' onevalue "$@"
+echo
+read status || exit 1
+exit "$status"
+"""
+RUNNERS = ("runner1", "runner2")
+NAMES = ("ann", "bob", "cy")
+CHOICES = {"checkout": (True, False), "rps": (10, 25, 9000), "banner": (None, "a", "b")}
+CHOICES |= dict.fromkeys(NAMES, (True, False))
+FIRST = {"checkout": True, "rps": 10, "banner": None, "ann": True, "bob": False, "cy": False}
+KILLED = -9
+
+
+def document_with(settings):
+    nav = {"enabled": True, "enabled_for": {"users": [name for name in NAMES if settings[name]]}}
+    shop = {"checkout": settings["checkout"], "limits": {"rps": settings["rps"]}, "nav": nav}
+    return {"shop": patched(shop, {"banner": settings["banner"]}), "payments": {"provider": "stripe"}}
+
+
+def settings_in(document):
+    shop = document["shop"]
+    users = {name: name in shop["nav"]["enabled_for"]["users"] for name in NAMES}
+    return {"checkout": shop["checkout"], "rps": shop["limits"]["rps"], "banner": shop.get("banner"), **users}
+
+
+@takes_long
+class PipelineTests(CommandTestCase):
+    def start(self):
+        directory = TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.root = Path(directory.name)
+        (self.root / "origin").mkdir()
+        (self.root / "onevalue").write_text(RELAY)
+        (self.root / "onevalue").chmod(0o755)
+        (self.root / ".gitconfig").write_text("[user]\nname = ann\nemail = ann@example.com\n")
+        self.node = WebNode(state=State(Generation(0), 42)).start_features()
+        self.commits = []
+        self.by_hand = {}
+        first_apply, scripts, *_ = (block.code for block in blocks_of("docs/git.md") if block.code)
+        assert self.shell("origin", f"{first_apply}\n{scripts}") == 0, self.output
+        self.commit(FIRST)
+        for runner in RUNNERS:
+            assert self.shell(".", f"git clone -q origin {runner}") == 0
+        assert self.job(0) == 0, self.output
+
+    @property
+    def settings(self):
+        return settings_in(self.node.store.current.value)
+
+    def shell(self, directory, script, cancel=None):
+        """Return a script's status. `cancel` kills it "before" or "after" its `onevalue` command."""
+        environ = {"PATH": f"{self.root}:{os.environ['PATH']}", "HOME": str(self.root)}
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+        self.output = ""
+        self.node.clock.advance(1)
+        command = ["/bin/sh", "-ec", script]
+        with chdir(self.root / directory), subprocess.Popen(command, env=environ, text=True, **pipes) as job:
+            for line in job.stdout:
+                self.output += line
+                if not line.startswith("onevalue\t"):
+                    continue
+                if cancel != "before":
+                    status, out, err = self.run_(*line.split("\t")[1:-1])
+                    self.output += out + err
+                if cancel:
+                    job.kill()
+                    break
+                print(int(status), file=job.stdin, flush=True)
+        return job.returncode
+
+    def commit(self, settings):
+        (self.root / "origin" / "prod.yaml").write_text(json.dumps(document_with(settings)))
+        assert self.shell("origin", "git add .; git commit -qm Change --allow-empty; git rev-parse HEAD") == 0
+        self.commits.append((self.output.strip(), settings))
+
+    def job(self, index, runner=RUNNERS[0], cancel=None, script="./deploy.sh"):
+        """Run a commit's job, and check the cluster afterwards."""
+        commit, wanted = self.commits[index]
+        before = self.settings if len(self.commits) > 1 else FIRST
+        status = self.shell(runner, f"git fetch -q --no-tags; git checkout -q {commit}; exec {script}", cancel)
+        for key, value in self.settings.items():
+            if value != before[key]:
+                assert status in {0, KILLED}, self.output
+                self.by_hand.pop(key, None)
+            if status == 0 and key not in self.by_hand:
+                assert value == wanted[key], self.output
+        return status
+
+    def edit(self, key, value):
+        """Change a setting as the page does. It shares the code that edits names with `onevalue flag`."""
+        if self.settings[key] == value:
+            return
+        self.by_hand[key] = value
+        if key in NAMES:
+            assert self.run_("flag", ".shop.nav", "--add" if value else "--remove", f"users={key}")[0] == 0
+            return
+        patch = {"limits": {key: value}} if key == "rps" else {key: value}
+        assert self.node.request("PATCH", "/v1/value", json.dumps({"shop": patch}).encode()).status == 200
+
+    def run_history(self, seed):
+        rng = Random(seed)
+        self.start()
+        statuses = Counter()
+        started = 0
+        for _ in range(14):
+            for _ in range(rng.choice([1, 1, 2])):
+                key = rng.choice([*CHOICES])
+                changed = {**self.commits[-1][1], key: rng.choice(CHOICES[key])}
+                reverted = self.commits[-2:][0][1]
+                self.commit(rng.choice([changed, changed, reverted]))
+            if rng.random() < 0.4:
+                key = rng.choice([*CHOICES])
+                self.edit(key, rng.choice(CHOICES[key]))
+            for _ in range(rng.choice([1, 2])):
+                index = max(0, len(self.commits) - rng.choice([1, 1, 1, 2, 3]))
+                status = self.job(index, rng.choice(RUNNERS), rng.choice([None, None, "before", "after", "after"]))
+                statuses[status] += 1
+                assert (status == 1) == (index < started), self.output
+                started = max(started, index)
+                if status == 3:
+                    self.follow_advice(index)
+        return statuses
+
+    def follow_advice(self, index):
+        options = shlex.split(self.output.rpartition(", add ")[2])
+        assert self.job(index, script=shlex.join(["./deploy.sh", *options])) == 0, self.output
+
+    def test_a_revert_after_a_cancelled_job(self):
+        self.start()
+        self.commit({**FIRST, "rps": 9000})
+        self.job(1, cancel="after")
+        self.commit(FIRST)
+        assert self.job(2, "runner2", script="./plan.sh") == 3
+        assert self.job(2, "runner2") == 3
+        self.follow_advice(2)
+
+    def test_an_old_job_on_another_runner_leaves_a_kill_switch_off(self):
+        self.start()
+        self.commit({**FIRST, "checkout": False})
+        for cancel in ("after", None):
+            self.job(1, "runner2", cancel)
+            assert self.job(0) == 1
+            assert self.settings["checkout"] is False
+
+    def test_random_histories(self):
+        statuses = sum(map(self.run_history, range(2)), Counter())
+        assert statuses.keys() == {0, 1, 3, KILLED}
+
+    @pytest.mark.extended
+    def test_more_random_histories(self):
+        for seed in range(2, 14):
+            self.run_history(seed)
