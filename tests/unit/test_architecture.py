@@ -69,6 +69,7 @@ PURE = (
     *(f"features.rollouts.{name}" for name in ("older_release", "node_judge", "fleet_judge", "news")),
     *(f"features.rollouts.{name}" for name in ("selections", "wording")),
     "features.consensus.lineage",
+    "features.apply.audiences",
     "features.apply.plan",
     "features.backup.plan",
     *(
