@@ -50,12 +50,17 @@ class UnusableFileError(Exception):
 
 
 class CacheFile:
-    """Reads and writes the cache file of some URLs. No method raises: a program must run without its cache too."""
+    """Reads and writes the cache file of some URLs. No method raises: a program must run without its cache too.
+
+    Attributes:
+        foreign_tag: the tag of a state that has proved to be from another cluster. Any state may replace it.
+    """
 
     def __init__(self, directory: str | os.PathLike[str], urls: Sequence[str]) -> None:
         self._urls = sorted({url.rstrip("/") for url in urls})
         name = f"watch-{tag_of(json.dumps(self._urls).encode())}.json"
         self.path = Path(os.path.abspath(os.path.expanduser(directory))) / name  # noqa: PTH100, PTH111  # these never raise
+        self.foreign_tag = ""
         self._saved: Held | None = None
         self._failure = ""
 
@@ -71,10 +76,10 @@ class CacheFile:
             _LOG.warning("ignoring the cache file %s: %s", self.path, error)
         return None
 
-    def save(self, held: Held) -> None:
-        """Record that a state is current. A failure is logged once, until a save succeeds."""
+    def save(self, held: Held, current_at: float | None = None) -> None:
+        """Record that a state is current, or was at `current_at`. A failure is logged once, until a save succeeds."""
         try:
-            self._save(held)
+            self._save(held, current_at)
         except OSError as error:
             failure = error.strerror or str(error)
             if failure != self._failure:
@@ -84,16 +89,19 @@ class CacheFile:
         else:
             self._failure = ""
 
-    def _save(self, held: Held) -> None:
+    def _save(self, held: Held, current_at: float | None) -> None:
         is_news = self._saved is None or self._saved.reading is not held.reading
         try:
             saved = self._read()
         except (OSError, UnusableFileError):
             saved = None
-        if saved is not None and (saved.held.reading.tag, saved.held.cursor) == (held.reading.tag, held.cursor):
-            os.utime(self.path)
-        elif saved is None or _may_replace(saved, held, is_news=is_news):
-            self._write(held)
+        if saved is None:
+            self._write(held, current_at)
+        elif _is_same(saved.held, held):
+            if current_at is None:
+                os.utime(self.path)
+        elif saved.held.reading.tag == self.foreign_tag or _may_replace(saved, held, current_at, is_news=is_news):
+            self._write(held, current_at)
         self._saved = held
 
     def _read(self) -> Saved:
@@ -120,15 +128,18 @@ class CacheFile:
             raise UnusableFileError(f"it was saved for other URLs ({', '.join(fields['urls'])})")
         reading = reading_of(fields["state"])
         hidden = patch_from_json(fields["hidden"])
+        cluster_name = fields.get("cluster_name", "")  # release 0.5 saves none
         if time.time() - current_at > CURRENT_FOR_S:
-            return Saved(Held(reading, is_outdated=True), current_at)
-        return Saved(Held(reading, fields["cursor"], hidden), current_at)
+            return Saved(Held(reading, cluster_name=cluster_name, is_cached=True, is_outdated=True), current_at)
+        return Saved(Held(reading, fields["cursor"], hidden, cluster_name, is_cached=True), current_at)
 
-    def _write(self, held: Held) -> None:
+    def _write(self, held: Held, current_at: float | None) -> None:
+        _require_no_takeover(self.path)
         fields: dict[str, Any] = {
             "format": FORMAT,
             "urls": self._urls,
             "host": "",  # release 0.5 requires this field
+            "cluster_name": held.cluster_name,
             "state": dict(held.reading.document),
             "cursor": dict(held.cursor),
             "hidden": patch_to_json(held.hidden),
@@ -142,6 +153,8 @@ class CacheFile:
                 file.write(data)
                 file.flush()
                 os.fsync(descriptor)
+            if current_at is not None:
+                os.utime(temporary, (current_at, current_at))
             Path(temporary).replace(self.path)
         finally:
             Path(temporary).unlink(missing_ok=True)
@@ -163,12 +176,18 @@ class CacheFile:
                 )
 
 
-def _may_replace(saved: Saved, held: Held, *, is_news: bool) -> bool:
+def _is_same(one: Held, other: Held) -> bool:
+    return (one.reading.tag, one.cursor, one.cluster_name) == (other.reading.tag, other.cursor, other.cluster_name)
+
+
+def _may_replace(saved: Saved, held: Held, current_at: float | None, *, is_news: bool) -> bool:
     """Return whether a process may overwrite the different state that another one saved.
 
     Processes on different members can disagree, and cursors are opaque here. So the last change wins, unless the file
     has both a higher generation and a later write.
     """
+    if current_at is not None and saved.current_at > current_at + REFRESH_INTERVAL_S:
+        return False  # this process keeps lost writes, and a newer one has started without them
     if time.time() - saved.current_at > 2 * REFRESH_INTERVAL_S:
         return True  # no process keeps that state current
     ours = held.reading.state
@@ -176,6 +195,15 @@ def _may_replace(saved: Saved, held: Held, *, is_news: bool) -> bool:
     if ours.text == theirs.text:
         return True
     return is_news and not (theirs.generation > ours.generation and theirs.time > ours.time)
+
+
+def _require_no_takeover(path: Path) -> None:
+    """Raise PermissionError if root would replace a service's file with one that the service cannot read."""
+    if not hasattr(os, "geteuid") or os.geteuid() != 0:
+        return
+    with suppress(FileNotFoundError):
+        if owner := path.lstat().st_uid:
+            raise PermissionError(f"it belongs to user {owner}. Run as that user, or use another directory")
 
 
 def _require_private(status: os.stat_result) -> None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from onevalue.client.failover import Request
-from onevalue.client.held_state import Held, changed_cursor, kept_keys, supersedes, updated
+from onevalue.client.held_state import ForeignState, Held, changed_cursor, foreign_state, kept_keys, supersedes, updated
 from onevalue.client.receipts import Receipts
 from onevalue.client.replica import Replica, place_of, quoted
 from onevalue.client.responses import HostIdentity, Reading, decode, reading_of
@@ -56,6 +56,7 @@ class _Stream:
     silence_max_s: float = SILENCE_MAX_S
     is_rebuilt: bool = False
     has_cursors: bool = False
+    cluster_name: str = ""
     reading: Reading | None = None
     cursor: Mapping[str, Value] = field(default_factory=dict)
     hidden: Patch = field(default_factory=dict)
@@ -79,6 +80,8 @@ class StateFollower:
         has_received: whether any stream has had a state.
         has_state: whether the current stream has had one, or omits it because the program has it.
         is_ignoring: whether the program takes nothing from the state of the current stream.
+        keeps_lost_writes: whether the program keeps keys that its member lacks although it reaches all its peers.
+        dropped: the last state that the program gave up for that of another cluster.
         receipts: those of the current stream; None unless there is a `program` name, and the node asks for them.
     """
 
@@ -95,6 +98,8 @@ class StateFollower:
         self.has_received = False
         self.has_state = False
         self.is_ignoring = False
+        self.keeps_lost_writes = False
+        self.dropped: ForeignState | None = None
         self.receipts: Receipts | None = None
         self._program = program
         self._process = process
@@ -188,7 +193,9 @@ class StateFollower:
                 stream.is_rebuilt = True
             case "cursors":
                 stream.has_cursors = True
-                heartbeat_s = max(1.0, float(decode(event.data)["heartbeat_s"]))
+                fields = decode(event.data)
+                stream.cluster_name = str(fields.get("cluster_name", ""))
+                heartbeat_s = max(1.0, float(fields["heartbeat_s"]))
                 stream.silence_max_s = SILENT_HEARTBEATS_MAX * heartbeat_s
             case "receipts" if self.receipts is None:
                 self.receipts = Receipts(event.data)
@@ -214,13 +221,17 @@ class StateFollower:
         stream.cursor = changed_cursor(stream.cursor, fields["changes"])
         if "hidden" in fields:
             stream.hidden = patch_from_json(fields["hidden"])
-        member = Held(stream.reading, stream.cursor, stream.hidden)
+        member = Held(stream.reading, stream.cursor, stream.hidden, stream.cluster_name)
 
         has_waited = now_s >= stream.agrees_since_s + CATCH_UP_TIME_MAX_S
-        if self.held is None or stream.is_followed or has_waited or fields.get("has_all"):
+        if foreign := foreign_state(self.held, member, is_unrelated=bool(fields.get("is_unrelated"))):
+            self.dropped = foreign
+            self._take(member)
+        elif self.held is None or stream.is_followed or has_waited or fields.get("has_all"):
             self._take(member)
         elif "update" in fields:
             self._take_new_keys(updated(self.held, member, fields["update"]), member.reading, now_s)
+            self.keeps_lost_writes = self.trouble is not None and bool(fields.get("reaches_all"))
         else:
             self._take_if_newer(member)
 
@@ -266,6 +277,7 @@ class StateFollower:
         self.has_received = True
         self.has_state = True
         self.is_ignoring = False
+        self.keeps_lost_writes = False
 
     def _confirm(self, reading: Reading | None, kept: str = "") -> None:
         if self.receipts is not None and reading is not None:

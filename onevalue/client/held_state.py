@@ -25,13 +25,42 @@ class Held:
         reading: the whole document, including any rollout.
         cursor: says which writes the reading contains. It is opaque to clients, and empty if the node sent none.
         hidden: the patch that restores the permanent values which overrides hide.
+        cluster_name: that of the member which sent the state; empty if it has none, or runs a release before 0.6.
+        is_cached: whether it comes from a cache file.
         is_outdated: whether any written state may replace this one, because it comes from an old cache file.
     """
 
     reading: Reading
     cursor: Mapping[str, Value] = field(default_factory=dict)
     hidden: Patch = field(default_factory=dict)
+    cluster_name: str = ""
+    is_cached: bool = False
     is_outdated: bool = False
+
+
+@dataclass(frozen=True)
+class ForeignState:
+    """A state that a program has dropped, because its member belongs to another cluster."""
+
+    held: Held
+    reason: str
+
+
+def foreign_state(held: Held | None, member: Held, *, is_unrelated: bool) -> ForeignState | None:
+    """Return the held state if it must yield to the member's, however new it is.
+
+    `is_unrelated` says that the two have no writer in common. That does not move a running program, whose member may
+    be left over from the time before its cluster was rebuilt.
+    """
+    if held is None or not member.reading.state.count:
+        return None
+    ours = held.cluster_name
+    theirs = member.cluster_name
+    if ours and theirs and ours != theirs:
+        return ForeignState(held, f"it is from the cluster {ours!r}, but the node belongs to {theirs!r}")
+    if held.is_cached and is_unrelated:
+        return ForeignState(held, "it has no write in common with the node's value, so it is from another cluster")
+    return None
 
 
 def supersedes(new: Reading, held: Reading, *, is_rebuilt: bool = False) -> bool:
@@ -79,7 +108,7 @@ def updated(held: Held, member: Held, update: Mapping[str, Any]) -> Held:
         whole = _with_rollout_of(ours, value)
 
     reading = _reading_with(whole, held.reading, member.reading)
-    return Held(reading, changed_cursor(member.cursor, update["ahead"]), diff(value, permanent))
+    return Held(reading, changed_cursor(member.cursor, update["ahead"]), diff(value, permanent), member.cluster_name)
 
 
 def _ends_rollout(ours: State, theirs: State, written: list[Path]) -> bool:

@@ -16,7 +16,7 @@ from functools import partial
 
 from onevalue.client.cache_file import REFRESH_INTERVAL_S, CacheFile
 from onevalue.client.event_stream import StateFollower
-from onevalue.client.held_state import Held
+from onevalue.client.held_state import ForeignState, Held
 from onevalue.client.replica import Replica
 from onevalue.client.responses import TOKEN_ADVICE, Reading
 from onevalue.client.subscription import Disconnected, Received, Streams, Subscription
@@ -103,6 +103,7 @@ class Updater:
         self._failures: dict[str, str] = {}  # the reason for each URL that has failed since the last state
         self._is_offline = False
         self._logged_trouble: str | None = None
+        self._dropped: ForeignState | None = None
 
     @property
     def is_running(self) -> bool:
@@ -192,6 +193,9 @@ class Updater:
             self._continue_offline(str(event.trouble))
             return
         self._is_offline = False
+        # Log first: the value may crash the program as soon as it can be read.
+        self._note_dropped(follower.dropped)
+        self._log_trouble(event)
         readings = event.readings
         if self.copy.is_cached and not readings:  # the node has confirmed the cached state
             readings = [held.reading]
@@ -199,20 +203,37 @@ class Updater:
             self._show(self.copy.showing(held, self._setup.replica.read(reading), is_cached=False))
         if follower.is_ignoring:
             self._known.set()
+        elif follower.keeps_lost_writes:
+            self.copy = replace(self.copy, held=held)
+            self._save(held, max(0.0, self.copy.current_at))
         else:
             self.copy = replace(self.copy, held=held, current_at=time.time())
             self._save(held)
-        self._log_trouble(event)
+
+    def _note_dropped(self, dropped: ForeignState | None) -> None:
+        if dropped is None or dropped is self._dropped:
+            return
+        self._dropped = dropped
+        cache = self._setup.cache
+        what = "the last value"
+        if cache is not None:
+            cache.foreign_tag = dropped.held.reading.tag
+            if dropped.held.is_cached:
+                what = f"the value in {cache.path}"
+        _LOG.warning("dropping %s: %s", what, dropped.reason)
 
     def _log_trouble(self, event: Received) -> None:
-        """Log why the program does not read the node's state, if that has lasted until a heartbeat."""
+        """Log why the program does not read the node's state: at once if its file is why, else at a heartbeat."""
         if event.trouble is None:
             self._logged_trouble = None
+        elif self.copy.is_cached and self._setup.cache is not None:
+            self._logged_trouble = event.trouble
+            _LOG.warning("starting from the cache file %s: %s", self._setup.cache.path, event.trouble)
         elif event.is_heartbeat and self._logged_trouble is None:
             self._logged_trouble = event.trouble
             _LOG.warning("%s", event.trouble)
 
-    def _save(self, held: Held) -> None:
+    def _save(self, held: Held, current_at: float | None = None) -> None:
         """Save a new state, or mark the saved one as current. The first read waits for the first save."""
         cache = self._setup.cache
         if cache is None or not held.reading.state.count:
@@ -220,10 +241,10 @@ class Updater:
         elif held is not self._saved or time.monotonic() >= self._saved_s + REFRESH_INTERVAL_S:
             self._saved = held
             self._saved_s = time.monotonic()
-            self._saving.submit(partial(self._write_cache, cache, held))
+            self._saving.submit(partial(self._write_cache, cache, held, current_at))
 
-    def _write_cache(self, cache: CacheFile, held: Held) -> None:
-        cache.save(held)
+    def _write_cache(self, cache: CacheFile, held: Held, current_at: float | None) -> None:
+        cache.save(held, current_at)
         self._known.set()
 
     def _failed(self, event: Disconnected) -> None:

@@ -157,6 +157,11 @@ class Fleet:
         down = self._absences.missing(self._seconds())
         return [*self._membership.members(), *(member for member in self._membership.lost() if member.name in down)]
 
+    def reaches_all(self) -> bool:
+        """Return whether this node has finished its initial sync, and every expected host is up."""
+        hosts = self.hosts()
+        return not self._replicator.learning and not hosts.suspect and hosts.up == hosts.count
+
     def downtime_s(self, name: str) -> float | None:
         return self._absences.downtime_s(name, self._seconds())
 

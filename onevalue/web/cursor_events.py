@@ -37,14 +37,28 @@ class _Lease:
 
 
 class Cursors:
-    """Parses the cursors of requests, and encodes the events for them."""
+    """Parses the cursors of requests, and encodes the events for them.
 
-    def __init__(self, wall_clock: Callable[[], float]) -> None:
+    Args:
+        reaches_all: returns whether this node reaches all its peers. A write that it lacks is then probably lost.
+    """
+
+    def __init__(self, wall_clock: Callable[[], float], cluster_name: str, reaches_all: Callable[[], bool]) -> None:
         self.wall_clock = wall_clock
+        self._cluster_name = cluster_name
+        self._reaches_all_during = lru_cache(1)(lambda _second: reaches_all())
         self.member_fields = lru_cache(RESULTS_CACHED_MAX)(_member_fields)
         self.update = lru_cache(RESULTS_CACHED_MAX)(self._update)
         self._parse = lru_cache(RESULTS_CACHED_MAX)(_parse)
         self._held: WeakValueDictionary[bytes, _Lease] = WeakValueDictionary()
+
+    def announcement(self, heartbeat_s: float) -> bytes:
+        """Return the `cursors` event, with which a stream begins."""
+        return named_event("cursors", canonical({"heartbeat_s": heartbeat_s, "cluster_name": self._cluster_name}))
+
+    def reaches_all(self) -> bool:
+        """Check at most once a second, because each check goes through all members."""
+        return self._reaches_all_during(int(self.wall_clock()))
 
     def events_for(self, request: LimitedRequest, states: StateTopic) -> "CursorEvents | None":
         """Return the topic for a client that asks for cursors; None for any other.
@@ -100,37 +114,46 @@ class CursorEvents:
         program: the cursor that the program presented; None if it has none that this node can read.
     """
 
-    __slots__ = ("_cursors", "_expiries", "_program", "_sent", "_states")
+    __slots__ = ("_cursors", "_program", "_reached_all", "_repetitions", "_sent", "_states")
 
     def __init__(self, cursors: Cursors, states: StateTopic, program: _Lease | None) -> None:
         self._cursors = cursors
         self._states = states
         self._program = program  # None once this node has all of its writes
         self._sent: Snapshot | None = None
-        self._expiries = 0
+        self._reached_all = False  # as the last `update` said
+        self._repetitions = 0
 
     @property
     def version(self) -> object:
         snapshot = self._states.snapshot
-        return snapshot.version, snapshot.cursor, self._expiries
+        return snapshot.version, snapshot.cursor, self._repetitions
 
     @property
     def event(self) -> bytes:
         snapshot = self._states.snapshot
         fields = self._cursors.member_fields(self._sent, snapshot)
         self._sent = snapshot
+        if self._program is not None and self._program.cursor.is_unrelated(snapshot.cursor):
+            fields = {**fields, "is_unrelated": b"true"}
         return named_event("cursor", object_text({**fields, **self._comparison(snapshot)}))
 
     def beat(self, stream: EventStream) -> None:
-        """Send a heartbeat, and end the overrides that only the program has if they are due."""
+        """Send a heartbeat, and repeat the event if it has changed although the state has not."""
         stream.beat()
-        if self._expired(self._states.snapshot):
-            self._expiries += 1
+        if self._is_update_outdated(self._states.snapshot):
+            self._repetitions += 1
             stream.notify()
 
     def release(self, _reason: object) -> None:
         """Give up the cursor when the stream ends. The stream itself may wait long for the garbage collector."""
         self._program = None
+
+    def _is_update_outdated(self, snapshot: Snapshot) -> bool:
+        """Return whether an override that only the program has is due, or a partition has begun or ended."""
+        if self._comparable_cursor(snapshot) is None:
+            return False
+        return bool(self._expired(snapshot)) or self._reached_all != self._cursors.reaches_all()
 
     def _comparison(self, snapshot: Snapshot) -> Mapping[str, bytes]:
         """Return the fields that say how the state relates to the program's value, and advance the program's cursor."""
@@ -142,7 +165,8 @@ class CursorEvents:
             return {"has_all": b"true"}
         advanced, update = self._cursors.update(program, snapshot, self._expired(snapshot))
         self._program = self._cursors.lease(advanced)
-        return {"update": update}
+        self._reached_all = self._cursors.reaches_all()
+        return {"update": update, "reaches_all": canonical(self._reached_all)}
 
     def _comparable_cursor(self, snapshot: Snapshot) -> Cursor | None:
         if self._program is None or not self._program.cursor.is_comparable(snapshot.cursor):

@@ -89,7 +89,7 @@ def make_site(
     traffic = Traffic(connections_max=connections_max, watchers_max=connections_max * WATCHERS_PERCENT_MAX // 100)
     served = Served()
     error_log = ErrorLog(reactor, traffic)
-    cursors = Cursors(context.wall_clock)
+    cursors = Cursors(context.wall_clock, context.cluster_name, context.fleet.reaches_all)
     watchers = Watchers(
         reactor,
         context.store,

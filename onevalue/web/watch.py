@@ -141,7 +141,7 @@ class Watchers:
         topics: list[Topic] = [states]
         cursor_events = self._cursors.events_for(request, states) if newest is self._whole else None
         if cursor_events is not None:
-            preamble += named_event("cursors", b'{"heartbeat_s": %g}' % PROGRAM_HEARTBEAT_INTERVAL_S)
+            preamble += self._cursors.announcement(PROGRAM_HEARTBEAT_INTERVAL_S)
             topics.append(cursor_events)
         program = None
         if request.getHeader(PROGRAM_HEADER) is not None:

@@ -1,10 +1,13 @@
 """Python programs without Twisted, at a real node: `onevalue`, and the web applications of docs/python-client.md."""
 
+import os
+import shutil
 import sys
 from importlib.util import find_spec
 
 import pytest
 
+from onevalue.client.cache_file import CURRENT_FOR_S
 from tests.support.command_process import ROOT
 from tests.support.harness import Node, Sandbox
 from tests.support.page_blocks import blocks_of
@@ -92,3 +95,68 @@ async def test_the_documented_web_application_reads_a_flag(sandbox):
     await node.call("PUT", "/v1/value", json={"checkout": True})
     output = await runs(f"{example}\n{REQUEST_ROOT}", node, sandbox)
     assert output.endswith("{'checkout': True}\n"), output
+
+
+READ_WITH_CACHE = "import onevalue; print(onevalue.watch(cache_dir='cache').value)"
+AWAIT_THE_NODE = "from onevalue.client import updater; updater.CACHED_WAIT_MAX_S = 60"  # also on a busy machine
+
+
+async def start_with_cache(node, sandbox):
+    """Return the lines that a new process logs, and then its value."""
+    output = await runs(f"{AWAIT_THE_NODE}\n{READ_WITH_CACHE}", node, sandbox)
+    return output.splitlines()
+
+
+@pytest.mark.without("cluster-name")  # the test chooses the names
+@pytest.mark.parametrize("has_names", [True, False])
+@ensure_deferred
+async def test_a_cache_file_from_staging_yields_to_production(sandbox, has_names):
+    production = sandbox.node("production")
+    staging = sandbox.node("staging", host=production.host)
+    if has_names:
+        production.options = ["--cluster-name", "production"]
+        staging.options = ["--cluster-name", "staging"]
+    await production.start()
+    await production.call("PUT", "/v1/value", json={"sale": False})
+    await production.kill()
+    await staging.start()
+    for is_on in (False, True):
+        await staging.call("PUT", "/v1/value", json={"sale": is_on})
+    assert await start_with_cache(staging, sandbox) == ["{'sale': True}"]
+    await staging.kill()
+
+    await production.start()
+    warning, value = await start_with_cache(production, sandbox)
+    assert value == "{'sale': False}"
+    assert warning.startswith("dropping the value in ")
+    assert ("'staging'" in warning) is has_names
+    await production.kill()
+    _, value_in_outage = await start_with_cache(production, sandbox)
+    assert value_in_outage == "{'sale': False}"
+
+
+@ensure_deferred
+async def test_a_lost_write_leaves_the_cache_file(sandbox):
+    node = await sandbox.node("n").start()
+    volume = sandbox.directory / "n"
+    await node.call("PUT", "/v1/value", json={"pool": 8, "sale": True})
+    await node.stop()
+    snapshot = shutil.copytree(volume, sandbox.directory / "snapshot")
+    await node.start()
+    await node.call("PATCH", "/v1/value", json={"pool": 0})
+    await start_with_cache(node, sandbox)
+    await node.kill()
+    shutil.rmtree(volume)
+    snapshot.rename(volume)
+    await node.start()
+    [file] = sandbox.directory.glob("cache/*.json")
+    saved_at = file.stat().st_mtime
+
+    await node.call("PATCH", "/v1/value", json={"sale": False})
+    for _ in range(2):  # the first process rewrites the file, and the second finds it unchanged
+        warning, value = await start_with_cache(node, sandbox)
+        assert "keeping .pool" in warning
+        assert value == "{'pool': 0, 'sale': False}"
+        assert file.stat().st_mtime == pytest.approx(saved_at, abs=0.001)
+    os.utime(file, (saved_at, saved_at - CURRENT_FOR_S))
+    assert await start_with_cache(node, sandbox) == ["{'pool': 8, 'sale': False}"]

@@ -107,6 +107,16 @@ class Cursor:
             return False
         return (self.epoch, ours.founded, ours.adopted) == (member.epoch, theirs.founded, theirs.adopted)
 
+    def is_unrelated(self, member: "Cursor") -> bool:
+        """Return whether both have writers, but none in common, as in two separate clusters."""
+        ours = self.context
+        theirs = member.context
+        if not ours.versions or not theirs.versions:
+            return False
+        if ours.founded and ours.founded == theirs.founded:
+            return False  # one cluster, which has pruned the writers of a member that was away for long
+        return ours.versions.keys().isdisjoint(theirs.versions)
+
     def is_covered_by(self, member: "Cursor") -> bool:
         """Return whether the member certainly has every write of this cursor. Its pruning floor is no evidence."""
         theirs = member.context

@@ -15,6 +15,7 @@ from onevalue.client.responses import reading_of
 from tests.support.blocking_client import FROZEN, PATIENCE_S, BlockingClientTestCase, stream_of, wait_until
 from tests.support.command_process import NOBODY
 from tests.support.scripted_node import STREAM_HEAD, event, scripted_node, state_json
+from tests.support.skips import skip_if_missing
 
 
 def held(generation, value, time_s=1.0):
@@ -69,6 +70,21 @@ class CacheTests(BlockingClientTestCase):
         assert self.file().load().held.reading.value == "new"
         self.file().save(held(1, "rebuilt", 3.0))
         assert self.file().load().held.reading.value == "rebuilt"
+
+    def test_a_worker_with_lost_writes_does_not_replace_the_file_of_a_newer_process(self):
+        self.file().save(held(4, "restored"))
+        self.file().save(held(5, "lost", 2.0), current_at=time.time() - CURRENT_FOR_S)
+        assert self.file().load().held.reading.value == "restored"
+
+    def test_root_leaves_the_file_of_a_service_alone(self):
+        skip_if_missing(None if os.geteuid() == 0 else "run as root")
+        file = self.file()
+        file.save(held(4, 1))
+        os.chown(file.path, 65534, 65534)
+        self.file().save(held(5, 2))
+        assert file.path.stat().st_uid == 65534
+        [warning] = self.take_log()
+        assert "belongs to user 65534" in warning
 
     def test_a_damaged_file_is_ignored(self):
         file = self.file()

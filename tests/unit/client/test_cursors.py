@@ -47,7 +47,7 @@ class Program:
         request = self.follower.requests()[0]
         cursor = request.body or request.headers["OneValue-Cursor"].encode()
         presented = SimpleNamespace(method=b"GET", getHeader=lambda _: cursor, notifyFinish=Deferred)
-        self.events = Cursors(lambda: self.now_s).events_for(presented, self.states)
+        self.events = Cursors(lambda: self.now_s, "", lambda: False).events_for(presented, self.states)
         self.follower.begin()
         self.follower.receive(b'event: cursors\ndata: {"heartbeat_s": 5}\n\n')
         self.member_has(state)

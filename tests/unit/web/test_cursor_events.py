@@ -1,6 +1,7 @@
 """What /v1/watch does with the cursors that programs present. tests/unit/client/test_cursors.py checks the values."""
 
 import json
+from dataclasses import replace
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -90,3 +91,42 @@ class ExpiryTests(CursorTestCase):
         self.node.clock.pump([1] * 6)
         follower.receive(unchunked(wire.take_bytes()))
         assert follower.reading.value == {"sale": False}
+
+
+class OtherClusterTests(SynchronousTestCase):
+    def follower_from_staging(self, *, is_cached):
+        staging = write(write(EMPTY, {"sale": 1}, "staging", 50.0), {"sale": True}, "staging", 51.0)
+        follower = StateFollower()
+        connect(follower, WebNode(state=staging, options=["--cluster-name=staging"]))
+        return StateFollower(replace(follower.held, is_cached=is_cached))
+
+    def test_a_cached_state_yields_to_unrelated_writes(self):
+        follower = self.follower_from_staging(is_cached=True)
+        assert connect(follower, WebNode(state=FIRST)) == {"sale": False}
+
+    def test_a_running_program_yields_only_to_another_name(self):
+        follower = self.follower_from_staging(is_cached=False)
+        assert connect(follower, WebNode(state=FIRST)) == {"sale": True}
+        assert connect(follower, WebNode(state=FIRST, options=["--cluster-name=production"])) == {"sale": False}
+
+    def test_an_empty_node_replaces_nothing(self):
+        follower = self.follower_from_staging(is_cached=True)
+        assert connect(follower, WebNode(options=["--cluster-name=production"])) == {"sale": True}
+        assert follower.dropped is None
+
+
+class LostWriteTests(SynchronousTestCase):
+    def test_kept_keys_count_as_lost_only_while_the_member_reaches_all_peers(self):
+        follower = StateFollower()
+        connect(follower, WebNode(state=write(FIRST, {"sale": True}, "a")))
+        node = WebNode(state=FIRST, cluster_size=2)
+        node.replicator.start(node.clock.seconds(), has_peers=False)
+        wire = start_stream(follower, node)
+        follower.receive(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2]))
+        assert follower.trouble is not None
+        assert not follower.keeps_lost_writes
+        for cluster_size, is_lost in ((1, True), (2, False)):
+            node.fleet.cluster_size = cluster_size
+            node.clock.pump([1] * 6)
+            follower.receive(unchunked(wire.take_bytes()))
+            assert follower.keeps_lost_writes is is_lost
