@@ -15,11 +15,13 @@ from openfeature.evaluation_context import EvaluationContext
 from openfeature.exception import FlagNotFoundError, InvalidContextError, OpenFeatureError, ParseError
 from twisted.internet.defer import Deferred
 
+from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.tokens import Right
 from onevalue.features.flags.evaluation import Flag, Response, error_response, evaluate_all
 from onevalue.features.flags.health import FlagHealth
 from onevalue.flags.audiences.spellings import text_of
 from onevalue.flags.export import Export
+from onevalue.store.state import generation_of
 from onevalue.store.store import Store
 from onevalue.web.context import Context
 from onevalue.web.event_stream import event
@@ -32,6 +34,9 @@ from onevalue.web.watch import Watchers
 
 REQUEST_SIZE_MAX = 16 * 1024
 """Maximum size of a request in bytes. A request describes just one user, and rules may copy its content."""
+
+CATCH_UP_TIME_MAX_S = 3.0
+"""How long a bulk request waits for the state that another member has announced to the browser."""
 
 EVENTS = "/ofrep/v1/events"
 PREAMBLE = b": each event says that the value has changed\n"
@@ -89,7 +94,31 @@ class Ofrep:
         request.setResponseCode(status)
         return respond_json_bytes(request, text)
 
-    def evaluate_all(self, request: LimitedRequest) -> bytes:
+    def evaluate_all(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
+        """Respond once this node has the state of the event that caused the request.
+
+        A browser fetches only once per event, and perhaps from another member than the one that sent the event.
+        """
+        tag = request.args.get(b"flagConfigEtag", [b""])[0].decode(errors="replace").strip('"')
+        if self._lacks(tag):
+            with suppress(ProblemError):  # without room to wait, the current flags are better than an error
+                waiting = self._watchers.wait(request, lambda _: not self._lacks(tag), CATCH_UP_TIME_MAX_S)
+                return waiting.addCallback(lambda _: self._bulk_response(request))
+        return self._bulk_response(request)
+
+    def _lacks(self, tag: str) -> bool:
+        """Return whether to wait for the state with this tag.
+
+        A higher generation may lack that write too. But it has others, which will cause another event.
+        """
+        store = self._context.store
+        try:
+            generation = generation_of(tag)
+        except RemoteProtocolError:
+            return False
+        return generation >= store.current.generation and tag not in {store.current.tag, store.here.tag}
+
+    def _bulk_response(self, request: LimitedRequest) -> bytes:
         """Evaluate all flags for the user in the request body. Respond with 304 if the client's copy is current."""
         try:
             found = b", ".join(text for _, text in _responses([*self._current().values()], request.content.read()))

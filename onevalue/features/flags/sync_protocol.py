@@ -33,6 +33,7 @@ from onevalue.store.stage import Place
 METHODS: Final = ("SyncFlags", "FetchAllFlags")  # those that return flags, and are counted
 
 CALLS_MAX: Final = 32  # Concurrent calls per connection. The providers of one process may share a connection.
+OPEN_STREAMS_MAX: Final = 4 * CALLS_MAX  # includes the streams that are about to be refused
 HEADERS_SIZE_MAX: Final = 8192
 REQUEST_SIZE_MAX: Final = 1024
 FRAME_SIZE_MAX: Final = 16384
@@ -134,7 +135,7 @@ class Server(Protocol):
 
 
 class _H2Connection(H2Connection):
-    MAX_CLOSED_STREAMS = 4 * CALLS_MAX  # h2 would remember 65,536
+    MAX_CLOSED_STREAMS = OPEN_STREAMS_MAX  # h2 would remember 65,536
 
 
 class SyncConnection:
@@ -162,6 +163,9 @@ class SyncConnection:
         self._h2.local_settings = Settings(client=False, initial_values=limits)
         self._h2.decoder.max_header_list_size = HEADERS_SIZE_MAX
         self._h2.initiate_connection()
+        # At its limit, h2 closes the connection. RFC 9113 asks for a stream error, which `_begin_call` sends.
+        limits[SettingCodes.MAX_CONCURRENT_STREAMS] = OPEN_STREAMS_MAX
+        self._h2.local_settings = Settings(client=False, initial_values=limits)
 
     def receive_data(self, data: bytes, now: float) -> None:
         """Handle input. Input that is excessive, or is not valid HTTP/2, closes the connection."""
@@ -269,6 +273,10 @@ class SyncConnection:
                 self._admit(self.calls[event.stream_id], now)
 
     def _begin_call(self, event: events.RequestReceived, now: float) -> None:
+        if len(self.calls) >= CALLS_MAX:
+            self._server.report("refused", self._peer, f"too many calls on one connection (limit {CALLS_MAX})")
+            self._h2.reset_stream(event.stream_id, ErrorCodes.REFUSED_STREAM)
+            return
         headers = dict(event.headers)
         method = _PATHS.get(headers.get(b":path", b""), "")
         selector = headers.get(b"flagd-selector", b"").decode(errors="replace")

@@ -16,6 +16,7 @@ from onevalue.features.flags.sync_listings import RENEWAL_TIME_MAX_S
 from onevalue.features.flags.sync_protocol import (
     CALLS_MAX,
     FRAME_SIZE_MAX,
+    OPEN_STREAMS_MAX,
     READ_TIME_MAX_S,
     WAIT_TIME_MAX_S,
     Status,
@@ -443,12 +444,22 @@ class InvalidInputTests(SyncTestCase):
             client = self.stream(flagd_selector="x" * size)
             assert (client.documents(), client.goaway) == ([], ErrorCodes.ENHANCE_YOUR_CALM)
 
-    def test_too_many_calls_close_the_connection(self):
+    def test_one_call_too_many_fails_alone(self):
         client = Client(self.service)
-        for _ in range(CALLS_MAX):
-            client.call()
+        *admitted, refused = [client.call() for _ in range(CALLS_MAX + 1)]
+        assert client.status(refused) == ErrorCodes.REFUSED_STREAM
+        assert client.h2.remote_settings.max_concurrent_streams == CALLS_MAX
         assert not client.socket.disconnecting
-        client.call()
+        client.h2.reset_stream(admitted.pop())
+        admitted.append(client.call())
+        for stream_id in admitted:
+            assert client.documents(stream_id) == [FLAGS]
+
+    def test_a_flood_of_calls_closes_the_connection(self):
+        client = Client(self.service)
+        for _ in range(OPEN_STREAMS_MAX + 1):
+            client.begin()
+        client.send()
         assert client.socket.disconnecting
 
     def test_an_invalid_request_fails_only_its_own_call(self):
