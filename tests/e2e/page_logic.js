@@ -26,6 +26,18 @@ async function names() {
   same(namesIn('1001 1002, "1 2"'), ["1001", "1002", "1 2"], "numbers");
 }
 
+async function fields() {
+  const { percentage } = await import("/page/new_flag.js");
+  same(["0,5", "12,25 %", "0,125", "２５％", "1,000"].map(percentage), ["0.5%", "12.25%", "0.125%", "25%", "1,000%"], "commas");
+  for (const [id, length] of [["change-reason", 66], ["message", 66], ["change-author", 21], ["author", 21]]) {
+    const input = document.getElementById(id);
+    input.value = `${"障".repeat(78)}!`;
+    input.setSelectionRange(78, 78);
+    input.dispatchEvent(new InputEvent("input"));
+    same(input.value, `${"障".repeat(length)}!`, `too many bytes in ${id}`);
+  }
+}
+
 async function backoff() {
   const { PAUSE_FIRST_MS, PAUSE_MAX_MS, pauseMs } = await import("/page/stream.js");
   same([pauseMs(1, 0), pauseMs(1, 1), pauseMs(2, 1)], [PAUSE_FIRST_MS / 2, PAUSE_FIRST_MS, 2 * PAUSE_FIRST_MS], "pauses");
@@ -184,6 +196,6 @@ async function suspension() {
   setHidden(true); // it tries nothing any more
 }
 
-Promise.all([sse(), names(), backoff(), json(), merging(), words(), floats(), colours(), refusals(), streams()])
+Promise.all([sse(), names(), fields(), backoff(), json(), merging(), words(), floats(), colours(), refusals(), streams()])
   .then(suspension)
   .then(() => done(wrong), (error) => done([String(error)]));

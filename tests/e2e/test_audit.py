@@ -96,7 +96,7 @@ async def test_the_user_of_a_login_proxy_is_the_author(sandbox: Sandbox) -> None
     nginx = Process("nginx", [str(NGINX), *options], {}, sandbox.directory)
 
     def login(user: bytes) -> dict[str, str]:
-        return {"Authorization": f"Basic {b64encode(user + b':secret').decode()}"}
+        return {"Authorization": f"Basic {b64encode(user + b':secret').decode()}", "Cookie": "session=" + "x" * 12_000}
 
     async def requires_login() -> bool:
         return (await request("GET", f"http://{address}/")).status == 401

@@ -19,12 +19,12 @@ pytestmark = NEEDS_BROWSER
 
 
 @asynccontextmanager
-async def proxied(sandbox: Sandbox, node: Node) -> AsyncIterator[str]:
+async def proxied(sandbox: Sandbox, node: Node, more_locations: str = "") -> AsyncIterator[str]:
     assert NGINX is not None
     host = free_address()
     directories = "".join(f"{kind}_temp_path {kind};\n" for kind in KINDS_OF_UPSTREAMS)
     [location] = [block.code for block in blocks_of("docs/access.md") if block.language == "nginx"]
-    server = f"server {{ listen {host}:8080; {location.replace('http://127.0.0.1:8080', node.url)} }}"
+    server = f"server {{ listen {host}:8080; {location.replace('http://127.0.0.1:8080', node.url)} {more_locations} }}"
     configuration = f"pid nginx.pid;\nevents {{}}\nhttp {{ access_log off;\n{directories}{server} }}\n"
     (sandbox.directory / "nginx.conf").write_text(configuration)
     command = [
@@ -80,3 +80,20 @@ async def test_the_page_works_below_a_path(sandbox: Sandbox, browser: Browser) -
         links = browser.script("return [...document.querySelectorAll('#for-programs a')].map((link) => link.href)")
         assert [(await request("GET", link)).status for link in links] == [200, 200, 200]
         assert browser.console_errors() == []
+
+
+@ensure_deferred
+async def test_the_page_explains_a_missing_slash_and_an_expired_session(sandbox: Sandbox, browser: Browser) -> None:
+    skip_if_missing(None if NGINX else "install Debian's package nginx")
+    node = await sandbox.node("n1").start()
+    locations = f"""
+        location = /onevalue-bare {{ proxy_pass {node.url}/; }}
+        location /onevalue/v1/ {{ return 302 {node.url}/login; }}
+    """
+    shows_advice = "return document.body.innerText.includes('ends with a slash')"
+    async with proxied(sandbox, node, locations) as url:
+        browser.open(url.removesuffix("/") + "-bare")
+        assert browser.script(shows_advice)
+        browser.open(url.removesuffix("/"))  # the documented location adds the slash
+        await browser.wait_for_text("more", "reload the page to sign in")
+        assert not browser.script(shows_advice)

@@ -3,6 +3,7 @@
 
 import { byId, element, enable, enabled, setText } from "./dom.js";
 import { DurationField, FOR_MAX_S } from "./durations.js";
+import { limitAttribution } from "./fields.js";
 import { changes } from "./history.js";
 import { indented, parsed } from "./json.js";
 import { effectLines, isSamePreview, previewOf, writeReviewed } from "./previews.js";
@@ -50,6 +51,7 @@ export class Change {
     });
     byId("change-cancel").addEventListener("click", () => this.dialog.close());
     for (const id of ["change-path", "change-text", "new-flag"]) byId(id).addEventListener("input", () => this.typed());
+    limitAttribution("change-reason", "change-author");
     this.duration = new DurationField(() => this.ready());
   }
 

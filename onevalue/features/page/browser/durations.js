@@ -1,6 +1,7 @@
 // The confirmation's duration: a common one from a list, or any other that a node accepts.
 
 import { byId, setText } from "./dom.js";
+import { withDecimalPoint } from "./fields.js";
 
 export const FOR_MAX_S = 31 * 86400; // the longest duration that a node accepts
 
@@ -32,7 +33,8 @@ export class DurationField {
   get seconds() {
     if (byId("change-for-field").hidden) return 0;
     if (!this.isOther) return Number(byId("change-for").value);
-    const seconds = Math.round(Number(byId("change-count").value) * Number(byId("change-unit").value));
+    const count = Number(withDecimalPoint(byId("change-count").value));
+    const seconds = Math.round(count * Number(byId("change-unit").value));
     return seconds >= 1 && seconds <= FOR_MAX_S ? seconds : NaN;
   }
 }

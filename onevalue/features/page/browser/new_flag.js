@@ -1,6 +1,7 @@
 // The fields of "New flag" and "New segment". The confirmation previews and writes what they hold.
 
 import { byId, element, setText } from "./dom.js";
+import { withDecimalPoint } from "./fields.js";
 import { acceptPastedCells, namesIn } from "./names.js";
 import { isWithin } from "./route.js";
 import { whyLocked } from "./session.js";
@@ -92,7 +93,7 @@ export class NewFlagForm {
 }
 
 /** What was typed into a field for a percentage, with one percent sign. */
-export const percentage = (typed) => `${typed.trim().replace(/\s*%$/, "")}%`;
+export const percentage = (typed) => `${withDecimalPoint(typed).replace(/\s*%$/, "")}%`;
 
 /** The groups in which the client may create a flag: the teams, those that have flags, and its token's scopes. */
 function groupsFor(rows, access) {

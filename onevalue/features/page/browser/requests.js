@@ -5,10 +5,10 @@ import { forDevice, forTab } from "./storage.js";
 const KEY = `onevalue.token ${location.pathname}`; // a proxy may serve several clusters from one origin
 const RESPONSE_TIME_MAX_MS = 15_000;
 const WORDS = {
-  401: "unauthorized",
   403: "forbidden",
   404: "not found",
   413: "too large",
+  431: "headers or cookies too large",
   500: "internal error",
   502: "bad gateway",
   503: "service unavailable",
@@ -51,7 +51,7 @@ export async function fetchBody(path, { method = "GET", headers = {}, body } = {
   try {
     const signal = AbortSignal.timeout(RESPONSE_TIME_MAX_MS);
     const all = { ...headers, ...token.headers() };
-    response = await fetch(path, { method, headers: all, body, signal, cache: "no-store" });
+    response = await fetch(path, { method, headers: all, body, signal, cache: "no-store", redirect: "manual" });
   } catch (error) {
     throw new Error(
       `the node ${error.name === "TimeoutError" ? "did not respond within 15 s" : "is not responding"}`,
@@ -80,7 +80,9 @@ export async function detailOf(response) {
 }
 
 /** Describe a response that is not from a node. HTTP/2 has no reason phrases. */
-export function unexpected({ status }) {
+export function unexpected({ status, type }) {
+  // A login proxy redirects to its form. Following that would fail like a node that is down.
+  if (type === "opaqueredirect" || status === 401) return "your session has expired; reload the page to sign in";
   const words = WORDS[status] ?? "";
   return `the response is not from a node: HTTP status ${status}${words && `, ${words}`}`;
 }

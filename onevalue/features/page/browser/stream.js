@@ -82,6 +82,7 @@ export class Stream {
         headers: this.token.headers(),
         signal: abort.signal,
         cache: "no-store",
+        redirect: "manual",
       });
       if (!response.ok) {
         const detail = await detailOf(response);

@@ -4,6 +4,7 @@
 import { byId, enable, enabled, setText } from "./dom.js";
 import { Edit } from "./edit_proposal.js";
 import { Editor, LINES_MAX } from "./editor.js";
+import { MESSAGE_SIZE_MAX, fitted, limitAttribution } from "./fields.js";
 import { indented, parsed, syntaxErrorOf } from "./json.js";
 import { writerOf } from "./proposal.js";
 import { Refusal } from "./requests.js";
@@ -21,6 +22,7 @@ export class Writing {
     this.dialog = byId("writing");
     this.text = byId("writing-text");
     this.submitButton = byId("writing-go");
+    limitAttribution("message", "author");
     byId("writing-form").addEventListener("submit", (event) => {
       event.preventDefault();
       if (!enabled(this.submitButton)) return;
@@ -161,7 +163,8 @@ export class Writing {
   query() {
     const author = byId("author").value.trim();
     if (!byId("author-field").hidden) forDevice.set(AUTHOR, author);
-    const all = { author, message: byId("message").value.trim(), force: this.forced ? "true" : "" };
+    const message = fitted(byId("message").value.trim(), MESSAGE_SIZE_MAX); // a suggested one may be too long
+    const all = { author, message, force: this.forced ? "true" : "" };
     return new URLSearchParams(Object.entries(all).filter(([, text]) => text !== ""));
   }
 
