@@ -82,7 +82,6 @@ spec:
   replicas: 3 # change ONEVALUE_CLUSTER_SIZE with it
   serviceName: onevalue-members
   podManagementPolicy: Parallel # otherwise the second pod waits for the first, which waits for a peer
-  minReadySeconds: 10 # programs reconnect before the next member stops
   selector:
     matchLabels: {app: onevalue}
   template:
@@ -91,7 +90,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false # their variables look like options: ONEVALUE_PORT=tcp://10.96.0.7:8080
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 40
       nodeSelector: {kubernetes.io/os: linux}
       topologySpreadConstraints:
         - maxSkew: 1
@@ -138,7 +137,9 @@ spec:
           livenessProbe: {httpGet: {path: /healthz, port: http}, timeoutSeconds: 5, failureThreshold: 6}
           readinessProbe: {httpGet: {path: /readyz, port: http}, timeoutSeconds: 5, periodSeconds: 5}
           lifecycle:
-            preStop: {exec: {command: [sleep, "5"]}} # the Service drops the pod before its ports close
+            # Meanwhile the Service drops this pod, and the programs of the member that restarted before it reconnect.
+            # minReadySeconds cannot provide that pause: many Kubernetes releases ignore it with the Parallel policy.
+            preStop: {exec: {command: [sleep, "15"]}}
           resources:
             requests: {cpu: 100m, memory: 256Mi} # for 5,000 programs per member; see docs/layouts.md
           securityContext:

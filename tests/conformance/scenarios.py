@@ -104,7 +104,7 @@ def restart(member, successor, flag):
         do.Reads({flag: False}, FAILOVER_S, measured=member == "n1"),
         do.Start((member,)),
         do.InSync(),
-        do.Idle(5),  # half of the manifest's minReadySeconds
+        do.Idle(5),  # a third of the manifest's preStop pause
     )
 
 

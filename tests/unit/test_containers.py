@@ -106,6 +106,11 @@ class StatefulSetTests(SynchronousTestCase):
         assert self.spec["podManagementPolicy"] == "Parallel"
         assert (self.members["clusterIP"], self.members["publishNotReadyAddresses"]) == ("None", True)
 
+    def test_a_rolling_restart_pauses_even_if_min_ready_seconds_is_ignored(self):
+        program, pause_s = self.container["lifecycle"]["preStop"]["exec"]["command"]
+        assert program == "sleep"
+        assert 15 <= int(pause_s) <= self.spec["template"]["spec"]["terminationGracePeriodSeconds"] - 25
+
     def test_an_isolated_pod_gets_no_programs_while_dns_caches_a_failure(self):
         assert not self.programs.get("publishNotReadyAddresses")
         assert self.container["readinessProbe"]["httpGet"]["path"] == "/readyz"
