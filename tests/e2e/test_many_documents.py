@@ -1,0 +1,57 @@
+"""A client must keep updating for as long as it runs. A queue that nothing empties shows only after many documents."""
+
+import os
+import subprocess
+import time
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from tests.conformance.programs import PROGRAMS, Program, command_of
+from tests.support.waiting import ensure_deferred
+
+DOCUMENTS = 3000
+DELIVERY_TIME_MAX_S = 60
+
+UNPACED = [name for name in PROGRAMS if name != "java"]
+"""The node sends Java's provider one document a second, so it would need 50 minutes."""
+
+
+@contextmanager
+def running(name, node):
+    environ = {
+        "PATH": os.environ["PATH"],
+        "ONEVALUE_URL": node.url,
+        "FLAGD_RESOLVER": "in-process",
+        "FLAGD_HOST": node.host,
+        "FLAGD_PORT": "8015",
+    }
+    command = [*command_of(name), "shop.sale"]
+    with subprocess.Popen(command, env=environ, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield Program(name, None, process, ["shop.sale"])
+        finally:
+            process.kill()
+
+
+def comes_to_read(program, is_on):
+    deadline_s = time.monotonic() + DELIVERY_TIME_MAX_S
+    while time.monotonic() < deadline_s:
+        if program.ask([{"flag": "shop.sale", "user": "", "attributes": {}}]) == str(int(is_on)):
+            return True
+        time.sleep(0.005)
+    return False
+
+
+@pytest.mark.extended
+@pytest.mark.without("value-file", "value-dir", "flags-file", "audit-file")  # they would only slow each write
+@ensure_deferred
+async def test_each_client_applies_thousands_of_documents(sandbox):
+    node = await sandbox.node("n1", keep=False).start()
+    with ExitStack() as cleanup:
+        programs = [cleanup.enter_context(running(name, node)) for name in UNPACED]
+        for number in range(DOCUMENTS):
+            is_on = number % 2 == 0
+            await node.call("PUT", "/v1/value", json={"shop": {"sale": is_on}})
+            for program in programs:
+                assert comes_to_read(program, is_on), f"{program.name} did not apply document {number}"
