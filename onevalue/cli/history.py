@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import shlex
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import TextIO
@@ -26,6 +27,7 @@ from onevalue.cli.terminal import json_for
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading
 from onevalue.document.paths import Path, path_text
+from onevalue.store.crdt.rebasing import overlaps
 from onevalue.store.transition import Transition
 
 LIMIT_DEFAULT = 100
@@ -50,7 +52,9 @@ List the writes in the node's history, newest first: who wrote, when and why, an
 def history(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     limit = options.limit or (LIMIT_MAX if options.path else LIMIT_DEFAULT)
     pages = History(nodes_of(options), wanted=LIMIT_DEFAULT if options.path else limit)
-    listed = islice(_changes_of(options.path, pages), limit)
+    listed: Iterator[tuple[Reading, Transition]] = islice(_changes_of(options.path, pages), limit)
+    if options.path:
+        listed = _noting_other_writes(listed, options.path, err)
     if options.json:
         _write_document((reading for reading, _ in listed), pages, out)
     elif out.isatty():
@@ -60,6 +64,33 @@ def history(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if pages.is_truncated:
         err.write(f"onevalue: {_TRUNCATED}\n")
     return Exit.DONE
+
+
+def _noting_other_writes(
+    listed: Iterable[tuple[Reading, Transition]], path: Path, err: TextIO
+) -> Iterator[tuple[Reading, Transition]]:
+    """Pass the entries on, and then warn if a listed tag may not be that of the write that changed the key."""
+    tags = []
+    for reading, change in listed:
+        has_gap = change.old is not None and change.new.count - change.old.count > 1
+        others = others_in(reading)
+        if overlaps(others, [path]) or (has_gap and not others):
+            tags.append(reading.tag)
+        yield reading, change
+    if tags:
+        err.write(
+            f"onevalue: this node received several writes as one entry, so `undo` of these tags may revert other keys:"
+            f" {shortened(', '.join(tags))}\n"
+            f"To revert the last change of this key:\n  {undo_command(path)}\n"
+        )
+
+
+def undo_command(path: Path) -> str:
+    """Return the command that reverts the last change of a key."""
+    text = path_text(path)
+    if not text.isprintable():  # escapes work only in quoted names
+        text = "".join(f".{json_text(name)}" for name in path)
+    return f"onevalue undo {shlex.quote(text)}"
 
 
 def _write_document(readings: Iterator[Reading], pages: History, out: TextIO) -> None:

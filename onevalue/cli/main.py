@@ -12,7 +12,7 @@ from difflib import get_close_matches
 from importlib import import_module
 from typing import NoReturn
 
-from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, printable
 from onevalue.cli.terminal import write_json
 from onevalue.common.errors import (
     ClientError,
@@ -252,7 +252,8 @@ def _parser(name: str, subcommand: Subcommand) -> Parser:
 
 
 def _fail(problem: object, status: Exit) -> Exit:
-    sys.stderr.write(f"onevalue: {problem}\n")
+    text = "\n".join(map(printable, str(problem).split("\n")))  # errors quote keys, values and authors
+    sys.stderr.write(f"onevalue: {text}\n")
     return status
 
 

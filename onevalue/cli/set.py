@@ -122,6 +122,7 @@ def with_options(write: Write, options: argparse.Namespace) -> Write:
     return replace(
         write,
         if_match=options.if_match or write.if_match,
+        if_keys=() if options.if_match else write.if_keys,
         if_none_match=options.if_none_match,
         message=options.message,
         for_s=options.for_s or write.for_s,
@@ -216,9 +217,11 @@ def _check_usage(options: argparse.Namespace) -> None:
 def _patch_write(keys: dict[Path, Value], before: Reading) -> Write:
     """Return the write that sets these keys. A list is sent whole, so it must not have changed since it was read."""
     patch = patch_of(keys, {} if before.state.is_placeholder else before.value)
-    condition = before.tag if sets_list_element(keys, before.value) else None
     method = "PATCH" if isinstance(patch, dict) else "PUT"  # the whole value is a list
-    return Write(patch, patched(before.value, patch), method=method, if_match=condition)
+    write = Write(patch, patched(before.value, patch), method=method)
+    if sets_list_element(keys, before.value):
+        return write.depending_on(write.named, before)
+    return write
 
 
 def _conflict_write(nodes: Nodes, conflict_id: str, before: Reading) -> tuple[dict[Path, Value], Write]:

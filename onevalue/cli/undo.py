@@ -8,11 +8,11 @@ from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from typing import TextIO
+from urllib.parse import urlencode
 
-from onevalue.cli.assignments import patch_of
 from onevalue.cli.changes import brief, credit, diff
 from onevalue.cli.flag_effects import print_effects, review_effects
-from onevalue.cli.history import find_in_history, last_change
+from onevalue.cli.history import find_in_history, last_change, undo_command
 from onevalue.cli.history_pages import entries_in
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.prompts import confirm
@@ -22,6 +22,7 @@ from onevalue.cli.subcommand import (
     Subcommand,
     json_text,
     key_path,
+    printable,
     shortened,
     tag_or_generation,
     utc,
@@ -32,8 +33,19 @@ from onevalue.cli.writing import Write, add_message_option, replacement, send_co
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, Reading, document_of, reading_of
 from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
-from onevalue.document.paths import Path, find, patched, path_of, text_at, with_key_from
-from onevalue.document.values import is_same
+from onevalue.document.paths import (
+    ABSENT,
+    Path,
+    command_for,
+    find,
+    patched,
+    path_of,
+    path_text,
+    text_at,
+    with_key,
+    with_key_from,
+)
+from onevalue.document.values import Value, is_same
 from onevalue.store.crdt.rebasing import overlaps
 
 UNDO_OF = "undo of "  # prefix of an undo's message, here and on the live page
@@ -80,8 +92,8 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if change is None:
         proposal = _proposal(nodes, wanted)
     else:
-        wanted = change.tag
         proposal = _key_proposal(nodes, change, path)
+        wanted = reading_of(proposal.get("undoes")).tag
     current = reading_of(proposal.get("current"))
     undone = reading_of(proposal.get("undoes"))
     # The newest change in a merged state has no tag: the state's tag means everything that the other side brought.
@@ -154,7 +166,13 @@ def _rebased(
     value = proposal["value"]
     if _timers(proposal) != _timers(confirmed):
         return None
-    return replace(write, sent={"tag": tag} if "timers" in proposal else value, makes=value, if_match=new.tag), new
+    retry = replace(write, method="PUT", sent=value, makes=value, if_match=new.tag)
+    # A patch cannot restore a TTL or a null, or end a rollout. The node can, but only for a whole write.
+    is_whole_write = "before" in proposal
+    if "timers" in proposal or (is_whole_write and not retry.narrowed(new).if_keys):
+        condition = new.tag if tag == new.tag else None  # the current tag may stand for another write later
+        retry = replace(retry, method="POST /v1/undo", sent={"tag": tag}, if_match=condition)
+    return retry, new
 
 
 def _timers(proposal: Document) -> list[object]:
@@ -163,15 +181,19 @@ def _timers(proposal: Document) -> list[object]:
 
 def _command_for(path: Path, tag: str | None) -> str:
     if path:
-        return f"onevalue undo {shlex.quote(key_name(path))}"
+        return undo_command(path)
     return "onevalue undo" if tag is None else f"onevalue undo {tag}"
 
 
-def _proposal(nodes: Nodes, wanted: str | None) -> Document:
+def _proposal(nodes: Nodes, wanted: str | None, path: Path = ()) -> Document:
+    query = {} if wanted is None else {"tag": wanted}
+    if path:
+        query["changed"] = path_text(path)
     try:
-        document = document_of(nodes.read("/v1/undo" + ("" if wanted is None else f"?tag={wanted}")))
+        document = document_of(nodes.read(f"/v1/undo?{urlencode(query)}".removesuffix("?")))
     except RefusedError as error:
-        raise RefusedError(f"{error}{_alternatives(error.document)}", error.status, error.document) from None
+        why = printable(str(error)) + _alternatives(error.document)
+        raise RefusedError(why, error.status, error.document) from None
     if "value" not in document:
         raise RemoteProtocolError("invalid response: the value to write is missing")
     return document
@@ -181,41 +203,72 @@ def _key_proposal(nodes: Nodes, change: Reading, path: Path) -> Document:
     """Return the proposal for undoing a write, restricted to one key. A list counts as one key."""
     path = next((path[:end] for end in range(len(path)) if isinstance(find(change.value, path[:end]), list)), path)
     try:
-        proposal = _proposal(nodes, change.tag)
+        proposal = _proposal(nodes, change.tag, path)
     except RefusedError as error:  # another of the write's keys may have changed since
-        untouched = {path_of(key): old for key, old in (error.document.get("parts") or {}).items()}
+        untouched = _untouched(error.document)
         if not overlaps(untouched, [path]):
             raise
         current = nodes.whole()
         if text_at(path, current.value) != text_at(path, change.value):
             raise
-        reverted = patched(current.value, patch_of(untouched, current.value))
-        proposal = {"current": current.document, "undoes": change.document, "value": reverted}
+        reverted = current.value
+        for key, old in untouched.items():
+            reverted = with_key(reverted, key, old)
+        undoes = error.document.get("undoes", change.document)
+        proposal = {"current": current.document, "undoes": undoes, "value": reverted}
+    tag = reading_of(proposal.get("undoes")).tag
     now = reading_of(proposal.get("current")).value
     timers = proposal.get("timers", ())
     value = with_key_from(now, path, proposal["value"])
     own = [timer for timer in timers if overlaps([tuple(timer["names"])], [path])]
+    if text_at(path, value) == text_at(path, now) and not own:
+        why = f"nothing was written: undoing {tag} would not change {key_name(path)}"
+        raise CommandError(f"{why}. Run undo on the node that accepted the key's last write")
     if is_same(value, proposal["value"]) and len(own) == len(timers):
         return proposal
     if any(timer["change"] != "ended" for timer in own):
         why = f"only the undo of the whole write can restore the override of {key_name(path)}"
-        raise CommandError(f"{why}: onevalue undo {change.tag}")
+        raise CommandError(f"{why}:\n  onevalue undo {tag}")
     return {"current": proposal["current"], "undoes": proposal["undoes"], "value": value}
+
+
+def _untouched(problem: Document) -> dict[Path, Value]:
+    """Return the old value, or ABSENT, of each key that a refused undo could still revert."""
+    keys = {path_of(key): old for key, old in (problem.get("parts") or {}).items()}
+    if "before" not in problem:  # a node before release 0.6 sends null both for null and for a missing key
+        return {path: old for path, old in keys.items() if old is not None}
+    before = reading_of(problem["before"]).value
+    return {path: find(before, path) for path in keys}
+
+
+def _partial_reverts(untouched: dict[Path, Value]) -> list[str]:
+    """Return the commands that give these keys their old values."""
+    assignments = {}
+    commands = []
+    for path, old in untouched.items():
+        has_null = old is None or (isinstance(old, dict) and patched({}, old) != old)  # to `set`, null means removal
+        if has_null or not path_text(path).isprintable():
+            commands.append(undo_command(path))
+        else:
+            assignments[path] = "" if old is ABSENT else json_text(old)
+    if assignments:
+        commands.insert(0, command_for(assignments))
+    return commands
 
 
 def _alternatives(problem: Document) -> str:
     """Suggest alternatives to a failed undo: revert only the keys still unchanged, or restore an older value."""
-    keys = problem.get("parts") or {}
-    assignments = " ".join(shlex.quote(f"{path}={json_text(value)}") for path, value in keys.items())
     rest = ""
-    if keys:
-        rest = f"\nTo revert only the keys that have not changed since:\n  onevalue set {assignments}"
+    if commands := _partial_reverts(_untouched(problem)):
+        rest = "\n  ".join(["\nTo revert only the keys that have not changed since:", *commands])
     if not problem.get("candidates"):
         return rest
     lines = []
     for candidate in entries_in(problem, "candidates"):
-        comment = f"{brief(candidate.value)}, {utc(candidate.state.time)}, {credit(candidate.state)}"
-        lines.append(f"  onevalue set --from-history {candidate.tag}  # {comment}")
+        # Not a comment after the command: interactive zsh has no comments, and would run a message's backticks.
+        about = f"{brief(candidate.value)}, {credit(candidate.state)}"
+        lines.append(f"  {utc(candidate.state.time)} {shlex.quote(about)}")
+        lines.append(f"    onevalue set --from-history {candidate.tag}")
     return "\n".join([f"{rest}\nTo restore a whole earlier value:", *lines])
 
 

@@ -7,7 +7,7 @@ import re
 import socket
 import sys
 from argparse import ArgumentTypeError
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TextIO
@@ -28,7 +28,8 @@ from onevalue.client.write_request import needs_remote_acks, write_request
 from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError, UnconfirmedError
 from onevalue.common.limits import ACK_TIMEOUT_S
 from onevalue.document.diffs import differences
-from onevalue.document.paths import Path
+from onevalue.document.key_tags import key_tags
+from onevalue.document.paths import ABSENT, Path, patched, with_key
 from onevalue.document.values import Value, canonical, is_same
 from onevalue.store.crdt.rebasing import ends_rollout
 from onevalue.store.crdt.registers import leaves
@@ -88,11 +89,30 @@ class Write:
     ack_s: float = ACK_TIMEOUT_S
     force: bool = False
     for_s: float | None = None
+    if_keys: tuple[str, ...] = ()
 
     @property
     def named(self) -> list[Path]:
         """The keys that a PATCH names. A PUT names none."""
         return [path for path, _ in leaves(self.sent)] if self.method == "PATCH" else []
+
+    def depending_on(self, paths: Collection[Path], base: Reading) -> "Write":
+        """Return the write, conditional on these keys of `base`. A PUT depends on all keys."""
+        if self.method != "PATCH":
+            return replace(self, if_match=base.tag)
+        return replace(self, if_match=base.tag, if_keys=key_tags(base.value, paths))
+
+    def narrowed(self, base: Reading) -> "Write":
+        """Turn a PUT into a patch that depends only on the keys that it changes, if a merge patch can express it."""
+        changes = differences(base.value, self.makes)
+        if self.method != "PUT" or not changes or not changes[0].path:
+            return self
+        patch: Value = {}
+        for path, _, new in changes:
+            patch = with_key(patch, path, None if new is ABSENT else new)
+        if not is_same(patched(base.value, patch), self.makes):  # it cannot set null
+            return self
+        return replace(self, method="PATCH", sent=patch).depending_on([change.path for change in changes], base)
 
     def request(self) -> Request:
         return write_request(
@@ -100,6 +120,7 @@ class Write:
             canonical(self.sent),
             if_match=self.if_match,
             if_none_match=self.if_none_match,
+            if_keys=self.if_keys,
             ack=self.ack,
             ack_s=self.ack_s,
             author=author(),
@@ -233,15 +254,17 @@ def send_confirmed(
     None. The write is retried only if it still makes exactly the confirmed change. Raises the errors of
     `send_and_report`.
     """
+    attempt = write
     for attempts_left in reversed(range(ATTEMPTS_MAX)):
         try:
-            send_and_report(write, base, nodes, out, err, as_json=as_json, is_reviewed=True)
+            send_and_report(attempt, base, nodes, out, err, as_json=as_json, is_reviewed=True)
             break
         except ConditionFailedError as error:
             retry = rebase(write, base, error) if attempts_left else None
             if retry is None or _effect(write, base) != _effect(*retry):
                 raise
             write, base = retry
+            attempt = write.narrowed(base)  # in a busy cluster, the whole state would have changed again
 
 
 def _effect(write: Write, base: Reading) -> object:

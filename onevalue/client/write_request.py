@@ -16,6 +16,7 @@ def write_request(  # noqa: PLR0913  # one per write option
     *,
     if_match: str | None = None,
     if_none_match: str | None = None,
+    if_keys: Sequence[str] = (),
     ack: int | str | None = None,
     ack_s: float = ACK_TIMEOUT_S,
     author: str | None = None,
@@ -29,6 +30,7 @@ def write_request(  # noqa: PLR0913  # one per write option
         route: the HTTP method: PUT, or PATCH for a merge patch. A path follows, unless it is /v1/value.
         if_match: tag that the current state must have, or * for any.
         if_none_match: tag that the current state must not have, or *.
+        if_keys: key tags that must match. They replace `if_match`, except on nodes before release 0.6.
         ack: how many members must store the value: a number, "majority" or "all".
         for_s: TTL after which the change reverts; None for a permanent change.
     """
@@ -46,8 +48,10 @@ def write_request(  # noqa: PLR0913  # one per write option
         query["force"] = "true"
     if for_s is not None:
         query["for"] = f"{for_s:.15g}"
+    if if_keys:
+        query["if_key"] = if_keys
     method, _, path = route.partition(" ")
-    path = f"{path or '/v1/value'}?{urlencode(query)}".removesuffix("?")
+    path = f"{path or '/v1/value'}?{urlencode(query, doseq=True)}".removesuffix("?")
     return Request(method, path, body, {"Content-Type": "application/json", **headers})
 
 

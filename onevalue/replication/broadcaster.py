@@ -105,10 +105,17 @@ class Broadcaster(Service):
 
         Yield None if that node is gone or lacks it.
         """
+        return self._fetch_from_history(origin, tag, wants_write=False)
+
+    def fetch_write(self, origin: str, tag: str) -> "Deferred[State | None]":
+        """Like `fetch_previous`, for the state that the write produced."""
+        return self._fetch_from_history(origin, tag, wants_write=True)
+
+    def _fetch_from_history(self, origin: str, tag: str, *, wants_write: bool) -> "Deferred[State | None]":
         contact = self._replicator.contact_of(origin)
         if contact is None:
             return succeed(None)
-        request = replace(self._replicator.sync_message(), before=tag)
+        request = replace(self._replicator.sync_message(), before=tag, wants_write=wants_write)
         asked = self._exchange(Exchange(contact, Source.ANTI_ENTROPY), request)
         return asked.addCallbacks(_state_before, lambda _: None)
 

@@ -42,7 +42,9 @@ from onevalue.replication.sync_messages import (
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HistoryEntry
 from onevalue.store.state import State, generation_of
-from onevalue.store.undo import WINDOW_LENGTH, state_before, states_with_overrides
+from onevalue.store.store import Source
+from onevalue.store.undo import state_before
+from onevalue.store.write_search import WINDOW_LENGTH, states_with_overrides, write_in
 
 
 def quiet_client(
@@ -213,11 +215,20 @@ def handle_sync_request(
 
     if isinstance(sync_message.before, str) and outcome.refused is None:
         reading = journal.history(WINDOW_LENGTH, generation_of(sync_message.before))
+        if sync_message.wants_write:
+            return reading.addBoth(_own_write, replicator.name, sync_message.before).addCallback(encode)
         return reading.addBoth(_state_before, sync_message.before).addCallback(encode)
     if not sync_message.confirm or outcome.refused is not None or journal.problem is not None:
         return succeed(encode())
     # Respond after a failure too, but without `durable`.
     return journal.when_durable(held).addBoth(lambda _: encode())
+
+
+def _own_write(history: list[HistoryEntry] | Failure, name: str, tag: str) -> State | None:
+    if isinstance(history, Failure):
+        return None
+    own = [entry for entry in history if entry.source is Source.SET or entry.state.is_strict]
+    return write_in(own, name, tag)
 
 
 def _state_before(history: list[HistoryEntry] | Failure, write: str) -> State | None:

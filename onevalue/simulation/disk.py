@@ -12,6 +12,7 @@ from onevalue.simulation.clock import NodeClock
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import EMPTY, Contents, Transaction
 from onevalue.store.journal.sqlite_file import InDoubtCommitError
+from onevalue.store.journal.storage import MemoryStorage
 from onevalue.store.state import State
 
 T = TypeVar("T")
@@ -25,6 +26,7 @@ class Disk:
         broken: the error with which all transactions fail; None while the disk works.
         syncs: if False, every fsync fails. The last transaction whose fsync failed may or may not survive a power
             failure.
+        history: a database that also gets each successful transaction, and serves reads; by default there is none.
     """
 
     def __init__(self, rng: Random, write_s: float = 0.01) -> None:
@@ -33,6 +35,7 @@ class Disk:
         self.broken: str | None = None
         self.hangs = False
         self.syncs = True
+        self.history: MemoryStorage | None = None
         self._in_doubt: Contents | None = None
         self._rng = rng
         self._held: list[Callable[[], None]] = []
@@ -72,7 +75,7 @@ class Disk:
             clock.callLater(self._rng.uniform(0, self.write_s), done)
 
     def write(self, transaction: Transaction) -> None:
-        """Apply a transaction as SQLite would, but keep no history.
+        """Apply a transaction as SQLite would.
 
         Raise the injected error while the disk is failing.
         """
@@ -96,6 +99,8 @@ class Disk:
         if not self.syncs:
             self._in_doubt = contents
             raise InDoubtCommitError("disk I/O error")
+        if self.history is not None:
+            self.history.write(Transaction(transaction.entries, replaces=transaction.replaces))
         self.contents = contents
         self._in_doubt = None
 
@@ -103,9 +108,8 @@ class Disk:
 class _Thread:
     """Replaces the journal's thread. If the process exits, a transaction in progress may or may not be durable."""
 
-    history_max = 0
-
     def __init__(self, disk: Disk, clock: NodeClock) -> None:
+        self.history_max = 0 if disk.history is None else disk.history.history_max
         self._disk = disk
         self._clock = clock
 
@@ -124,6 +128,8 @@ class _Thread:
         return written
 
     def read(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
+        if self._disk.history is not None:
+            return self._disk.history.read(reading)
         return fail(sqlite3.OperationalError(f"the simulated disk keeps no history, so {reading} has nothing to read"))
 
     def close(self) -> Deferred[None]:

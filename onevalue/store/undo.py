@@ -2,55 +2,55 @@
 
 Only a write's origin knows its predecessor for certain, since other nodes may have missed states in a burst, so the
 origin is asked. If the origin is gone, the local history is used, provided that no state is missing just before the
-write.
+write. A write that this node never saw on its own comes from its origin too (write_search.py).
 
 For a merged state, undo reverts the newest change, whichever side made it. Passing the merged state's tag explicitly
 instead reverts what the history shows for that tag: everything that the other side brought to this node.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass
 from itertools import pairwise
 
 from onevalue.common.errors import OneValueError, RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.document.diffs import Difference, MergeConflictError, differences, merged
-from onevalue.document.paths import ABSENT, Path, find, path_text
+from onevalue.document.paths import ABSENT, Path, find, path_text, text_at
 from onevalue.document.values import Value, is_same
 from onevalue.store.countdown import Countdown
-from onevalue.store.crdt.attribution import credited_to
+from onevalue.store.crdt.attribution import credited_to, last_write
 from onevalue.store.crdt.conflict_reports import conflict_reports
 from onevalue.store.crdt.overrides import Layers
-from onevalue.store.crdt.registers import changed_registers, is_within, register_text, restored, with_register
+from onevalue.store.crdt.rebasing import overlaps
+from onevalue.store.crdt.registers import (
+    OBJECT,
+    changed_registers,
+    is_within,
+    json_at,
+    register_text,
+    restored,
+    with_register,
+)
+from onevalue.store.crdt.stamps import NO_STAMP
 from onevalue.store.crdt.undo_layers import before_newest, changes_overrides, undone
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HistoryEntry
+from onevalue.store.reversal import Reversal, is_same_rollout
 from onevalue.store.stage import STAGE_PATH, is_same_stage
 from onevalue.store.state import EPOCH_SIZE, State, context_of, generation_of
-from onevalue.store.store import Source, Store
+from onevalue.store.store import Store
+from onevalue.store.write_search import (
+    ANY_VALUE,
+    QUERIES_MAX,
+    WINDOW_LENGTH,
+    WriteSearch,
+    has_arrived,
+    has_tag,
+    is_merge_entry,
+    newest_stamp,
+    states_with_overrides,
+)
 
 CANDIDATES_MAX = 10  # the most states that an error suggests as alternatives
-ANY_VALUE = "0" * 16  # a wildcard for the hash in a tag, when the value is unknown
-WINDOW_LENGTH = 16  # enough history entries for a write and its predecessor, each with its concurrent states
-QUERIES_MAX = 10  # The most queries to other members for one undo. Each may take as long as an exchange.
-
-
-@dataclass(frozen=True, slots=True)
-class Reversal:
-    """What an undo would write.
-
-    Attributes:
-        current: the current state, on which the write must be conditional (If-Match).
-        value: the current value without that write's changes. Later changes to other keys are kept.
-        layers: what to write instead of `value` if the undo starts or ends temporary overrides.
-    """
-
-    current: State
-    undoes: State
-    before: State
-    value: Value
-    layers: Layers | None = None
 
 
 class UnknownStateError(OneValueError):
@@ -65,13 +65,17 @@ class CannotUndoError(OneValueError):
 
     Attributes:
         untouched: the previous value of each key that the write changed and no later write touched, by path. The
-            value is None if the key did not exist.
+            value is None if the key did not exist, or was null.
+        states: the write as "undoes", and its predecessor as "before", if there are untouched keys.
         candidates: earlier states with distinct values that can be written instead, newest first.
     """
 
-    def __init__(self, message: str, history: Sequence[State], untouched: Mapping[str, Value] | None = None) -> None:
+    def __init__(
+        self, message: str, history: Sequence[State], untouched: Mapping[str, Value] | None = None, **states: State
+    ) -> None:
         super().__init__(message)
         self.untouched = untouched or {}
+        self.states = states if untouched else {}
         newest = {_text(state): state for state in reversed(history) if _text(state) != _text(history[0])}
         self.candidates = sorted(newest.values(), reverse=True)[:CANDIDATES_MAX]
 
@@ -91,7 +95,9 @@ class Undo:
         journal: Journal,
         ask: Callable[[str, str], Awaitable[State | None]],
         countdown: Countdown,
+        search: WriteSearch,
     ) -> None:
+        self._search = search
         self._remaining_s = countdown.remaining_s
         self._name = name
         self._initial = initial
@@ -99,38 +105,97 @@ class Undo:
         self._journal = journal
         self._ask = ask
 
-    async def propose(self, tag: str | None = None) -> Reversal:
+    async def propose(self, tag: str | None = None, key: Path = ()) -> Reversal:
         """Return how to undo the write with this tag, or by default the last write that changed the value or a TTL.
 
         Undoing any stage of the running rollout rolls back all of it. An undo never restores a stage.
 
+        With a `key`, the tag names the history entry in which that key last changed. The entry may span several writes,
+        and the one that changed the key is undone.
+
         Raises:
-            UnknownStateError: the history has no such state.
+            UnknownStateError: neither the history nor another member has such a state.
             CannotUndoError: the preceding state is unknown, or a later write changed the same key.
             JournalError: the history cannot be read.
         """
         entries = await self._journal.history(HISTORY_MAX_LIMIT)
         if tag is not None:
-            with suppress(RemoteProtocolError):  # a malformed tag is just as unknown as any other
-                entries += await self._older(entries, generation_of(tag))
+            try:
+                generation = generation_of(tag)
+            except RemoteProtocolError:
+                raise UnknownStateError(f"there is no state {tag}; `onevalue history` lists the tags") from None
+            entries += await self._older(entries, generation)
         current = self._store.current
         # A state that has just arrived may not be in the journal yet.
         history = [current, *(state for state in states_with_overrides(entries) if state != current)]
-        if _means_rollout(tag, history):
+        if not key and _means_rollout(tag, history):
             return Reversal(current, current, current.without_stage, current.value)
-        if (incoming := _incoming_merge(tag, history, entries)) is not None:
-            write, before = incoming
+        incoming = _incoming_merge(tag, history, entries)
+        if incoming is not None and await self._means_merge(*incoming, key, current):
+            return await self._reversal(current, *incoming, history)
+        if tag is not None and key:
+            write, before = await self._change_of(key, await self._tagged(tag, history), history, entries)
         elif tag in {None, current.tag} and current.is_merged:
             return await self._newest_change(current, history)
         elif tag is None:
             write, before = await self._last_change(current, history)
         else:
-            found = next((state for state in history if state.tag == tag), None)
-            if found is None:
-                raise UnknownStateError(f"the history of this node has no state {tag}; ask the node that wrote it")
-            write = found
-            before = await self._before(found, history)
+            write = await self._tagged(tag, history)
+            before = await self._before(write, history)
+            if write not in history and _is_step(before, write, current):
+                return Reversal(current, current, current.without_stage, current.value)
+        _require_one_write(before, write, history)
         return await self._reversal(current, write, before, history)
+
+    async def _means_merge(self, state: State, before: State, key: Path, current: State) -> bool:
+        """Return whether to revert what a merge brought to this node, instead of one write."""
+        if key:
+            return _overwrote_local_change(key, before, current)
+        return state.is_merged or await self._search.at_origin(state.origin, state.tag) is None
+
+    async def _tagged(self, tag: str, history: Sequence[State]) -> State:
+        found = next((state for state in history if state.tag == tag), None)
+        if found is not None:
+            return found
+        found = await self._search.by_tag(tag, history[0])
+        if found is None or found.tag != tag:
+            why = f"the history of this node has no state {tag}, and no other member supplied it"
+            raise UnknownStateError(f"{why}; ask the node that wrote it")
+        if not has_arrived(found, history[0]):
+            why = f"{tag} has not reached this node yet; try again, or run undo on {found.origin}"
+            raise CannotUndoError(why, history)
+        return found
+
+    async def _change_of(
+        self, key: Path, listed: State, history: Sequence[State], entries: Sequence[HistoryEntry]
+    ) -> tuple[State, State]:
+        """Return the last write that changed a key, and its predecessor. The history shows the change at `listed`."""
+        stamp = newest_stamp(history[0], key)
+        recent = [entry for entry in entries if entry.state >= listed]
+        missed = {other.dot for entry in recent for other in entry.changes.values()}
+        # The history does not show a later write if the key changed, and changed back, between two entries.
+        is_later = stamp.generation > listed.generation
+        unknown = f"the write that last changed {path_text(key)} is unknown here; run undo on "
+        unknown += stamp.host or "the node that accepted it"
+        if stamp.writer and (is_later or stamp.dot in missed):
+            write = await self._search.by_stamp(stamp)
+            if write is not None:
+                before = await self._before(write, history)
+                if text_at(key, before.value) != text_at(key, write.value):
+                    return write, before
+            elif is_later:
+                raise CannotUndoError(unknown, history)
+        # Expiries and the writes of a strict cluster leave no stamps, so step back through the entry's writes.
+        write = listed
+        for _ in range(QUERIES_MAX):
+            try:
+                before = await self._before(write, history)
+            except CannotUndoError:
+                break
+            if text_at(key, before.value) != text_at(key, write.value):
+                return write, before
+            write = before
+        raise CannotUndoError(unknown, history)
 
     async def _older(self, newest: Sequence[HistoryEntry], generation: int) -> list[HistoryEntry]:
         """Return the entries up to a generation that `newest` lacks. A read of large values ends early."""
@@ -150,13 +215,15 @@ class Undo:
             layers = undone(old, new, now, merged(new.permanent, now.permanent, target), self._remaining_s)
         except MergeConflictError as error:
             what = "the value" if not error.path else path_text(error.path)
-            raise CannotUndoError(f"{what} was changed again after {write.tag}", history, untouched) from None
+            why = f"{what} was changed again after {write.tag}"
+            raise CannotUndoError(why, history, untouched, undoes=write, before=before) from None
         if layers.overrides == now.overrides and is_same(layers.permanent, now.permanent):
             raise CannotUndoError(f"change {write.tag} has already been reverted or overwritten", history)
         path = await self._reasserted_key(changed_registers(now.permanent, layers.permanent), write, current)
         if path is not None:
             who = current.view.stamp(path).author or "someone"
-            raise CannotUndoError(f"{who} wrote {path_text(path)} again after {write.tag}", history, untouched)
+            why = f"{who} wrote {path_text(path)} again after {write.tag}"
+            raise CannotUndoError(why, history, untouched, undoes=write, before=before)
         return Reversal(current, write, before, layers.visible, layers if is_layered else None)
 
     async def _reasserted_key(self, paths: Iterable[Path], write: State, current: State) -> Path | None:
@@ -199,6 +266,8 @@ class Undo:
                 value = with_register(value, report.lost.path, report.lost.text)
         old = before_newest(before, current, newest, value)
         layers = undone(old, now, now, value, self._remaining_s)
+        if layers.overrides == now.overrides and is_same(layers.permanent, now.permanent):
+            raise CannotUndoError("the newest write changed nothing; name a key or a tag", history)
         is_layered = bool(old.overrides or now.overrides)
         return Reversal(current, credited_to(current, newest), before, layers.visible, layers if is_layered else None)
 
@@ -237,10 +306,39 @@ class Undo:
         return before if before.context is not None else before.changed(context=own.context)
 
 
-def states_with_overrides(history: Sequence[HistoryEntry]) -> list[State]:
-    """Return the history's states, except those from a copied data directory, each with its temporary overrides."""
-    entries = (entry for entry in history if entry.source is not Source.COPY)
-    return [entry.state if entry.layers is None else entry.state.changed(context=entry.layers) for entry in entries]
+def _require_one_write(before: State, write: State, history: Sequence[State]) -> None:
+    """Raise CannotUndoError if the stamps show that an earlier write made one of the changes between two states."""
+    now = history[0].view
+    written = Layers.of(write).permanent
+    for path in changed_registers(Layers.of(before).permanent, written):
+        stamp = now.context.stamps.get(path, NO_STAMP)
+        text = register_text(written, path)
+        is_earlier = bool(stamp.writer) and stamp.generation < write.generation
+        if is_earlier and text != OBJECT and text == register_text(now.permanent, path):
+            why = f"cannot separate {write.tag} from another write of {path_text(path)}, made on {stamp.host}"
+            raise CannotUndoError(why, history)
+
+
+def _overwrote_local_change(key: Path, before: State, current: State) -> bool:
+    """Return whether one write has changed a key since `before`, and overwrote a concurrent change of that state.
+
+    An undo then restores that change, such as a kill switch, and not the older value that the write's origin had.
+    """
+    dot = newest_stamp(current, key).dot
+    changed = [path for path in changed_registers(before.value, current.value) if overlaps([key], [path])]
+    if any(last_write(current, path).dot != dot for path in changed):
+        return False
+    for report in conflict_reports(current):
+        lost = report.lost
+        if overlaps(changed, [lost.path]) and lost.text in {None, json_at(before.value, lost.path)}:
+            return True
+    return False
+
+
+def _is_step(before: State, write: State, current: State) -> bool:
+    """Return whether a write only started or advanced the running rollout."""
+    is_new_stage = is_same_rollout(write, current) and not is_same_stage(write.stage, before.stage)
+    return is_new_stage and _is_no_change(before, write, current)
 
 
 def state_before(history: Sequence[State], write: str) -> State | None:
@@ -249,9 +347,7 @@ def state_before(history: Sequence[State], write: str) -> State | None:
     With ANY_VALUE in the tag, any state of its generation counts as that write.
     """
     generation = generation_of(write)
-    if not any(
-        state.tag == write or (state.generation == generation and write.endswith(ANY_VALUE)) for state in history
-    ):
+    if not any(has_tag(state, write) for state in history):
         return None
     return _largest(history).get(generation % EPOCH_SIZE - 1)
 
@@ -282,10 +378,10 @@ def _incoming_merge(
         if state.tag == tag:
             entry = next((candidate for candidate in entries if candidate.state == state), None)
             changed = changed_registers(before.value, state.value)
-            # The history keeps no causal contexts, but it records the author of each change in a merged state.
-            if changed and (
-                state.is_merged or (entry is not None and all(is_within(path, entry.changes) for path in changed))
-            ):
+            is_foreign = (
+                entry is not None and is_merge_entry(entry) and all(is_within(path, entry.changes) for path in changed)
+            )
+            if changed and (state.is_merged or is_foreign):
                 return (state if entry is None else entry.state.changed(context=state.context)), before
     return None
 

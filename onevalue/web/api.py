@@ -114,7 +114,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             "Change keys with a JSON Merge Patch (RFC 7396); null removes a key",
             response("the state that was written", ref("WrittenState")),
             (409, 412, 422, 503, 504),
-            parameters=("If-Match", "If-None-Match", "ack", "timeout", "force", "for", *CREDIT),
+            parameters=("If-Match", "If-None-Match", "if_key", "ack", "timeout", "force", "for", *CREDIT),
             body="Patch",
         ),
         *(  # not a parameter: a node of an earlier release would ignore that, and write
@@ -149,7 +149,7 @@ def core_routes(context: Context, http: HttpParts, contact: ContactSample, opena
             "Preview the undo of a write",
             response("the value to write, and where it comes from", ref("Undo")),
             (404, 409, 503),
-            parameters=("tag",),
+            parameters=("tag", "changed"),
         ),
         Route(
             "POST /v1/undo",

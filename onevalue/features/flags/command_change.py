@@ -55,7 +55,7 @@ def change(options: argparse.Namespace, nodes: Nodes, out: TextIO, err: TextIO) 
             _confirm(options, before, plan, write, nodes, out, err)
             asked.add(prompt_key)
         if options.to is False and not (attempts_left or plan.creation):  # a busy cluster must not block a kill switch
-            write = replace(write, if_match=options.if_match)
+            write = replace(write, if_match=options.if_match, if_keys=())
         try:
             if options.for_s and (plan.creation or plan.conversion):
                 write.dry_run(nodes)
@@ -76,10 +76,10 @@ def _prepare_override(
     """Write what must outlast the override. Return the new state, and the write that remains."""
     path = options.path
     permanent = _write(before, path, plan.creation or plan.conversion, is_new=bool(plan.creation))
-    permanent = with_options(replace(permanent, if_match=before.tag), options)
+    permanent = with_options(permanent.depending_on([path], before), options)
     prepared = replace(permanent, for_s=None, ack=None).send(nodes)
     remaining = with_options(_write(prepared, path, _plan(options, prepared).patch), options)
-    return prepared, replace(remaining, if_match=None, if_none_match=None)
+    return prepared, replace(remaining, if_match=None, if_none_match=None, if_keys=())
 
 
 def _plan(options: argparse.Namespace, before: Reading) -> EditPlan:
@@ -129,7 +129,7 @@ def _planned_write(before: Reading, path: Path, plan: EditPlan) -> Write:
     if plan.creation:
         return _write(before, path, patched(plan.creation, plan.patch), is_new=True)
     write = _write(before, path, plan.patch)
-    return replace(write, if_match=before.tag) if plan.conversion else write
+    return write.depending_on([path], before) if plan.conversion else write
 
 
 def _write(before: Reading, path: Path, patch: Value, *, is_new: bool = False) -> Write:
@@ -141,7 +141,8 @@ def _write(before: Reading, path: Path, patch: Value, *, is_new: bool = False) -
         raise CommandError(f"{key_name(path)} is inside a list. `onevalue edit` changes it")
     sent = patch_of({path: patch}, before.value) if is_new else patch_at(path, patch)
     is_conditional = is_new or find(patch, ("targeting",)) is not ABSENT
-    return Write(sent, patched(before.value, sent), method="PATCH", if_match=before.tag if is_conditional else None)
+    write = Write(sent, patched(before.value, sent), method="PATCH")
+    return write.depending_on([path], before) if is_conditional else write
 
 
 def _confirm(

@@ -9,6 +9,7 @@ from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import InputError, NoJsonError, SchemaError
 from onevalue.document.diffs import Difference, differences, within_lists
+from onevalue.document.key_tags import KeyTag
 from onevalue.document.paths import ABSENT, Path, PathError, patched, path_of, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_same, parse_value
 from onevalue.features.page.annotations import Annotations
@@ -132,6 +133,7 @@ class KeyRoutes:
         if plan.base:
             preview["steps"] = [canonical(step).decode() for step in (plan.base, plan.patch)]
             preview["if_match"] = state.tag
+            preview["if_key"] = KeyTag.of(state.value, path).text
         preview |= _in_words(state.value, new, path, named, is_from_form=action in FLAG_ACTIONS)
         return respond_json(request, preview)
 

@@ -24,7 +24,7 @@ from onevalue.health.poller import RESPONSE_TIME_MAX_S
 from onevalue.store.journal.records import HistoryEntry
 from onevalue.store.state import State
 from onevalue.store.store import Change
-from onevalue.store.undo import states_with_overrides
+from onevalue.store.write_search import states_with_overrides
 from onevalue.web.context import Context
 from onevalue.web.event_stream import HEARTBEAT, named_event
 from onevalue.web.server.request import LimitedRequest

@@ -80,6 +80,8 @@ PARAMETERS: Mapping[str, tuple[str, Part, str]] = {
         "the key to read, as a JSON pointer (RFC 6901): /flags/checkout",
     ),
     "tag": ("query", TEXT, "the write to undo; default: the last one that changed the value"),
+    "changed": ("query", TEXT, "a key that last changed in the history entry `tag`; selects the write that changed it"),
+    "if_key": ("query", TEXT, "only if this key has this hash: HASH.PATH; repeatable; overrides If-Match"),
     "limit": ("query", number(1, HISTORY_MAX_LIMIT, default=HISTORY_LIMIT_DEFAULT), "maximum number of states"),
     "max_generation": ("query", GENERATION, "skip later states, to continue a truncated response"),
     "rtt_from": ("query", TEXT, "the member from which round trips are estimated; default: this node"),

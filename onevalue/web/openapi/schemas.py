@@ -239,6 +239,8 @@ def _errors() -> Part:
                 **OBJECT,
                 "description": "with /v1/undo: the previous values of the keys that no later write changed",
             },
+            "undoes": {**ref("State"), "description": "with `parts`: the write that cannot be undone whole"},
+            "before": {**ref("State"), "description": "with `parts`: the state before that write"},
             "candidates": listed(ref("State"), description="with /v1/undo: values that can be written again"),
             "acks": ref("Acks"),
             "last_contact_s": ref("LastContact"),
@@ -380,7 +382,9 @@ def _between_nodes() -> Part:
     sender: Part = {"name": {**NAME, "maxLength": ORIGIN_LENGTH_MAX}, "learning": FLAG}
     return {
         "StrictCall": record({"name": NAME, "do": words(("look", "prepare", "accept", "enter", "hand"))}),
-        "Statement": record(sender, {"confirm": FLAG, "durable": FLAG, "before": TAG, **timing}, **held),
+        "Statement": record(
+            sender, {"confirm": FLAG, "durable": FLAG, "before": TAG, "wants_write": FLAG, **timing}, **held
+        ),
         "StatementAnswer": record(
             {**sender, **outcome},
             {"durable": FLAG, "before": {**OBJECT, **both(ref("BareState"), {}, {"context": OBJECT})}, **timing},

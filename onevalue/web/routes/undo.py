@@ -7,12 +7,14 @@ from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import ConflictError, JournalError
 from onevalue.common.types import Generation
+from onevalue.document.paths import Path, PathError, path_of
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.local_writes import Intent, apply_write
+from onevalue.store.reversal import Reversal
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Condition, Store
 from onevalue.store.transition import timer_changes
-from onevalue.store.undo import CannotUndoError, Reversal, Undo, UnknownStateError
+from onevalue.store.undo import CannotUndoError, Undo, UnknownStateError
 from onevalue.store.write_options import WriteOptions
 from onevalue.store.writer import Writer
 from onevalue.web.requests import Body, text
@@ -22,7 +24,7 @@ from onevalue.web.write_request import condition_of
 from onevalue.web.writes import Writes
 
 ATTEMPTS_MAX = 10
-"""How often an undo without If-Match is computed, if other writes keep arriving before it is committed."""
+"""How often an undo that changes TTLs is submitted, if other writes keep arriving before it is committed."""
 
 
 class UndoRoutes:
@@ -35,7 +37,7 @@ class UndoRoutes:
 
     async def propose(self, request: IRequest) -> bytes:
         """Preview an undo: respond with the resulting value, the effect on TTLs, and the states involved."""
-        found = await self._reversal(text(request.args, "tag"))
+        found = await self._reversal(text(request.args, "tag"), _key_of(request))
         fields = {"current": found.current, "undoes": found.undoes, "before": found.before, "value": found.value}
         if found.layers is None:
             return respond_json_bytes(request, object_text(fields))
@@ -52,20 +54,34 @@ class UndoRoutes:
         _require(condition, found.current)
         options = WriteOptions(Condition.of(found.current.tag), force=True)
         if condition is None and tag is not None and _names_one_write(tag, found.current):
-            return await self._writes.execute(request, partial(self._write_with_retries, tag, found), options)
+            try:
+                return await self._writes.execute(
+                    request, partial(self._write_rebased, found), WriteOptions(force=True)
+                )
+            except ConflictError:
+                await self._reversal(tag)  # its refusal lists the alternatives
+                raise
         return await self._writes.execute(request, partial(self._write, found), options)
 
-    async def _write_with_retries(self, tag: str, found: Reversal, options: WriteOptions) -> State:
-        """Write an undo, and compute it again if another write arrived while the history was read."""
-        for _ in range(ATTEMPTS_MAX - 1):
+    async def _write_rebased(self, found: Reversal, options: WriteOptions) -> State:
+        """Write an undo on top of whatever has been written to other keys since it was computed."""
+        permitted = options.permitted
+
+        def make(base: State) -> State:
+            return self._writer.drafts.of(found.rebased(base).value, force=permitted.force)
+
+        if found.layers is None:
+            return await self._writer.derive(make, permitted)
+        # The layers are part of the write's intent, which is fixed before the write's turn comes.
+        attempts_left = ATTEMPTS_MAX
+        while True:
+            base = self._store.current
+            attempts_left -= 1
             try:
-                return await self._write(found, options)
+                return await self._write(found.rebased(base), replace(options, condition=Condition.of(base.tag)))
             except ConflictError:
-                if self._store.current.tag == found.current.tag:
+                if self._store.current == base or not attempts_left:
                     raise
-            found = await self._reversal(tag)
-            options = replace(options, condition=Condition.of(found.current.tag))
-        return await self._write(found, options)
 
     async def _write(self, found: Reversal, options: WriteOptions) -> State:
         if found.layers is None:
@@ -75,16 +91,28 @@ class UndoRoutes:
         draft = self._writer.drafts.of(found.value, force=options.permitted.force)
         return await self._writer.derive(lambda _: draft, options.permitted, Intent(named, restores=found.layers))
 
-    async def _reversal(self, tag: str | None) -> Reversal:
+    async def _reversal(self, tag: str | None, key: Path = ()) -> Reversal:
         try:
-            return await self._undo.propose(tag)
+            return await self._undo.propose(tag, key)
         except UnknownStateError as error:
             raise ProblemError(404, str(error)) from None
         except CannotUndoError as error:
-            extras = {"candidates": error.candidates, "parts": error.untouched}
+            extras = {"candidates": error.candidates, "parts": error.untouched, **error.states}
             raise ProblemError(409, str(error), extras=extras) from None
         except JournalError as error:
             raise ProblemError(503, str(error)) from None
+
+
+def _key_of(request: IRequest) -> Path:
+    key = text(request.args, "changed")
+    if key is None:
+        return ()
+    if text(request.args, "tag") is None:
+        raise ProblemError(400, "changed requires the tag of the history entry in which that key last changed")
+    try:
+        return path_of(key)
+    except PathError as error:
+        raise ProblemError(400, f"changed: {error}") from None
 
 
 def _names_one_write(tag: str, current: State) -> bool:

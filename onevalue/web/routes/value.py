@@ -1,6 +1,7 @@
 """The /v1 routes that read the value, write it and list its history."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 
 from twisted.internet.defer import Deferred
@@ -13,7 +14,7 @@ from onevalue.common.limits import STALE_MAX_S, WAIT_MAX_S
 from onevalue.common.members import Status
 from onevalue.common.voters import NO_CONSISTENT_READS
 from onevalue.document.json_patch import NO_JSON_PATCH, is_json_patch
-from onevalue.document.paths import PathError, patched, path_of_pointer, value_at_path
+from onevalue.document.paths import PathError, patched, path_of_pointer, path_text, value_at_path
 from onevalue.document.values import Value
 from onevalue.store.crdt.registers import leaves
 from onevalue.store.journal.journal import Journal
@@ -30,7 +31,7 @@ from onevalue.web.server.request import LimitedRequest
 from onevalue.web.server.response_cache import ContactSample, mark_cacheable
 from onevalue.web.views.merges import serialize_changes
 from onevalue.web.watch import Watchers
-from onevalue.web.write_request import condition_of, forced, refuse_mistaken_parameters, ttl_of
+from onevalue.web.write_request import condition_of, forced, key_tags_of, refuse_mistaken_parameters, ttl_of
 from onevalue.web.writes import Write, Writes
 
 
@@ -160,6 +161,8 @@ class ValueRoutes:
     def _put(self, request: IRequest, writer: Operations) -> tuple[Write, WriteOptions]:
         require_json(request)
         refuse_mistaken_parameters(request)
+        if key_tags_of(request):
+            raise ProblemError(400, "if_key requires PATCH, because PUT replaces all keys")
         force = forced(request)
         draft = writer.drafts.read(request.content.read(), force=force)
         options = WriteOptions(condition_of(request), force=force, for_s=self._ttl_s(request))
@@ -170,6 +173,9 @@ class ValueRoutes:
         refuse_mistaken_parameters(request)
         force = forced(request)
         condition = condition_of(request)
+        key_tags = key_tags_of(request)
+        if key_tags and condition is not None:  # clients also send If-Match, for nodes that ignore if_key
+            condition = replace(condition, match=None)
         patch = writer.drafts.read(request.content.read(), force=force).whole
         if is_json_patch(patch):
             raise ProblemError(409, NO_JSON_PATCH, extras={"current": self._context.store.current})
@@ -181,13 +187,16 @@ class ValueRoutes:
             current = self._context.store.current
             if not (current.is_placeholder and value is current.value):
                 self._require_object(value, "the value")
+            for tag in key_tags:
+                if not tag.matches(value):
+                    raise ConflictError(f"{path_text(tag.path)} has changed since it was read")
             return patched(value, patch)
 
         async def write(options: WriteOptions) -> State:
             try:
                 return await writer.change(compute, options, named)
             except ConflictError as error:
-                if condition is not None:
+                if condition is not None or key_tags:
                     raise
                 raise ProblemError(409, str(error), extras={"current": self._context.store.current}) from None
 

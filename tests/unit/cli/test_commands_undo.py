@@ -111,9 +111,9 @@ class UndoTests(PromptTestCase):
         self.write('.on="perhaps"')
         status, _, err = self.run_("undo", tag, "--yes")
         assert (status, ".on was changed again" in err) == (1, True)
-        assert f'  onevalue set --from-history {tag}  # {{"on": false, "percent": 10}}, ' in err
+        assert '{"on": false, "percent": 10}, ' in err
         line = next(line for line in err.splitlines() if f"--from-history {tag}" in line)
-        assert self.run_(*shlex.split(line, comments=True)[1:])[0] == 0
+        assert self.run_(*shlex.split(line)[1:])[0] == 0
         assert self.value == {"on": False, "percent": 10}
 
     def test_a_partly_overwritten_write_first_suggests_reverting_the_rest(self) -> None:
@@ -123,6 +123,59 @@ class UndoTests(PromptTestCase):
         assert err[1:3] == ["To revert only the keys that have not changed since:", "  onevalue set .on=false"]
         assert self.run_(*shlex.split(err[2])[1:])[0] == 0
         assert self.value == {"on": False, "percent": 60}
+
+    def test_a_message_never_shares_a_line_with_a_suggested_command(self) -> None:
+        tag = self.write(".on=1", "-m", "see `date`")
+        self.write(".on=2")
+        [line] = [line for line in self.run_("undo", tag, "--yes")[2].splitlines() if "`date`" in line]
+        assert "onevalue" not in line
+
+    def test_the_suggested_partial_revert_restores_null(self) -> None:
+        self.write('{"on": null, "limits": {"rps": null}, "percent": 10}')
+        tag = self.write(".on=1", ".limits=2", ".new=3", ".percent=50")
+        self.write(".percent=60")
+        for line in self.run_("undo", tag, "--yes")[2].splitlines():
+            if line.startswith("  onevalue"):
+                assert self.run_(*shlex.split(line)[1:], "--yes")[0] == 0
+        assert self.value == {"on": None, "limits": {"rps": None}, "percent": 60}
+
+    def test_a_refusal_escapes_control_characters(self) -> None:
+        tag = self.write(".a\x9b=1", ".b\u202e=1")
+        self.write(".a\x9b=2")
+        status, _, err = self.run_("undo", tag, "--yes")
+        assert status == 1
+        assert err.replace("\n", "").isprintable()
+
+    def test_the_suggested_command_names_a_key_with_control_characters(self) -> None:
+        tag = self.write(".percent=1", ".b\u202e=1")
+        self.write(".percent=2")
+        command = self.run_("undo", tag, "--yes")[2].splitlines()[2]
+        assert self.run_(*shlex.split(command)[1:], "--yes")[0] == 0
+        assert self.value == {"on": False, "percent": 2}
+
+    def test_the_error_about_an_invalid_flag_escapes_control_characters(self) -> None:
+        self.write('.nav={"state": "ENABLED", "variants": {"a\x9b": true}, "defaultVariant": "b\u202e"}', "--force")
+        status, _, err = self.run_("flag", ".nav")
+        assert status == 1
+        assert err.replace("\n", "").isprintable()
+
+    def miss_a_write(self) -> None:
+        """Receive two writes of an unreachable member as one state."""
+        state = self.node.store.current
+        for keys in ({"percent": 20}, {"ads": False}):
+            state = apply_write(state, State(state.generation + 1, state.value | keys, "n2", state.time + 1), "n2")
+        self.node.store.merge(state, Source.EVENT)
+        self.node.clock.advance(1)
+
+    def test_the_undo_of_a_missed_write_names_its_unreachable_origin(self) -> None:
+        self.miss_a_write()
+        status, _, err = self.run_("undo", ".percent", "--yes")
+        assert status == 1
+        assert "run undo on n2" in err
+
+    def test_the_history_of_a_key_warns_of_another_writes_tag(self) -> None:
+        self.miss_a_write()
+        assert "onevalue undo .percent" in self.run_("history", ".percent")[2]
 
     def test_a_concurrent_write_of_the_same_key_is_not_overwritten(self) -> None:
         tag = self.node.store.current.tag

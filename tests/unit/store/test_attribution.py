@@ -10,6 +10,7 @@ from onevalue.store.crdt.merging import merge
 from onevalue.store.state import State, with_context
 from onevalue.store.store import Source, Store
 from onevalue.store.undo import Undo
+from onevalue.store.write_search import WriteSearch
 from tests.support.journals import MemoryJournal
 
 HOSTS = {"ann": "n1", "bob": "n2", "carl": "n3"}
@@ -35,7 +36,13 @@ class NodeTestCase(SynchronousTestCase):
     def undo(self, tag=None, before=None):
         """Return what undo proposes. Other nodes respond that the state before their write was `before`."""
         undo = Undo(
-            "n9", {}, self.store, self.journal, lambda *_: succeed(before), Countdown(self.store, float, float, "")
+            "n9",
+            {},
+            self.store,
+            self.journal,
+            lambda *_: succeed(before),
+            Countdown(self.store, float, float, ""),
+            WriteSearch(self.journal, lambda *_: succeed(None), list),
         )
         return self.successResultOf(Deferred.fromCoroutine(undo.propose(tag)))
 

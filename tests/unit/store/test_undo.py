@@ -1,6 +1,6 @@
 """Test what an undo would write."""
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
@@ -8,18 +8,17 @@ from onevalue.document.values import Value
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.crdt.merging import merge
+from onevalue.store.reversal import Reversal
 from onevalue.store.state import EPOCH_SIZE, State, with_context
 from onevalue.store.store import Source, Store
 from onevalue.store.undo import (
-    ANY_VALUE,
     CANDIDATES_MAX,
-    QUERIES_MAX,
     CannotUndoError,
-    Reversal,
     Undo,
     UnknownStateError,
     state_before,
 )
+from onevalue.store.write_search import ANY_VALUE, QUERIES_MAX, WriteSearch
 from tests.support.golden import check_wording
 from tests.support.journals import MemoryJournal
 
@@ -42,7 +41,15 @@ class UndoTests(SynchronousTestCase):
             self.asked.append(write)
             return self.known_elsewhere.get(write)
 
-        self.undo = Undo("n1", 42, self.store, journal, ask, Countdown(self.store, float, float, ""))
+        self.undo = Undo(
+            "n1",
+            42,
+            self.store,
+            journal,
+            ask,
+            Countdown(self.store, float, float, ""),
+            WriteSearch(journal, lambda *_: succeed(None), list),
+        )
 
     def propose(self, tag: str | None = None) -> Reversal:
         return self.successResultOf(Deferred.fromCoroutine(self.undo.propose(tag)))

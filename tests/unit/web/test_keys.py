@@ -12,7 +12,6 @@ from onevalue.common.types import Generation
 from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX, State
 from onevalue.store.store import Source
 from onevalue.store.undo import Undo
-from onevalue.web.routes.undo import ATTEMPTS_MAX
 from tests.support.fakes import make_member
 from tests.support.journals import SlowJournal
 from tests.support.web_cases import Cluster, FullJournal
@@ -167,8 +166,8 @@ class UndoTests(KeysTestCase):
         propose = Undo.propose
         patches = iter(patches)
 
-        async def propose_and_write(undo, tag):
-            found = await propose(undo, tag)
+        async def propose_and_write(undo, *target):
+            found = await propose(undo, *target)
             for patch in islice(patches, 1):
                 await self.node.context.writer.change(lambda value, patch=patch: {**value, **patch})
             return found
@@ -178,7 +177,7 @@ class UndoTests(KeysTestCase):
 
     def test_writes_to_other_keys_do_not_stop_the_undo_of_a_tag(self) -> None:
         wrong = self.change({"percent": 7}).json["tag"]
-        assert self.undo_during(wrong, [{"a": 1}, {"b": 2}]).status == 200
+        assert self.undo_during(wrong, [{"a": 1, "b": 2}]).status == 200
         assert self.value() == {"flags": {"a/b": True, "pay": [1, 2]}, "percent": 5, "a": 1, "b": 2}
 
     def test_a_write_to_the_same_key_stops_it(self) -> None:
@@ -195,10 +194,10 @@ class UndoTests(KeysTestCase):
         assert self.undo_during(None, [{"a": 1}]).status == 412
         assert (self.value()["percent"], self.value()["a"]) == (7, 1)
 
-    def test_an_undo_that_loses_every_race_gives_up(self) -> None:
-        wrong = self.change({"percent": 7}).json["tag"]
-        assert self.undo_during(wrong, ({"a": number} for number in count(1))).status == 412
-        assert (self.value()["percent"], self.value()["a"]) == (7, ATTEMPTS_MAX)
+    def test_endless_writes_to_other_keys_do_not_stop_the_undo_of_an_override(self) -> None:
+        wrong = self.node.request("PATCH", "/v1/value?for=60", b'{"percent": 7}').json["tag"]
+        assert self.undo_during(wrong, ({"a": number} for number in count(1))).status == 200
+        assert (self.value()["percent"], self.value()["a"]) == (5, 1)
 
     def test_nothing_to_undo(self) -> None:
         response = self.undo(status=409)

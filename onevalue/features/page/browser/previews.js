@@ -4,7 +4,7 @@ import { element } from "./dom.js";
 import { Refusal, fetchBody } from "./requests.js";
 
 const JSON_BODY = { "Content-Type": "application/json" };
-const ATTEMPTS_MAX = 8; // of a conditional write, while others write other keys
+const ATTEMPTS_MAX = 8; // of a conditional write, while others write the same flag
 const CHANGED = "someone else was writing at the same time. Check the change, and try again";
 
 /** Ask the node what a change would do. Throws like `fetchBody`. */
@@ -18,9 +18,9 @@ export function effectLines({ effects = [] }) {
   return effects.map((text) => element("p", { class: "effect", text }));
 }
 
-/** Whether two previews show the same. Writes of other keys change only `if_match`. */
+/** Whether two previews show the same. Their conditions are not shown. */
 export function isSamePreview(one, other) {
-  const shown = (preview) => JSON.stringify({ ...preview, if_match: undefined });
+  const shown = (preview) => JSON.stringify({ ...preview, if_match: undefined, if_key: undefined });
   return shown(one) === shown(other);
 }
 
@@ -45,10 +45,11 @@ export async function writeReviewed(change, reviewed, about) {
 
 async function writeConditionally(preview, about) {
   const condition = { "If-Match": `"${preview.if_match}"` };
-  if (!about.for) return patch(preview.patch, about, condition);
+  const conditional = { ...about, if_key: preview.if_key ?? "" }; // a node before release 0.6 has only If-Match
+  if (!about.for) return patch(preview.patch, conditional, condition);
   // Only the change itself may expire, and the conversion must stay.
   const [conversion, change] = preview.steps;
-  await patch(conversion, { ...about, for: "" }, condition);
+  await patch(conversion, { ...conditional, for: "" }, condition);
   return patch(change, about);
 }
 

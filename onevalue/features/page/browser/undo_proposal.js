@@ -5,7 +5,14 @@ import { indented, member, next, parsed, plain } from "./json.js";
 import { Proposal, writerOf } from "./proposal.js";
 import { Refusal, fetchBody } from "./requests.js";
 import { timerChange } from "./temporary.js";
-import { changedKeys, foldDiff, otherKeysWarning, scopeProblem, unknownStateAdvice } from "./undoing.js";
+import {
+  changedKeys,
+  foldDiff,
+  keptKeysWarning,
+  otherKeysWarning,
+  scopeProblem,
+  unknownStateAdvice,
+} from "./undoing.js";
 import { clock, sentence } from "./words.js";
 
 const SET_KEY_HINT = "Set the key in its row instead. Its name links to its earlier values.";
@@ -97,7 +104,7 @@ export class Undo extends Proposal {
     const { access, state } = this.page;
     const { paths } = this.change;
     const keys = [...changedKeys(this.base.text, this.wanted), ...(this.timers ?? []).map(({ names }) => names)];
-    const warning = paths === undefined ? "" : otherKeysWarning(keys, paths);
+    const warning = paths === undefined ? "" : otherKeysWarning(keys, paths) || keptKeysWarning(keys, paths);
     this.locked = scopeProblem(access, keys, false);
     setText("undo-note", this.locked || warning);
     const wordsSuffice = paths !== undefined && warning === "" && this.timerNotes().length === 0 && !this.isSame;

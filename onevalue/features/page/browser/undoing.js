@@ -46,6 +46,13 @@ export function otherKeysWarning(keys, paths) {
   return others.length === 0 ? "" : `The undo also reverts ${listed(others)}, which changed with it.`;
 }
 
+/** A warning about the described `paths` that an undo of `keys` leaves alone; "" if there are none. */
+export function keptKeysWarning(keys, paths) {
+  const isReverted = (path) => keys.some((names) => startsWith(names, path) || startsWith(path, names));
+  const kept = paths.map(namesOf).filter((path) => !isReverted(path));
+  return kept.length === 0 ? "" : `The undo does not revert ${listed(kept)}, which another write changed.`;
+}
+
 /** Put the JSON diff behind a toggle, or show it without one. */
 export function foldDiff(isFolded) {
   byId("diff-box").open = !isFolded;
@@ -57,6 +64,6 @@ export function unknownStateAdvice(host, ownHost) {
   const byHand = "set the key back yourself. Its history shows the earlier value.";
   if (host === undefined || host === ownHost)
     return `This change is too old to undo: ${ownHost} keeps only the latest writes of all teams. Instead, ${byHand}`;
-  const why = `This change is too old to undo, or ${ownHost} received it only together with other changes.`;
+  const why = `This change is too old to undo, or ${ownHost} cannot get it from ${host}.`;
   return `${why} Try the page of ${host}, where it was made, or ${byHand}`;
 }

@@ -1,0 +1,68 @@
+"""The write that an undo proposes, and how it carries over to a state in which other keys have changed."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+
+from onevalue.common.errors import ConflictError
+from onevalue.document.diffs import MergeConflictError, differences, merged
+from onevalue.document.paths import Path, path_text, text_at
+from onevalue.document.values import Value
+from onevalue.store.crdt.attribution import last_write
+from onevalue.store.crdt.overrides import Layers
+from onevalue.store.crdt.rebasing import overlaps
+from onevalue.store.state import State
+
+
+@dataclass(frozen=True, slots=True)
+class Reversal:
+    """What an undo would write.
+
+    Attributes:
+        current: the state to which `value` and `layers` apply.
+        value: the current value without that write's changes. Later changes to other keys are kept.
+        layers: what to write instead of `value` if the undo starts or ends temporary overrides.
+    """
+
+    current: State
+    undoes: State
+    before: State
+    value: Value
+    layers: Layers | None = None
+
+    def rebased(self, newer: State) -> "Reversal":
+        """Return the same undo for a later state. Raise ConflictError if its keys or its rollout have changed."""
+        if newer == self.current:
+            return self
+        old = Layers.of(self.current)
+        now = Layers.of(newer)
+        keys = [change.path for change in differences(self.current.value, self.value)]
+        if self.layers is not None:
+            keys += [override.path for override in self.layers.overrides ^ old.overrides]
+            keys += [change.path for change in differences(old.permanent, self.layers.permanent)]
+        affects_rollout = not keys or overlaps(keys, [change.path for change in newer.pending])
+        if affects_rollout and not is_same_rollout(self.current, newer):
+            raise ConflictError("a rollout has started or ended during the undo")
+        try:
+            _require_unwritten(keys, self.current, newer)
+            if self.layers is None:
+                return replace(self, current=newer, value=merged(self.current.value, newer.value, self.value))
+            permanent = merged(old.permanent, now.permanent, self.layers.permanent)
+        except MergeConflictError as error:
+            raise ConflictError(f"{path_text(error.path)} was written again during the undo") from None
+        ended = {(override.path, override.timer) for override in old.overrides - self.layers.overrides}
+        kept = {override for override in now.overrides if (override.path, override.timer) not in ended}
+        layers = Layers(permanent, (self.layers.overrides - old.overrides) | kept)
+        return replace(self, current=newer, value=layers.visible, layers=layers)
+
+
+def _require_unwritten(keys: Iterable[Path], old: State, new: State) -> None:
+    """Raise MergeConflictError if one of these keys was written between two states, even with the same value."""
+    for key in keys:
+        if text_at(key, old.value) != text_at(key, new.value) or last_write(old, key).dot != last_write(new, key).dot:
+            raise MergeConflictError(key)
+
+
+def is_same_rollout(one: State, other: State) -> bool:
+    if one.stage is None or other.stage is None:
+        return False
+    return bool(one.stage.id) and one.stage.id == other.stage.id
