@@ -7,13 +7,12 @@ exist has no hash.
 import re
 from collections.abc import Collection
 from typing import NamedTuple, Self
-from urllib.parse import quote
 
 from onevalue.document.paths import Path, PathError, path_of, path_text, text_at
 from onevalue.document.values import Value, tag_of
 
 KEY_TAGS_MAX = 32  # per write
-KEY_TAGS_SIZE_MAX = 1500  # the bytes that a client spends on them in a URL
+KEY_TAGS_SIZE_MAX = 800  # the bytes of key tags that a client sends; escaping them for a URL can triple that
 
 
 class KeyTag(NamedTuple):
@@ -48,6 +47,6 @@ def key_tags(document: Value, paths: Collection[Path]) -> tuple[str, ...]:
         if len(keys) > KEY_TAGS_MAX:
             continue
         tags = tuple(KeyTag.of(document, key).text for key in keys)
-        if len(quote("".join(tags), safe="")) <= KEY_TAGS_SIZE_MAX:
+        if len("".join(tags).encode()) <= KEY_TAGS_SIZE_MAX:
             return tags
     return ()
